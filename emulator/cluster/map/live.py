@@ -143,6 +143,4 @@ class LiveMap:
             self._refresh.clear()
             self._newest = await poller.poll(set(self._viewers.values()))
             self._wake()
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout_at(started + self._newest.interval_s):
-                    await self._refresh.wait()
+            await poller.pause(started, self._newest.interval_s, self._refresh)

@@ -18,6 +18,7 @@ from podwire.emulator.cluster.map.core.timers import timers
 from podwire.emulator.cluster.map.core.traffic import Traffic
 from podwire.emulator.cluster.map.machines import WatchedMachine
 from podwire.emulator.cluster.map.objects import WatchedObjects
+from podwire.emulator.cluster.supervisor.watched_process import is_suspended
 from podwire.emulator.net.faults import ProcessFault
 
 if TYPE_CHECKING:
@@ -27,7 +28,7 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.diagnosis.core.finding import Finding
     from podwire.emulator.cluster.map.core.events import EventLog
     from podwire.emulator.host.control.node_state import NodeState
-    from podwire.emulator.host.control.supervisor_messages import ClusterStatus
+    from podwire.emulator.host.control.supervisor_messages import ClusterStatus, ComponentStatus
     from podwire.emulator.host.control.transport import Connector
     from podwire.emulator.kube.client.rest import RestClient
 
@@ -54,6 +55,11 @@ class Poller:
         self._machines: dict[str, tuple[WatchedMachine, asyncio.Task[None]]] = {}
         self._status: ClusterStatus | None = None
         self._status_error = ""
+        self._status_read = asyncio.Event()
+        self._status_read.set()
+        # That of the last poll.
+        self._topology: object = None
+        self._no_early_poll_until = 0.0
         self._earlier: list[Finding] = []
         self._traffic = Traffic(clock())
         self._cost_s = 0.0
@@ -69,6 +75,7 @@ class Poller:
         status = await self._read_status()
         if is_first:
             self._group.create_task(self._objects.run(status["network"]), name="map.objects")
+        self._topology = status.get("topology")
         self._follow(status)
         count = len(self._machines)
         self._average_cost_s += (self._cost_s - self._average_cost_s) / 4
@@ -91,15 +98,47 @@ class Poller:
         self.add_cost(loop.time() - started)
         return seen
 
+    async def pause(self, started: float, interval_s: float, refresh: asyncio.Event) -> None:
+        """Wait for the end of an interval, ``refresh``, or a change of the topology."""
+        loop, known = asyncio.get_running_loop(), self._topology
+        while (left_s := started + interval_s - loop.time()) > pace.STATUS_INTERVAL_S:
+            await _all_set([refresh], pace.STATUS_INTERVAL_S)
+            if refresh.is_set():
+                return
+            if (
+                loop.time() > self._no_early_poll_until
+                and (await self._read_status()).get("topology") != known
+            ):
+                # A topology that keeps changing at most doubles the number of polls.
+                self._no_early_poll_until = loop.time() + interval_s
+                return
+        await _all_set([refresh], left_s)
+
     async def _read_status(self) -> ClusterStatus:
+        """Return the newest status, without waiting long for a supervisor that is stuck."""
+        if self._status_read.is_set():
+            self._status_read.clear()
+            self._group.create_task(self._fetch(), name="map.status")
+        patience_s = pace.patience_s(len(self._machines))
+        await _all_set([self._status_read], None if self._status is None else patience_s)
+        if self._status is None:
+            raise PodwireError(self._status_error)
+        return self._status
+
+    async def _fetch(self) -> None:
         try:
             async with asyncio.timeout(STATUS_TIMEOUT_S):
                 self._status, self._status_error = await self._fetch_status(), ""
         except (PodwireError, OSError) as error:
             self._status_error = str(error) or "the cluster's supervisor does not respond"
-            if self._status is None:
-                raise PodwireError(self._status_error) from error
-        return self._status
+        self._status_read.set()
+
+    def _limit_s(self, component: ComponentStatus) -> float:
+        """Return how long a response of a component may take."""
+        pause_s, pid = component.get("pause_s", 0.0), component.get("pid")
+        if pid and not pause_s and is_suspended(pid):
+            return 0.0
+        return pace.silent_after_s(len(self._machines)) + pause_s
 
     def _pod_changed(self, node: str) -> None:
         if node in self._machines:
@@ -121,15 +160,16 @@ class Poller:
                 self._machines[name] = (machine, task)
 
     def _evidence(self, status: ClusterStatus) -> Evidence:
-        limit_s = pace.silent_after_s(len(self._machines))
         states: dict[str, NodeState | str] = {}
         for each in machines_of(status):
             name = each["name"]
             if fault := each.get("fault"):
                 states[name] = ProcessFault(fault, name).with_remedy()
-            elif found := self._machines[name][0].error(limit_s) or self._machines[name][0].state:
+                continue
+            machine, _ = self._machines[name]
+            if found := machine.error(self._limit_s(each)) or machine.state:
                 states[name] = found
-        api_error = self._objects.error(limit_s)
+        api_error = self._objects.error(self._limit_s(status["controlplane"]))
         if fault := status["controlplane"].get("fault"):
             api_error = ProcessFault(fault, "controlplane").with_remedy()
         return evidence_of(
@@ -145,7 +185,8 @@ class Poller:
         reports = {name: each.take_traffic() for name, (each, _) in self._machines.items()}
         self._traffic.update(evidence, reports, now)
         snapshot = Snapshot(evidence, tuple(findings), self._traffic.flows(), self._traffic.loads())
-        self._events.observe(snapshot, now)
+        components = (status["etcd"], status["controlplane"], *machines_of(status))
+        self._events.observe(snapshot, {c["name"]: c.get("restarts", 0) for c in components}, now)
         offset = now - asyncio.get_running_loop().time()
         read_at = {name: each.read_at + offset for name, (each, _) in self._machines.items()}
         running = timers(evidence, read_at, status.get("not_ready_after_s", 0.0), now)
@@ -158,7 +199,7 @@ class Poller:
         return Observation(status["name"], snapshot, events, running, interval_s, stale)
 
 
-async def _all_set(events: Iterable[asyncio.Event], timeout_s: float) -> None:
+async def _all_set(events: Iterable[asyncio.Event], timeout_s: float | None) -> None:
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(timeout_s):
             for each in events:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 import podwire
 from podwire.agents.node.control import traffic
+from podwire.emulator.cluster.map.core import pace
 from podwire.emulator.cluster.map.core.snapshot import View
 from podwire.emulator.cluster.map.live import LINGER_S, LiveMap
 from podwire.emulator.net.sim.world import EPOCH_S
@@ -173,5 +174,26 @@ def test_silent_components_delay_nothing_and_their_timers_are_shown():
                     assert frame["details"]["title"] == "Pod w1"
                 await asyncio.sleep(2)
                 assert frame["stale"] == ""
+
+    podwire.run(main, time="virtual")
+
+
+def test_a_large_cluster_is_polled_briefly_and_rarely_but_injected_faults_appear_soon(monkeypatch):
+    monkeypatch.setattr(pace, "MAX_COMPLETE_MACHINES", 0)
+    monkeypatch.setattr(pace, "MIN_INTERVAL_S", 5)
+
+    async def main():
+        async with podwire.Cluster(nodes=2, time="virtual") as cluster:
+            await set_scene(cluster)
+            async with watching(cluster, "service/default/web") as frame:
+                await asyncio.sleep(15)
+                assert (frame["interval_s"], frame["findings"]) == (5, [])
+                assert [row[::2] for row in table(frame, "Endpoints")] == [["w1", "Ready"]]
+                await sh(cluster, "node-0", "ip link del flannel.1")
+                await asyncio.sleep(10)
+                assert "node-0 has lost flannel.1" in frame["findings"][0]["cause"]
+                async with cluster.hang("node-1"):
+                    await asyncio.sleep(1)
+                    assert "node-1: hung" in texts(frame, "events")
 
     podwire.run(main, time="virtual")

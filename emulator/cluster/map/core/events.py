@@ -11,7 +11,7 @@ from podwire.emulator.cluster.map.core.keys import finding_key, object_key
 from podwire.emulator.cluster.map.core.snapshot import key
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Iterable, Iterator, Mapping
 
     from podwire.emulator.cluster.diagnosis.core.evidence import Evidence
     from podwire.emulator.cluster.map.core.snapshot import Snapshot
@@ -57,14 +57,22 @@ class EventLog:
     def __init__(self) -> None:
         self._events: deque[Event] = deque(maxlen=MAX_EVENTS)
         self._last: Snapshot | None = None
+        self._restarts: Mapping[str, int] = {}
 
-    def observe(self, snapshot: Snapshot, now: float) -> None:
-        """Record what has changed since the previous snapshot."""
+    def observe(self, snapshot: Snapshot, restarts: Mapping[str, int], now: float) -> None:
+        """Record what has changed; ``restarts`` counts the restarts of each machine's process."""
         last, self._last = self._last, snapshot
+        known, self._restarts = self._restarts, restarts
         if last is not None:
+            # A restart can take less time than a poll.
+            restarted = (
+                _Change("machines", name, "restarted", key("machine", name), "warning")
+                for name, count in restarts.items()
+                if count > known.get(name, count)
+            )
             before, after = last.evidence, snapshot.evidence
             changes = (*_machines(before, after), *_pods(before, after), *_findings(last, snapshot))
-            self._events.extend(_merged(changes, now))
+            self._events.extend(_merged((*restarted, *changes), now))
 
     def pause(self) -> None:
         """Forget the last snapshot, because the times of the next changes will be unknown."""

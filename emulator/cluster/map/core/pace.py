@@ -12,6 +12,8 @@ CPU_SHARE: Final = 0.2
 # The CPU time of one machine's response: a fixed part, and a part for each of its peers.
 _RESPONSE_S: Final = 0.002
 _PER_PEER_S: Final = 0.00002
+# Between the polls of a large cluster, its status is checked this often for injected faults.
+STATUS_INTERVAL_S: Final = 0.8
 # With more machines, polls ask for brief states.
 MAX_COMPLETE_MACHINES: Final = 40
 
@@ -33,5 +35,5 @@ def patience_s(machines: int) -> float:
 
 
 def silent_after_s(machines: int) -> float:
-    """Return the time without a response after which a process counts as stuck."""
-    return 0.75 + 10 * responses_s(machines)
+    """Return the time without a response after which a process that is not stopped is stuck."""
+    return 2.0 + 10 * responses_s(machines)

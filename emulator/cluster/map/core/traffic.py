@@ -90,7 +90,7 @@ class Traffic:
     def loads(self) -> tuple[Load, ...]:
         """Return the loads of the machines that are not idle."""
         return tuple(
-            Load(key("machine", name), *rates.rounded()[1:])
+            Load(name, *rates.rounded()[1:])
             for name, rates in self._loads.items()
             if rates.idle_s < IDLE_S and any(rates.values)
         )
