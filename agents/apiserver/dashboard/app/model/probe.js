@@ -25,8 +25,26 @@ export function commandOf({ source, target, udp, namespace }) {
   return ["podwire", "trace", source, target, ...options.flat()].map(quoted).join(" ");
 }
 
-/** Returns the namespace of the first key that has one, otherwise the one that the page shows. */
-export function namespaceOf(keys, shown = "") {
-  const parts = keys.map((key) => key?.split("/") ?? []).find(({ length }) => length === 3);
-  return parts?.[1] ?? (/^[a-z0-9-]+$/.test(shown) ? shown : DEFAULT_NAMESPACE);
+/** Returns the name and the namespace in the key of a pod or a Service, otherwise null. */
+function objectOf(key = "") {
+  const [, namespace, name] = key.split("/");
+  return name ? { namespace, name } : null;
+}
+
+/**
+ * Returns the arguments of `podwire trace` for two ends, which have a key if they are on the map.
+ *
+ * @param {{text: string, key?: string}} source
+ * @param {{text: string, key?: string}} target
+ * @param {string} [shown] The namespace that the page shows.
+ */
+export function argumentsOf(source, target, shown = "") {
+  const [from, to] = [objectOf(source.key), objectOf(target.key)];
+  const namespace = (from ?? to)?.namespace ?? (/^[\w-]+$/.test(shown) ? shown : DEFAULT_NAMESPACE);
+  const host = to && (to.namespace === namespace ? to.name : `${to.name}.${to.namespace}`);
+  return {
+    source: from?.name ?? source.text,
+    target: host ? target.text.replace(/^[^:]*/, host) : target.text,
+    namespace,
+  };
 }

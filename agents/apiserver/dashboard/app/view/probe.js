@@ -1,7 +1,7 @@
 // The Probe tab of the map: sends a real probe and steps through its stages.
 
 import { request } from "../api/client.js";
-import { commandOf, namespaceOf } from "../model/probe.js";
+import { argumentsOf, commandOf } from "../model/probe.js";
 import { h, setText } from "./elements.js";
 import { currentRoute } from "./links.js";
 import { resultView, stageView } from "./stages.js";
@@ -29,14 +29,16 @@ function endpointField(role, title, placeholder, oninput) {
   const list = h("datalist", { id: listId });
   /** @type {Endpoint[]} */
   let endpoints = [];
-  let chosen = "";
+  let chosen = { text: "", key: "" };
   return {
     input,
     parts: [h("label", { for: id }, title), input, list],
-    /** Returns the endpoint whose label is in the field, if there is one. */
-    endpoint() {
-      const named = endpoints.filter(({ label }) => label === input.value.trim());
-      return named.find(({ key }) => key === chosen) ?? named[0];
+    /** Returns the text, and the key of the endpoint that it names with any port or none. */
+    value() {
+      const text = input.value.trim();
+      const named = endpoints.filter(({ label }) => [text, text.split(":")[0]].includes(label));
+      const exact = named.find(({ label }) => label === text);
+      return { text, key: text === chosen.text ? chosen.key : (exact ?? named[0])?.key };
     },
     /** @param {Endpoint[]} offered */
     offer(offered) {
@@ -45,8 +47,8 @@ function endpointField(role, title, placeholder, oninput) {
       list.replaceChildren(...offered.map(({ label }) => h("option", { value: label })));
     },
     choose(key) {
-      chosen = key;
       input.value = endpoints.find((each) => each.key === key)?.label ?? key.split("/").at(-1);
+      chosen = { text: input.value, key };
     },
   };
 }
@@ -57,6 +59,7 @@ class ProbePanel {
   /** @type {ReturnType<typeof setInterval> | undefined} */
   #playing;
   #isSending = false;
+  #sent = "";
   #canAct = false;
   #hasFrame = false;
   #signal;
@@ -141,13 +144,8 @@ class ProbePanel {
 
   #request() {
     const { source, target } = this.#fields;
-    const keys = [source.endpoint()?.key, target.endpoint()?.key];
-    return {
-      source: source.input.value.trim(),
-      target: target.input.value.trim(),
-      udp: this.#udp.checked,
-      namespace: namespaceOf(keys, currentRoute().query.namespace),
-    };
+    const ends = argumentsOf(source.value(), target.value(), currentRoute().query.namespace);
+    return { ...ends, udp: this.#udp.checked };
   }
 
   async #submit() {
@@ -156,8 +154,8 @@ class ProbePanel {
     this.#isSending = true;
     this.#drawForm();
     try {
-      const body = JSON.stringify(this.#request());
-      const options = { body, type: "application/json", signal: this.#signal };
+      this.#sent = JSON.stringify(this.#request());
+      const options = { body: this.#sent, type: "application/json", signal: this.#signal };
       kept = await request("POST", "podwire/probes", options);
       this.#isSending = false;
       this.#drawProbe();
@@ -242,7 +240,9 @@ class ProbePanel {
   #drawForm() {
     const asked = this.#request();
     const isComplete = Boolean(asked.source && asked.target);
-    setText(this.#command, isComplete ? commandOf(asked) : (kept?.command ?? ""));
+    // The server's command also names the cluster.
+    const isSent = kept && (!isComplete || JSON.stringify(asked) === this.#sent);
+    setText(this.#command, isSent ? kept.command : isComplete ? commandOf(asked) : "");
     setText(this.#send, this.#isSending ? "Probing…" : "Send probe");
     this.#send.disabled = !this.#canAct;
     const hint = this.#canAct

@@ -68,7 +68,7 @@ def _draw(way: Way, step: int | None, layout: Layout) -> Element:
     # The request is drawn over the reply, and the current stage over both.
     order = sorted(zip(tracks, legs, strict=True), key=lambda pair: (pair[0] == step, -pair[0]))
     lines = (drawn for _, drawn in order)
-    return element("g", missed, *lines, *marks, *badges, class_="probe-way", id="probe-way")
+    return element("g", missed, *lines, *marks, *badges, class_="probe-way")
 
 
 def _state(index: int, step: int | None) -> str:
@@ -104,12 +104,12 @@ def _ring(box: Box, name: str = "probe-ring") -> Element:
 
 
 def _arrow(line: Sequence[Point], size: float) -> Iterator[Element]:
-    """Yield an arrowhead in the middle of a line's longest part, if it is long enough."""
+    """Yield an arrowhead on a line's longest part, if it is long enough."""
     start, end = max(itertools.pairwise(line), key=lambda part: math.dist(*part))
     length = math.dist(start, end)
     if length >= _MIN_ARROW_LINE:
         dx, dy = ((end[axis] - start[axis]) / length * size for axis in (0, 1))
-        x, y = ((start[axis] + end[axis]) / 2 for axis in (0, 1))
+        x, y = (start[axis] * 0.3 + end[axis] * 0.7 for axis in (0, 1))
         corners = ((x + dx, y + dy), (x - dx - dy, y - dy + dx), (x - dx + dy, y - dy - dx))
         yield _polygon(corners, "probe-arrow")
 

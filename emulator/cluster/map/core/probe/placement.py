@@ -90,7 +90,7 @@ class _Pen:
             boxes.append(service)
             anchor = anchor if leg.dropped else service
         elif wire and not leg.dropped and (leg.kind == "wire" or leg.is_back):
-            anchor = Box(*_along(wire, 0.8 if leg.is_back else 0.3), 0, 0)
+            anchor = Box(*_along(wire, 0.75 if leg.is_back else 0.2), 0, 0)
         elif pod in layout.boxes and pod not in layout.inside:
             aside, anchor = _link(card, layout.boxes[pod], 0), layout.boxes[pod]
         return Track([line for line in lines if line], boxes, anchor, aside)
@@ -179,11 +179,13 @@ class Space:
         """Reserve a circle beside a box, or on a point, and return its centre."""
         size = 2 * radius
         columns = (anchor.x - radius, anchor.right + radius, anchor.x, anchor.right, anchor.cx)
-        columns += (anchor.x - radius - size, anchor.right + radius + size)
+        columns += (anchor.x - radius - size, anchor.right + radius + size, anchor.cx - size)
         rows = (anchor.cy, anchor.y - radius, anchor.bottom + radius)
         spots = [Box(x - radius, y - radius, size, size) for y in rows for x in columns]
         if not anchor.w and not any(_shared(spots[2], box) for box in self._marks()):
             spots = spots[2:3]
+        else:
+            spots.sort(key=lambda spot: math.dist((spot.cx, spot.cy), (anchor.cx, anchor.cy)))
         box = self._reserve(spots, anchor, 1.0)
         return box.cx, box.cy
 
