@@ -6,7 +6,7 @@ import textwrap
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.cluster.map.core.element import element
-from podwire.emulator.cluster.map.core.probe.overlay import overlay_of
+from podwire.emulator.cluster.map.core.probe.overlay import badge, overlay_of
 from podwire.emulator.cluster.map.core.probe.report import report_of
 from podwire.emulator.cluster.map.core.probe.way import way_of
 from podwire.emulator.cluster.map.core.scene import draw, layout
@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.diagnosis.traced import Traced
     from podwire.emulator.cluster.map.core.element import Element
     from podwire.emulator.cluster.map.core.probe.report import Entry, Packet, Report, Table
+    from podwire.emulator.cluster.map.core.probe.way import Way
     from podwire.emulator.cluster.map.core.scene import Layout
     from podwire.emulator.cluster.map.core.snapshot import Snapshot
 
@@ -43,11 +44,11 @@ def _verdict(report: Report) -> str:
 
 def as_svg(traced: Traced, snapshot: Snapshot, css: str) -> str:
     """Return the map with the probe's way, above its stages, result, cause and remedy."""
-    report, view = report_of(traced), _view(traced)
-    placed, scene = layout(snapshot, view), draw(snapshot, view, overlay_of(way_of(traced)))
+    report, way, view = report_of(traced), way_of(traced), _view(traced)
+    placed, scene = layout(snapshot, view), draw(snapshot, view, overlay_of(way))
     width = placed.width
     frame = element("svg", y=_TITLE_HEIGHT, width=width, height=placed.height)
-    rows, bottom = _rows(report, width, _TITLE_HEIGHT + placed.height + _MARGIN)
+    rows, bottom = _rows(report, way, width, _TITLE_HEIGHT + placed.height + 2 * _LINE_HEIGHT)
     tone = "good" if report["delivered"] else "bad"
     picture = element(
         "svg",
@@ -64,21 +65,16 @@ def as_svg(traced: Traced, snapshot: Snapshot, css: str) -> str:
     return svg_file(picture, css)
 
 
-def _rows(report: Report, width: float, y: float) -> tuple[list[Element], float]:
+def _rows(report: Report, way: Way, width: float, y: float) -> tuple[list[Element], float]:
     """Return the list below the picture, and the height of the whole sheet."""
     rows = []
-    for number, stage in enumerate(report["stages"], 1):
+    for index, stage in enumerate(report["stages"]):
         summary = [*_wrapped(stage["summary"], _SUMMARY_X, y, width)]
-        badge = element(
-            "g",
-            element("circle", cx=_MARGIN + 11, cy=y - 5, r=11),
-            element("text", str(number), x=_MARGIN + 11, y=y - 0.5),
-            class_="probe-badge dropped" if stage["dropped"] else "probe-badge",
-        )
+        number = badge(way.legs[index], index, (_MARGIN + 11, y - 5))
         tone = "label bad" if stage["dropped"] else "label"
         kind = element("text", _kind(stage), x=_KIND_X, y=y, class_=tone)
         place = element("text", _short(stage["place"], 25), x=_PLACE_X, y=y, class_="place")
-        rows.append(element("g", badge, kind, place, *summary, class_="stage"))
+        rows.append(element("g", number, kind, place, *summary, class_="stage"))
         y += len(summary) * _LINE_HEIGHT + _ROW_GAP
     rows.append(element("line", x1=_MARGIN, x2=width - _MARGIN, y1=y - 8, y2=y - 8, class_="rule"))
     y += _LINE_HEIGHT

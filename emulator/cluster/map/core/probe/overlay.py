@@ -41,23 +41,21 @@ def _draw(way: Way, step: int | None, layout: Layout) -> Element:
     tracks = tracks_of(way, layout)
     space = Space(layout, tracks)
     legs, badges, marks = [], [], []
-    drops = {
-        index: space.beside(track.anchor, _DROP_RADIUS)
-        for index, track in tracks.items()
-        if way.legs[index].dropped
-    }
-    spots = {
-        index: space.beside(Box(*drops[index], 0, 0) if index in drops else track.anchor, 12)
-        for index, track in tracks.items()
-    }
+    drops: dict[int, Point] = {}
+    spots: dict[int, Point] = {}
     for index, track in tracks.items():
-        leg, state = way.legs[index], _state(index, step)
+        leg, state, anchor = way.legs[index], _state(index, step), track.anchor
+        if leg.dropped:
+            x, y = drops[index] = space.beside(anchor, _DROP_RADIUS)
+            anchor = Box(x - _DROP_RADIUS, y - _DROP_RADIUS, 2 * _DROP_RADIUS, 2 * _DROP_RADIUS)
+        spots[index] = space.beside(anchor, _BADGE_RADIUS + 1)
         legs.append(_leg(leg, track, state))
-        badges.append(_badge(leg, index, spots[index], state))
+        badges.append(badge(leg, index, spots[index], state))
     for index, spot in drops.items():
-        is_first = index == min(drops)
-        cause = way.cause or way.legs[index].summary
-        note = _note("Dropped:", cause, spot, space) if is_first else None
+        leg = way.legs[index]
+        lead = "Failed:" if leg.is_at_client else "Dropped:"
+        # A failed lookup is followed by the way of its lost query.
+        note = _note(lead, way.cause or leg.summary, spot, space) if index == max(drops) else None
         marks.append(element("g", note, _stop_sign(spot), class_="probe-drop"))
     if step is not None and step in spots and step not in drops:
         leg = way.legs[step]
@@ -114,13 +112,14 @@ def _arrow(line: Sequence[Point], size: float) -> Iterator[Element]:
         yield _polygon(corners, "probe-arrow")
 
 
-def _badge(leg: Leg, index: int, spot: Point, state: str) -> Element:
+def badge(leg: Leg, index: int, spot: Point, state: str = "") -> Element:
+    """Return the number of a stage; it is square, unlike the number of a finding."""
     x, y = spot
     radius = _CURRENT_RADIUS if state == "current" else _BADGE_RADIUS
     return element(
         "g",
         element("title", f"{index + 1}. {leg.kind}: {leg.summary}"),
-        element("circle", cx=x, cy=y, r=radius),
+        element("rect", x=x - radius, y=y - radius, width=2 * radius, height=2 * radius, rx=6),
         element("text", str(index + 1), x=x, y=y + radius * 0.41),
         class_=" ".join(filter(None, ("probe-badge", state, "dropped" if leg.dropped else ""))),
         data_step=str(index),

@@ -101,6 +101,8 @@ class _Pen:
             return layout.boxes[stop.pod]
         if not layout.parts.get(name):
             return layout.find(name)
+        if stop.is_veth and "bridge" in layout.parts[name]:
+            return layout.parts[name]["bridge"][1]
         return layout.device(stop.machine, stop.device) if stop.device else None
 
     def _wire(self, machine: str, arrival: Box | None, shift: float) -> list[Point]:
@@ -180,12 +182,15 @@ class Space:
         size = 2 * radius
         columns = (anchor.x - radius, anchor.right + radius, anchor.x, anchor.right, anchor.cx)
         columns += (anchor.x - radius - size, anchor.right + radius + size, anchor.cx - size)
+        columns += (anchor.cx + size,)
         rows = (anchor.cy, anchor.y - radius, anchor.bottom + radius)
         spots = [Box(x - radius, y - radius, size, size) for y in rows for x in columns]
         if not anchor.w and not any(_shared(spots[2], box) for box in self._marks()):
             spots = spots[2:3]
         else:
-            spots.sort(key=lambda spot: math.dist((spot.cx, spot.cy), (anchor.cx, anchor.cy)))
+            # Several numbers below a wide box read from left to right.
+            best = anchor.cx - (size if anchor.w > 4 * size else 0), anchor.cy + 1
+            spots.sort(key=lambda spot: math.dist((spot.cx, spot.cy), best))
         box = self._reserve(spots, anchor, 1.0)
         return box.cx, box.cy
 
@@ -196,7 +201,7 @@ class Space:
         point = Box(*spot, 0, 0)
         boxes = [Box(x, y, width, height) for y in rows for x in columns]
         nearest = sorted(boxes, key=lambda box: _gap(box, point))[:400]
-        return self._reserve(nearest, point, 3.0)
+        return self._reserve(nearest, point, 8.0)
 
     def _marks(self) -> Iterator[Box]:
         return (box for box, cost in self._taken if cost == _COVERS_MARK)

@@ -10,13 +10,14 @@ from podwire.emulator.cluster.diagnosis.core.path import service_of
 from podwire.emulator.cluster.map.core.snapshot import key
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Container, Iterator, Mapping
 
     from podwire.emulator.cluster.diagnosis.core.evidence import Evidence, Object
     from podwire.emulator.cluster.diagnosis.core.path import Stage
     from podwire.emulator.cluster.diagnosis.traced import Traced
 
-_DEVICE_EVENTS: Final = ("receive", "conntrack", "transmit", "encap", "decap")
+_DEVICE_EVENTS: Final = ("receive", "conntrack", "neigh", "transmit", "encap", "decap")
+_VETH_EVENTS: Final = ("receive", "route", "transmit")
 
 
 class Stop(NamedTuple):
@@ -25,6 +26,8 @@ class Stop(NamedTuple):
     machine: str
     pod: str = ""
     device: str = ""
+    # Whether the device is the machine's end of a pod's veth pair.
+    is_veth: bool = False
 
 
 class Leg(NamedTuple):
@@ -72,11 +75,18 @@ def way_of(traced: Traced) -> Way:
         for address, pod in evidence.pods_by_address.items()
         if (owner := evidence.owners.get(address))
     }
+    veths = {
+        (name, device["name"])
+        for name, node in evidence.nodes.items()
+        for namespace in node["namespaces"]
+        for device in namespace["devices"]
+        if namespace["name"] == ROOT and device["kind"] == "veth"
+    }
     start = Stop(client.node, key("pod", client.pod, client.namespace) if client.pod else "")
     legs = []
     for stage in traced.path:
         is_at_client = stage["before"] is None
-        stops = [start] if is_at_client else [*_stops(stage, pods)] or [Stop(stage["node"])]
+        stops = [start] if is_at_client else [*_stops(stage, pods, veths)] or [Stop(stage["node"])]
         if stage["kind"] == "send":
             stops.insert(0, start)
         distinct = tuple(stop for stop, _ in itertools.groupby(stops))
@@ -86,10 +96,12 @@ def way_of(traced: Traced) -> Way:
     return Way(tuple(legs), _target(traced), traced.cause)
 
 
-def _stops(stage: Stage, pods: Mapping[tuple[str, str], str]) -> Iterator[Stop]:
+def _stops(stage: Stage, pods: Mapping[tuple[str, str], str], veths: Container[tuple[str, str]]) -> Iterator[Stop]:
     for step in stage["steps"]:
         if step["netns"] != ROOT:
             yield Stop(step["node"], pods.get((step["node"], step["netns"]), ""))
+        elif (step["node"], step["device"]) in veths and step["event"] in _VETH_EVENTS:
+            yield Stop(step["node"], device=step["device"], is_veth=True)
         elif step["event"] in _DEVICE_EVENTS:
             yield Stop(step["node"], device=step["device"])
         else:
