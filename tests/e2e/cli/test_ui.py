@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import shlex
 import signal
 from typing import TYPE_CHECKING
@@ -99,6 +100,20 @@ def test_the_api_server_streams_the_map_read_only(cluster: Podwire) -> None:
     assert "machine/node-2" in json.dumps(frame["scene"])
     done = cluster.kubectl("get", "--raw", "/podwire/map?probe=1", check=False)
     assert "only under 'podwire ui'" in done.err
+
+
+def test_a_process_that_was_stopped_by_hand_is_a_finding(ui: Ui, cluster: Podwire) -> None:
+    pid = json.loads(cluster.podwire("status", "-o", "json").out)["nodes"][2]["pid"]
+    with ui.open("GET", "/podwire/map") as stream:
+        frames = (json.loads(line) for line in stream if line.strip())
+        next(frames)
+        os.kill(pid, signal.SIGSTOP)
+        try:
+            frame = next(each for each in frames if "node-2 does not" in str(each["findings"]))
+        finally:
+            os.kill(pid, signal.SIGCONT)
+        assert frame["findings"][0]["key"] == "machine/node-2"
+        next(each for each in frames if "Ended: node-2 does not" in str(each["events"]))
 
 
 def test_an_action_and_a_probe_equal_their_commands(ui: Ui, cluster: Podwire) -> None:

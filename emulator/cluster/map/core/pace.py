@@ -8,10 +8,10 @@ from typing import Final
 MIN_INTERVAL_S: Final = 0.4
 MAX_INTERVAL_S: Final = 30.0
 # The share of one core for the nodes' responses, and again for the diagnosis and the frames.
-CPU_SHARE: Final = 0.2
+CPU_SHARE: Final = 0.3
 # The CPU time of one machine's response: a fixed part, and a part for each of its peers.
-_RESPONSE_S: Final = 0.002
-_PER_PEER_S: Final = 0.00002
+_RESPONSE_S: Final = 0.003
+_PER_PEER_S: Final = 0.00004
 # Between the polls of a large cluster, its status is checked this often for injected faults.
 STATUS_INTERVAL_S: Final = 0.8
 # With more machines, polls ask for brief states.
@@ -31,9 +31,9 @@ def interval_s(machines: int, own_cost_s: float) -> float:
 
 def patience_s(machines: int) -> float:
     """Return how long a poll waits for responses; later ones count for the next poll."""
-    return 0.15 + 3 * responses_s(machines)
+    return 0.15 + 2 * responses_s(machines)
 
 
 def silent_after_s(machines: int) -> float:
     """Return the time without a response after which a process that is not stopped is stuck."""
-    return 2.0 + 10 * responses_s(machines)
+    return 2.0 + 5 * responses_s(machines)

@@ -107,7 +107,7 @@ class Traffic:
                 if (
                     each["packets"]
                     and names.is_counted_on(machine, each)
-                    and not names.is_probe(each)
+                    and not names.is_routine(each)
                 ):
                     found = counts.setdefault(ident, [0, 0, 0])
                     found[:2] = found[0] + each["packets"], found[1] + each["bytes"]
@@ -178,8 +178,11 @@ class _Names:
         ends = self._key(each["client"]), self._key(each["server"])
         return *ends, service, each["protocol"], each["port"]
 
-    def is_probe(self, each: Conversation) -> bool:
-        """Whether it is a kubelet's check of a pod, which would clutter an idle cluster."""
+    def is_routine(self, each: Conversation) -> bool:
+        """Whether it is the control plane's scrape of a node, or a kubelet's check of a pod."""
+        client = self._evidence.topology.by_name.get(self._machines.get(each["client"], ""))
+        if client is not None and client.kind == "server" and each["server"] in self._machines:
+            return True
         pod = self._evidence.pods_by_address.get(each["address"])
         if pod is None or self._key(each["client"]) != key("machine", self._home(each["address"])):
             return False
