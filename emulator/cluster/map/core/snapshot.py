@@ -22,7 +22,7 @@ def key(kind: str, name: str, namespace: str = "") -> str:
 
 
 class Flow(NamedTuple):
-    """Recent traffic from a client to a server, by their keys; ``service`` is "" if it is direct."""
+    """Recent traffic from a client to a server, by their keys; ``service`` is "" if direct."""
 
     client: str
     server: str
