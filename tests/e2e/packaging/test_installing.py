@@ -138,7 +138,8 @@ def test_without_kubectl_the_demo_works_and_up_and_doctor_agree(python: Path, ho
     podwire, name = python.parent / "podwire", f"k{os.getpid()}"
     out = run(podwire, "demo", "--name", name, "--network", "calico", cwd=home, **env)
     assert "The built-in kubectl sees the nodes" in out
-    assert "policies default/knp.default.web-is" in out
+    assert "no rule of default/knp.default.web-is-closed admits it" in out
+    assert "NetworkPolicy web-is-closed isolates" in out
     assert "steps passed" in out
     up = ("up", "--name", name, "--nodes", "1", "--detach", "--fresh", "--with-parent")
     try:
