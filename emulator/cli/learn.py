@@ -6,6 +6,7 @@ import asyncio
 import sys
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.commands import with_name
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cluster.spec.cluster_file import check_cluster_name
 from podwire.emulator.cluster.state.directory import ClusterDirectory
@@ -89,6 +90,7 @@ def _begin(cluster: str, lesson: Lesson, name: str, source: str, *, replace: boo
 
     if replace:
         session.remove(cluster)
+    session.check_vacant(cluster)
     print(f"Preparing cluster {cluster!r} …", file=sys.stderr, flush=True)
     session.start(cluster, lesson, name, source)
     print(text.introduction(lesson, cluster))
@@ -113,7 +115,7 @@ def _hint(cluster: str, current: Progress) -> int:
     if current.hints_shown == len(hints):
         solution = text.learn_command("solution", cluster)
         parts.append(f"That was the last hint; '{solution}' shows a repair.")
-    print(text.for_cluster("\n\n".join(parts), cluster))
+    print(with_name("\n\n".join(parts), cluster))
     return 0
 
 
@@ -132,7 +134,7 @@ def _check(cluster: str, current: Progress) -> int:
     if not current.is_solved:
         print(f"\nNot solved yet. For a hint, run '{text.learn_command('hint', cluster)}'.")
         return 1
-    print(f"\nSolved.\n\n{text.for_cluster(lesson.explanation, cluster)}\n")
+    print(f"\nSolved.\n\n{with_name(lesson.explanation, cluster)}\n")
     if current.name in catalog.NAMES[:-1]:
         following = catalog.NAMES[catalog.NAMES.index(current.name) + 1]
         print(f"Next lesson: {text.learn_command(following, cluster)}")

@@ -15,6 +15,7 @@ import sys
 from typing import Final, NoReturn, Protocol, TextIO, cast
 
 from podwire.agents import networks
+from podwire.emulator.base.commands import for_cluster
 from podwire.emulator.base.cpython.tuning import check_variable
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.interrupts import interrupts_deferred
@@ -216,7 +217,12 @@ def _run(arguments: list[str]) -> int:
     if chosen != "doctor":  # which reports it among its findings
         check_variable()
     args.command_line = arguments
-    return subcommand.run(args)
+    try:
+        return subcommand.run(args)
+    except PodwireError as error:
+        if getattr(args, "selects_cluster", False) and error.args == (str(error),):
+            error.args = (for_cluster(str(error), args.name),)
+        raise
 
 
 def _explain_unknown(name: str, arguments: list[str]) -> str:

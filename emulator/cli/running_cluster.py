@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from podwire.emulator.base.commands import for_cluster
 from podwire.emulator.cluster.client import status
 
 if TYPE_CHECKING:
@@ -19,6 +20,12 @@ T = TypeVar("T")
 def add_name_option(parser: argparse.ArgumentParser) -> None:
     """Add ``--name``, which selects the cluster."""
     parser.add_argument("--name", default="podwire", help="name of the cluster (default: podwire)")
+    parser.set_defaults(selects_cluster=True)
+
+
+def show(args: argparse.Namespace, text: str) -> None:
+    """Print a text whose suggested commands must act on the cluster that was named."""
+    print(for_cluster(text, args.name))
 
 
 async def fetch_status(args: argparse.Namespace) -> ClusterStatus:

@@ -8,7 +8,7 @@ from dataclasses import asdict
 from typing import TYPE_CHECKING
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async
+from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async, show
 from podwire.emulator.cluster.client.faults import injector_of
 from podwire.emulator.cluster.diagnosis.matrix import trace_matrix
 from podwire.emulator.cluster.diagnosis.probing import DEFAULT_TIMEOUT_S, PATIENT_TIMEOUT_S
@@ -120,7 +120,8 @@ async def _run(args: argparse.Namespace) -> int:
             matrix = await trace_matrix(
                 api, status, namespace=args.namespace, nodes=args.nodes, timeout_s=args.timeout
             )
-            print(json.dumps({**asdict(matrix), "ok": matrix.ok}, indent=2) if is_json else matrix)
+            document = {**asdict(matrix), "ok": matrix.ok}
+            show(args, json.dumps(document, indent=2) if is_json else str(matrix))
             return 0 if matrix.ok else 1
         traced = await trace(
             api,
@@ -139,5 +140,5 @@ async def _run(args: argparse.Namespace) -> int:
             trace_files.write(files, traced, snapshot)
     finally:
         text = traced.text(verbose=args.verbose)
-        print(json.dumps(traced.to_json(), indent=2) if is_json else text)
+        show(args, json.dumps(traced.to_json(), indent=2) if is_json else text)
     return 0 if traced.delivered else 1

@@ -59,7 +59,9 @@ def _problem(check: Check, done: Completed) -> str:
     if done.exit_code == check.exit_code:
         if check.output in done.stdout:
             return ""
-        return f"unexpected output: {_last_line(done.stdout) or 'none'}"
+        if last := _last_line(done.stdout):
+            return f"unexpected output: {last}"
+        return f"no output, but {check.output!r} is expected"
     if done.exit_code == 0:
         return "the attempt succeeded, but it must fail"
     return _last_line(done.stderr) or f"the test failed with exit code {done.exit_code}"

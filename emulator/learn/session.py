@@ -27,13 +27,17 @@ class _Running(Processes):
         self._initial = await fetch_status(self._name)
 
 
-def start(cluster: str, lesson: Lesson, name: str, source: str) -> None:
-    """Start a new cluster and break it; a failure or an interrupt removes it again."""
+def check_vacant(cluster: str) -> None:
+    """Raise UsageError if a cluster of that name exists."""
     if own_entries(cluster_directory(cluster)):
         raise UsageError(
             f"cluster {cluster!r} exists and does not belong to a lesson; choose another name "
             "with --name"
         )
+
+
+def start(cluster: str, lesson: Lesson, name: str, source: str) -> None:
+    """Start a new cluster and break it; a failure or an interrupt removes it again."""
     with tempfile.NamedTemporaryFile("w", prefix="podwire-lesson-", suffix=".yaml") as file:
         file.write(lesson.cluster)
         file.flush()

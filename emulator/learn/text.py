@@ -7,6 +7,7 @@ import shlex
 import textwrap
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.commands import with_name
 from podwire.emulator.learn.lesson import Apply
 
 if TYPE_CHECKING:
@@ -16,23 +17,12 @@ if TYPE_CHECKING:
     from podwire.emulator.learn.lesson import Lesson, Step
 
 DEFAULT_CLUSTER: Final = "lesson"
-# Without --name, these would act on the learner's default cluster.
-_CLUSTER_COMMAND: Final = re.compile(
-    r"\bpodwire (exec|shell|trace|diagnose|status|logs|capture|env|kubeconfig|kubectl|calicoctl|ui"
-    r"|cut|impair|crash|poweroff|hang|slow|incident|heal|join|stop|start|down|nodes \w+)\b"
-    r"(?! --name)"
-)
 _PLAIN_COMMAND: Final = re.compile(r"[\w./:,@%+-]+( [\w./:=,@%+ -]*)?")
 
 
 def learn_command(action: str, cluster: str) -> str:
     """The command line of an action of ``podwire learn``."""
     return f"podwire learn {action}" + ("" if cluster == DEFAULT_CLUSTER else f" --name {cluster}")
-
-
-def for_cluster(text: str, cluster: str) -> str:
-    """Add ``--name`` to the podwire commands in a lesson's text."""
-    return _CLUSTER_COMMAND.sub(rf"\g<0> --name {cluster}", text)
 
 
 def introduction(lesson: Lesson, cluster: str) -> str:
@@ -47,7 +37,7 @@ def introduction(lesson: Lesson, cluster: str) -> str:
         _section("Look around (without kubectl, use 'podwire kubectl')", look.strip()),
         _section("Check your repair, get a hint, or remove the cluster", actions),
     )
-    return for_cluster("\n\n".join(filter(None, parts)), cluster)
+    return with_name("\n\n".join(filter(None, parts)), cluster)
 
 
 def outcome(results: Sequence[Result]) -> str:

@@ -20,6 +20,7 @@ import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NoReturn
 
+from podwire.emulator.base.commands import DEFAULT_CLUSTER, for_cluster
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.state.switches import short_address
 from podwire.emulator.cluster.supervisor.slowness import MIN_RUN_S, RUNS_FOR
@@ -155,7 +156,8 @@ class FaultSwitch:
             if fault is None:  # healed already
                 _send(client, self._state())
                 return
-            self._log.warning("%s", fault.with_remedy())
+            cluster = DEFAULT_CLUSTER if self._directory is None else self._directory.name
+            self._log.warning("%s", for_cluster(fault.with_remedy(), cluster))
             if fault.kind == CRASH:
                 self._kill_children()
                 self._close_sockets(client)

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.go_duration import parse_duration_s
-from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async
+from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async, show
 from podwire.emulator.cluster.client.faults import injector_of
 from podwire.emulator.net.faults import SLOW
 
@@ -54,5 +54,5 @@ async def _run(args: argparse.Namespace) -> int:
     for faults in plans:
         await injector.add(faults, replace=True)
         for fault in faults:
-            print(fault.with_remedy())
+            show(args, fault.with_remedy())
     return 0

@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from typing import TYPE_CHECKING
 
-from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async
+from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async, show
 from podwire.emulator.cluster.client.faults import injector_of
 from podwire.emulator.net.faults import INCIDENTS
 
@@ -49,7 +49,7 @@ async def _run(args: argparse.Namespace) -> int:
     for fault in faults:
         print(fault)
     name = args.incident
-    print(f"a node can now lose {INCIDENTS[name]}; 'podwire heal {name}' ends the incident")
+    show(args, f"a node can now lose {INCIDENTS[name]}; 'podwire heal {name}' ends the incident")
     for warning in await injector.incident_warnings(faults):
         print(f"warning: {warning}", file=sys.stderr)
     return 0

@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from typing import TYPE_CHECKING
 
-from podwire.emulator.cli.running_cluster import add_name_option, fetch_status
+from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, show
 from podwire.emulator.cluster.client.faults import injector_of
 
 if TYPE_CHECKING:
@@ -56,5 +56,5 @@ async def inject(args: argparse.Namespace, impairment: Impairment) -> int:
     )
     for old in await injector.add([fault], replace=True):
         print(f"podwire: replaced the earlier fault: {old}", file=sys.stderr)
-    print(f"{fault}; 'podwire heal' restores the link")
+    show(args, f"{fault}; 'podwire heal' restores the link")
     return 0

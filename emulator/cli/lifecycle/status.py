@@ -12,6 +12,7 @@ import json
 import sys
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.commands import for_cluster
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cli.lifecycle.bgp_sessions import add_bgp_sessions, bgp_lines
 from podwire.emulator.cli.lifecycle.health import check_etcd_writes, check_health, disk_faults
@@ -156,7 +157,7 @@ def _print_table(status: ClusterStatus, components: list[ComponentStatus]) -> No
     ]
     faults += status["faults"]
     if faults:
-        print("\n" + "\n".join(faults))
+        print(for_cluster("\n" + "\n".join(faults), status["name"]))
     print(f"\nkubeconfig: {status['kubeconfig']}")
     for service in sorted({entry.get("dns_service") or DNS_SERVICE for entry in components}):
         if service != DNS_SERVICE:

@@ -143,7 +143,7 @@ def test_roles_fail_and_recover_in_their_terminals(terminals: Terminals) -> None
         assert podwire.node("node-0", *ping, check=False).code == 1
         assert f"(podwire {fault})" in terminals.screen("node-1").read_text()
         assert (
-            "'podwire heal node-1' restores it"
+            f"'podwire heal --name {podwire.name} node-1' restores it"
             in podwire.podwire("crash", "node-1", check=False).err
         )
         assert podwire.podwire("heal").out == "healed: node-1\n"

@@ -76,6 +76,10 @@ def session(cluster: Podwire, ip: str) -> str:
     return next(line for line in shown.splitlines() if f" {ip} " in line)
 
 
+def heal(cluster: Podwire) -> str:
+    return f"podwire heal --name {cluster.name}"
+
+
 def pings(cluster: Podwire, source: str, ip: str) -> bool:
     ping = cluster.node(source, "ping", "-c1", "-W1", ip, check=False)
     return " 0% packet loss" in ping.out
@@ -85,9 +89,9 @@ def test_a_cut_link_loses_packets_until_it_is_healed(cluster: Podwire) -> None:
     other = node(cluster, "node-1")["ip"]
     assert pings(cluster, "node-0", other)
     said = cluster.podwire("cut", "node-0", "node-1").out
-    assert said == "node-0 ↔ node-1 is cut; 'podwire heal' restores the link\n"
+    assert said == f"node-0 ↔ node-1 is cut; '{heal(cluster)}' restores the link\n"
     assert not pings(cluster, "node-0", other)
-    assert "\nnode-0 ↔ node-1 is cut (podwire heal)\n" in cluster.podwire("status").out
+    assert f"\nnode-0 ↔ node-1 is cut ({heal(cluster)})\n" in cluster.podwire("status").out
     cuts = [(cut["machines"], cut["others"]) for cut in cluster.status()["cuts"]]
     assert cuts == [(["node-2"], []), (["node-0"], ["node-1"])]
     trace = cluster.podwire("trace", "node-0", "node-1", check=False)
@@ -143,14 +147,14 @@ def test_bad_input_breaks_nothing(cluster: Podwire, argv: tuple[str, ...], said:
 
 def test_programs_and_slow_machines_are_shown_until_they_are_healed(cluster: Podwire) -> None:
     said = cluster.podwire("crash", "node-0/kube-proxy").out
-    assert said == "node-0/kube-proxy is down; 'podwire heal node-0/kube-proxy' restores it\n"
+    assert said == f"node-0/kube-proxy is down; '{heal(cluster)} node-0/kube-proxy' restores it\n"
     said = cluster.podwire("slow", "--delay", "100ms", "node-1", "etcd").out
     slow = "is slow: it pauses for 0.1 s at a time (podwire slow)"
     assert said.splitlines() == [
-        f"{name} {slow}; 'podwire heal {name}' restores it" for name in ("node-1", "etcd")
+        f"{name} {slow}; '{heal(cluster)} {name}' restores it" for name in ("node-1", "etcd")
     ]
     shown = cluster.podwire("status").out
-    assert "\nnode-0/kube-proxy is down (podwire heal)\n" in shown
+    assert f"\nnode-0/kube-proxy is down ({heal(cluster)})\n" in shown
     assert all(f"\n{line}\n" in shown for line in said.splitlines())
     assert cluster.node("node-1", "hostname").out == "node-1\n"
     again = cluster.podwire("slow", "etcd", check=False)
@@ -166,7 +170,7 @@ def test_a_crash_ends_bgp_at_once_and_lasts_until_it_is_healed(cluster: Podwire)
     wait_for("BGP is up", lambda: "Established" in session(cluster, crashed["ip"]))
     cluster.podwire("crash", "node-1")
     wait_for("BGP is down", lambda: "Established" not in session(cluster, crashed["ip"]), 5)
-    why = "node-1 has crashed (podwire crash); 'podwire heal node-1' restores it"
+    why = f"node-1 has crashed (podwire crash); '{heal(cluster)} node-1' restores it"
     assert f"\n{why}\n" in cluster.podwire("status").out
     command = cluster.node("node-1", "hostname", check=False)
     assert (command.code, command.err) == (1, f"podwire: {why}\n")
@@ -185,7 +189,7 @@ def test_a_frozen_node_goes_on_and_one_without_power_starts_again(cluster: Podwi
     trace = cluster.podwire("trace", "node-0", "node-1", check=False)
     cause, remedy = trace.out.splitlines()[-2:]
     assert cause.startswith("Cause:  node-1 ")
-    assert "podwire heal node-1" in remedy
+    assert f"{heal(cluster)} node-1" in remedy
     cluster.podwire("heal", "node-1")
     assert node(cluster, "node-1")["pid"] == before["pid"]
     wait_for("node-1 answers", lambda: pings(cluster, "node-0", before["ip"]))
@@ -199,7 +203,7 @@ def test_a_frozen_node_goes_on_and_one_without_power_starts_again(cluster: Podwi
     wait_for("node-1 answers", lambda: pings(cluster, "node-0", before["ip"]))
     # Nobody waits for what cannot be.
     cluster.podwire("hang", "controlplane")
-    why = "controlplane hangs (podwire hang); 'podwire heal controlplane' restores it"
+    why = f"controlplane hangs (podwire hang); '{heal(cluster)} controlplane' restores it"
     assert cluster.podwire("cut", "far", "node-1", check=False).err == f"podwire: {why}\n"
     assert "response: echo reply" in cluster.podwire("trace", "node-0", "node-1").out
     cluster.podwire("crash", "node-1")
