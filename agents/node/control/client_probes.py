@@ -23,6 +23,9 @@ if TYPE_CHECKING:
     from podwire.emulator.userland.dns.core.message import Reply
     from podwire.emulator.userland.dns.resolver import Resolver
 
+# How much of a response is read, and for how long; a stream never ends.
+MAX_BODY_BYTES: Final = 256 * 1024
+BODY_TIMEOUT_S: Final = 0.5
 _STATUS_LINE: Final = re.compile(rb"HTTP/\d(?:\.\d)? (\d{3})([ -~]{0,64})")
 
 
@@ -96,13 +99,15 @@ async def request(
         if insecure:
             context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     try:
-        async with asyncio.timeout(timeout_s):
+        async with asyncio.timeout(timeout_s) as deadline:
             reader, writer = await network.open_connection(
                 *address, ssl=context, server_hostname=server_name or None
             )
             with contextlib.closing(writer):
                 writer.write(head)
                 line = await reader.readline()
+                deadline.reschedule(None)
+                is_reset = _STATUS_LINE.match(line) is not None and await _is_reset(reader)
     except TimeoutError:
         return _failure("timeout", f"no HTTP response within {timeout_s:g} s")
     except ssl.SSLCertVerificationError as error:
@@ -116,14 +121,31 @@ async def request(
         reason = os.strerror(error.errno) if error.errno else "the server closed the connection"
         return _failure("tls-error" if context else "http-error", f"no HTTP response: {reason}")
     except ValueError:  # the line is too long
-        line = b"?"
+        line, is_reset = b"?", False
     found = _STATUS_LINE.match(line)
     if found is None:
         reason = "the reply is not HTTP" if line else "the server closed the connection"
         return _failure("http-error", f"no HTTP response: {reason}")
     status = int(found[1])
     text = f"response: HTTP {status}{found[2].decode().rstrip()}"
+    if is_reset and status < 500:
+        return _failure("http-error", f"{text}, but the connection is reset during the transfer")
     return {"result": "http-error" if status >= 500 else "ok", "text": text, "status": status}
+
+
+async def _is_reset(reader: asyncio.StreamReader) -> bool:
+    """Read the start of a response, and return whether a reset ends it before its stated length."""
+    data = b""
+    try:
+        async with asyncio.timeout(BODY_TIMEOUT_S):
+            while len(data) < MAX_BODY_BYTES and (more := await reader.read(MAX_BODY_BYTES)):
+                data += more
+    except OSError as error:  # includes the timeout
+        head, _, body = data.partition(b"\r\n\r\n")
+        length = re.search(rb"(?im)^content-length: *(\d{1,18})", head)
+        is_short = length is not None and len(body) < int(length[1])
+        return is_short and isinstance(error, ConnectionResetError)
+    return False
 
 
 def _failure(result: str, text: str) -> RequestOutcome:

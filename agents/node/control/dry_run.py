@@ -14,8 +14,8 @@ from podwire.emulator.net.stack.netfilter.conntrack.connection import (
     Tuple,
 )
 from podwire.emulator.net.stack.netfilter.walk import header_tests
-from podwire.emulator.net.stack.packet import TCP, UDP, Packet
-from podwire.emulator.net.wire import ipv4, tcp, udp
+from podwire.emulator.net.stack.packet import ICMP, TCP, UDP, Packet
+from podwire.emulator.net.wire import icmpv4, ipv4, tcp, udp
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
@@ -34,7 +34,10 @@ _LOOK_AT_ADDRESSES: Final = frozenset(("set", "conntrack", "rpfilter"))
 
 
 class Flow(NamedTuple):
-    """The first packet of a connection, or with ``is_reply`` the first one that comes back."""
+    """The first packet of a connection, or with ``is_reply`` the first one that comes back.
+
+    An ICMP packet is the error "fragmentation needed".
+    """
 
     chains: tuple[str, ...]
     proto: int
@@ -89,6 +92,11 @@ class DryRun:
         self._tests: dict[int, _Tests] = {}
         # The address tests that the last walk depended on, with their devices.
         self._decisive: list[tuple[tuple[Predicate, ...], str, str]] = []
+
+    @property
+    def depends_on_addresses(self) -> bool:
+        """Whether the last verdict could be different for other addresses."""
+        return bool(self._decisive)
 
     def verdict(self, flow: Flow) -> Verdict | None:
         """Return what drops the flow's packet; None if it passes."""
@@ -188,6 +196,8 @@ def _packet(flow: Flow) -> Packet:
         payload = tcp.Tcp(flow.sport, flow.dport, 0, 0, flags, 0).emit(flow.src, flow.dst)
     elif flow.proto == UDP:
         payload = udp.build(flow.src, flow.dst, flow.sport, flow.dport, b"")
+    elif flow.proto == ICMP:
+        payload = icmpv4.error(icmpv4.UNREACHABLE, icmpv4.FRAG_NEEDED, b"").emit()
     packet = Packet(ipv4.build(flow.src, flow.dst, flow.proto, payload), in_dev=flow.in_dev)
     packet.ct_reply = flow.is_reply
     return packet

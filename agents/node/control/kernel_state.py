@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from podwire.agents.node.control.anomalies import anomalies
+from podwire.agents.node.control.filtered import filtered
 from podwire.emulator.net.addr import format_ip, format_mac
 from podwire.emulator.net.stack.sock.tcp_state import State
 
@@ -37,6 +39,8 @@ def namespace_state(ns: NetNs) -> NamespaceState:
         "sysctls": dict(ns.sysctl),
         "conntrack_count": len(ns.netfilter.conntrack),
         "conntrack_max": ns.netfilter.conntrack.limit,
+        "anomalies": anomalies(ns),
+        "filtered": filtered(ns),
     }
 
 
@@ -53,6 +57,8 @@ def brief_state(ns: NetNs) -> NamespaceState:
         "sysctls": dict(ns.sysctl),
         "conntrack_count": len(ns.netfilter.conntrack),
         "conntrack_max": ns.netfilter.conntrack.limit,
+        "anomalies": [],
+        "filtered": [],
     }
 
 

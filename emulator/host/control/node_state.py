@@ -80,6 +80,32 @@ class Listener(TypedDict):
     port: int
 
 
+class Anomaly(TypedDict):
+    """The latest connection that the kernel harmed in one way; only recent ones are reported."""
+
+    # "dns-race", "snat-race", "nat-exhausted", "vxlan-checksum" or "invalid-reset".
+    kind: str
+    # The addresses before translation.
+    source: str
+    destination: str
+    port: int
+    # The counter of ``conntrack -S`` that shows it, such as "insert_failed=2", or "".
+    counter: str
+    # The NAT rule or the device that is responsible; "" if that is unknown.
+    culprit: str
+
+
+class FilteredTraffic(TypedDict):
+    """Traffic that the firewall of a namespace would drop or reject, whoever the peer is."""
+
+    # "incoming" connections to a pod's ``port``, its "outgoing" ones, or a node's "icmp" errors.
+    kind: str
+    port: int
+    rule: str
+    # A command in the namespace that removes the rule.
+    repair: str
+
+
 class NamespaceState(TypedDict):
     """A network namespace."""
 
@@ -96,6 +122,8 @@ class NamespaceState(TypedDict):
     # The number of conntrack entries, and its limit.
     conntrack_count: int
     conntrack_max: int
+    anomalies: list[Anomaly]
+    filtered: list[FilteredTraffic]
 
 
 class Session(TypedDict):

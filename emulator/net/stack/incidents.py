@@ -43,10 +43,15 @@ class Incidents:
         self.probabilities = probabilities
         # The latest connection whose source was translated without --random-fully.
         self.predictable_port: Connection | None = None
+        # For each bug, the latest connection that it affected, and when.
+        self.affected: dict[str, tuple[Connection, float]] = {}
 
-    def _occurs(self, name: str) -> bool:
+    def _occurs(self, name: str, connection: Connection) -> bool:
         percent = self.probabilities.get(name)
-        return percent is not None and self._ns.kernel.rng.random() * 100 < percent
+        if percent is None or self._ns.kernel.rng.random() * 100 >= percent:
+            return False
+        self.affected[name] = connection, self._ns.kernel.clock()
+        return True
 
     def loses_dns_race(self, connection: Connection, packet: Packet, now: float) -> bool:
         """Decide on a packet of a known connection: the second query of a socket can lose."""
@@ -57,12 +62,12 @@ class Incidents:
             and connection.packets[0] == 1
             and now - (connection.stream_at - UDP_STREAM_AFTER_S) < PARALLEL_S
             and tuple_of(packet) == connection.original
-            and self._occurs(DNS_RACE)
+            and self._occurs(DNS_RACE, connection)
         )
 
     def loses_snat_race(self, connection: Connection) -> bool:
         """Decide on a connection that is about to be confirmed."""
-        return connection is self.predictable_port and self._occurs(SNAT_RACE)
+        return connection is self.predictable_port and self._occurs(SNAT_RACE, connection)
 
     def add_stray_segment(self, connection: Connection, packet: Packet, reply: bool) -> None:
         """Decide on a known connection's packet: a Service's data can bring a stray segment.
@@ -81,7 +86,7 @@ class Incidents:
         if device is None or not reply:
             return
         seq, ack, _, window, length = tcp.window_fields(packet.data, packet.header_len)
-        if length and self._occurs(INVALID_RESET):
+        if length and self._occurs(INVALID_RESET, connection):
             stray = Segment((seq + STRAY_OFFSET) & SEQ_MASK, ack, tcp.ACK, window)
             data = emit_packet(packet.src, packet.dst, packet.sport, packet.dport, 0, stray)
             self._ns.kernel.backlog(device, Skb(device.mac, device.mac, ETHERTYPE_IPV4, data))
@@ -106,7 +111,7 @@ class Incidents:
         if now >= connection.bad_checksum_until and not (
             connection.packets[0] == 1
             and self._ns.is_local(connection.original.src)
-            and self._occurs(VXLAN_CHECKSUM)
+            and self._occurs(VXLAN_CHECKSUM, connection)
         ):
             return False
         timeout_s = self._ns.netfilter.conntrack.timeout(settings.UDP_TIMEOUT)

@@ -2,19 +2,59 @@
 
 from __future__ import annotations
 
-from typing import Any
+import re
+from typing import TYPE_CHECKING, Any
 
 import pytest
 
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.cluster.diagnosis.settling import settled_findings
 from podwire.emulator.learn import catalog, verification
 from podwire.emulator.learn.lesson import parse
 from tests.support.lessons import example_with
 
+if TYPE_CHECKING:
+    from podwire.emulator.learn.exercise import Exercise
+    from podwire.emulator.learn.lesson import Lesson
+
+# What both ``trace`` and ``diagnose`` must say of each lesson's fault.
+CAUSES = {
+    "overlay": "firewall drops flannel's VXLAN",
+    "services": "Service web",
+    "dns": "DNS",
+    "policies": "NetworkPolicy protect-web .*8080",
+    "bgp": "node-1's firewall drops BGP",
+    "gossip": "firewall drops .*gossip",
+    "mtu": "1300 bytes .* flannel.1, and node-1's firewall drops the ICMP error",
+    "conntrack": "conntrack table of node-1 is full",
+}
+
+
+async def check_last_hint(lesson: Lesson, exercise: Exercise, cause: str) -> None:
+    """Do what the last hint suggests on the broken cluster."""
+    machines, api = exercise._machines, exercise._objects.client
+    ((source, target),) = re.findall(r"podwire trace (\S+) (\S+)", lesson.hints[-1])
+    findings, _ = await settled_findings(api, machines.status, machines.transport)
+    traced = await machines.trace(api, "default", source, target, False, False)
+    assert not traced.delivered
+    assert findings, traced.cause
+    for said in (traced.cause, findings[0].cause):
+        assert re.search(cause, said), said
+
 
 @pytest.mark.parametrize("name", catalog.NAMES)
-def test_a_built_in_lesson_fails_until_it_is_solved(name: str) -> None:
+def test_a_built_in_lesson_fails_until_it_is_solved(
+    name: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     lesson, lines = parse(catalog.read_source(name), name), []
+    solve = verification._solve
+
+    async def diagnose_and_solve(lesson: Lesson, exercise: Exercise) -> None:
+        monkeypatch.setattr(verification, "_solve", solve)  # once is enough
+        await check_last_hint(lesson, exercise, CAUSES[name])
+        await solve(lesson, exercise)
+
+    monkeypatch.setattr(verification, "_solve", diagnose_and_solve)
     verification.verify(lesson, lines.append)
     assert lines[1] == "the checks pass after the solution"
     assert len(lines) == 3 + len(lesson.shortcuts)

@@ -5,6 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.cluster.diagnosis.core.datapath.addresses import explain_duplicate
+from podwire.emulator.cluster.diagnosis.core.datapath.anomalies import explain_race, explain_reset
 from podwire.emulator.cluster.diagnosis.core.datapath.checks import check_kernels
 from podwire.emulator.cluster.diagnosis.core.datapath.explain import explain_loss
 from podwire.emulator.cluster.diagnosis.core.dns.clients import check_clients
@@ -17,6 +19,7 @@ from podwire.emulator.cluster.diagnosis.core.policies.ineffective import (
     check_policies,
     explain_not_blocked,
 )
+from podwire.emulator.cluster.diagnosis.core.policies.ports import check_ports
 from podwire.emulator.cluster.diagnosis.core.routing import consequences
 from podwire.emulator.cluster.diagnosis.core.routing.reach import obstacles
 from podwire.emulator.cluster.diagnosis.core.services.checks import check as check_services
@@ -36,6 +39,9 @@ def _explain_lookup(attempt: Attempt, evidence: Evidence) -> Finding | None:
 
 # Each returns the cause of a failed or degraded attempt, or None if it is not in its layer.
 EXPLAINERS: Final[tuple[Callable[[Attempt, Evidence], Finding | None], ...]] = (
+    explain_race,
+    explain_duplicate,
+    explain_reset,
     _explain_lookup,
     explain_drop,
     explain_services,
@@ -50,6 +56,7 @@ CHECKS: Final[tuple[Callable[[Evidence], Iterable[Finding]], ...]] = (
     check_aliases,
     check_services,
     check_policies,
+    check_ports,
     check_kernels,
 )
 

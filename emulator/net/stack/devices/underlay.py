@@ -397,7 +397,7 @@ class Underlay(Device):
         if length > self.mtu and self.up and not skb.gso_size:
             self.rx_dropped += 1
             detail = f"{length} bytes arrived at dev {self.name}, which has mtu {self.mtu}"
-            self.ns.count_drop(Drop(DropReason.TOO_BIG, detail), skb)
+            self.ns.count_drop(Drop(DropReason.TOO_BIG, detail), skb, self.name)
         else:
             self.receive(skb)
 

@@ -4,15 +4,25 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.cluster.diagnosis.core.datapath import devices, links, routes, settings
+from podwire.emulator.cluster.diagnosis.core.datapath import (
+    addresses,
+    anomalies,
+    devices,
+    links,
+    routes,
+    settings,
+)
 from podwire.emulator.cluster.diagnosis.core.datapath.places import is_in, is_node, places
+from podwire.emulator.cluster.diagnosis.core.finding import Depth
+from podwire.emulator.cluster.diagnosis.core.services.objects import listed
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Iterator, Mapping, Sequence
 
     from podwire.emulator.cluster.diagnosis.core.datapath.places import Place
     from podwire.emulator.cluster.diagnosis.core.evidence import Evidence
     from podwire.emulator.cluster.diagnosis.core.finding import Finding
+    from podwire.emulator.host.control.node_state import Device, FilteredTraffic
 
 # The kinds and aspects of the mismatches by which a daemon reports the same fault.
 _MISMATCHES: Final = {
@@ -42,6 +52,7 @@ def check_kernels(evidence: Evidence) -> list[Finding]:
             found.append(devices.detached(place, evidence))
             found.append(devices.hairpin_off(place, evidence) if uses_hairpin else None)
     found += (links.pod_link_finding(active) for active, _ in links.pod_links(evidence))
+    found += addresses.duplicates(evidence).values()
     new = (each for each in found if each and not _is_reported(each, evidence))
     return [*{each.cause: each for each in new}.values()]
 
@@ -65,6 +76,41 @@ def _of_any(place: Place, evidence: Evidence) -> Iterator[Finding | None]:
             yield devices.wrong_neighbour(place, entry, evidence)
     if 0 < state["conntrack_max"] <= state["conntrack_count"]:
         yield settings.conntrack_full(place)
+    yield from (anomalies.describe(place, each, evidence) for each in state["anomalies"])
+    yield from _pod_firewall(place)
+
+
+def _pod_firewall(place: Place) -> Iterator[Finding]:
+    by_rule: dict[str, list[FilteredTraffic]] = {}
+    for each in () if place.is_machine else place.state["filtered"]:
+        by_rule.setdefault(each["rule"], []).append(each)
+    for rule, group in by_rule.items():
+        ports = [each["port"] for each in group if each["port"]]
+        traffic = [f"connections to its port{'s' * (len(ports) > 1)} {listed(ports)}"] * bool(ports)
+        traffic += ["its outgoing connections" for each in group if not each["port"]]
+        verb = "rejects" if "-j REJECT" in rule else "drops"
+        cause = f"{place}'s own firewall {verb} {' and '.join(traffic)} by '{rule}'"
+        remedy = f"Accept this traffic, or remove the rule: {place.command(group[0]['repair'])}"
+        yield place.finding("firewall-drop", Depth.FIREWALL, cause, remedy)
+
+
+def _black_hole(place: Place, carriers: Sequence[Device], evidence: Evidence) -> Finding | None:
+    """Describe a node that drops its own reports of a tunnel's MTU below that of its pods."""
+    rule = next((each for each in place.state["filtered"] if each["kind"] == "icmp"), None)
+    needed = max((e["mtu"] for e in place.state["devices"] if e["kind"] == "veth"), default=0)
+    small = [each for each in carriers if each["kind"] != "bridge" and each["mtu"] < needed]
+    if rule is None or not small:
+        return None
+    name, mtu = small[0]["name"], small[0]["mtu"]
+    cause = (
+        f"Packets over {mtu} bytes are dropped at {place}'s {name}, and {place}'s firewall drops "
+        "the ICMP error that reports it, so large transfers hang"
+    )
+    line = f"ip link set {name} mtu {max(needed, devices.usual_mtus(evidence)[name])}"
+    remedy = (
+        f"Raise the MTU: {place.command(line)}; and let ICMP pass: {place.command(rule['repair'])}"
+    )
+    return place.finding("mtu-black-hole", Depth.FIREWALL, cause, remedy)
 
 
 def _of_machine(
@@ -74,6 +120,8 @@ def _of_machine(
     for device in carriers:
         if device["mtu"] != mtus[device["name"]]:
             yield devices.unequal_mtu(place, device, mtus[device["name"]])
+    yield _black_hole(place, carriers, evidence)
+    yield from addresses.filtered_sources(place, evidence)
     if not is_node(evidence, place.node):
         return
     if any(device["kind"] == "veth" for device in place.state["devices"]):

@@ -2,19 +2,25 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
+import re
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.cluster.diagnosis.core.datapath import devices, routes, settings
+from podwire.emulator.cluster.diagnosis.core.datapath import (
+    addresses,
+    anomalies,
+    devices,
+    settings,
+)
 from podwire.emulator.cluster.diagnosis.core.datapath.places import (
     is_node,
     machine_with,
     place_at,
     place_with,
 )
-from podwire.emulator.cluster.diagnosis.core.finding import Depth, Subject
+from podwire.emulator.cluster.diagnosis.core.finding import Depth
 from podwire.emulator.cluster.diagnosis.core.journey import destination_of, place_of
-from podwire.emulator.cluster.diagnosis.core.path import TUNNELS, route_text, rule_text
+from podwire.emulator.cluster.diagnosis.core.path import TUNNELS, rule_text
+from podwire.emulator.net.faults import SNAT_RACE
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -75,6 +81,8 @@ def _traffic(drop: Step, journey: Journey, evidence: Evidence) -> str:
 
 def _firewall(place: Place, drop: Step, journey: Journey, evidence: Evidence) -> Finding | None:
     rule = drop["rule"]
+    if "took the same port" in drop["detail"]:
+        return anomalies.recorded(place, SNAT_RACE, evidence)
     if rule is None or is_managed(rule, evidence):
         return None
     verb = "rejects" if rule["verdict"] == "REJECT" else "drops"
@@ -99,6 +107,8 @@ def _too_big(place: Place, drop: Step, journey: Journey, evidence: Evidence) -> 
     device = next((each for each in candidates if each["mtu"] < length), None)
     limit = drop["mtu"] or (device["mtu"] if device else 0)
     where = f"{place}'s {device['name']}" if device else f"a route of {place}"
+    if not limit and (stated := re.search(r"mtu (\d+)", drop["detail"])):
+        limit, where = int(stated[1]), f"a link of {place}"
     cause = f"Packets over {limit} bytes are dropped at {where}"
     remedy = "Make the MTUs on the path equal"
     if device is not None:
@@ -116,18 +126,10 @@ def _too_big(place: Place, drop: Step, journey: Journey, evidence: Evidence) -> 
 
 
 def _martian(place: Place, drop: Step, _: Journey, evidence: Evidence) -> Finding | None:
-    source, device = (drop["outer"] or drop["header"])["src"], drop["device"]
-    owner = place_with(evidence, source)
     if not drop["detail"].startswith("martian: reverse path"):
         return None
-    back = routes.routes_to(place, source)
-    way = f"by '{route_text(back[0])}'" if back else "nowhere"
-    cause = (
-        f"rp_filter on {place} drops packets from {owner or source}: they arrive on {device}, but "
-        f"the route back leads {way}"
-    )
-    remedy = f"Correct the route, so that replies leave by {device}: {place.command('ip route')}"
-    return place.finding("rp-filter", Depth.KERNEL, cause, remedy, machine_with(evidence, source))
+    source = (drop["outer"] or drop["header"])["src"]
+    return addresses.reverse_path(place, source, drop["device"], evidence)
 
 
 def _conntrack_full(place: Place, *_: object) -> Finding:
@@ -153,24 +155,16 @@ def broken_link(place: Place, reason: str, step: Step, evidence: Evidence) -> Fi
     return place.finding("link", Depth.LINK, cause, HEAL, "" if peer == place.node else peer)
 
 
-def _bad_checksum(place: Place, drop: Step, journey: Journey, _: Evidence) -> Finding | None:
+def _bad_checksum(_: Place, drop: Step, journey: Journey, evidence: Evidence) -> Finding | None:
     wrapped = [s for s in journey.going(drop["direction"]) if s["event"] == "encap"]
     if not wrapped or drop["outer"] is None or drop["outer"]["tunnel"] != "vxlan":
         return None
-    node, device = wrapped[-1]["node"], wrapped[-1]["device"]
-    cause = (
-        f"{node} sends VXLAN packets with a bad UDP checksum, which {place} drops: checksum "
-        f"offload on {device} fails after NAT"
-    )
-    line = f"podwire exec {node} -- ethtool -K {device} tx-checksum-ip-generic off"
-    finding = place.finding("bad-checksum", Depth.KERNEL, cause, f"Disable the offload: {line}")
-    return replace(finding, node=node, subject=Subject("Machine", node), peer=place.node)
+    sender = place_at(evidence, wrapped[-1]["node"])
+    return anomalies.bad_checksum(sender, wrapped[-1]["device"]) if sender else None
 
 
-def _nat_exhausted(place: Place, drop: Step, *_: object) -> Finding:
-    cause = f"{place} has no free source port to translate a connection to {drop['header']['dst']}"
-    remedy = f"Widen the rule's port range, or free ports: {place.command('conntrack -F')}"
-    return place.finding("nat-exhausted", Depth.KERNEL, cause, remedy)
+def _nat_exhausted(place: Place, _drop: Step, _: Journey, evidence: Evidence) -> Finding | None:
+    return anomalies.recorded(place, anomalies.NAT_EXHAUSTED, evidence)
 
 
 def _no_socket(place: Place, drop: Step, journey: Journey, evidence: Evidence) -> Finding | None:

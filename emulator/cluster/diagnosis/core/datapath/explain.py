@@ -5,7 +5,14 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.cluster.diagnosis.core.datapath import devices, drops, links, routes, tunnels
+from podwire.emulator.cluster.diagnosis.core.datapath import (
+    addresses,
+    devices,
+    drops,
+    links,
+    routes,
+    tunnels,
+)
 from podwire.emulator.cluster.diagnosis.core.datapath.places import (
     is_node,
     machine_with,
@@ -124,6 +131,9 @@ class _Loss:
         if receiver:
             yield devices.detached(receiver, evidence)
         yield self._unanswered_arp()
+        if end["event"] == "neigh" or end["reason"] == "neigh_failed":
+            for place, route, address in self._routed():
+                yield addresses.wrong_link(place, route, address, evidence)
 
     def _routed(self) -> Iterator[tuple[Place, Route, str]]:
         """Yield each route that the packet or its tunnel took, and the address it was for."""

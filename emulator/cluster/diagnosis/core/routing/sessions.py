@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.cluster.diagnosis.core.finding import Depth, Finding, Subject
@@ -30,7 +31,9 @@ def failed_sessions(evidence: Evidence, roots: Sequence[Obstacle]) -> Iterator[O
     failed: dict[str, dict[tuple[str, str], Session]] = {}
     for name, node in evidence.nodes.items():
         for each in node["sessions"]:
-            if not each["up"] and not evidence.starting & {name, each["peer"]}:
+            # A peer that is only configured has no pods to which routes could be missing.
+            is_planned = _is_absent(each, evidence) and not evidence.get("Node", each["peer"])
+            if not (each["up"] or is_planned or evidence.starting & {name, each["peer"]}):
                 pair = name, each["peer"] or each["address"]
                 failed.setdefault(each["protocol"], {})[pair] = each
     for protocol, sessions in failed.items():
@@ -64,7 +67,21 @@ def failed_sessions(evidence: Evidence, roots: Sequence[Obstacle]) -> Iterator[O
                 node=min(near & evidence.nodes.keys(), default=name),
                 peer=min(far) if len(far) == 1 else "",
             )
+            if all(_is_absent(each, evidence) for each in own.values()):
+                peer = session["peer"]
+                finding = replace(
+                    finding,
+                    cause=f"{peer} is not running, so its {protocol} sessions are down.",
+                    remedy=f"Start it with 'podwire node --name {peer}' and its earlier options",
+                )
             yield Obstacle(finding, breaks, near, far)
+
+
+def _is_absent(session: Session, evidence: Evidence) -> bool:
+    """Whether the peer is a node that does not run."""
+    peer, known = session["peer"], evidence.topology.by_name
+    is_node = bool(peer) and session["protocol"] not in _SERVERS and peer not in (API_SERVER, ETCD)
+    return is_node and bool(known) and peer not in known and peer not in evidence.nodes
 
 
 def _down(protocol: str, near: frozenset[str], far: frozenset[str]) -> str:

@@ -82,6 +82,14 @@ def _lifecycle_problem(pod: Object) -> _Problem | None:
     describe = kubectl("describe", pod, "pod")
     if "deletionTimestamp" in pod["metadata"]:
         return "pod-terminating", "is terminating", "Wait for its replacement, or create one"
+    if dig(pod, "status", "reason") == "SysctlForbidden":
+        why = pod["status"].get("message", "").removeprefix("Pod was rejected: ")
+        remedy = (
+            "Remove the sysctl from its securityContext; a privileged init container can set it"
+        )
+        # A workload's rejected pods remain after it has been corrected.
+        kind = "pod-finished" if pod["metadata"].get("ownerReferences") else "pod-rejected"
+        return kind, f"was rejected by the kubelet: {quoted(why)}", remedy
     if has_finished(pod):
         states = [dig(each, "state", "terminated") for each in _statuses(pod)]
         code = max((each["exitCode"] for each in states if each), default=None)

@@ -137,6 +137,8 @@ class ConntrackTable:
         self.statistics = ConntrackStatistics()
         # None unless the node has an injected kernel bug.
         self.incidents: Incidents | None = None
+        # The latest connection for which NAT found no free port, and when.
+        self.without_port: tuple[Connection, float] | None = None
         # Those of ``conntrack -E``.
         self.listeners: list[Callable[[Event, Connection], None]] = []
 
@@ -246,6 +248,7 @@ class ConntrackTable:
             detail = "nf_conntrack: another connection has the same tuple"
             if connection.original not in self._by_tuple:
                 detail = "nf_nat: no free port for this connection in the rule's range"
+                self.without_port = connection, self._clock()
             return Drop(DropReason.NAT_EXHAUSTED, detail)
         if self.incidents is not None and self.incidents.loses_snat_race(connection):
             return self._lose_race("snat-race", "another connection took the same port first")

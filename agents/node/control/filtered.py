@@ -1,0 +1,64 @@
+"""Finds what a firewall blocks for every peer: ``NamespaceState.filtered``."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from podwire.agents.node.control.dry_run import INCOMING, OUTGOING, DryRun, Flow
+from podwire.emulator.net.stack.packet import ICMP, TCP
+from podwire.emulator.net.stack.sock.tcp_state import State
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from podwire.emulator.host.control.node_state import FilteredTraffic
+    from podwire.emulator.net.stack.netfilter.rules import RuleSpec
+    from podwire.emulator.net.stack.netns import NetNs
+
+MAX_PORTS: Final = 32
+_EPHEMERAL: Final = 49152
+# No rule is likely to name this port, so what blocks it blocks connections in general.
+_ANY_PORT: Final = 47811
+
+
+def filtered(ns: NetNs) -> list[FilteredTraffic]:
+    """Evaluate a node's ICMP errors, or a pod's connections."""
+    own = next((each for each in ns.addrs() if each.dev != "lo"), None)
+    if own is None or not ns.netfilter.made_tables:
+        return []
+    run = DryRun(ns.netfilter)
+    found: dict[tuple[str, int], FilteredTraffic] = {}
+    for kind, port, flow in _flows(ns, own.ip, own.dev):
+        if (verdict := run.verdict(flow)) is not None and not run.depends_on_addresses:
+            found.setdefault(
+                (kind, port),
+                {"kind": kind, "port": port, "rule": verdict.text, "repair": verdict.repair},
+            )
+    return [*found.values()]
+
+
+def _rules(ns: NetNs, name: str) -> Iterator[RuleSpec]:
+    table = ns.netfilter.made_tables.get(name)
+    for chain in table.present.values() if table else ():
+        yield from (rule.spec for rule in chain.rules)
+
+
+def _flows(ns: NetNs, ip: int, device: str) -> Iterator[tuple[str, int, Flow]]:
+    peer = ip ^ 1
+    if ns is ns.kernel.root:
+        # With a clamped MSS, TCP does not need the error.
+        if not any(each.jump == "TCPMSS" for each in _rules(ns, "mangle")):
+            yield "icmp", 0, Flow(OUTGOING, ICMP, ip, peer, 0, 0, "", device, True)
+        return
+    ports = {
+        info.local.port
+        for proto, info, _ in ns.sockets.sockets()
+        if proto == "tcp" and info.state is State.LISTEN and info.local.ip in (0, ip)
+    }
+    for port in sorted(ports)[:MAX_PORTS]:
+        yield "incoming", port, Flow(INCOMING, TCP, peer, ip, _EPHEMERAL, port, device)
+        yield "incoming", port, Flow(OUTGOING, TCP, ip, peer, port, _EPHEMERAL, "", device, True)
+    # A firewall that accepts some destination ports is meant to block the others.
+    if not any(each.jump == "ACCEPT" and "--dport" in each.save() for each in _rules(ns, "filter")):
+        yield "outgoing", 0, Flow(OUTGOING, TCP, ip, peer, _EPHEMERAL, _ANY_PORT, "", device)
+        yield "outgoing", 0, Flow(INCOMING, TCP, peer, ip, _ANY_PORT, _EPHEMERAL, device, "", True)
