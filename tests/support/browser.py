@@ -44,6 +44,7 @@ KEY_CODES: Final = {
     "ArrowRight": 39,
     "ArrowDown": 40,
 }
+SHIFT: Final = 8
 START_S: Final = 30.0
 WAIT_S: Final = 60.0
 # Evaluated in the page: resolves to the first value that is true.
@@ -148,7 +149,7 @@ class Page:
         for text in texts:
             await self.until(f"document.body.innerText.includes({json.dumps(text)})")
 
-    async def click(self, selector: str, text: str = "") -> None:
+    async def click(self, selector: str, text: str = "", *, shift: bool = False) -> None:
         """Press the first visible element of these, as a mouse does."""
         find = FIND % (json.dumps(selector), json.dumps(text), json.dumps(text))
         x, y = await self.until(f"""(() => {{
@@ -159,9 +160,8 @@ class Page:
           return [box.x + box.width / 2, box.y + box.height / 2];
         }})()""")
         for kind in ("mousePressed", "mouseReleased"):
-            await self.call(
-                "Input.dispatchMouseEvent", type=kind, x=x, y=y, button="left", clickCount=1
-            )
+            event = {"x": x, "y": y, "button": "left", "modifiers": SHIFT if shift else 0}
+            await self.call("Input.dispatchMouseEvent", type=kind, clickCount=1, **event)
 
     async def type(self, selector: str, text: str) -> None:
         """Replace the text of a field."""

@@ -259,6 +259,8 @@ async def test_everything_can_be_read_in_all_colours_and_widths(page: Page) -> N
 
 
 async def test_the_map_shows_a_cut_link_and_offers_no_actions(page: Page, cluster: Podwire) -> None:
+    # An earlier test leaves it without pods, which is a finding.
+    cluster.kubectl("delete", "service", "web", "--ignore-not-found")
     await open_view(page, "#/network")
     await page.shows("No problems found", "node-2", "podwire ui")
     cluster.podwire("cut", "node-0", "node-1")

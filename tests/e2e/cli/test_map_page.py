@@ -154,9 +154,10 @@ async def test_a_click_partitions_a_link_and_shows_the_command(
     page: Page, cluster: Podwire
 ) -> None:
     command = f"podwire cut --name {cluster.name} node-0 node-1"
-    await page.click(f"{item('machine/node-0')} text", "node-0")
+    await page.click(f"{item('machine/node-1')} text", "node-1")
+    await page.click(f"{item('machine/node-0')} text", "node-0", shift=True)
     await page.shows(command)
-    await page.click(".action button", "Partition from node-1")
+    await page.click(".action button", "Partition")
     assert await page.until(f"{found('[data-outcome=done] code')}.textContent") == command
     await page.until(found(".findings"))
     assert cluster.node("node-0", "ping", "-c1", "-W0.2", "172.17.4.202", check=False).code == 1

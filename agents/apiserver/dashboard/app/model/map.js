@@ -67,6 +67,15 @@ export function streamQuery(query, namespace) {
 /** Returns the name in a key: `web` for `service/default/web`. */
 export const nameOf = (key) => key.slice(key.lastIndexOf("/") + 1);
 
+/** Whether a key is a machine's. */
+export const isMachine = (key) => key.startsWith("machine/");
+
+/** Returns the key of the link between two machines, or "" for other keys. */
+export const linkKey = (one, other) =>
+  one !== other && [one, other].every(isMachine)
+    ? ["link", ...[one, other].map(nameOf).sort()].join("/")
+    : "";
+
 /** Returns a rate with at most three digits and a metric prefix, such as `1.2 k`. */
 export function rate(value) {
   const power = Math.min(3, Math.max(0, Math.floor(Math.log10(value / 0.9995) / 3)));

@@ -2,7 +2,14 @@
 
 import { ALL } from "../api/kinds.js";
 import { MapStream } from "../api/map.js";
-import { LAYERS, announcement, layersOf, streamQuery, toggledLayers } from "../model/map.js";
+import {
+  LAYERS,
+  announcement,
+  layersOf,
+  linkKey,
+  streamQuery,
+  toggledLayers,
+} from "../model/map.js";
 import { h, isShortcut, setText } from "../view/elements.js";
 import { changeQuery, chosenNamespace, currentRoute } from "../view/links.js";
 import { flowsTab } from "../view/network/flows.js";
@@ -30,7 +37,7 @@ class MapPage {
   #clockOffsetS = 0;
 
   #toolbar = toolbarView((layer) => this.#toggle(layer));
-  #scene = sceneView((key, byKeyboard) => this.#choose(key, byKeyboard));
+  #scene = sceneView((key, event) => this.#choose(key, event));
   #outcome = outcomeView();
   #warning = h("p", { class: "map-warning", role: "alert" });
   #announcer = h("p", { class: "unseen", id: "announcer", "aria-live": "polite" });
@@ -85,13 +92,13 @@ class MapPage {
   }
 
   /** Handles a click or Enter on the picture. */
-  #choose(key, byKeyboard) {
-    const { opened, tab } = currentRoute().query;
+  #choose(key, { type, shiftKey }) {
+    const { opened, selected = "", tab } = currentRoute().query;
     if (key.startsWith("group/")) this.#change({ opened: key === opened ? "" : key });
     else if (!key) this.#change({ selected: "", tab: tab === "details" ? "" : tab });
     else {
-      this.#change({ selected: key, tab: "details" });
-      if (byKeyboard) this.#tabs.focus("details");
+      this.#change({ selected: (shiftKey && linkKey(selected, key)) || key, tab: "details" });
+      if (type === "keydown") this.#tabs.focus("details");
     }
   }
 
@@ -102,7 +109,7 @@ class MapPage {
     if (event.key !== "Escape") return;
     const { selected } = currentRoute().query;
     if (selected) {
-      this.#choose("", true);
+      this.#choose("", event);
       this.#scene.focus(selected);
     } else this.#change({ opened: "" });
   }

@@ -4,20 +4,18 @@ import { nameOf, rate } from "../../model/map.js";
 import { tree } from "../patch.js";
 import { nothing, subject } from "./parts.js";
 
+/** @param {import("../../model/map.js").Flow} flow */
+export const hasDrops = (flow) => flow.drops_per_s > 0;
+
 /**
- * Returns the content of the tab.
- *
- * @param {import("../../model/map.js").Frame} frame
+ * @param {import("../../model/map.js").Flow[]} flows
  * @param {import("./parts.js").Controls} controls
- * @param {boolean} onlyDrops
- * @param {(onlyDrops: boolean) => void} onFilter
  */
-export function flowsTab({ flows }, controls, onlyDrops, onFilter) {
+export function flowTable(flows, controls) {
   const end = (key) => subject(controls, key, nameOf(key));
   const identity = (flow) => [flow.client, flow.service, flow.server, flow.protocol, flow.port];
   // Sorted by name, because rows that are sorted by rate would keep changing places.
   const rows = flows
-    .filter(({ drops_per_s }) => !onlyDrops || drops_per_s > 0)
     .map((flow) => ({ ...flow, key: identity(flow).join(" ") }))
     .sort((one, other) => one.key.localeCompare(other.key));
   const row = (flow) =>
@@ -33,7 +31,7 @@ export function flowsTab({ flows }, controls, onlyDrops, onFilter) {
         tree(
           "span",
           { class: "line soft" },
-          [flow.protocol, flow.port, flow.service && `via ${nameOf(flow.service)}`]
+          [flow.protocol.toUpperCase(), flow.port, flow.service && `via ${nameOf(flow.service)}`]
             .filter(Boolean)
             .join(" "),
         ),
@@ -44,13 +42,31 @@ export function flowsTab({ flows }, controls, onlyDrops, onFilter) {
         `${rate(flow.bytes_per_s)}B/s`,
         tree("span", { class: "line soft" }, `${rate(flow.packets_per_s)}pkt/s`),
       ),
-      flow.drops_per_s > 0
+      hasDrops(flow)
         ? tree("td", { class: "number drops" }, `${rate(flow.drops_per_s).trim()}/s`)
         : tree("td", { class: "number soft" }, "0"),
     );
   const head = ["Flow", "Rate", "Drops"].map((title, index) =>
     tree("th", { scope: "col", class: index > 0 && "number" }, title),
   );
+  return tree(
+    "table",
+    { class: "compact flows", "aria-label": "Flows" },
+    tree("thead", {}, tree("tr", {}, ...head)),
+    tree("tbody", {}, ...rows.map(row)),
+  );
+}
+
+/**
+ * Returns the content of the tab.
+ *
+ * @param {import("../../model/map.js").Frame} frame
+ * @param {import("./parts.js").Controls} controls
+ * @param {boolean} onlyDrops
+ * @param {(onlyDrops: boolean) => void} onFilter
+ */
+export function flowsTab({ flows }, controls, onlyDrops, onFilter) {
+  const shown = onlyDrops ? flows.filter(hasDrops) : flows;
   const onchange = ({ target }) => onFilter(target.checked);
   return [
     tree(
@@ -59,13 +75,8 @@ export function flowsTab({ flows }, controls, onlyDrops, onFilter) {
       tree("input", { type: "checkbox", id: "only-drops", checked: onlyDrops, onchange }),
       "Only flows with drops",
     ),
-    rows.length
-      ? tree(
-          "table",
-          { class: "compact flows", "aria-label": "Flows" },
-          tree("thead", {}, tree("tr", {}, ...head)),
-          tree("tbody", {}, ...rows.map(row)),
-        )
+    shown.length
+      ? flowTable(shown, controls)
       : nothing(onlyDrops ? "No flow has drops." : "No recent traffic."),
   ];
 }

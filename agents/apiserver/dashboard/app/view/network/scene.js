@@ -19,21 +19,22 @@ function centre(element) {
 /**
  * Returns the picture and its legend.
  *
- * @param {(key: string, byKeyboard: boolean) => void} onChoose The key is "" for the background.
+ * @param {(key: string, event: UIEvent & {shiftKey: boolean}) => void} onChoose The key is "" for
+ *   the background.
  */
 export function sceneView(onChoose) {
   const keyAt = (target) => target.closest(SELECTABLE)?.dataset.key ?? "";
   const items = () => [...element.querySelectorAll(SELECTABLE)];
   const onkeydown = (event) => {
     if (event.altKey || event.ctrlKey || event.metaKey || isProbeStep(event.target)) return;
-    if (event.key === "Enter" || event.key === " ") onChoose(keyAt(event.target), true);
+    if (event.key === "Enter" || event.key === " ") onChoose(keyAt(event.target), event);
     else if (event.key in DIRECTIONS) {
       const all = items();
       all[nearest(centre(event.target), all.map(centre), DIRECTIONS[event.key])]?.focus();
     } else return;
     event.preventDefault();
   };
-  const onclick = ({ target }) => isProbeStep(target) || onChoose(keyAt(target), false);
+  const onclick = (event) => isProbeStep(event.target) || onChoose(keyAt(event.target), event);
   const element = h("div", { class: "picture", onclick, onkeydown });
   const legend = h("ul", { class: "map-legend", "aria-label": "Legend" });
   return {

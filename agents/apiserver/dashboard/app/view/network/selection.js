@@ -1,5 +1,6 @@
 // The Details tab: the selection's actions and tables.
 
+import { isMachine } from "../../model/map.js";
 import { tree } from "../patch.js";
 import { READ_ONLY, actionRow, nothing, section } from "./parts.js";
 
@@ -47,6 +48,8 @@ export function detailsTab({ details, endpoints, can_act }, controls) {
       probe("source", endpoints.sources, "Probe from here"),
       probe("target", endpoints.targets, "Probe to here"),
     ),
+    isMachine(key) &&
+      tree("p", { class: "soft hint" }, "Shift+click another machine to select the link to it."),
     ...tables.map(tableOf),
   ];
 }

@@ -2,8 +2,11 @@
 
 import { countdown } from "../../model/map.js";
 import { tree } from "../patch.js";
+import { flowTable, hasDrops } from "./flows.js";
 import { READ_ONLY, actionRow, commandLine, nothing, section, subject } from "./parts.js";
 
+// The Flows tab has all of them.
+const MAX_FLOWS = 3;
 const LEVEL_SIGNS = { info: "•", warning: "▲", error: "✕" };
 const CLOCK = new Intl.DateTimeFormat(undefined, { timeStyle: "medium", hourCycle: "h23" });
 
@@ -20,7 +23,9 @@ function remedyOf(text) {
  * @param {import("./parts.js").Controls} controls
  * @param {number} now
  */
-export function statusTab({ findings, timers, faults, events, can_act }, controls, now) {
+export function statusTab(frame, controls, now) {
+  const { findings, timers, faults, events, can_act } = frame;
+  const dropping = frame.flows.filter(hasDrops).slice(0, MAX_FLOWS);
   const finding = ({ kind, key, cause, remedy, effects }, index) =>
     tree(
       "li",
@@ -57,6 +62,7 @@ export function statusTab({ findings, timers, faults, events, can_act }, control
     ),
     timers.length > 0 && section("Running timers", list("timers", timers.map(timer))),
     faults.length > 0 && section("Active faults", list("faults", faults.map(fault))),
+    dropping.length > 0 && section("Flows with drops", flowTable(dropping, controls)),
     section(
       "Events",
       events.length
