@@ -13,7 +13,7 @@ unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: demo test thorough lint types contracts suite suite-parallel suite-serial coverage unit setup \
   torture conformance clients bench bench-quick compiled pure wheel clean wording docs docs-serve generate \
-  python-types dashboard-types
+  python-types dashboard-types screenshots
 
 setup: $(VENV)/.installed
 
@@ -98,6 +98,12 @@ docs-serve: setup
 # The reference pages and the schema in docs/ that come from the code.  A test fails if one is stale.
 generate: setup
 	$(BIN)/python -m docs.tools.generate
+
+# The README's picture of the map, from a real cluster; it needs Chromium.  GALLERY=DIR writes each
+# pod network with 3, 30 and 300 nodes to DIR instead, and NODES="3 30" selects the sizes.
+screenshots: setup
+	$(BIN)/python -m tests.screenshots $(if $(GALLERY),--gallery "$(GALLERY)") \
+	  $(if $(NODES),--nodes $(NODES))
 
 types: python-types dashboard-types
 

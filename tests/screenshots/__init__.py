@@ -1,0 +1,1 @@
+"""Takes screenshots of the map from real clusters: ``make screenshots``."""
