@@ -5,6 +5,7 @@ from __future__ import annotations
 import shlex
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.emulator.base.commands import DEFAULT_CLUSTER
 from podwire.emulator.net.faults import MACHINE, SELECTOR, LinkFault, ProcessFault
 
 if TYPE_CHECKING:
@@ -16,7 +17,6 @@ Json = dict[str, Any]
 # A machine offers a partition from each of this many peers.
 MAX_PEERS: Final = 3
 MAX_FAULTS: Final = 50
-_DEFAULT_CLUSTER: Final = "podwire"
 _STOPS: Final = {"crash": "Crash", "poweroff": "Power off", "hang": "Hang"}
 
 
@@ -28,7 +28,7 @@ def action(label: str, verb: str, *targets: str) -> Json:
 def add_commands(frame: Json, cluster: str) -> None:
     """Give each action of a frame the command that does the same to this cluster."""
     offered = frame["details"]["actions"] if frame["details"] else ()
-    name = () if cluster == _DEFAULT_CLUSTER else ("--name", cluster)
+    name = () if cluster == DEFAULT_CLUSTER else ("--name", cluster)
     for each in (*offered, *(fault["action"] for fault in frame["faults"])):
         request = each["request"]
         each["command"] = shlex.join(("podwire", request["verb"], *name, *request["targets"]))

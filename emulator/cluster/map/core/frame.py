@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.commands import for_cluster
 from podwire.emulator.cluster.diagnosis.core.services import objects
 from podwire.emulator.cluster.map.core import actions
 from podwire.emulator.cluster.map.core.details import details
@@ -64,9 +65,9 @@ def frame_of(seen: Observation, view: View, overlay: Overlay | None = None) -> J
         "findings": [
             {
                 "kind": each.kind,
-                "cause": each.cause,
-                "remedy": each.remedy,
-                "effects": [*each.effects[:MAX_EFFECTS]],
+                "cause": for_cluster(each.cause, seen.cluster),
+                "remedy": for_cluster(each.remedy, seen.cluster),
+                "effects": [for_cluster(text, seen.cluster) for text in each.effects[:MAX_EFFECTS]],
                 "key": finding_key(each),
             }
             for each in snapshot.findings[:MAX_FINDINGS]
@@ -80,10 +81,10 @@ def frame_of(seen: Observation, view: View, overlay: Overlay | None = None) -> J
         ],
         "endpoints": _endpoints(evidence, view.namespace),
         "namespaces": [each["metadata"]["name"] for each in evidence.all("Namespace")],
-        "details": details(snapshot, view.selected, members),
+        "details": details(snapshot, view.selected, seen.cluster, members),
         "faults": actions.faults(evidence.topology),
         "interval_s": seen.interval_s,
-        "stale": seen.stale,
+        "stale": for_cluster(seen.stale, seen.cluster),
     }
     actions.add_commands(frame, seen.cluster)
     return frame
