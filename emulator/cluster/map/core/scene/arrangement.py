@@ -145,8 +145,8 @@ def layout(snapshot: Snapshot, view: View) -> Layout:
     found.areas = {key("machine", name): area for name, area in areas.items()}
     for group, members in plan.groups.items():
         found.homes |= {key("machine", each): group for each in members}
-        if len({areas.get(each) for each in members}) == 1:
-            found.areas[group] = areas.get(members[0], "")
+        if members[0] in areas and len({areas.get(each) for each in members}) == 1:
+            found.areas[group] = areas[members[0]]
     _place_rows(found, plan.rows)
     wire = found.lanes[-1].wire
     for name, x in zip(found.servers, spread([164] * len(below), LEFT, RIGHT, 70), strict=True):
@@ -184,7 +184,7 @@ def _place_rows(found: Layout, rows: Sequence[grouping.Row]) -> None:
     found.height = round(fixed + unit * weights)
     for row in rows:
         top += heading
-        gap = 56 if row.columns <= 3 else 28 if row.columns <= 5 else 10
+        gap = 56 if row.columns <= 3 else 28 if row.columns <= 5 else 10 if row.columns <= 8 else 6
         width = min(280, (RIGHT - LEFT - gap * (row.columns - 1)) / row.columns)
         edges = spread([width] * row.columns, LEFT, RIGHT, gap)
         bottom = top + unit * row.weight
@@ -210,12 +210,15 @@ def _place_parts(found: Layout, machine: Machine, evidence: Evidence) -> None:
         kinds = (each["kind"] for each in node["tunnels"] if each["device"] == bridge)
         names["tunnel"] = next(kinds, bridge) if tunnels[0] == bridge else tunnels[0]
     daemons = [each["daemon"] for each in node["sessions"] if each["protocol"] != "API"]
-    if daemons:
+    if daemons and box.w >= 190:
         names["daemon"] = daemons[-1]
     parts = found.parts[card] = {}
     for role, name in names.items():
         width = box.w * {"daemon": 0.3, "tunnel": 0.3, "nic": 0.24}[role]
-        parts[role] = name, Box(found.port(card, role)[0] - width / 2, box.bottom - 32, width, 24)
+        x = found.port(card, role)[0] - width / 2
+        if role == "tunnel" and box.w < 190:
+            x, width = box.x + 10, x + width - box.x - 10
+        parts[role] = name, Box(x, box.bottom - 32, width, 24)
     if machine.kind != "client":
         parts["bridge"] = bridge, Box(box.x + 10, box.bottom - 68, box.w - 20, 22)
 

@@ -150,7 +150,7 @@ def _compact(name: str, address: str, state: State, pods: list[Pod], box: Box) -
     y = box.bottom - 13
     yield glyph(state.tone, box.x + 12, y)
     yield text(
-        state.word, box.x + 21, y, "faint" if state.tone == "good" else state.tone, box.w - 22
+        state.word, box.x + 21, y, "faint" if state.tone == "good" else state.tone, box.w - 21
     )
     badge = width_of(str(len(pods))) + 10
     if pods and width_of(state.word) + badge + 27 <= box.w:
@@ -215,7 +215,9 @@ def _group(name: str, layout: Layout, *, is_open: bool) -> Element:
     box, members = layout.boxes[name], layout.groups[name]
     states = [layout.inventory.states[each] for each in members]
     worst = max(states, key=lambda each: TONES.index(each.tone))
-    summary = f"{states.count(worst)} {worst.word}"
+    alike = [each for each in states if each.tone == worst.tone]
+    word = worst.word if len(set(alike)) == 1 or worst.tone == "good" else "faulty"
+    summary = f"{len(alike)} {word}"
     pods = counted(sum(len(layout.inventory.pods_on.get(each, ())) for each in members), "pod")
     is_large = box.w > 130
     content = [
@@ -223,9 +225,7 @@ def _group(name: str, layout: Layout, *, is_open: bool) -> Element:
             members[0], box.x + 8, box.y + 15, "medium strong" if is_large else "strong", box.w - 10
         ),
         glyph(worst.tone, box.x + 12, box.bottom - 13),
-        text(
-            summary if is_large else worst.word, box.x + 21, box.bottom - 13, worst.tone, box.w - 22
-        ),
+        text(summary if is_large else word, box.x + 21, box.bottom - 13, worst.tone, box.w - 21),
     ]
     if is_large:
         content.append(text(f"to {members[-1]}", box.x + 8, box.y + 32, "faint", box.w - 12))
@@ -236,7 +236,7 @@ def _group(name: str, layout: Layout, *, is_open: bool) -> Element:
                 x, y = box.x + 13 + index % 10 * 14, box.y + 48 + index // 10 * 12
                 content.append(glyph(state.tone, x, y))
     else:
-        share = f"{states.count(worst)} of {len(members)}"
+        share = f"{len(alike)} of {len(members)}"
         content.append(text(share, box.x + 8, box.cy + 1, "faint", box.w - 10))
     counts = ", ".join(f"{n} {word}" for word, n in Counter(each.word for each in states).items())
     return selectable(

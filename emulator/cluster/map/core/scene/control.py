@@ -43,10 +43,15 @@ def control(evidence: Evidence, layout: Layout) -> tuple[list[Element], list[Ele
     if protocol in _NOUNS and layout.is_detailed:
         lines += _pairs([each for each in sessions if each[1]["protocol"] == protocol], layout)
         marked = [each for each in sessions if each[1]["protocol"] != protocol]
-        x, y = (x - 80, y + 10) if protocol == "BGP" else (LEFT + 72, lanes.tunnel - 6)
+        x, y = x - 80, y + 10
+        if protocol == "mesh":
+            # The tunnels take the middle.
+            (start, top), x, y = layout.port(lanes.row.keys[0], "daemon"), LEFT + 72, lanes.tunnel
+            x = max(x, start)
+            lines.append(path(f"M{start:.1f} {top:.1f}V{y:.1f}", "session thin"))
     elif protocol == "gossip" and layout.is_detailed:
         lines += _ring(cards, layout)
-        y += 16
+        y += 12
     else:
         lines.append(_rails(cards, layout, protocol))
     if protocol in ("lease", "etcd") and (etcd := layout.card("etcd")):
@@ -100,7 +105,7 @@ def _pairs(sessions: list[tuple[str, Session]], layout: Layout) -> Iterator[Elem
 def _ring(cards: set[str], layout: Layout) -> Iterator[Element]:
     lanes = layout.lanes[0]
     ports = [layout.port(each, "daemon") for each in lanes.row.keys]
-    left, right, top = ports[0][0] - 40, ports[-1][0] + 40, lanes.control - 16
+    left, right, top = ports[0][0] - 40, ports[-1][0] + 40, lanes.control - 20
     left, right = min(left, layout.width / 2 - 140), max(right, layout.width / 2 + 140)
     yield rect(Box(left, top, right - left, 32), "session gossip", 16)
     for card, (x, y) in zip(lanes.row.keys, ports, strict=True):

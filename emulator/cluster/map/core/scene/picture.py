@@ -24,8 +24,8 @@ def draw(
 ) -> Element:
     """Return the ``svg`` element of a snapshot, with the result of ``overlay`` on top."""
     evidence, places = snapshot.evidence, layout(snapshot, view)
-    near = _neighbors(snapshot, places, view.selected)
-    selected = view.selected if near else ""
+    chosen = _chosen(places, view.selected)
+    near = _neighbors(snapshot, places, chosen)
 
     def group(layer: str, children: Iterable[Element]) -> Element:
         """Keep the group of a hidden layer, so that the page's elements stay in their places."""
@@ -42,12 +42,12 @@ def draw(
         group("tunnels", tunnels.tunnels(evidence, places)),
         group("", wire.segment(snapshot, places)),
         group("", cards(evidence, places, view.opened)),
-        group("", traffic.endpoints(places, selected)),
-        group("traffic", traffic.flows(snapshot.flows, places, selected)),
+        group("", traffic.endpoints(places, chosen)),
+        group("traffic", traffic.flows(snapshot.flows, places, chosen)),
         group("", strip(places)),
+        group("wire", (*wire.loads(snapshot, places), *wire.faults(places))),
         group("tunnels", tunnels.detours(evidence, places)),
         group("control", session_labels),
-        group("wire", (*wire.loads(snapshot, places), *wire.faults(places))),
         group("", marks(snapshot, places, has_links="wire" in view.layers)),
         overlay(places) if overlay else None,
         class_=f"scene {tunnels.tunnel_kind(evidence)}",
@@ -57,19 +57,21 @@ def draw(
     )
 
 
-def _neighbors(snapshot: Snapshot, places: Layout, selected: str) -> set[str]:
-    """Return the keys that stay bright; none if the selection dims nothing."""
-    inventory = places.inventory
+def _chosen(places: Layout, selected: str) -> set[str]:
+    """Return the keys that a selection includes; none if it dims nothing."""
     kind, _, name = selected.partition("/")
     if kind == "link":
-        own = {key("machine", each) for each in name.split("/")}
-    elif kind in ("machine", "pod", "service") and places.shown(selected):
-        own = {selected}
-    else:
+        return {key("machine", each) for each in name.split("/")}
+    if kind not in ("machine", "pod", "service") or not places.shown(selected):
         return set()
-    if kind == "machine":
-        own |= {each.key for each in inventory.pods_on.get(name, ())}
-    near = own | {selected}
+    pods = places.inventory.pods_on.get(name, ()) if kind == "machine" else ()
+    return {selected, *(each.key for each in pods)}
+
+
+def _neighbors(snapshot: Snapshot, places: Layout, own: set[str]) -> set[str]:
+    """Return the keys that stay bright: the selection's, and those that are connected to them."""
+    inventory, near = places.inventory, set(own)
+    machines = {each.removeprefix("machine/") for each in own}
     for service in inventory.services.values():
         if service.key in own:
             near.update(service.endpoints)
@@ -77,7 +79,8 @@ def _neighbors(snapshot: Snapshot, places: Layout, selected: str) -> set[str]:
             near.add(service.key)
     for fault in inventory.link_faults:
         for side, other in ((fault.near, fault.far), (fault.far, fault.near)):
-            near.update(key("machine", each) for each in other if name in side and len(other) == 1)
+            if len(other) == 1 and machines & side:
+                near.add(key("machine", min(other)))
     for flow in snapshot.flows:
         if not own.isdisjoint(flow[:3]):
             near.update((flow.client, flow.server, flow.service))

@@ -85,24 +85,24 @@ def _route(source: str, target: str, layout: Layout) -> _Route:
     return _Route(f"{data}L{rounded(down)[1:]}", spots, head)
 
 
-def endpoints(layout: Layout, selected: str) -> Iterator[Element]:
+def endpoints(layout: Layout, chosen: set[str]) -> Iterator[Element]:
     """Yield a line from each Service to its pods."""
     lines = {
-        (service.key, end, is_ready, selected in (service.key, pod))
+        (service.key, end, is_ready, service.key in chosen or pod in chosen)
         for service in layout.inventory.services.values()
         if service.key in layout.boxes
         for pod, is_ready in service.endpoints.items()
-        if (end := layout.shown(pod)) and (not service.is_system or selected in (service.key, pod))
+        if (end := layout.shown(pod)) and (not service.is_system or chosen & {service.key, pod})
     }
     shows_all = len(lines) <= MAX_ENDPOINT_LINES
     for service, end, is_ready, is_selected in sorted(lines):
         if is_selected or (shows_all and end in layout.inventory.pods):
             style = "" if is_ready else " unready"
-            style += " chosen" if is_selected else " dim" if selected else ""
+            style += " chosen" if is_selected else " dim" if chosen else ""
             yield path(_route(service, end, layout).data, f"endpoint{style}")
 
 
-def flows(recent: Sequence[Flow], layout: Layout, selected: str) -> Iterator[Element]:
+def flows(recent: Sequence[Flow], layout: Layout, chosen: set[str]) -> Iterator[Element]:
     """Yield an arrow for each flow, through its Service, and then the labels."""
     legs: dict[tuple[str, str], list[Flow]] = {}
     for flow in recent:
@@ -115,17 +115,18 @@ def flows(recent: Sequence[Flow], layout: Layout, selected: str) -> Iterator[Ele
 
     def rank(leg: tuple[str, str]) -> tuple[bool, bool, float]:
         found = legs[leg]
-        is_chosen = selected in leg or any(selected in each[:3] for each in found)
+        is_chosen = any(not chosen.isdisjoint(each[:3]) for each in found)
         packets = sum(each.packets_per_s for each in found)
-        return bool(selected) and is_chosen, any(each.drops_per_s for each in found), packets
+        return is_chosen, any(each.drops_per_s for each in found), packets
 
     labels: list[tuple[Box, Element]] = []
     for leg in sorted(legs, key=rank, reverse=True)[:MAX_ARROWS]:
         is_chosen, _, packets = rank(leg)
         drops = sum(each.drops_per_s for each in legs[leg])
         label = byte_rate(sum(each.bytes_per_s for each in legs[leg]))
-        label += f" · ✕ {drops:.3g} drops/s" if drops else ""
-        style = f"flow{' bad' if drops else ''}{' dim' if selected and not is_chosen else ''}"
+        if drops:
+            label = f"{label} · " * layout.is_detailed + f"✕ {drops:.3g} drops/s"
+        style = f"flow{' bad' if drops else ''}{' dim' if chosen and not is_chosen else ''}"
         route = _route(*leg, layout)
         width = min(5.5, 2 + math.log10(1 + packets))
         yield element(
@@ -138,7 +139,7 @@ def flows(recent: Sequence[Flow], layout: Layout, selected: str) -> Iterator[Ele
         )
         wide = width_of(label) + 16
         taken = [each for each, _ in labels] + [layout.boxes[each.key] for each in layout.strip]
-        for x, y in route.spots:
+        for x, y in route.spots if is_chosen or not chosen else ():
             box = Box(min(max(0, x - wide / 2), layout.width - wide), y - 10, wide, 20)
             if not any(box.overlaps(each) for each in taken):
                 labels.append((box, pill(label, (box.cx, y), style)))

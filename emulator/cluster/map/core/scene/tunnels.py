@@ -22,7 +22,12 @@ _NAMES: Final = {"vxlan": "VXLAN tunnel", "ipip": "IP-in-IP tunnel", "direct": "
 
 def tunnel_kind(evidence: Evidence) -> str:
     """Return the style of the cluster's tunnels, which gives the picture its color."""
-    kinds = (each["kind"] for node in evidence.nodes.values() for each in node["tunnels"])
+    nodes = evidence.nodes.values()
+    kinds = [each["kind"] for node in nodes for each in node["tunnels"]]
+    if not kinds:
+        # A node without peers has only the device.
+        devices = (each for node in nodes for each in node["namespaces"][0]["devices"])
+        kinds = [each["kind"] for each in devices if each["kind"] in _NAMES]
     kind = next((each for each in kinds if each != "direct"), "direct")
     return kind if kind in _NAMES else "userspace"
 
@@ -98,6 +103,5 @@ def detours(evidence: Evidence, layout: Layout) -> Iterator[Element]:
         if all(cards) and len(set(cards)) == len(cards):
             start, via, end = (layout.port(each, "tunnel") for each in cards)
             depth = 56 if layout.is_detailed else 14
-            (first, middle), (second, _) = arc(start, via, depth), arc(via, end, depth)
-            yield path(first + second, "detour")
-            yield pill(f"detour via {names[1]}", middle, "tunnel", 200)
+            yield path(arc(start, via, depth)[0] + arc(via, end, depth)[0], "detour")
+            yield pill(f"detour via {names[1]}", (via[0], via[1] + 20), "tunnel", 200)
