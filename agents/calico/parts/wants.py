@@ -86,7 +86,11 @@ def bird_wants(kernel: KernelProtocol | None, sessions: list[Session]) -> Wants:
 
 def bird_sessions(peers: Iterable[Peer], bfd: Iterable[BfdRow], now: float) -> list[Session]:
     """Return the BGP sessions that the configuration enables, and the BFD sessions."""
-    found = [_bgp_session(peer, now) for peer in peers if not peer.config.disabled]
+    found: list[Session] = [
+        {**_bgp_session(peer, now), "local_as": config.local_as, "is_reflector": config.rr_client}
+        for peer in peers
+        if not (config := peer.config).disabled
+    ]
     found += [session(BIRD, "BFD", row.neighbor, row.state, up=row.state == "Up") for row in bfd]
     return found
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Final, TypedDict
+from typing import Final, NotRequired, TypedDict
 
 # The reasons for drops that healthy traffic has, too: flooded frames, and late segments.
 ROUTINE_DROPS: Final = frozenset(("not_for_us", "no_socket", "unknown_protocol"))
@@ -145,6 +145,9 @@ class Session(TypedDict):
     expires_in_s: float
     # The time since the last message from the peer.
     silent_for_s: float
+    # Only of BGP: this end's AS number, and whether it reflects routes to the peer.
+    local_as: NotRequired[int]
+    is_reflector: NotRequired[bool]
 
 
 class Mismatch(TypedDict):

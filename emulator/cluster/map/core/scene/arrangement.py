@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
 from podwire.emulator.cluster.map.core.scene import grouping
 from podwire.emulator.cluster.map.core.scene.geometry import Box, spread, width_of
 from podwire.emulator.cluster.map.core.scene.inventory import Pod, Service, inventory_of
+from podwire.emulator.cluster.map.core.scene.shapes import counted
 from podwire.emulator.cluster.map.core.snapshot import key
 
 if TYPE_CHECKING:
@@ -40,7 +41,7 @@ MIN_CARD_HEIGHT: Final = 42
 # The keys of the counters of what has no room.
 MORE_SERVICES: Final = "more/services"
 MORE_PODS: Final = "more/pods"
-_Item = TypeVar("_Item", Pod, Service)
+_Item = TypeVar("_Item", bound=Pod | Service)
 
 
 class Lanes(NamedTuple):
@@ -71,7 +72,7 @@ class Layout:
     servers: list[str] = field(default_factory=list)
     # The pods that are named above the machines, and the number of those left out.
     strip: list[Pod] = field(default_factory=list)
-    strip_rest: int = 0
+    strip_rest: str = ""
     # For each machine, its "bridge", "tunnel", "nic" and "daemon" with their names and boxes.
     parts: dict[str, dict[str, tuple[str, Box]]] = field(default_factory=dict)
     # The pods that are named on their machines' cards.
@@ -268,7 +269,10 @@ def _place_strip(found: Layout, view: View, talking: set[str]) -> None:
         pods = [each for each in hidden if each.key in inventory.services[selected].endpoints]
     pods = [each for each in hidden if each.key in view.pinned and each not in pods] + pods
     found.strip = most_notable(pods, view.pinned | {selected})
-    found.strip_rest = len(pods) - len(found.strip)
+    if rest := len(pods) - len(found.strip):
+        found.strip_rest = f"+{counted(rest, 'pod')}"
+    elif waiting := [each for each in inventory.pods_on.get("", ()) if each not in pods]:
+        found.strip_rest = f"{len(waiting)} Pending"
     most = min(220, (RIGHT - LEFT - 90 * bool(found.strip_rest)) / max(1, len(found.strip)) - 8)
     widths = {each.key: min(most, width_of(each.name + each.machine) + 56) for each in found.strip}
     if found.strip_rest:

@@ -61,7 +61,7 @@ def strip(layout: Layout) -> Iterator[Element]:
     for pod in layout.strip:
         yield _pod(pod, layout.boxes[pod.key], pod.machine or "no node")
     if box := layout.boxes.get(arrangement.MORE_PODS):
-        yield text(f"+{counted(layout.strip_rest, 'pod')}", box.x + 4, box.cy, "faint halo")
+        yield text(layout.strip_rest, box.x + 4, box.cy, "faint halo")
 
 
 def _machine(machine: Machine, evidence: Evidence, layout: Layout) -> Element:

@@ -39,10 +39,13 @@ def control(evidence: Evidence, layout: Layout) -> tuple[list[Element], list[Ele
     cards = {layout.card(name) for name, each in sessions if each["protocol"] == protocol}
     lanes = layout.lanes[-1]
     x, y = layout.width / 2, lanes.control
-    lines, marked = [], sessions
+    lines: list[Element] = []
+    marked = sessions
     if protocol in _NOUNS and layout.is_detailed:
         lines += _pairs([each for each in sessions if each[1]["protocol"] == protocol], layout)
-        marked = [each for each in sessions if each[1]["protocol"] != protocol]
+        marked = [
+            each for each in sessions if each[1]["protocol"] != protocol or not each[1]["peer"]
+        ]
         x, y = x - 80, y + 10
         if protocol == "mesh":
             # The tunnels take the middle.
@@ -59,7 +62,7 @@ def control(evidence: Evidence, layout: Layout) -> tuple[list[Element], list[Ele
         lines.append(path(f"M{end[0]:.1f} {y:.1f}V{end[1]:.1f}", f"session {protocol.lower()}"))
         x = end[0]
     label = pill(_summary(protocol, sessions, evidence), (x, y), "control", 420)
-    return lines, [label, *_broken(marked, layout)]
+    return lines, [label, *_roles(sessions, layout), *_broken(marked, layout)]
 
 
 def _summary(protocol: str, sessions: list[tuple[str, Session]], evidence: Evidence) -> str:
@@ -80,7 +83,23 @@ def _summary(protocol: str, sessions: list[tuple[str, Session]], evidence: Evide
     ]
     up = (sum(each[0] for each in known) + sum(each["up"] for each in single)) // 2
     total = (sum(each[1] for each in known) + len(single) + 1) // 2
-    return f"{protocol} · {up} of {counted(total, _NOUNS[protocol])} up"
+    numbers = sorted({each["local_as"] for _, each in sessions if "local_as" in each})
+    systems = f"{len(numbers)} ASes" if numbers[1:] else "".join(f"AS {each}" for each in numbers)
+    facts = (protocol, systems, f"{up} of {counted(total, _NOUNS[protocol])} up")
+    return " · ".join(filter(None, facts))
+
+
+def _roles(sessions: list[tuple[str, Session]], layout: Layout) -> Iterator[Element]:
+    """Label the route reflectors, and the AS numbers of few nodes if they differ."""
+    numbers = {layout.card(name): each["local_as"] for name, each in sessions if "local_as" in each}
+    reflectors = {layout.card(name) for name, each in sessions if each.get("is_reflector")}
+    shows_numbers = layout.is_detailed and len(set(numbers.values())) > 1
+    for card, number in numbers.items():
+        facts = [f"AS {number}"] * shows_numbers + ["reflector"] * (card in reflectors)
+        if facts and card:
+            x, y = layout.port(card, "daemon")
+            x += 10 if layout.is_detailed else 20
+            yield pill(" · ".join(facts), (x, y + (14 if layout.is_detailed else 9)), "control")
 
 
 def _pairs(sessions: list[tuple[str, Session]], layout: Layout) -> Iterator[Element]:

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from podwire.emulator.cluster.map.core.element import Element, element
 from podwire.emulator.cluster.map.core.scene.geometry import Box
-from podwire.emulator.cluster.map.core.scene.shapes import glyph, path, rect
+from podwire.emulator.cluster.map.core.scene.shapes import glyph, path, rect, text
 from podwire.emulator.cluster.map.core.scene.tunnels import tunnel_kind
 
 if TYPE_CHECKING:
@@ -25,10 +25,15 @@ def legend(snapshot: Snapshot, view: View) -> list[tuple[Element, str]]:
     entries = (
         ("", sample("service", path("M1 7l5-6h16l5 6l-5 6H6z", "body")), "Service"),
         ("", sample("pod good", rect(Box(1, 1, 26, 12), "body", 4), glyph("good", 8, 7)), "pod"),
+        (
+            "",
+            sample("good", rect(Box(5, 0, 18, 14), "count", 4), text("2", 14, 7, "middle")),
+            "pod count",
+        ),
         ("wire", sample("", path(line, "rail")), "cable"),
         ("tunnels", sample(pipe, path(line, "wall"), path(line, "bore")), "pod network"),
         ("control", sample("", path(line, "session")), "control plane"),
         ("traffic", sample("flow", path("M2 6h16V2l9 5l-9 5V8H2z", "head")), "traffic"),
         ("", sample("mark", element("circle", cx=14, cy=7, r=7)), "finding"),
     )
-    return [(shape, text) for layer, shape, text in entries if not layer or layer in view.layers]
+    return [(shape, name) for layer, shape, name in entries if not layer or layer in view.layers]

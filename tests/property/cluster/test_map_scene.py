@@ -1,0 +1,201 @@
+"""The map's picture of clusters of any size."""
+
+from __future__ import annotations
+
+import itertools
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any
+from xml.etree import ElementTree as ET
+
+from hypothesis import example, given, settings
+from hypothesis import strategies as st
+
+from podwire.emulator.cluster.diagnosis.core.evidence import Evidence
+from podwire.emulator.cluster.diagnosis.core.finding import Depth, Finding, Subject
+from podwire.emulator.cluster.map.core.scene import draw, layout
+from podwire.emulator.cluster.map.core.scene.markup import markup, svg_file
+from podwire.emulator.cluster.map.core.snapshot import LAYERS, Flow, Snapshot, View, key
+from podwire.emulator.cluster.map.styles import stylesheet
+from podwire.emulator.net.addr import Prefix
+from podwire.emulator.net.topology import Address, Interface, Machine, Segment, Topology
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from podwire.emulator.net.topology import Kind
+
+ALL = View(layers=frozenset(LAYERS))
+HOSTILE = '</text><script>alert("&")</script>'
+
+
+def machine(name: str, kind: Kind, number: int, zone: str = "") -> Machine:
+    nic = Interface("eth0", bytes(6), 1500, (Address((10 << 24) + number, 16),), "nodes")
+    return Machine(name, kind, (nic,), zone=zone)
+
+
+def node_state(cut_from: Sequence[str] = ()) -> Any:
+    devices = [{"name": "eth0", "kind": "underlay", "up": True}]
+    return {
+        "namespaces": [{"devices": devices}],
+        "sessions": [],
+        "session_counts": {},
+        "subnets": ["10.2.0.0/24"],
+        "tunnels": [{"kind": "vxlan", "device": "vx0", "port": 8472, "peers": []}],
+        "detours": {},
+        "links": [{"peers": cut_from, "effect": "is cut", "loss": 100}] if cut_from else [],
+    }
+
+
+def cluster(
+    nodes: int, pods: int = 0, services: int = 0, clients: int = 0, zones: int = 1, stem: str = ""
+) -> Snapshot:
+    """Every fifth pod is unscheduled, and each pod talks to the next one."""
+    names = [f"{stem}node-{each}" for each in range(nodes)]
+    machines = [machine(name, "node", 9 + n, f"{stem}z{n % zones}") for n, name in enumerate(names)]
+    machines += [machine(f"client-{each}", "client", 900 + each) for each in range(clients)]
+    machines += [machine("gateway", "gateway", 1), machine("etcd", "server", 2)]
+    machines.append(Machine("controlplane", "server", (), runs_on="etcd"))
+    objects = {
+        "Pod": [
+            {
+                "metadata": {"name": f"{stem}p{each}", "namespace": "default"},
+                "spec": {"nodeName": names[each % nodes]} if nodes and each % 5 < 4 else {},
+            }
+            for each in range(pods)
+        ],
+        "Service": [
+            {"metadata": {"name": f"{stem}s{each}", "namespace": "default"}, "spec": {}}
+            for each in range(services)
+        ],
+    }
+    topology = Topology(tuple(machines), (Segment("nodes", (Prefix.parse("10.0.0.0/16"),)),))
+    ends = [*(f"pod/default/{stem}p{n}" for n in range(pods)), "machine/client-0", "address/::1"]
+    flows = tuple(
+        Flow(one, other, f"service/default/{stem}s0" * (n % 2), "tcp", 80, n, 1e3 * n, n % 3)
+        for n, (one, other) in enumerate(itertools.pairwise(ends))
+    )
+    states = {name: node_state() for name in names}
+    return Snapshot(Evidence(topology=topology, objects=objects, nodes=states), flows=flows)
+
+
+def drawn(snapshot: Snapshot, view: View = ALL) -> ET.Element:
+    return ET.fromstring(markup(draw(snapshot, view)))
+
+
+def with_evidence(snapshot: Snapshot, **fields: Any) -> Snapshot:
+    return replace(snapshot, evidence=replace(snapshot.evidence, **fields))
+
+
+def finding(kind: str, subject: Subject, node: str = "", peer: str = "") -> Finding:
+    return Finding(kind, Depth.LINK, "A cause.", "A remedy.", subject, node=node, peer=peer)
+
+
+@settings(max_examples=40)
+@example(300, 60, 12, 0, 3, 7)
+@example(0, 1, 0, 0, 1, 0)
+@given(
+    st.integers(0, 12) | st.integers(0, 45) | st.integers(41, 400),
+    st.integers(0, 60),
+    st.integers(0, 12),
+    st.integers(0, 4),
+    st.integers(1, 3),
+    st.integers(0, 999),
+)
+def test_everything_has_a_place_and_nothing_overlaps(
+    nodes: int, pods: int, services: int, clients: int, zones: int, choice: int
+) -> None:
+    snapshot = cluster(nodes, pods, services, clients, zones, "long-name-" * (choice % 3))
+    evidence = snapshot.evidence
+    keys = [key("machine", each.name) for each in evidence.topology.machines]
+    for kind in ("Pod", "Service"):
+        keys += [key(kind.lower(), o["metadata"]["name"], "default") for o in evidence.all(kind)]
+    groups = [*layout(snapshot, ALL).groups]
+    selected, pinned = keys[choice % len(keys)], keys[choice * 7 % len(keys)]
+    opened = groups[choice % len(groups)] if groups and choice % 2 else ""
+    view = replace(ALL, selected=selected, pinned=frozenset([pinned]), opened=opened)
+    places = layout(snapshot, view)
+
+    assert [each for each in keys if places.find(each) is None] == []
+    assert {selected, pinned} <= places.boxes.keys()
+    for box in places.boxes.values():
+        assert 0 <= box.x < box.right <= places.width
+        assert 0 <= box.y < box.bottom <= places.height
+    for (one, first), (other, second) in itertools.combinations(places.boxes.items(), 2):
+        is_nested = other in places.inside and places.homes[other] == one
+        assert first.overlaps(second) == is_nested, (one, other)
+    shown = [each.get("data-key") for each in drawn(snapshot, view).iterfind(".//*[@data-key]")]
+    assert sorted(shown) == sorted(each for each in places.boxes if not each.startswith("more/"))
+
+
+def test_up_to_forty_nodes_fit_a_projector_without_scaling() -> None:
+    for nodes in (1, 3, 5, 6, 12, 30, 40):
+        places = layout(cluster(nodes, 20, 3), ALL)
+        assert (places.width, places.height, places.groups) == (940, 600, {})
+
+
+def test_a_node_that_is_cut_off_is_one_mark_and_nothing_moves() -> None:
+    healthy = cluster(30, 10, 2)
+    others = [each for each in healthy.evidence.nodes if each != "node-7"]
+    states = {name: node_state(["node-7"]) for name in others} | {"node-7": node_state(others)}
+    broken = with_evidence(healthy, nodes=states)
+    picture = drawn(broken)
+    assert [each.get("data-key") for each in picture.iterfind(".//*[@data-state='cut-off']")] == [
+        "machine/node-7"
+    ]
+    assert len(picture.findall(".//*[@class='break bad']")) == 1
+    assert picture.findall(".//*[@class='fault bad']") == []
+    assert layout(broken, ALL).boxes == layout(healthy, ALL).boxes
+
+
+def test_a_faulty_machine_leaves_its_group_which_shows_the_worst_state() -> None:
+    picture = drawn(with_evidence(cluster(300), silent={"node-123": "no reply"}))
+    assert [each.get("data-key") for each in picture.iterfind(".//*[@data-state='silent']")] == [
+        "group/node-120",
+        "machine/node-123",
+    ]
+
+
+def test_findings_are_numbered_in_order_also_without_a_subject_on_the_map() -> None:
+    findings = (
+        finding("link-cut", Subject("Machine", "node-0"), "node-0", "node-1"),
+        finding("pod", Subject("Pod", "p1", "default")),
+        finding("settings", Subject("Network", "any")),
+        finding("gone", Subject("Service", "gone", "default")),
+    )
+    marks = drawn(replace(cluster(3, 3), findings=findings)).findall(".//*[@data-finding]")
+    assert [(each.get("data-finding"), each.findtext("text")) for each in marks] == [
+        (each.kind, str(number)) for number, each in enumerate(findings, 1)
+    ]
+    circles = {tuple(circle.attrib.values()) for each in marks for circle in each.iter("circle")}
+    assert len(circles) == len(findings)
+
+
+def test_a_selection_dims_what_it_does_not_talk_to() -> None:
+    picture = drawn(cluster(3, 4), replace(ALL, selected="pod/default/p0"))
+    keyed = picture.iterfind(".//*[@data-key]")
+    styles = {each.attrib["data-key"]: each.attrib["class"].split() for each in keyed}
+    assert "selected" in styles["pod/default/p0"]
+    assert "dim" not in styles["pod/default/p1"] + styles["machine/node-1"]
+    assert "dim" in styles["pod/default/p2"]
+    assert "dim" in styles["machine/node-2"]
+
+
+def test_hostile_names_stay_text_in_a_file() -> None:
+    scene = draw(cluster(3, 5, 2, zones=2, stem=f"{HOSTILE}\x00"), ALL)
+    root = ET.fromstring(svg_file(scene, stylesheet()).encode())
+    tags = {each.tag.partition("}")[2] for each in root.iter()}
+    assert tags <= {"svg", "style", "g", "title", "rect", "path", "circle", "text"}
+    assert f"{HOSTILE}\ufffdnode-0" in "".join(root.itertext())
+    assert "--surface:" in root[0].text
+
+
+def test_reflectors_and_different_as_numbers_are_labelled() -> None:
+    snapshot = cluster(2)
+    for number, state in enumerate(snapshot.evidence.nodes.values()):
+        session = {"daemon": "bgpd", "protocol": "BGP", "peer": f"node-{1 - number}", "up": False}
+        roles = {"state": "Active", "local_as": 65000 + number, "is_reflector": number == 0}
+        state.update(sessions=[session | roles], session_counts={"BGP": [0, 1]})
+    picture = drawn(snapshot)
+    labels = {"AS 65000 · reflector", "AS 65001", "BGP · 2 ASes · 0 of 1 session up"}
+    assert labels <= {each.text for each in picture.iter("text")}
+    assert len(picture.findall(".//*[@class='session bgp down']")) == 1
