@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import html
 import json
+import re
 import signal
 from typing import TYPE_CHECKING, Any
 
@@ -11,9 +13,11 @@ import pytest_asyncio
 
 from tests.support.browser import CHROMIUM, browser
 from tests.support.ui import running_ui
+from tests.support.waiting import until
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterator
+    from pathlib import Path
 
     from tests.support.browser import Page
     from tests.support.harness import Podwire
@@ -26,6 +30,7 @@ pytestmark = [
 ]
 
 HOSTILE = "</text><img src=x onerror=alert(1)><script>alert(1)</script>"
+ENDS = ("src", "dst")
 LIVE = "document.querySelector('[data-connection=live]')"
 HEALTHY = "document.querySelector('.healthy') && !document.querySelector('.picture [data-finding]')"
 FOCUSED_KEY = "document.activeElement.dataset.key"
@@ -264,6 +269,73 @@ async def test_the_stream_is_open_only_while_the_map_is_visible(page: Page) -> N
         await page.until(f"{OPEN_SOCKETS} === {count} && !!{LIVE} === !{is_hidden}")
     await open_view(page, "#/pods")
     await page.until(f"{OPEN_SOCKETS} === 0")
+
+
+async def texts(page: Page, selector: str) -> Any:
+    every = f"[...document.querySelectorAll({json.dumps(selector)})]"
+    return await page.evaluate(f"{every}.map((each) => each.textContent)")
+
+
+async def assert_follows(page: Page, trace: Any) -> None:
+    """Step through the probe on the page, which must agree with the JSON of another such probe."""
+
+    def without_ports(text: str) -> str:
+        return re.sub(r":\d{5}\b|, [\d.]+ m?s\b", "", text)
+
+    path = trace["path"]
+    await page.until(f"document.querySelectorAll('.probe-badge').length === {len(path)}")
+    summaries = await texts(page, ".stage-summary")
+    assert [*map(without_ports, summaries)] == [without_ports(each["summary"]) for each in path]
+    for index, stage in enumerate(path):
+        await page.press("ArrowRight")
+        badge = f'.probe-badge.current[data-step="{index}"][data-kind="{stage["kind"]}"]'
+        await page.until(found(badge))
+        shown = await page.evaluate(f"{found('.probe-stages > [aria-current]')}.innerText")
+        expected = [stage[part][end] for part in ("after", "outer") if stage[part] for end in ENDS]
+        expected += [stage["rule"]["chain"]] if stage["rule"] else []
+        expected += [stage["route"]["device"]] if stage["route"] else []
+        assert [each for each in expected if each not in shown] == []
+        assert await page.evaluate(f"{found(badge)}.matches('.dropped')") == stage["dropped"]
+
+
+async def test_a_probe_agrees_with_trace(page: Page, cluster: Podwire, tmp_path: Path) -> None:
+    overrides = '--overrides={"spec":{"nodeName":"node-1"}}'
+    cluster.kubectl("run", "far", "--image=nginx", overrides, "--port=80", "--expose")
+    cluster.kubectl("wait", "--for=condition=Ready", "pod/far")
+    await page.click(item("pod/default/client"))
+    await page.click(".probe-ends button:first-child")
+    await page.type("#probe-target", "far:80")
+    await page.shows("podwire trace client far:80")
+    await until(lambda: traced(cluster, "far:80")["answer"]["ok"])
+    await page.click("#probe-send")
+    await page.shows("Delivered")
+    await assert_follows(page, traced(cluster, "far:80"))
+    address = cluster.get("pod", "far")["status"]["podIP"]
+    assert await texts(page, ".probe-stages [data-kind=service] mark") == [f"{address}:80"]
+    await page.click('.probe-badge[data-step="0"]')
+    await page.until(found('.probe-badge.current[data-step="0"]'))
+    await page.click("#probe-play")
+    await page.until(found('.probe-badge.current:not([data-step="0"])'))
+
+    rule = ("FORWARD", "-d", address, "-j", "DROP")
+    cluster.node("node-1", "iptables", "-I", *rule)
+    try:
+        await page.type("#probe-target", f"{address}:80")
+        await page.click("#probe-send")
+        trace = traced(cluster, f"{address}:80", "--html", str(tmp_path / "trace.html"))
+        await page.shows("Failed", trace["cause"], trace["remedy"])
+        await assert_follows(page, trace)
+        assert " ".join(await texts(page, ".probe-drop text")) == f"Dropped: {trace['cause']}"
+        assert html.escape(trace["cause"]) in (tmp_path / "trace.html").read_text("utf-8")
+    finally:
+        cluster.node("node-1", "iptables", "-D", *rule)
+        cluster.kubectl("delete", "pod,service", "far", "--now")
+    await page.click("#probe-clear")
+    await page.until(f"!{found('.probe-way')}")
+
+
+def traced(cluster: Podwire, *arguments: str) -> Any:
+    return json.loads(cluster.podwire("trace", "client", *arguments, "-o", "json", check=False).out)
 
 
 # -- last, as it ends the server ------------------------------------------------------------------

@@ -25,6 +25,9 @@ _COVERS_SCENE: Final = 0.12
 _COVERS_WAY: Final = 0.6
 _COVERS_MARK: Final = 4.0
 _NOTE_GRID: Final = 20
+_NOTE_CANDIDATES: Final = 250
+# The height of the text at the top of a card.
+_CARD_HEADING: Final = 48
 
 
 class Track(NamedTuple):
@@ -113,9 +116,9 @@ class _Pen:
         (x1, y1), *middle, (x2, y2) = corners
         y1 = self._box.bottom if self._box and self._box.bottom <= y1 else y1
         y2 = arrival.bottom if arrival and arrival.bottom <= y2 else y2
-        lift = (_SEGMENT_EDGE if shift else -_SEGMENT_EDGE) if self._layout.is_detailed else shift
-        points = [(x1, y1), *((x, y + lift) for x, y in middle), (x2, y2)]
-        return [(x + shift, y) for x, y in points]
+        segment, edge = self._layout.lanes[-1].wire, _SEGMENT_EDGE if shift else -_SEGMENT_EDGE
+        middle = [(x, y + (edge if y == segment else shift)) for x, y in middle]
+        return [(x + shift, y) for x, y in ((x1, y1), *middle, (x2, y2))]
 
     def _join(self, start: Box, end: Box, shift: float) -> list[Point]:
         """Return the line between two boxes on a card; a pod's leaves by its left, as its veth."""
@@ -175,7 +178,8 @@ class Space:
         for track in tracks.values():
             parts = (part for line in track.lines for part in itertools.pairwise(line))
             covered = (*track.boxes, *itertools.starmap(_around, parts))
-            self._taken += [(box, _COVERS_WAY) for box in covered if box.h < 60 or box.w < 60]
+            # The inside of a card is free.
+            self._taken += [(box, _COVERS_WAY) for box in covered if min(box[2:]) < _CARD_HEADING]
 
     def beside(self, anchor: Box, radius: float) -> Point:
         """Reserve a circle beside a box, or on a point, and return its centre."""
@@ -200,7 +204,7 @@ class Space:
         rows = range(4, max(5, int(self._height - height)), _NOTE_GRID)
         point = Box(*spot, 0, 0)
         boxes = [Box(x, y, width, height) for y in rows for x in columns]
-        nearest = sorted(boxes, key=lambda box: _gap(box, point))[:400]
+        nearest = sorted(boxes, key=lambda box: _gap(box, point))[:_NOTE_CANDIDATES]
         return self._reserve(nearest, point, 8.0)
 
     def _marks(self) -> Iterator[Box]:
@@ -230,7 +234,7 @@ def _labels(layout: Layout) -> Iterator[Box]:
         if name.startswith(("pod/", "service/")):
             yield box
         elif name.startswith(("machine/", "group/")):
-            yield Box(box.x, box.y, box.w, min(box.h, 48))
+            yield Box(box.x, box.y, box.w, min(box.h, _CARD_HEADING))
     for parts in layout.parts.values():
         yield from (box for _, box in parts.values())
     for lanes in layout.lanes:

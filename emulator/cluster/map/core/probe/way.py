@@ -96,7 +96,9 @@ def way_of(traced: Traced) -> Way:
     return Way(tuple(legs), _target(traced), traced.cause)
 
 
-def _stops(stage: Stage, pods: Mapping[tuple[str, str], str], veths: Container[tuple[str, str]]) -> Iterator[Stop]:
+def _stops(
+    stage: Stage, pods: Mapping[tuple[str, str], str], veths: Container[tuple[str, str]]
+) -> Iterator[Stop]:
     for step in stage["steps"]:
         if step["netns"] != ROOT:
             yield Stop(step["node"], pods.get((step["node"], step["netns"]), ""))
