@@ -137,7 +137,7 @@ async def _run(args: argparse.Namespace) -> int:
         snapshot = await trace_files.snapshot_for(traced, api, status) if files else None
     try:
         if snapshot is not None:
-            trace_files.write(files, traced, snapshot)
+            trace_files.write(files, traced.in_cluster(args.name), snapshot)
     finally:
         text = traced.text(verbose=args.verbose)
         show(args, json.dumps(traced.to_json(), indent=2) if is_json else text)

@@ -40,6 +40,7 @@ class Probes:
             namespace=wanted.namespace,
             udp=wanted.udp,
         )
+        traced = traced.in_cluster(status["name"])
         # Random, so that a URL from an earlier run does not select another probe.
         name = secrets.token_hex(4)
         self._kept[name] = way_of(traced)

@@ -227,3 +227,8 @@ def test_hostile_text_stays_text(cases, tmp_path):
     svg, page = written(Case(traced, snapshot), tmp_path)
     assert HOSTILE in words(ET.fromstring(svg))
     assert HOSTILE in Parsed(page).text
+
+
+def test_the_remedy_names_another_cluster_than_the_default_one(cases):
+    ending = dict(report_of(cases["firewall"].traced.in_cluster("lab"))["ending"])
+    assert "podwire exec --name lab node-1" in ending["Remedy"]

@@ -58,8 +58,7 @@ def _draw(way: Way, step: int | None, layout: Layout) -> Element:
         note = _note(lead, way.cause or leg.summary, spot, space) if index == max(drops) else None
         marks.append(element("g", note, _stop_sign(spot), class_="probe-drop"))
     if step is not None and step in spots and step not in drops:
-        leg = way.legs[step]
-        marks.append(_note(f"{leg.kind}:", leg.summary, spots[step], space))
+        marks.append(_note(f"{step + 1}.", way.legs[step].summary, spots[step], space))
     target = layout.find(way.target) if drops and way.target else None
     is_missed = target is not None and not any(target in each.boxes for each in tracks.values())
     missed = _ring(target, "probe-ring missed") if target and is_missed else None

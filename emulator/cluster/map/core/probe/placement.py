@@ -176,7 +176,8 @@ class Space:
         self._width, self._height = layout.width, layout.height
         self._taken = [(box, _COVERS_SCENE) for box in _labels(layout)]
         for track in tracks.values():
-            parts = (part for line in track.lines for part in itertools.pairwise(line))
+            lines = (*track.lines, track.aside)
+            parts = (part for line in lines for part in itertools.pairwise(line))
             covered = (*track.boxes, *itertools.starmap(_around, parts))
             # The inside of a card is free.
             self._taken += [(box, _COVERS_WAY) for box in covered if min(box[2:]) < _CARD_HEADING]
@@ -184,9 +185,9 @@ class Space:
     def beside(self, anchor: Box, radius: float) -> Point:
         """Reserve a circle beside a box, or on a point, and return its centre."""
         size = 2 * radius
-        columns = (anchor.x - radius, anchor.right + radius, anchor.x, anchor.right, anchor.cx)
-        columns += (anchor.x - radius - size, anchor.right + radius + size, anchor.cx - size)
-        columns += (anchor.cx + size,)
+        columns = [anchor.x - radius, anchor.right + radius, anchor.x, anchor.right, anchor.cx]
+        columns += [anchor.x - radius - size, anchor.right + radius + size]
+        columns += [anchor.cx - size, anchor.cx + size]
         rows = (anchor.cy, anchor.y - radius, anchor.bottom + radius)
         spots = [Box(x - radius, y - radius, size, size) for y in rows for x in columns]
         if not anchor.w and not any(_shared(spots[2], box) for box in self._marks()):
@@ -238,7 +239,7 @@ def _labels(layout: Layout) -> Iterator[Box]:
     for parts in layout.parts.values():
         yield from (box for _, box in parts.values())
     for lanes in layout.lanes:
-        for y in (lanes.tunnel, lanes.wire):
+        for y in (lanes.control, lanes.tunnel, lanes.wire):
             yield Box(layout.width / 2 - 130, y - 10, 260, 20)
 
 
