@@ -11,7 +11,7 @@ import pytest
 from podwire.emulator.cluster.map.core.scene import draw
 from podwire.emulator.cluster.map.core.scene.markup import markup
 from podwire.emulator.cluster.map.core.snapshot import LAYERS, Snapshot, View
-from tests.support.cluster.diagnosis import evidence_of
+from tests.support.cluster.diagnosis import evidence_of, sh
 
 if TYPE_CHECKING:
     from podwire import Cluster
@@ -32,11 +32,14 @@ async def until_shown(cluster: Cluster, *labels: str) -> None:
 async def test_leases_and_vxlan(podwire_cluster: Cluster) -> None:
     labels = ("VXLAN tunnel · flannel.1 · UDP 8472", "bridge cni0", "2 subnet leases in etcd")
     await until_shown(podwire_cluster, *labels)
+    await sh(podwire_cluster, "node-0", "iptables -I INPUT -p udp --dport 8472 -j DROP")
+    await sh(podwire_cluster, "node-1", "ip link set flannel.1 down")
+    await until_shown(podwire_cluster, "✕ blocked", "✕ down")
 
 
 @pytest.mark.podwire(nodes=2, network="gossip", time="virtual")
 async def test_gossip_members(podwire_cluster: Cluster) -> None:
-    await until_shown(podwire_cluster, "a route to each pod", "gossip · 2 of 2 members alive")
+    await until_shown(podwire_cluster, "tunl0", "gossip · 2 of 2 members alive")
 
 
 @pytest.mark.podwire(nodes=3, network="weave", time="virtual")

@@ -76,7 +76,10 @@ def _machine(machine: Machine, evidence: Evidence, layout: Layout) -> Element:
     elif box.w >= 130 and box.h >= 76:
         content = [*_header(machine.name, address, subnets, state, box)]
         content += _pod_summary(pods, layout, box)
-        content += _devices(name, pods, layout)
+        devices = node["namespaces"][0]["devices"] if node else ()
+        content += _devices(
+            name, pods, layout, has_veths=any(each["kind"] == "veth" for each in devices)
+        )
         if layout.is_detailed and state.name in DOWN:
             content.append(text(state.word, box.cx, box.bottom - 36, "large strong middle bad"))
     else:
@@ -158,7 +161,7 @@ def _compact(name: str, address: str, state: State, pods: list[Pod], box: Box) -
         yield text(str(len(pods)), box.right - 5 - badge / 2, y, "middle")
 
 
-def _devices(card: str, pods: list[Pod], layout: Layout) -> Iterator[Element]:
+def _devices(card: str, pods: list[Pod], layout: Layout, *, has_veths: bool) -> Iterator[Element]:
     """Draw the way of a packet from the pods to the NIC."""
     parts, box = layout.parts.get(card, {}), layout.boxes[card]
     if "bridge" in parts:
@@ -170,7 +173,8 @@ def _devices(card: str, pods: list[Pod], layout: Layout) -> Iterator[Element]:
         yield path(f"{data}M{first.cx:.1f} {nic.cy:.1f}H{nic.cx:.1f}V{box.bottom:.1f}", "veth")
     for role, (name, part) in parts.items():
         if role == "bridge":
-            label, style = (f"bridge {name}", role) if name else ("a route to each pod", "routed")
+            routed = "a route to each pod" if has_veths else "no pods attached"
+            label, style = (f"bridge {name}", role) if name else (routed, "routed")
         else:
             label, style = name, role
         shape = rect(part, "", 12 if role == "daemon" else 4)

@@ -8,15 +8,22 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.cluster.map.core.element import Element, element
 from podwire.emulator.cluster.map.core.scene.arrangement import TUNNEL_SPINE
 from podwire.emulator.cluster.map.core.scene.geometry import arc, rounded
-from podwire.emulator.cluster.map.core.scene.shapes import path, pill
+from podwire.emulator.cluster.map.core.scene.shapes import break_mark, path, pill
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from podwire.emulator.cluster.diagnosis.core.evidence import Evidence
     from podwire.emulator.cluster.map.core.scene.arrangement import Layout
+    from podwire.emulator.host.control.node_state import NodeState
 
 MAX_DETOURS: Final = 3
+_ENTRIES: Final = {
+    "route": "route",
+    "shadow": "route",
+    "neighbour": "ARP entry",
+    "fdb": "FDB entry",
+}
 _NAMES: Final = {"vxlan": "VXLAN tunnel", "ipip": "IP-in-IP tunnel", "direct": "direct routes"}
 
 
@@ -89,6 +96,34 @@ def _connections(evidence: Evidence, layout: Layout) -> str:
             depth = 20 + 72 * (second - first) / (len(cards) - 1)
             data += arc(layout.port(one, "tunnel"), layout.port(other, "tunnel"), depth)[0]
     return data
+
+
+def faults(evidence: Evidence, layout: Layout) -> Iterator[Element]:
+    """Mark the nodes whose end of the pod network does not work."""
+    found = {
+        layout.card(name): why for name, node in evidence.nodes.items() if (why := _fault(node))
+    }
+    for card, why in found.items():
+        if card:
+            x, y = layout.port(card, "tunnel")
+            if layout.is_detailed:
+                yield pill(f"✕ {why}", (x, y + 17), "bad", layout.boxes[card].w)
+            else:
+                yield break_mark((x, y + 9))
+
+
+def _fault(node: NodeState) -> str:
+    if any(each["affects"] in ("pods", "forwarding") for each in node["blocked"]):
+        return "blocked"
+    devices = {each["device"] for each in node["tunnels"] if each["kind"] != "direct"}
+    for each in node["mismatches"]:
+        if each["kind"] == "device" and each["subject"] in devices:
+            aspect = each["aspect"]
+            return aspect if aspect in ("missing", "down") else f"wrong {aspect.upper()}"
+    for each in node["mismatches"]:
+        if each["peer"] and each["kind"] in _ENTRIES:
+            return f"{'wrong' if each['found'] else 'no'} {_ENTRIES[each['kind']]}"
+    return ""
 
 
 def detours(evidence: Evidence, layout: Layout) -> Iterator[Element]:

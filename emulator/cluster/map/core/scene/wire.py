@@ -131,3 +131,10 @@ def faults(layout: Layout) -> Iterator[Element]:
     for card, tone in sorted({layout.card(name): tone for name, tone in marked.items()}.items()):
         x, y = layout.port(card, "nic")
         yield break_mark((x, y + (-9 if card in layout.servers else 11)), tone)
+
+
+def selected_link(layout: Layout, selected: str) -> Iterator[Element]:
+    """Highlight the cables between two machines if their link is selected."""
+    kind, *names = selected.split("/")
+    if kind == "link" and len(names) == 2 and (corners := layout.wire(names[0], names[1])):
+        yield path(rounded(corners), "route")
