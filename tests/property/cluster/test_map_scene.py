@@ -201,10 +201,3 @@ def test_reflectors_and_different_as_numbers_are_labelled() -> None:
     labels = {"AS 65000 · reflector", "AS 65001", "BGP · 2 ASes · 0 of 1 session up"}
     assert labels <= {each.text for each in picture.iter("text")}
     assert len(picture.findall(".//*[@class='session bgp down']")) == 1
-
-
-def test_the_control_plane_s_requests_are_drawn_only_if_they_are_dropped() -> None:
-    for drops in (0, 1):
-        flow = Flow("machine/controlplane", "machine/node-0", "", "tcp", 10250, 1, 60, drops)
-        picture = drawn(replace(cluster(2), flows=(flow,)))
-        assert len(picture.findall(".//*[@class='packets']")) == drops

@@ -18,16 +18,24 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.map.core.scene.arrangement import Layout
     from podwire.emulator.host.control.node_state import Session
 
-# The protocols that get a shape; the first that a cluster uses is drawn.
-_PROTOCOLS: Final = ("BGP", "gossip", "mesh", "lease")
+# Sessions with servers, which are marked when they fail.
 _SERVERS: Final = ("API", "etcd")
-_NOUNS: Final = {"BGP": "session", "mesh": "connection"}
+# The protocols through which nodes learn about each other from etcd.
+_STORED: Final = ("lease", "etcd")
+# A protocol whose peers have these states keeps a list of members, not sessions.
+_MEMBER_STATES: Final = frozenset(("alive", "suspect", "failed"))
+
+
+def _protocol(evidence: Evidence) -> str:
+    """Return the protocol that is drawn; one between nodes takes precedence."""
+    used = {each for node in evidence.nodes.values() for each in node["session_counts"]}
+    direct = sorted(used.difference(_SERVERS, _STORED, ["BFD"]))
+    return next((each for each in (*direct, *_STORED) if each in used), "")
 
 
 def control(evidence: Evidence, layout: Layout) -> tuple[list[Element], list[Element]]:
     """Return the lines of the control plane, and the labels and marks that lie on top."""
-    used = {each for node in evidence.nodes.values() for each in node["session_counts"]}
-    protocol = next((each for each in (*_PROTOCOLS, "etcd") if each in used), "")
+    protocol = _protocol(evidence)
     sessions = [
         (name, each)
         for name, node in evidence.nodes.items()
@@ -41,7 +49,14 @@ def control(evidence: Evidence, layout: Layout) -> tuple[list[Element], list[Ele
     x, y = layout.width / 2, lanes.control
     lines: list[Element] = []
     marked = sessions
-    if protocol in _NOUNS and layout.is_detailed:
+    has_members = (
+        any(each["state"] in _MEMBER_STATES for _, each in sessions if each["protocol"] == protocol)
+        and protocol != "mesh"
+    )
+    if has_members and layout.is_detailed:
+        lines += _ring(cards, layout)
+        y += 12
+    elif protocol not in _STORED and layout.is_detailed:
         lines += _pairs([each for each in sessions if each[1]["protocol"] == protocol], layout)
         marked = [
             each for each in sessions if each[1]["protocol"] != protocol or not each[1]["peer"]
@@ -52,17 +67,24 @@ def control(evidence: Evidence, layout: Layout) -> tuple[list[Element], list[Ele
             (start, top), x, y = layout.port(lanes.row.keys[0], "daemon"), LEFT + 72, lanes.tunnel
             x = max(x, start)
             lines.append(path(f"M{start:.1f} {top:.1f}V{y:.1f}", "session thin"))
-    elif protocol == "gossip" and layout.is_detailed:
-        lines += _ring(cards, layout)
-        y += 12
     else:
-        lines.append(_rails(cards, layout, protocol))
-    if protocol in ("lease", "etcd") and (etcd := layout.card("etcd")):
+        lines.append(_rails(cards, layout, "members" if has_members else protocol))
+    if protocol in _STORED and (etcd := layout.card("etcd")):
         end = layout.port(etcd, "daemon")
         lines.append(path(f"M{end[0]:.1f} {y:.1f}V{end[1]:.1f}", f"session {protocol.lower()}"))
         x = end[0]
-    label = pill(_summary(protocol, sessions, evidence), (x, y), "control", 420)
+    summary = (
+        _members(protocol, evidence) if has_members else _summary(protocol, sessions, evidence)
+    )
+    label = pill(summary, (x, y), "control", 420)
     return lines, [label, *_roles(sessions, layout), *_broken(marked, layout)]
+
+
+def _members(protocol: str, evidence: Evidence) -> str:
+    """Describe the largest membership that any node sees, including itself."""
+    counts = [each["session_counts"].get(protocol, [0, 0]) for each in evidence.nodes.values()]
+    alive, members = (max(each[index] for each in counts) + 1 for index in (0, 1))
+    return f"{protocol} · {alive} of {counted(members, 'member')} alive"
 
 
 def _summary(protocol: str, sessions: list[tuple[str, Session]], evidence: Evidence) -> str:
@@ -72,9 +94,6 @@ def _summary(protocol: str, sessions: list[tuple[str, Session]], evidence: Evide
         return f"{counted(len(known), 'node')} watching etcd"
     if protocol == "lease":
         return f"{counted(max(each[0] for each in known), 'subnet lease')} in etcd"
-    if protocol == "gossip":
-        alive, members = (max(each[index] for each in known) + 1 for index in (0, 1))
-        return f"gossip · {alive} of {counted(members, 'member')} alive"
     # Both ends report a session between two nodes that respond.
     single = [
         each
@@ -85,7 +104,8 @@ def _summary(protocol: str, sessions: list[tuple[str, Session]], evidence: Evide
     total = (sum(each[1] for each in known) + len(single) + 1) // 2
     numbers = sorted({each["local_as"] for _, each in sessions if "local_as" in each})
     systems = f"{len(numbers)} ASes" if numbers[1:] else "".join(f"AS {each}" for each in numbers)
-    facts = (protocol, systems, f"{up} of {counted(total, _NOUNS[protocol])} up")
+    noun = "connection" if protocol == "mesh" else "session"
+    facts = (protocol, systems, f"{up} of {counted(total, noun)} up")
     return " · ".join(filter(None, facts))
 
 
@@ -126,7 +146,7 @@ def _ring(cards: set[str], layout: Layout) -> Iterator[Element]:
     ports = [layout.port(each, "daemon") for each in lanes.row.keys]
     left, right, top = ports[0][0] - 40, ports[-1][0] + 40, lanes.control - 20
     left, right = min(left, layout.width / 2 - 140), max(right, layout.width / 2 + 140)
-    yield rect(Box(left, top, right - left, 32), "session gossip", 16)
+    yield rect(Box(left, top, right - left, 32), "session members", 16)
     for card, (x, y) in zip(lanes.row.keys, ports, strict=True):
         if card in cards:
             yield path(f"M{x:.1f} {y:.1f}V{top:.1f}", "session")

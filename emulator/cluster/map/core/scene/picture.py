@@ -33,11 +33,6 @@ def draw(
         lit = (_highlight(each, view.selected, near) for each in shown)
         return element("g", *lit, data_layer=layer or None)
 
-    # The control plane's routine requests to nodes would hide the users' traffic.
-    servers = {key("machine", each.name) for each in evidence.topology.of_kind("server")}
-    flows = [
-        each for each in snapshot.flows if each.drops_per_s or each.client not in servers - chosen
-    ]
     sessions, session_labels = control(evidence, places) if "control" in view.layers else ([], [])
     return element(
         "svg",
@@ -49,7 +44,7 @@ def draw(
         group("", wire.segment(snapshot, places)),
         group("", cards(evidence, places, view.opened)),
         group("", traffic.endpoints(places, chosen)),
-        group("traffic", traffic.flows(flows, places, chosen)),
+        group("traffic", traffic.flows(snapshot.flows, places, chosen)),
         group("", strip(places)),
         group("wire", (*wire.loads(snapshot, places), *wire.faults(places))),
         group("tunnels", (*tunnels.detours(evidence, places), *tunnels.faults(evidence, places))),
