@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.kernel import Kernel
     from podwire.emulator.net.stack.netns import NetNs
     from podwire.emulator.net.stack.sock.tcp import TcpConnection
-    from podwire.emulator.net.stack.trace import TraceBuffer
+    from podwire.emulator.net.stack.trace import TraceBuffer, TraceStep
 
 # The payload of a jumbo frame; only loopback devices carry more.
 MAX_PAYLOAD: Final = 8960
@@ -76,11 +76,17 @@ async def send(
         while clock() < until:
             await asyncio.sleep(min(pause, max(until - clock(), FIRST_POLL_S)))
             pause *= 2
-            if any(each.event == "deliver" and each.direction != "request" for each in trace.steps):
+            if any(map(_is_answer, trace.steps)):
                 return size + HEADER_BYTES, True
             if not connection.connected:
                 return 0, True
     return size + HEADER_BYTES, False
+
+
+def _is_answer(step: TraceStep) -> bool:
+    # A server that has not received the handshake's ACK repeats its SYN,ACK.
+    is_handshake = step.header["flags"] == "S."
+    return step.event == "deliver" and step.direction != "request" and not is_handshake
 
 
 def _find(kernel: Kernel, number: int) -> TcpConnection | None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from podwire.agents.node.control.anomalies import anomalies
 from podwire.agents.node.control.filtered import filtered
@@ -12,6 +12,10 @@ from podwire.emulator.net.stack.sock.tcp_state import State
 if TYPE_CHECKING:
     from podwire.emulator.host.control.node_state import Device, Listener, NamespaceState, Route
     from podwire.emulator.net.stack.netns import NetNs
+
+NOTICEABLE_DELAY_S: Final = 0.05
+# In bits per second.
+NOTICEABLE_RATE: Final = 10_000_000
 
 
 def namespace_state(ns: NetNs) -> NamespaceState:
@@ -35,6 +39,7 @@ def namespace_state(ns: NetNs) -> NamespaceState:
             if entry.dst is not None
         ],
         "listeners": _listeners(ns),
+        "redirects": _redirects(ns),
         "drops": {str(reason): counter.packets for reason, counter in ns.drops.items()},
         "sysctls": dict(ns.sysctl),
         "conntrack_count": len(ns.netfilter.conntrack),
@@ -53,6 +58,7 @@ def brief_state(ns: NetNs) -> NamespaceState:
         "neighbours": [],
         "fdb": [],
         "listeners": [],
+        "redirects": False,
         "drops": {str(reason): counter.packets for reason, counter in ns.drops.items()},
         "sysctls": dict(ns.sysctl),
         "conntrack_count": len(ns.netfilter.conntrack),
@@ -80,6 +86,7 @@ def _devices(ns: NetNs) -> list[Device]:
             "index": link.index,
             "peer_index": link.link_index,
             "qdisc_effect": _qdisc_effect(ns, link.name),
+            "qdisc_impairs": _qdisc_impairs(ns, link.name),
             "vni": link.vni,
             "port": link.port,
             "rx_packets": link.rx_packets,
@@ -99,6 +106,21 @@ def _qdisc_effect(ns: NetNs, device: str) -> str:
         return ""
     impairment = queue.qdisc.link.impairment
     return "loses all packets" if impairment.loss == 100 else impairment.describe()
+
+
+def _qdisc_impairs(ns: NetNs, device: str) -> bool:
+    queue = ns.devices[device].queue
+    if queue is None or queue.qdisc is None:
+        return False
+    each = queue.qdisc.link.impairment
+    is_slow = each.delay_s + each.jitter_s >= NOTICEABLE_DELAY_S or 0 < each.rate < NOTICEABLE_RATE
+    return is_slow or bool(each.loss or each.corrupt or each.duplicate or each.reorder)
+
+
+def _redirects(ns: NetNs) -> bool:
+    table = None if ns is ns.kernel.root else ns.netfilter.made_tables.get("nat")
+    chains = table.present.values() if table else ()
+    return any(rule.spec.jump in ("REDIRECT", "DNAT") for chain in chains for rule in chain.rules)
 
 
 def _routes(ns: NetNs) -> list[Route]:

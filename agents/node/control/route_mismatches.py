@@ -117,7 +117,8 @@ def _shadowing_routes(
         # earlier routes.
         is_pods = route.dst.length == 32 and not route.gateway and _kind(ns, route.dev) == "veth"
         is_own = route.protocol == hidden.wanted.route.protocol not in ("boot", "kernel")
-        if not is_pods and not is_own:
+        is_direct = bool(route.gateway) and route.gateway == hidden.wanted.peer
+        if not is_pods and not is_own and not is_direct:
             yield hidden.shadowed_by(_text(route), f"ip route del {_text(route)}")
 
 
@@ -142,6 +143,8 @@ def _shadowing_rules(
             continue
         wanted = hidden.wanted.route
         for source in distinct:
+            if source == hidden.wanted.pod:
+                continue  # a pod's packets to itself do not leave it
             route, rule = policy.decide(prefix.network + prefix.size // 2, source, "lo", "", 0)
             if rule is None or rule.table in ("main", "local") or (rule, wanted.dst) in seen:
                 continue

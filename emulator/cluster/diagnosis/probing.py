@@ -44,6 +44,7 @@ MAX_LOOKUPS: Final = 12
 # Links with ever smaller MTUs that one path can have.
 MAX_MTU_STEPS: Final = 4
 DNS_PORT: Final = 53
+DNS_QUESTION: Final = "kubernetes.default.svc.cluster.local"
 # Cluster DNS starts after the cluster; the rules for it follow within a second or two.
 DNS_START_POLLS: Final = 60
 DNS_RULES_POLLS: Final = 8
@@ -171,13 +172,20 @@ class Prober:
         total = max(len(addresses), *(each.total for each in behind))
         # Repeated SYNs never reach the application, but datagrams do.
         count = LOSS_PROBES if wanted.protocol == "tcp" else len(addresses)
-        timeout_s = self._timeout_s
+        timeout_s, udp = self._timeout_s, wanted.protocol == "udp"
+        # A name server responds only to a query, and only a response tests the way back.
+        question = DNS_QUESTION if udp and wanted.port == DNS_PORT else ""
 
         async def send(count: int) -> list[Probed]:
             each = [*addresses] * math.ceil(count / len(addresses))
-            udp = wanted.protocol == "udp"
             return await self._sender.send(
-                "connect", each, wanted.port, timeout_s, udp=udp, are_alike=total == 1
+                "connect",
+                each,
+                wanted.port,
+                timeout_s,
+                udp=udp,
+                question=question,
+                are_alike=total == 1,
             )
 
         probes = await send(count)

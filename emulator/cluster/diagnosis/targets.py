@@ -99,7 +99,11 @@ class Targets:
             found = await self._find(url, url.host)
             is_known = found.addresses or found.destination.kind
             return found if is_known else await self._served(url) or found
+        if label.startswith("[") or "::" in label:
+            raise UsageError(f"TO: {label!r} is an IPv6 address; trace supports only IPv4")
         name, colon, port_text = label.partition(":")
+        if "/" in port_text:
+            raise UsageError(f"TO: {port_text!r} is not a port; for a path, use http://{label}")
         port = await self._port(name, port_text) if colon else 0
         if udp and not port:
             raise UsageError(f"TO: a UDP probe needs a port: {name}:PORT")

@@ -26,6 +26,8 @@ class Device(TypedDict):
     peer_index: int
     # What a qdisc that ``tc`` added does to packets, such as "loses 30 % of packets", or "".
     qdisc_effect: str
+    # Whether clients would notice it; a short delay or a generous rate limit is no fault.
+    qdisc_impairs: bool
     # The VNI and UDP port of a VXLAN device; 0 for others.
     vni: int
     port: int
@@ -115,6 +117,8 @@ class NamespaceState(TypedDict):
     neighbours: list[Neighbour]
     fdb: list[ForwardingEntry]
     listeners: list[Listener]
+    # Whether it is a pod with rules that can send connections to another port, as for a sidecar.
+    redirects: bool
     # The number of dropped packets, by ``DropReason``.
     drops: dict[str, int]
     # The numeric sysctls that have been set.

@@ -8,6 +8,10 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.cluster.diagnosis.core.datapath.addresses import explain_duplicate
 from podwire.emulator.cluster.diagnosis.core.datapath.anomalies import explain_race, explain_reset
 from podwire.emulator.cluster.diagnosis.core.datapath.checks import check_kernels
+from podwire.emulator.cluster.diagnosis.core.datapath.diversions import (
+    check_addresses,
+    explain_redirect,
+)
 from podwire.emulator.cluster.diagnosis.core.datapath.explain import explain_loss
 from podwire.emulator.cluster.diagnosis.core.dns.clients import check_clients
 from podwire.emulator.cluster.diagnosis.core.dns.lookups import explain_lookup
@@ -47,6 +51,7 @@ EXPLAINERS: Final[tuple[Callable[[Attempt, Evidence], Finding | None], ...]] = (
     explain_services,
     explain_not_blocked,
     explain_loss,
+    explain_redirect,
 )
 
 # Each returns the problems of its layer, without a probe; ``diagnose`` adds those of routing.
@@ -58,6 +63,7 @@ CHECKS: Final[tuple[Callable[[Evidence], Iterable[Finding]], ...]] = (
     check_policies,
     check_ports,
     check_kernels,
+    check_addresses,
 )
 
 

@@ -63,6 +63,8 @@ def probed(
         result, text = "timeout", "no response to the DNS query"
     elif result == "no-reply" and arrival(steps) is None:
         result, text = "timeout", "the datagram did not arrive"
+    elif result == "no-reply" and any(step["direction"] == "reply" for step in steps):
+        result, text = "timeout", "the datagram arrived, but its reply was lost"
     exchange = Exchange(
         purpose,
         cast("Protocol", probe["kind"]),

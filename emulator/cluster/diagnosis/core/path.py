@@ -337,6 +337,8 @@ def rule_text(rule: MatchedRule) -> str:
     if not rule["number"]:
         return f"the policy DROP of {place}"
     text = re.sub(r"-m (?:tcp|udp|icmp) ", "", _COMMENT.sub("", rule["text"]))
+    # iptables prints the probability 0.3 as 0.29999999981.
+    text = re.sub(r"(?<=--probability )[\d.]+", lambda found: f"{float(found[0]):.4g}", text)
     return f"{place} rule {rule['number']}: {text.strip()}"
 
 

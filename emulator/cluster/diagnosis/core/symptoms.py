@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.cluster.client.trace_text import last_seen
+from podwire.emulator.cluster.client.trace_text import heading, last_seen
 from podwire.emulator.cluster.diagnosis.core.finding import Depth, Finding, Subject
+from podwire.emulator.cluster.diagnosis.core.journey import journey_of
 from podwire.emulator.cluster.diagnosis.core.path import duration
 
 if TYPE_CHECKING:
@@ -27,7 +28,7 @@ def describe(attempt: Attempt, pods: Mapping[str, str]) -> Finding | None:
     if lookup is not None and lookup.error:
         symptom = f"the lookup of {lookup.name} fails ({lookup.error})"
     elif failed is not None:
-        symptom = last_seen(failed.steps, pods) or failed.text
+        symptom = _last_hop(failed, pods)
     elif attempt.losses:
         seen = last_seen(attempt.losses[0].steps, pods)
         symptom = f"{attempt.lost} of {attempt.sent} probes are lost; {seen}"
@@ -36,6 +37,14 @@ def describe(attempt: Attempt, pods: Mapping[str, str]) -> Finding | None:
     else:
         return None
     return _finding(attempt, f"The cause is unknown; {symptom}.", _LOOK_CLOSER)
+
+
+def _last_hop(exchange: Exchange, pods: Mapping[str, str]) -> str:
+    """Return where a packet ended; the reset or ICMP error that follows is of less interest."""
+    end = journey_of(exchange).end
+    if end is None or end["event"] != "drop":
+        return last_seen(exchange.steps, pods)
+    return f"the {end['direction']} ends on {heading(end, pods)}: {end['detail']}"
 
 
 def _of_request(attempt: Attempt, failed: Exchange) -> tuple[str, str]:
@@ -50,6 +59,12 @@ def _of_request(attempt: Attempt, failed: Exchange) -> tuple[str, str]:
         return (
             f"Port {port} of {host} does not speak TLS; it replies in plain text, as HTTP does.",
             f"Use http://{host}:{port}, or the server's TLS port.",
+        )
+    if failed.result == "timeout":
+        return (
+            f"{host}:{port} accepts connections, but there is {failed.text}: the server hangs, "
+            "or the data is lost on the way.",
+            "Read the server's log with 'kubectl logs'; if the request is not there, use tcpdump.",
         )
     what = f"HTTP {failed.http_status}" if failed.http_status else failed.text
     return (

@@ -9,7 +9,7 @@ from podwire.emulator.net.stack.sock.settings import SocketSettings
 from podwire.emulator.net.stack.sock.tcp_receive import Receiver
 from podwire.emulator.net.stack.sock.tcp_send import Sender
 from podwire.emulator.net.stack.sock.tcp_state import SENDING, TRANSITIONS, Input, State
-from podwire.emulator.net.wire.tcp import ACK, RST, SYN, Options
+from podwire.emulator.net.wire.tcp import ACK, PSH, RST, SYN, Options
 from podwire.emulator.net.wire.tcp_segment import NO_OPTIONS, SEQ_MASK, Segment
 
 if TYPE_CHECKING:
@@ -135,7 +135,7 @@ class TcpOutput:
     def send_duplicate(self, seq: int, size: int) -> None:
         """Send ``size`` bytes that the peer has already acknowledged, and therefore discards."""
         ack, window = self.rcv.next & SEQ_MASK, self.rcv.window_field()
-        self._replies.append(Segment(seq & SEQ_MASK, ack, ACK, window, bytes(size)))
+        self._replies.append(Segment(seq & SEQ_MASK, ack, ACK | PSH, window, bytes(size)))
         self.schedule(self)
 
     # -- what goes out -------------------------------------------------------------------------

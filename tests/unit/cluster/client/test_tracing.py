@@ -83,6 +83,8 @@ async def test_places_have_addresses(text: str, ip: str, port: int) -> None:
         ("ingress/none", "not found in namespace 'default'"),
         ("pod:\N{SUPERSCRIPT TWO}", "is not a port"),
         ("pod:0", "is not a port"),
+        ("pod:80/x", "use http://pod:80/x"),
+        ("[::1]:80", "only IPv4"),
         ("pod:" + "9" * 5000, "is not a port"),
         ("pod:", "is not a port"),
     ],

@@ -49,7 +49,7 @@ def check_kernels(evidence: Evidence) -> list[Finding]:
         if place.is_machine:
             found += _of_machine(place, mtus, evidence)
         elif place.pod is not None and "deletionTimestamp" not in place.pod["metadata"]:
-            found.append(devices.detached(place, evidence))
+            found.append(devices.detached(place, evidence) or routes.no_default(place, evidence))
             found.append(devices.hairpin_off(place, evidence) if uses_hairpin else None)
     found += (links.pod_link_finding(active) for active, _ in links.pod_links(evidence))
     found += addresses.duplicates(evidence).values()
@@ -69,7 +69,9 @@ def _is_reported(finding: Finding, evidence: Evidence) -> bool:
 
 def _of_any(place: Place, evidence: Evidence) -> Iterator[Finding | None]:
     state = place.state
-    yield from (devices.qdisc(place, device) for device in state["devices"])
+    yield from (
+        devices.qdisc(place, device) for device in state["devices"] if device["qdisc_impairs"]
+    )
     tunnels = {device["name"] for device in state["devices"] if device["kind"] == "vxlan"}
     for entry in state["neighbours"]:
         if entry["state"] == "PERMANENT" and entry["device"] not in tunnels:

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.cluster.diagnosis.core.datapath.places import is_in, place_at, place_with
 from podwire.emulator.cluster.diagnosis.core.finding import Depth
+from podwire.emulator.cluster.diagnosis.core.services.objects import kubectl
 
 if TYPE_CHECKING:
     from podwire.emulator.cluster.diagnosis.core.datapath.places import Place
@@ -24,6 +25,11 @@ def down(place: Place, name: str) -> Finding:
     what = f"{carries.get(device['kind'] if device else '', '')} {name}".strip()
     cause = f"{place} has {what} down, so it neither sends nor receives packets there"
     remedy = f"Set it up, then restore its routes: {place.command(f'ip link set {name} up')}"
+    if place.pod is not None:
+        # The pod's routes went with the device, and only its CNI plugin knows them.
+        remedy = (
+            f"Recreate the pod, which restores its routes: {kubectl('delete', place.pod, 'pod')}"
+        )
     return place.finding("device-down", Depth.LINK, cause, remedy)
 
 

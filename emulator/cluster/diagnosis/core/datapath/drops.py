@@ -87,6 +87,8 @@ def _firewall(place: Place, drop: Step, journey: Journey, evidence: Evidence) ->
         return None
     verb = "rejects" if rule["verdict"] == "REJECT" else "drops"
     traffic = _traffic(drop, journey, evidence)
+    if "-m statistic" in rule["text"]:
+        verb = f"sometimes {verb}"
     cause = f"{place}'s firewall {verb} {traffic} by {rule_text(rule)}"
     action = "Remove the rule" if rule["number"] else "Accept this traffic, or change the policy"
     remedy = f"{action}: {_removal(place, rule)}"

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.cluster.diagnosis.core.datapath import (
     addresses,
     devices,
+    diversions,
     drops,
     links,
     routes,
@@ -22,7 +23,7 @@ from podwire.emulator.cluster.diagnosis.core.datapath.places import (
 from podwire.emulator.cluster.diagnosis.core.finding import Depth, Finding
 from podwire.emulator.cluster.diagnosis.core.journey import ROOT, journey_of, place_of
 from podwire.emulator.cluster.diagnosis.core.path import route_text
-from podwire.emulator.cluster.diagnosis.core.routing.reach import why_unreachable
+from podwire.emulator.cluster.diagnosis.core.routing.reach import is_idle_daemon, why_unreachable
 from podwire.emulator.host.control.node_state import Route
 from podwire.emulator.net.addr import Prefix
 from podwire.emulator.net.topology import NIC
@@ -55,7 +56,13 @@ def explain_loss(attempt: Attempt, evidence: Evidence) -> Finding | None:
         return None
     if any(each.failed and not each.steps for each in exchanges):
         return _unsent(attempt, evidence)
-    impaired = (_qdisc_on(j, evidence) or links.degraded(attempt, j, evidence) for j in journeys)
+    is_degraded = bool(attempt.lost) or any(
+        each.failed or (each.round_trip_s or 0.0) >= links.SLOW_S for each in exchanges
+    )
+    impaired = (
+        _qdisc_on(each, evidence, is_degraded) or links.degraded(attempt, each, evidence)
+        for each in journeys
+    )
     if found := next(filter(None, impaired), None):
         return found
     # A probe whose retransmission succeeded was lost all the same.
@@ -82,12 +89,17 @@ def _unsent(attempt: Attempt, evidence: Evidence) -> Finding | None:
     return routes.stray(place, found[0], address, evidence)
 
 
-def _qdisc_on(journey: Journey, evidence: Evidence) -> Finding | None:
+def _qdisc_on(journey: Journey, evidence: Evidence, is_degraded: bool) -> Finding | None:
     """Return the first qdisc that impairs a journey."""
     for step in journey.steps:
         place = place_at(evidence, *place_of(step)) if step["event"] == "queue" else None
         device = place.device(step["device"]) if place else None
-        if place and device and (found := devices.qdisc(place, device)):
+        if (
+            place
+            and device
+            and (is_degraded or device["qdisc_impairs"])
+            and (found := devices.qdisc(place, device))
+        ):
             return found
     return None
 
@@ -108,8 +120,13 @@ class _Loss:
         """Yield the possible causes, the most certain first."""
         end, evidence = self._end, self._evidence
         if end["reason"] == "no_socket" and end["direction"] == "request" and not end["outer"]:
+            yield diversions.taken_locally(self._place, end, evidence)
             return
+        if end["rule"] is None and (end["direction"] == "reply" or end["reason"] == "martian"):
+            yield diversions.unowned_source(self._journey, evidence)
         yield drops.explain_drop(self._place, end, self._journey, evidence)
+        if end["reason"] == "ttl_expired":
+            yield diversions.expired(self._place, end, self._journey, evidence)
         yield from self._stray_routes()
         yield from self._wrong_neighbours()
         sender = place_at(evidence, *place_of(self._steps[0]))
@@ -125,6 +142,8 @@ class _Loss:
             yield self._missing(self._place, self._address)
         if end["rule"] is not None:
             return
+        yield diversions.lost_address(self._address, evidence)
+        yield from self._lossy_arp()
         yield self._between_machines()
         yield from self._machines()
         yield from self._missing_routes()
@@ -172,6 +191,9 @@ class _Loss:
         if near == self._far:
             return None
         found = why_unreachable(self._evidence, near, self._far)
+        has_crossed = self._end["node"] == self._far
+        if found and has_crossed and is_idle_daemon(found):
+            return None
         if found and self._end["direction"] == "reply":
             cause = _lowered(found.cause)
             return replace(found, cause=f"The request arrives, but {cause}")
@@ -214,6 +236,29 @@ class _Loss:
     def _missing(self, place: Place, address: str) -> Finding:
         is_reply = self._end["direction"] == "reply"
         return routes.missing(place, address, self._evidence, is_reply=is_reply)
+
+    def _lossy_arp(self) -> Iterator[Finding | None]:
+        """Check the qdiscs that an unanswered ARP request and its reply have to pass."""
+        asked = next((s for s in reversed(self._steps) if s["event"] == "neigh"), None)
+        place = asked and place_at(self._evidence, *place_of(asked))
+        if asked is None or place is None or asked["mac"]:
+            return
+        passed = [(place, place.device(asked["device"]))]
+        if owner := place_with(self._evidence, asked["next_hop"]):
+            prefix = f"{asked['next_hop']}/"
+            passed += [
+                (owner, device)
+                for device in owner.state["devices"]
+                if any(each.startswith(prefix) for each in device["addresses"])
+            ]
+        for pod in (place, owner):
+            if pod and not pod.is_machine and (machine := place_at(self._evidence, pod.node)):
+                passed.append((machine, devices.host_end(pod, machine)))
+                if owner and owner.node != place.node:
+                    passed.append((machine, machine.device(NIC)))
+        for where, each in passed:
+            if each and each["qdisc_effect"].startswith("loses"):
+                yield devices.qdisc(where, each)
 
     def _unanswered_arp(self) -> Finding | None:
         """Explain a gateway that does not exist."""

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.topology import ActiveFault
 
 # Shorter round trips need no explanation.
-_SLOW_S: Final = 0.05
+SLOW_S: Final = 0.05
 
 
 def pod_links(evidence: Evidence) -> Iterator[tuple[ActiveFault, LinkFault]]:
@@ -42,7 +42,7 @@ def degraded(attempt: Attempt, journey: Journey, evidence: Evidence) -> Finding 
     slowest = max((each.round_trip_s or 0.0 for each in connects), default=0.0)
     if attempt.lost:
         effect, word = f", so {attempt.lost} of {attempt.sent} probes were lost", "loses"
-    elif slowest >= _SLOW_S:
+    elif slowest >= SLOW_S:
         effect, word = f", so the round trip takes {duration(slowest)}", "delays"
     else:
         return None

@@ -111,6 +111,16 @@ def missing(place: Place, address: str, evidence: Evidence, *, is_reply: bool) -
     return place.finding("route-missing", Depth.KERNEL, cause, remedy, peer)
 
 
+def no_default(place: Place, evidence: Evidence) -> Finding | None:
+    """Describe a pod that has no route to Services, or return None."""
+    address = evidence.service_cidr.partition("/")[0]
+    if not address or any(is_in(address, each["dst"]) for each in place.state["routes"]):
+        return None
+    cause = f"{place} has no default route, so it reaches neither Services nor cluster DNS"
+    remedy = "Recreate the pod, which restores its routes"
+    return place.finding("route-missing", Depth.KERNEL, cause, remedy)
+
+
 def unencapsulated(place: Place, route: Route, address: str, evidence: Evidence) -> Finding:
     """Describe a route that gives packets for pods to a router."""
     peer = machine_with(evidence, address)

@@ -42,9 +42,18 @@ def explain_lookup(attempt: Attempt, evidence: Evidence, explain: Explainer) -> 
     if has_failed and lookup.error in _SILENT:
         # The Service's address was tried too.  What breaks both is best shown by the connection.
         other = explain(replace(attempt, lookup=None, exchanges=probes), evidence)
-        if other is not None and other.depth <= found.depth and other.depth is not Depth.UNKNOWN:
+        if other is not None and _is_root(other, found, attempt.client.pod):
             return replace(other, effects=(*other.effects, f"{lookup.name} does not resolve"))
     return found
+
+
+def _is_root(of_connection: Finding, of_lookup: Finding, client: str) -> bool:
+    """Whether the connection's cause also explains the lookup, at which the client stops."""
+    about = of_connection.subject
+    is_of_server = about.kind == "Pod" and about.name != client and about != of_lookup.subject
+    if is_of_server and of_lookup.depth is not Depth.UNKNOWN:
+        return False
+    return of_connection.depth <= of_lookup.depth and of_connection.depth is not Depth.UNKNOWN
 
 
 class _Case:

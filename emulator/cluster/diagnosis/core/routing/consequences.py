@@ -6,7 +6,11 @@ from typing import TYPE_CHECKING
 
 from podwire.emulator.cluster.diagnosis.core.finding import Depth
 from podwire.emulator.cluster.diagnosis.core.routing.obstacle import API_SERVER, Breaks
-from podwire.emulator.cluster.diagnosis.core.routing.reach import obstacles, why_unreachable
+from podwire.emulator.cluster.diagnosis.core.routing.reach import (
+    is_idle_daemon,
+    obstacles,
+    why_unreachable,
+)
 from podwire.emulator.net.addr import parse_ip
 
 if TYPE_CHECKING:
@@ -39,7 +43,9 @@ def explain(attempt: Attempt, evidence: Evidence) -> Finding | None:
         if exchange.purpose == "connect" and exchange.result in ("timeout", "unreachable"):
             far = _machine_at(exchange.endpoint or exchange.address, evidence)
             if far and (found := why_unreachable(evidence, attempt.client.node, far)):
-                return found
+                has_crossed = any(step["node"] == far for step in exchange.steps)
+                if not (has_crossed and is_idle_daemon(found)):
+                    return found
     return None
 
 

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 # By kind, or by the aspect of a device: the texts for something missing, and for something wrong.
 _TEXTS: Final = {
     "missing": ("{node} has lost {subject}", ""),
-    "down": ("", "{node}'s {subject} is down"),
+    "down": ("", "{node}'s device {subject} is down"),
     "mac": ("", "{node}'s {subject} has the MAC address {found}, but {daemon} announces {wanted}"),
     "mtu": ("", "{node}'s {subject} has MTU {found} instead of {wanted}"),
     "master": ("{node}'s {subject} is not attached to {wanted}", ""),
@@ -63,6 +63,8 @@ def mismatches(evidence: Evidence, roots: Sequence[Obstacle]) -> Iterator[Obstac
                 root.add_effects([f"{_describe(name, each)}."])
             else:
                 subject = "" if each["peer"] or each["kind"] == "rules" else each["subject"]
+                if subject and each["kind"] == "shadow":
+                    subject = each["found"]
                 groups.setdefault((each["aspect"] or each["kind"], subject), []).append(each)
         # A new MAC address flushes a device's neighbors.
         changed = next((group for key, group in groups.items() if key[0] == "mac"), None)
@@ -78,7 +80,7 @@ def _explains(root: Obstacle, name: str, mismatch: Mismatch) -> bool:
     """Return whether an obstacle is why a daemon's state is not in a node's kernel."""
     if root.daemon:
         return root.daemon == mismatch["daemon"]
-    if root.finding.kind == "nic-down":
+    if root.finding.kind in ("nic-down", "nic-address"):
         return name in root.nodes and (mismatch["daemon"] == "node" or mismatch["kind"] == "route")
     # The kernel rejected what an unworkable setting made the daemon want.
     return root.finding.depth is Depth.CONFIGURATION and bool(mismatch["reason"]) and not root.pods

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from itertools import product
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.cluster.diagnosis.core.finding import Depth, Finding, Subject
@@ -14,11 +15,16 @@ from podwire.emulator.cluster.diagnosis.core.routing.obstacle import (
     on_node,
     sides,
 )
+from podwire.emulator.net.addr import format_ip
+from podwire.emulator.net.faults import LinkFault, impairments
+from podwire.emulator.net.faults import machine as endpoint
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from podwire.emulator.cluster.diagnosis.core.evidence import Evidence
+    from podwire.emulator.host.control.node_state import NamespaceState
+    from podwire.emulator.net.topology import Machine
 
 _STATES: Final = {"crashed": "has crashed", "powered-off": "has no power", "hung": "hangs"}
 _SERVERS: Final = {
@@ -79,6 +85,8 @@ def failed_links(evidence: Evidence, failed: frozenset[str]) -> Iterator[Obstacl
             subject = Subject("Machine", name)
             finding = Finding("nic-down", Depth.LINK, cause, remedy, subject, node=name)
             yield Obstacle(finding, Breaks.EVERYTHING, frozenset([name]))
+        elif machine is not None and nic and name not in evidence.starting:
+            yield from _lost_addresses(machine, node["namespaces"][0])
         for link in node["links"] if name not in failed else ():
             found = pairs.setdefault((link["effect"], link["loss"] == 100), [])
             found += [(name, peer) for peer in link["peers"] if peer not in failed]
@@ -89,6 +97,8 @@ def failed_links(evidence: Evidence, failed: frozenset[str]) -> Iterator[Obstacl
             is_isolated = len(far) > 1 and machines <= near | far
             others = "all other machines" if is_isolated else listed(far, "machines")
             consequence = ", so no packet passes between them" if is_cut else ""
+            if is_cut and (way := _one_way(evidence, near, far)):
+                consequence = f" in one direction, so no packet passes {way}"
             first = min(near)
             finding = Finding(
                 "link-cut" if is_cut else "link-impaired",
@@ -100,6 +110,39 @@ def failed_links(evidence: Evidence, failed: frozenset[str]) -> Iterator[Obstacl
                 peer=min(far) if len(far) == 1 else "",
             )
             yield Obstacle(finding, Breaks.EVERYTHING if is_cut else Breaks.NOTHING, near, far)
+
+
+def _one_way(evidence: Evidence, near: frozenset[str], far: frozenset[str]) -> str:
+    """Return "from a to b" if the link is cut in only that direction, otherwise ""."""
+    faults = [each.fault for each in evidence.topology.faults if isinstance(each.fault, LinkFault)]
+    ways = [
+        f"from {listed(sources, 'machines')} to {listed(targets, 'machines')}"
+        for sources, targets in ((near, far), (far, near))
+        if any(
+            each.loss == 100
+            for source, target in product(sources, targets)
+            for each in impairments(faults, endpoint(source), endpoint(target))
+        )
+    ]
+    return ways[0] if len(ways) == 1 else ""
+
+
+def _lost_addresses(machine: Machine, root: NamespaceState) -> Iterator[Obstacle]:
+    name, nic = machine.name, machine.nic
+    present = {each.partition("/")[0] for d in root["devices"] for each in d["addresses"]}
+    for address in map(str, nic.addresses[:1]):
+        if address.partition("/")[0] not in present:
+            cause = (
+                f"{name}'s {nic.name} has lost its address {address}, so no other machine reaches "
+                "the node or its pods."
+            )
+            commands = [f"ip addr add {address} dev {nic.name}"]
+            commands += [
+                f"ip route replace default via {format_ip(g)}" for g in machine.gateways[:1]
+            ]
+            remedy, subject = f"Restore it: {on_node(name, commands)}", Subject("Machine", name)
+            finding = Finding("nic-address", Depth.LINK, cause, remedy, subject, node=name)
+            yield Obstacle(finding, Breaks.EVERYTHING, frozenset([name]))
 
 
 def failed_daemons(evidence: Evidence) -> Iterator[Obstacle]:

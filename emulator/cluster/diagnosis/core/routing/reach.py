@@ -56,6 +56,11 @@ def why_unreachable(evidence: Evidence, near: str, far: str) -> Finding | None:
     return ranked[0].finding if ranked else None
 
 
+def is_idle_daemon(finding: Finding) -> bool:
+    """Whether a finding is a failed daemon of whose work nothing is known to be missing."""
+    return finding.depth is Depth.DAEMON and not finding.effects
+
+
 def why_stale(evidence: Evidence, node: str) -> Finding | None:
     """Return why a node's rules for Services are outdated or missing; None if nothing is known."""
     for each in obstacles(evidence):

@@ -102,6 +102,8 @@ def _of_service(service: Object, evidence: Evidence) -> Iterator[Finding | None]
             # often a placeholder.
             if is_headless(service) or not listeners_at(each.ip, evidence):
                 continue
+            if evidence.owners[each.ip].namespace["redirects"]:
+                continue
             if protocol_of(port) != "sctp" and is_closed(
                 each.ip, each.port, protocol_of(port), evidence
             ):
