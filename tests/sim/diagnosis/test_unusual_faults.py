@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from tests.sim.diagnosis.test_datapath import Fault, check, names_in
-from tests.support.cluster.diagnosis import evidence_of, service, sh
+from tests.support.cluster.diagnosis import evidence_of, service, set_scene, sh
 
 if TYPE_CHECKING:
     from podwire import Cluster
@@ -131,3 +131,17 @@ async def test_harmless_changes_and_faults_in_pods(podwire_cluster: Cluster) -> 
         await in_pod("w1", "node-1", "ip addr flush dev eth0")
         assert "w1 has lost its address" in await cause("w1:80")
         assert "w1 has lost its address" in await findings()
+
+
+@pytest.mark.podwire(time="virtual", network="calico", dns=False, nodes=2)
+async def test_a_source_rule_and_a_missing_route_back(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    await set_scene(cluster)
+    server = (await cluster.get("pod/w1"))["status"]["podIP"]
+    rule = f"from {server} lookup 7"
+    await sh(cluster, "node-1", f"ip route add unreachable default table 7; ip rule add {rule}")
+    assert [rule in each.cause for each in await cluster.diagnose()] == [True]
+    await sh(cluster, "node-1", f"ip rule del {rule}; systemctl stop bird")
+    await sh(cluster, "node-1", "ip route flush dev tunl0")
+    trace = await cluster.trace("client", f"{server}:80")
+    assert "node-1 has no route back: node-1's bird" in trace.cause, trace.text

@@ -196,6 +196,9 @@ class _Loss:
             return None
         if found and self._end["direction"] == "reply":
             cause = _lowered(found.cause)
+            lack = next(filter(None, self._missing_routes()), None)
+            if lack and lack.kind == "route-missing":
+                cause = f"{lack.node} has no route back: {cause}"
             return replace(found, cause=f"The request arrives, but {cause}")
         return found
 
