@@ -241,8 +241,8 @@ class ProbePanel {
     const asked = this.#request();
     const isComplete = Boolean(asked.source && asked.target);
     // The server's command also names the cluster.
-    const isSent = kept && (!isComplete || JSON.stringify(asked) === this.#sent);
-    setText(this.#command, isSent ? kept.command : isComplete ? commandOf(asked) : "");
+    const isSent = !isComplete || JSON.stringify(asked) === this.#sent;
+    setText(this.#command, kept && isSent ? kept.command : isComplete ? commandOf(asked) : "");
     setText(this.#send, this.#isSending ? "Probing…" : "Send probe");
     this.#send.disabled = !this.#canAct;
     const hint = this.#canAct
