@@ -60,6 +60,7 @@ def status_of(directory: Path, *entries: dict[str, Any]) -> dict[str, Any]:
     return {
         "name": "unit",
         "directory": str(directory),
+        "supervisor": {"pid": 1},
         "etcd": {"name": "etcd", "ready": True},
         "controlplane": {"name": "controlplane"},
         "nodes": [*entries],
