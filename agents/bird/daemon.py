@@ -79,6 +79,8 @@ class BirdDaemon:
         self._tcp_connections: dict[int, TcpConnection] = {}
         self._dials: dict[int, asyncio.Task[None]] = {}
         self._md5_keys: dict[str, str] = {}
+        self._is_simulated = bool(getattr(self.loop, "fabric", None))
+        self._has_warned = False
         self._timer: asyncio.TimerHandle | None = None
         self._timer_at: float | None = None
         self._working = False
@@ -137,7 +139,7 @@ class BirdDaemon:
     def listen_emulated(self, port: int) -> None:
         """Accept connections of the emulated network at this port only."""
         if self._emulated is not None:
-            self._emulated.start(lambda: TcpConnection(self, None), port)
+            self._emulated.start(lambda: TcpConnection(self, None, is_emulated=True), port)
 
     def _listeners(self) -> list[socket.socket]:
         """Return the listening sockets on the host."""
@@ -350,7 +352,7 @@ class BirdDaemon:
             return await self._emulated.connect(dial, lambda: TcpConnection(self, dial.connection))
         if dial.port is not None:
             port = dial.port
-        if not isinstance(loop, asyncio.SelectorEventLoop) or getattr(loop, "fabric", None):
+        if not isinstance(loop, asyncio.SelectorEventLoop) or self._is_simulated:
             _, tcp = await loop.create_connection(
                 lambda: TcpConnection(self, dial.connection), host, port
             )
@@ -395,6 +397,9 @@ class BirdDaemon:
         if self._pending.is_open and not self.speaker.has_neighbor(neighbor):
             self._pending.take(tcp, host, self.loop)
             return None
+        if tcp.is_emulated and self._is_protected(neighbor):
+            self._log.info("Connection from %s rejected: no MD5 signature or TTL security", host)
+            return None
         number = self.speaker.accepted(neighbor, now=self.loop.time(), port=tcp.peer_port)
         if number is not None:
             self._tcp_connections[number] = tcp
@@ -417,19 +422,33 @@ class BirdDaemon:
             neighbor = self._name_of(host)
             if neighbor is not None and self.speaker.has_neighbor(neighbor):
                 self._pending.release(tcp)
-                self.do_now(functools.partial(tcp.accept, host))
+                if any(peer.config.password for peer in self.speaker.peers_at(neighbor)):
+                    tcp.abort()  # accepted before the listener had a key, so it is not signed
+                else:
+                    self.do_now(functools.partial(tcp.accept, host))
+
+    def _is_protected(self, neighbor: int) -> bool:
+        """Whether the neighbor must use a password or TTL security."""
+        protected = self.speaker.protected
+        return any(peer.config.name in protected for peer in self.speaker.peers_at(neighbor))
 
     def _protect(self, tcp: TcpConnection, neighbor: int) -> None:
-        """Give an accepted connection its TTL rules."""
+        """Give an accepted connection its TTL rules and its MD5 key."""
         sock = tcp.socket
         if sock is None:
             return
+        # A connection from the backlog may be older than the listener's key.
+        if key := self._md5_keys.get(tcp.host):
+            set_md5(sock, tcp.host, key)
         for peer in self.speaker.peers_at(neighbor):
             protect_accepted(sock, *peer.ttl)
             return
 
     def _update_keys(self) -> None:
         """Set the listening sockets' options for neighbours: MD5 keys, TTL security."""
+        if self.speaker.protected and self._is_simulated and not self._has_warned:
+            self._has_warned = True
+            self._log.warning("BGP passwords and TTL security are not emulated in virtual time")
         if not self._listeners():
             return
         if any(peer.config.ttl_security for peer in self.speaker.protected.values()):

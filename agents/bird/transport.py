@@ -47,7 +47,11 @@ class TcpConnectionOwner(Protocol):
 class TcpConnection(asyncio.Protocol):
     """A connection that was dialled (``number`` is the core's) or accepted (None)."""
 
-    def __init__(self, owner: TcpConnectionOwner, number: int | None) -> None:
+    def __init__(
+        self, owner: TcpConnectionOwner, number: int | None, *, is_emulated: bool = False
+    ) -> None:
+        # Accepted from the emulated network, which checks neither signatures nor TTLs.
+        self.is_emulated = is_emulated
         self._owner = owner
         self._loop = asyncio.get_running_loop()
         self._number = number

@@ -15,6 +15,7 @@ from podwire.agents.bird.core.config import SpeakerConfig
 from podwire.agents.bird.core.messages.message import OPEN
 from podwire.agents.bird.core.speaker import Speaker
 from podwire.agents.bird.daemon import BirdDaemon
+from podwire.agents.bird.transport import TcpConnection
 from podwire.emulator.host.sockets.listener import listen_tcp
 from podwire.emulator.net.addr import parse_ip
 from tests.support.bgp.bgp_speakers import bgp
@@ -105,3 +106,25 @@ async def test_a_pending_connection_that_closes_is_forgotten() -> None:
                 await asyncio.sleep(0.001)
         while found.pending:
             await asyncio.sleep(0.001)
+
+
+async def test_a_pending_connection_does_not_bypass_a_password() -> None:
+    async with asyncio.timeout(30), daemon(60.0) as found, connection(found) as reader:
+        while not found.pending:
+            await asyncio.sleep(0.001)
+        peer = bgp("early", THEIRS, passive=True, password="word")
+        found.configure(replace(CONFIG, bgp=(peer,)))
+        assert await nothing(reader)
+
+
+async def test_the_emulated_network_does_not_bypass_a_password() -> None:
+    async with asyncio.timeout(30), daemon(0.0) as found:
+        found.configure(replace(CONFIG, bgp=(bgp("peer", THEIRS, passive=True, password="word"),)))
+        unchecked = listen_tcp(OURS, 0)
+        async with await found.loop.create_server(
+            lambda: TcpConnection(found, None, is_emulated=True), sock=unchecked
+        ):
+            address = unchecked.getsockname()
+            reader, writer = await asyncio.open_connection(*address, local_addr=(THEIRS, 0))
+            with contextlib.closing(writer):
+                assert await nothing(reader)
