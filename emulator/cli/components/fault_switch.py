@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Any, Final, NoReturn
 
 from podwire.emulator.base.commands import DEFAULT_CLUSTER, for_cluster
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.cluster.state.switches import short_address
+from podwire.emulator.cluster.state.switches import mark_stopped, short_address
 from podwire.emulator.cluster.supervisor.slowness import MIN_RUN_S, RUNS_FOR
 
 if TYPE_CHECKING:
@@ -91,10 +91,16 @@ class FaultSwitch:
         """Stop accepting faults, and remove the sockets."""
         if self._task is not None:
             self._task.cancel()
-        for listener, path in self._listeners.items():
+        for listener in self._listeners:
             asyncio.get_running_loop().remove_reader(listener)
             listener.close()
+        self._remove_switches()
+
+    def _remove_switches(self) -> None:
+        for path in self._listeners.values():
             path.unlink(missing_ok=True)
+            if self._directory is not None:
+                mark_stopped(path)
 
     def _serve(self, listener: socket.socket) -> None:
         with contextlib.suppress(OSError, ValueError), listener.accept()[0] as client:
@@ -216,8 +222,9 @@ class FaultSwitch:
         """Exit without running the component again: a dead machine sends no goodbyes."""
         self._log.info("stopped by %s", stopped_by)
         self._kill_children()
-        for path in filter(None, (*self._listeners.values(), self._control)):
-            path.unlink(missing_ok=True)
+        self._remove_switches()
+        if self._control is not None:
+            self._control.unlink(missing_ok=True)
         if self._directory is not None:
             self._directory.leave()
         os._exit(0)

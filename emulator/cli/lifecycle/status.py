@@ -10,6 +10,7 @@ import contextlib
 import datetime
 import json
 import sys
+from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.commands import for_cluster
@@ -21,6 +22,7 @@ from podwire.emulator.cluster.client.status import machines_of
 from podwire.emulator.cluster.client.topology import active_faults, events_of
 from podwire.emulator.cluster.state.directory import ClusterDirectory
 from podwire.emulator.cluster.state.sockets import ETCD_SOCKET
+from podwire.emulator.cluster.state.switches import stopped_components
 from podwire.emulator.kube.apimachinery.times import human_duration
 from podwire.emulator.net import events
 from podwire.emulator.net.addr import format_ip
@@ -70,6 +72,7 @@ def run(args: argparse.Namespace) -> int:
         return run_async(_watch(args))
     status = run_async(_status(args))
     components = [status["etcd"], status["controlplane"], *machines_of(status)]
+    components += status.get("stopped", ())
     if args.component:
         components = [_component(components, name) for name in args.component]
     if args.output == "json":
@@ -111,7 +114,19 @@ async def _status(args: argparse.Namespace) -> ClusterStatus:
             value["unmatched"] = [*each.unmatched]
     if status["supervisor"] is None:
         status["topology"]["faults"][:0] = [each.to_json() for each in active]
+        if stopped := _stopped_machines(status):
+            status["stopped"] = stopped
     return status
+
+
+def _stopped_machines(status: ClusterStatus) -> list[ComponentStatus]:
+    """Return entries for the separately started machines that no longer have a control socket."""
+    listed = {"controlplane", *(entry["name"] for entry in machines_of(status))}
+    return [
+        {"name": name, "pid": 0, "ready": False, "restarts": 0, "last_exit": "stopped"}
+        for name in stopped_components(Path(status["directory"]))
+        if name not in listed
+    ]
 
 
 def _ready(entry: ComponentStatus) -> str:

@@ -36,6 +36,17 @@ def switch_of(directory: Path, component: str) -> Path:
     return directory / SWITCHES / component
 
 
+def mark_stopped(switch: Path) -> None:
+    """Leave an empty file in place of a closed switch; the next start replaces it."""
+    with contextlib.suppress(OSError):  # the cluster's directory was removed
+        switch.touch(mode=0o600, exist_ok=False)
+
+
+def stopped_components(directory: Path) -> list[str]:
+    """Return the names of the components that were stopped and not started again."""
+    return sorted(path.name for path in (directory / SWITCHES).glob("*") if path.is_file())
+
+
 def etcd_switch(host: str, port: int) -> Path:
     """Return the socket of the ``podwire etcd`` at this address, which belongs to no cluster."""
     return home() / f".etcd-{quote('127.0.0.1' if host == 'localhost' else host, safe='')}-{port}"

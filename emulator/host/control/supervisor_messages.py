@@ -87,3 +87,5 @@ class ClusterStatus(TypedDict):
     # Added by ``podwire status``: problems of the host, and the injected faults.
     faults: NotRequired[list[str]]
     cuts: NotRequired[list[dict[str, Any]]]
+    # Added by ``podwire status``: separately started nodes and clients that were stopped.
+    stopped: NotRequired[list[ComponentStatus]]

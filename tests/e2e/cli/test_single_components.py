@@ -214,6 +214,8 @@ def test_ctrl_c_ends_each_role_and_leaves_no_socket(terminals: Terminals) -> Non
     assert terminals.interrupt("node-1") == 0
     assert sorted(path.name for path in run.iterdir()) == ["controlplane.sock", "node-0.sock"]
     assert [node["name"] for node in podwire.status()["nodes"]] == ["node-0"]
+    assert re.search(r"node-1 .* no +0 +stopped", podwire.podwire("status").out)
+    assert podwire.podwire("status", "node-1", check=False).code == 1
     assert terminals.interrupt("controlplane") == 0
     status = podwire.status()
     assert not status["up"]
