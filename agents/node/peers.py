@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError, WireError
 from podwire.emulator.net.addr import format_ip
@@ -17,6 +17,8 @@ if TYPE_CHECKING:
     from podwire.agents.node.underlay_map import UnderlayEntry
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.net.link import Address, LinkTransport
+
+_WHY_GONE: Final = "lost its link to the underlay; routes to it last until the network removes them"
 
 
 class Peers:
@@ -45,7 +47,8 @@ class Peers:
         """Apply reported changes."""
         for entry in removed:
             self._left.add(entry.name)
-            self._env.log_event("node left", f"{entry.name} ({entry.ip})")
+            # A node that was removed and one that lost power look the same from here.
+            self._env.log_event("node is unreachable", f"{entry.name} ({entry.ip}) {_WHY_GONE}")
             self._driver.del_peer(entry.ip_number)
         self._links.add_nodes(up)
         for entry in up:
