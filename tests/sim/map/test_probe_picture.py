@@ -18,7 +18,7 @@ from podwire.emulator.cluster.map import trace_files
 from podwire.emulator.cluster.map.core.probe.overlay import overlay_of
 from podwire.emulator.cluster.map.core.probe.report import report_of
 from podwire.emulator.cluster.map.core.probe.way import Leg, Stop, Way, way_of
-from podwire.emulator.cluster.map.core.scene import layout
+from podwire.emulator.cluster.map.core.scene import draw, layout
 from podwire.emulator.cluster.map.core.scene.markup import markup
 from podwire.emulator.cluster.map.core.snapshot import Snapshot, View
 from tests.support.cluster.diagnosis import pod, service, set_scene, sh
@@ -232,3 +232,14 @@ def test_hostile_text_stays_text(cases, tmp_path):
 def test_the_remedy_names_another_cluster_than_the_default_one(cases):
     ending = dict(report_of(cases["firewall"].traced.in_cluster("lab"))["ending"])
     assert "podwire exec --name lab node-1" in ending["Remedy"]
+
+
+def test_labels_are_drawn_above_the_line_and_below_the_numbers(cases):
+    case = cases["delivered"]
+    way = way_of(case.traced)
+    scene = ET.fromstring(markup(draw(case.snapshot, View(pinned=way.pinned), overlay_of(way))))
+    (labels,), order = of_class(scene, "labels"), [*scene.iter()].index
+    assert "VXLAN tunnel" in words(labels)
+    assert "Ethernet" in words(labels)
+    assert max(map(order, of_class(scene, "probe-line"))) < order(labels)
+    assert min(map(order, of_class(scene, "probe-badge"))) > order(labels)

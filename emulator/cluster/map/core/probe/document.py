@@ -29,7 +29,7 @@ _LINE_HEIGHT: Final = 19
 _ROW_GAP: Final = 7
 _CHARACTER_WIDTH: Final = 7.8
 # Where the kind, the place and the summary of a stage begin.
-_KIND_X, _PLACE_X, _SUMMARY_X = 56, 168, 362
+_KIND_X, _PLACE_X, _SUMMARY_X = 56, 184, 378
 _POLICY: Final = "default-src 'none'; style-src 'unsafe-inline'"
 
 

@@ -12,6 +12,7 @@ from podwire.emulator.cluster.map.core.element import element
 from podwire.emulator.cluster.map.core.probe.placement import Space, Track, tracks_of
 from podwire.emulator.cluster.map.core.scene import Box
 from podwire.emulator.cluster.map.core.scene.geometry import rounded, width_of
+from podwire.emulator.cluster.map.core.scene.picture import LABELS
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
@@ -65,7 +66,7 @@ def _draw(way: Way, step: int | None, layout: Layout) -> Element:
     # The request is drawn over the reply, and the current stage over both.
     order = sorted(zip(tracks, legs, strict=True), key=lambda pair: (pair[0] == step, -pair[0]))
     lines = (drawn for _, drawn in order)
-    return element("g", missed, *lines, *marks, *badges, class_="probe-way")
+    return element("g", missed, *lines, LABELS, *marks, *badges, class_="probe-way")
 
 
 def _state(index: int, step: int | None) -> str:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.cluster.map.core.element import Element, element
 from podwire.emulator.cluster.map.core.scene import traffic, tunnels, wire
@@ -13,10 +13,13 @@ from podwire.emulator.cluster.map.core.scene.marks import marks
 from podwire.emulator.cluster.map.core.snapshot import key
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+    from collections.abc import Callable, Iterable, Iterator
 
     from podwire.emulator.cluster.map.core.scene.arrangement import Layout
     from podwire.emulator.cluster.map.core.snapshot import Snapshot, View
+
+# The place in an overlay where the picture's labels are repeated, above the overlay's lines.
+LABELS: Final = element("g", class_="labels", aria_hidden="true")
 
 
 def draw(
@@ -34,8 +37,7 @@ def draw(
         return element("g", *lit, data_layer=layer or None)
 
     sessions, session_labels = control(evidence, places) if "control" in view.layers else ([], [])
-    return element(
-        "svg",
+    layers = (
         group("", wire.areas(places)),
         group("wire", wire.cables(snapshot, places)),
         group("", wire.selected_link(places, view.selected)),
@@ -50,12 +52,41 @@ def draw(
         group("tunnels", (*tunnels.detours(evidence, places), *tunnels.faults(evidence, places))),
         group("control", session_labels),
         group("", marks(snapshot, places, has_links="wire" in view.layers)),
-        overlay(places) if overlay else None,
+    )
+    above = overlay(places) if overlay else None
+    return element(
+        "svg",
+        *layers,
+        _with_labels(above, tuple(_labels(layers))) if above else None,
         class_=f"scene {tunnels.tunnel_kind(evidence)}",
         viewBox=f"0 0 {places.width} {places.height}",
         role="group",
         aria_label="Map of the cluster",
     )
+
+
+def _labels(drawn: Iterable[Element | str]) -> Iterator[Element]:
+    """Yield copies of the labels that lie on wires and tunnels."""
+    for each in drawn:
+        if isinstance(each, str):
+            continue
+        styles = each.attributes.get("class", "").split()
+        if "pill" in styles or "halo" in styles:
+            yield each
+        elif "segment" in styles:
+            yield element("g", each.children[-1], class_="wire-label")
+        else:
+            yield from _labels(each.children)
+
+
+def _with_labels(drawn: Element, labels: tuple[Element, ...]) -> Element:
+    """Put the labels into an overlay, wherever it has ``LABELS``."""
+    if drawn == LABELS:
+        return drawn._replace(children=labels)
+    parts = (
+        each if isinstance(each, str) else _with_labels(each, labels) for each in drawn.children
+    )
+    return drawn._replace(children=tuple(parts))
 
 
 def _chosen(places: Layout, selected: str) -> set[str]:
