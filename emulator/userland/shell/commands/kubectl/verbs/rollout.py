@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.go_duration import parse_duration_s
 from podwire.emulator.kube.apimachinery.labels import format_label_selector
+from podwire.emulator.kube.apimachinery.objects import dig
 from podwire.emulator.kube.apimachinery.times import rfc3339
 from podwire.emulator.kube.client.resource import REPLICASETS
 from podwire.emulator.userland.shell.commands.kubectl.core import rollouts
@@ -116,6 +117,11 @@ async def _undo(kube: Session, kind: Kind, obj: Object) -> int:
 
 async def _restart(kube: Session, kind: Kind, obj: Object) -> int:
     moment = rfc3339(kube.ctx.clock.time())
+    if dig(obj, "spec", "template", "metadata", "annotations", RESTARTED) == moment:
+        raise UsageError(
+            f"failed to create patch for {obj['metadata']['name']}: if restart has already been "
+            "triggered within the past second, please wait before attempting to trigger another"
+        )
     change = {"spec": {"template": {"metadata": {"annotations": {RESTARTED: moment}}}}}
     await patch_object(kube, kind, obj, change)
     kube.ctx.out(kube.release.done(kind.shown, obj["metadata"]["name"], "restarted"))
