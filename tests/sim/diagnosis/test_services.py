@@ -377,3 +377,30 @@ async def test_pods_that_start_or_finish_are_no_findings(podwire_cluster: Cluste
     for _ in range(4):
         assert await cluster.diagnose() == []
         await asyncio.sleep(1)
+
+
+@pytest.mark.podwire(time="virtual", nodes=2)
+async def test_pods_that_restart_with_their_node_do_not_crash(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    probe = {"tcpSocket": {"port": 80}, "initialDelaySeconds": 5}
+    await cluster.apply(pod("web", "node-1", "nginx", readinessProbe=probe))
+    for _ in range(2):
+        await cluster.wait("pod/web")
+        async with cluster.crash("node-1"):
+            await asyncio.sleep(1)
+        for _ in range(8):
+            assert [each for each in await cluster.diagnose() if "crash" in each.cause] == []
+            await asyncio.sleep(0.5)
+
+
+@pytest.mark.podwire(time="virtual", nodes=1)
+async def test_a_second_restart_in_one_second_fails(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    await cluster.apply(deployment(0))
+    restart = ("node-0", "kubectl", "rollout", "restart", "deployment", "d")
+    # Of three, at least two are in the same second.
+    results = [await cluster.exec(*restart) for _ in range(3)]
+    assert "restarted" in results[0].stdout
+    assert any("within the past second" in each.stderr and each.exit_code for each in results)
+    await asyncio.sleep(1)
+    assert "restarted" in (await cluster.exec(*restart)).stdout

@@ -163,6 +163,10 @@ def _crash(status: Object, what: str, logs: str, *, is_init: bool) -> _Problem |
     has_recovered = dig(status, "state", "running") is not None and status["restartCount"] < 2
     if not ended or has_recovered or (is_init and not ended["exitCode"]):
         return None
+    # The kubelet reports this reason for the containers that ended with their node.
+    if ended.get("reason") == "Unknown":
+        text = f"is starting again: {what} ended when its node restarted"
+        return "pod-starting", text, "Wait for the kubelet to restart it"
     code = ended["exitCode"]
     if not code:
         text = f"keeps restarting: {what} ends with exit code 0 instead of running"
