@@ -25,7 +25,9 @@ def play(monkeypatch: pytest.MonkeyPatch, *, keep: bool, fails: bool) -> int:
         self.require(not fails, "no answer")
 
     monkeypatch.setattr(Demo, "run", steps)
-    arguments: Any = SimpleNamespace(name="mine", network="flannel", keep=keep)
+    arguments: Any = SimpleNamespace(
+        name="mine", network="flannel", keep=keep, tmux=False, detach=False, nodes=None
+    )
     return demo.run(arguments)
 
 

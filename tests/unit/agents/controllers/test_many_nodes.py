@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import logging
 import random
 from types import SimpleNamespace
 from typing import Any
@@ -20,6 +21,7 @@ class Cluster:
 
     def __init__(self, nodes: int) -> None:
         self.config = SimpleNamespace(nodes=NodeTimings())
+        self.log = logging.getLogger("test")
         self.clock = SimpleNamespace(monotonic=self.now)
         client = SimpleNamespace(rng=random.Random(1))
         self.informers = {each: Informer(client, each) for each in (NODES, LEASES, PODS)}
@@ -35,7 +37,9 @@ class Cluster:
     def now(self) -> float:
         return 0.0
 
-    def queue(self, reconcile: Any) -> object:
+    def queue(self, reconcile: Any, name: str = "") -> object:
+        if name == "silence":  # runs on a timer, not for each report
+            return SimpleNamespace(add=lambda key: None)
         self.reconcile = reconcile
         return SimpleNamespace(add=self.queued.append)
 

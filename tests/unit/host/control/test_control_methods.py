@@ -89,7 +89,8 @@ def test_a_client_has_exactly_the_declared_methods(methods: type[StrEnum]) -> No
 @pytest.mark.parametrize("method", [each for methods in CLIENTS for each in methods])
 def test_a_client_sends_the_parameters_that_the_handlers_read(method: StrEnum) -> None:
     source = textwrap.dedent(inspect.getsource(getattr(CLIENTS[type(method)], method)))
-    [call] = [call for name, call in calls_in(ast.parse(source)) if name in ("_call", "_stream")]
+    senders = ("_call", "_call_recent", "_stream")
+    [call] = [call for name, call in calls_in(ast.parse(source)) if name in senders]
     assert ast.unparse(call.args[0]) == f"{type(method).__name__}.{method.name}"
     handlers = handlers_of(method)
     assert handlers
