@@ -145,6 +145,16 @@ class TraceFilter(NamedTuple):
         return self.token in body[udp.HEADER_LEN :]
 
 
+class _Decoded(NamedTuple):
+    """The parts of a step that depend only on the packet's bytes."""
+
+    data: bytes
+    text: str
+    header: Header
+    outer: Header | None
+    quoted: Header | None
+
+
 class TraceBuffer:
     """The steps of one trace on this node, oldest first; also the ``Trace`` packets carry."""
 
@@ -157,6 +167,8 @@ class TraceBuffer:
         self._older = kernel.tracer
         # The sources of the requests seen so far; a packet to one of them is a reply.
         self._sources: set[tuple[str, int]] = set()
+        # Most stages leave a packet unchanged, so consecutive steps share its decoding.
+        self._last: _Decoded | None = None
 
     def match(self, data: bytes) -> TraceBuffer | None:
         """The trace for a packet that enters this node; None if it does not match."""
@@ -172,15 +184,10 @@ class TraceBuffer:
         if len(self.steps) >= MAX_STEPS:
             self.lost += 1
             return
-        kernel, data = self._kernel, packet.data
-        text = describe_packet(data)
-        carried = self._wanted.mesh_frame(packet)
-        if carried is not None:
-            ends = f"{format_mac(carried.source)} > {format_mac(carried.destination)}"
-            text += f", weave {ends}: {describe_packet(carried.frame[ethernet.HEADER_LEN :])}"
-        inner, outer = layers(packet, b"" if carried is None else carried.frame)
-        header = header_of(inner)
-        quoted = inner.quoted() if is_error(inner) else None
+        kernel, decoded = self._kernel, self._last
+        if decoded is None or decoded.data != packet.data:
+            decoded = self._last = self._decode(packet)
+        _, text, header, outer, quoted = decoded
         known: Facts = facts or {}
         rule = known.get("rule")
         if stage == "drop" and self.steps and self.steps[-1].detail in detail:
@@ -198,7 +205,7 @@ class TraceBuffer:
                 direction=self._direction(header) if quoted is None else "error",
                 header=header,
                 outer=outer,
-                quoted=None if quoted is None else header_of(layers(quoted, b"")[0]),
+                quoted=quoted,
                 device=known.get("device") or packet.in_dev,
                 reason=known.get("reason", ""),
                 next_hop=known.get("next_hop", ""),
@@ -208,6 +215,17 @@ class TraceBuffer:
                 route=known.get("route"),
             )
         )
+
+    def _decode(self, packet: Packet) -> _Decoded:
+        text = describe_packet(packet.data)
+        carried = self._wanted.mesh_frame(packet)
+        if carried is not None:
+            ends = f"{format_mac(carried.source)} > {format_mac(carried.destination)}"
+            text += f", weave {ends}: {describe_packet(carried.frame[ethernet.HEADER_LEN :])}"
+        inner, outer = layers(packet, b"" if carried is None else carried.frame)
+        original = inner.quoted() if is_error(inner) else None
+        quoted = None if original is None else header_of(layers(original, b"")[0])
+        return _Decoded(packet.data, text, header_of(inner), outer, quoted)
 
     def _direction(self, header: Header) -> str:
         direction = _DIRECTIONS.get(header["flags"])
