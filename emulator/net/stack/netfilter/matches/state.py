@@ -42,8 +42,9 @@ if TYPE_CHECKING:
 
     from podwire.emulator.net.stack.packet import Packet
 
+# Plain integers: each operation on an IntFlag runs Python code of the enum module.
 CT_STATES: Final = {
-    name: CtState[name]
+    name: int(CtState[name])
     for name in ("INVALID", "NEW", "RELATED", "ESTABLISHED", "UNTRACKED", "SNAT", "DNAT")
 }
 CT_STATUSES: Final = {
@@ -128,13 +129,13 @@ class ConntrackMatch(Match):
         return lambda packet, _in, _out: all(test(packet) is not inv for test, inv in tests)
 
 
-def _parse_names(text: str, names: dict[str, CtState], label: str) -> int:
+def _parse_names(text: str, names: dict[str, int], label: str) -> int:
     bits = 0
     for word in text.split(","):
         value = names.get(word.upper())
         if value is None:
             raise ParameterError(f'Bad {label} "{word}"')
-        bits |= int(value)  # an IntFlag would make each match run Python code of enum
+        bits |= value
     return bits
 
 
