@@ -7,6 +7,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from podwire.agents.calico.kubecontrollers import policy
+from podwire.agents.calico.node import tunnel
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.diagnosis.settling import settled_findings
 from podwire.emulator.learn import catalog, verification
@@ -16,6 +18,9 @@ from tests.support.lessons import example_with
 if TYPE_CHECKING:
     from podwire.emulator.learn.exercise import Exercise
     from podwire.emulator.learn.lesson import Lesson
+
+# The longest repair interval of any daemon in the lessons' clusters is Calico's resync (5 minutes).
+FAULT_MINUTES = (max(policy.RESYNC_S, tunnel.RESYNC_S) + 30) / 60
 
 # What both ``trace`` and ``diagnose`` must say of each lesson's fault.
 CAUSES = {
@@ -55,6 +60,7 @@ def test_a_built_in_lesson_fails_until_it_is_solved(
         await solve(lesson, exercise)
 
     monkeypatch.setattr(verification, "_solve", diagnose_and_solve)
+    monkeypatch.setattr(verification, "LESSON_MINUTES", FAULT_MINUTES)
     verification.verify(lesson, lines.append)
     assert lines[1] == "the checks pass after the solution"
     assert len(lines) == 3 + len(lesson.shortcuts)

@@ -31,7 +31,7 @@ def test_the_logged_timer_expires_when_announced(
         lines.append((asyncio.get_running_loop().time(), log.name, text % args))
 
     async def main() -> None:
-        async with podwire.Cluster(nodes=3, network=network, time="virtual") as cluster:
+        async with podwire.Cluster(nodes=3, network=network, dns=False, time="virtual") as cluster:
             await cluster.apply(pod("web", "node-2", "nginx"))
             await cluster.wait("pod/web")
             # The loggers of a simulation have no common parent, and are disabled.
