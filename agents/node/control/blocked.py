@@ -173,7 +173,11 @@ class _Check:
                 (src, in_dev, sport), (dst, out_dev, dport) = ends[::-1] if is_reply else ends
                 flow = Flow(FORWARDED, TCP, src, dst, sport, dport, in_dev, out_dev, is_reply)
                 if (verdict := self._run.verdict(flow)) is not None:
-                    need = _Need("forwarded packets", "forwarding", protocol, 0, "", {})
+                    other = flow._replace(**{"sport" if is_reply else "dport": _EPHEMERAL + 1})
+                    found = self._run.verdict(other)
+                    is_general = found is not None and found.text == verdict.text
+                    only = 0 if is_general else port or _HTTPS
+                    need = _Need("forwarded packets", "forwarding", protocol, only, "", {})
                     self._add(need, "forward", verdict, [])
                     break
 

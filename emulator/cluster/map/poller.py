@@ -13,6 +13,7 @@ from podwire.emulator.cluster.diagnosis.core import causes
 from podwire.emulator.cluster.diagnosis.gather import evidence_of
 from podwire.emulator.cluster.map.core import pace
 from podwire.emulator.cluster.map.core.frame import Observation
+from podwire.emulator.cluster.map.core.last_known import with_last_known
 from podwire.emulator.cluster.map.core.snapshot import Snapshot, key
 from podwire.emulator.cluster.map.core.timers import timers
 from podwire.emulator.cluster.map.core.traffic import Traffic
@@ -181,10 +182,13 @@ class Poller:
         # Old objects are drawn, but nothing is concluded from them.
         current = replace(evidence, objects={}, dns_logs={}) if evidence.api_error else evidence
         found = causes.diagnose(current)
+        last = self._events.last
+        self._earlier += last.findings if last else ()
         findings, self._earlier = causes.lasting(found, self._earlier), found
         reports = {name: each.take_traffic() for name, (each, _) in self._machines.items()}
         self._traffic.update(evidence, reports, now)
-        snapshot = Snapshot(evidence, tuple(findings), self._traffic.flows(), self._traffic.loads())
+        shown = tuple(with_last_known(findings, evidence, last))
+        snapshot = Snapshot(evidence, shown, self._traffic.flows(), self._traffic.loads())
         components = (status["etcd"], status["controlplane"], *machines_of(status))
         self._events.observe(snapshot, {c["name"]: c.get("restarts", 0) for c in components}, now)
         offset = now - asyncio.get_running_loop().time()

@@ -13,8 +13,10 @@ from xml.etree import ElementTree as ET
 import pytest
 
 import podwire
+from podwire.emulator.cluster.diagnosis.core.causes import diagnose
 from podwire.emulator.cluster.diagnosis.gather import gather
 from podwire.emulator.cluster.map import trace_files
+from podwire.emulator.cluster.map.core.probe.document import as_html, as_svg
 from podwire.emulator.cluster.map.core.probe.overlay import overlay_of
 from podwire.emulator.cluster.map.core.probe.report import report_of
 from podwire.emulator.cluster.map.core.probe.way import Leg, Stop, Way, way_of
@@ -243,3 +245,24 @@ def test_labels_are_drawn_above_the_line_and_below_the_numbers(cases):
     assert "Ethernet" in words(labels)
     assert max(map(order, of_class(scene, "probe-line"))) < order(labels)
     assert min(map(order, of_class(scene, "probe-badge"))) > order(labels)
+
+
+@pytest.mark.parametrize("write", [as_svg, as_html])
+def test_the_files_explain_the_numbers_of_findings(cases, write):
+    traced, snapshot = cases["firewall"]
+    findings = tuple(diagnose(snapshot.evidence))
+    text = write(traced, Snapshot(snapshot.evidence, findings), "")
+    assert f">Finding {len(findings)}<" in text
+
+
+def test_drops_at_a_pod_stay_in_its_row(cases):
+    case = cases["firewall"]
+    stops = (Stop("node-0", "pod/default/client"),)
+    kinds = (("lookup", True), ("send", False), ("drop", True))
+    way = Way(tuple(Leg(kind, "", stops, dropped=dropped) for kind, dropped in kinds))
+    drawn = ET.fromstring(markup(overlay_of(way)(case.layout)))
+    box, drops = case.layout.boxes["pod/default/client"], of_class(drawn, "probe-drop")
+    assert len(drops) == 2
+    for drop in drops:
+        corners = drop.find("g/polygon").get("points").split()
+        assert box.y <= sum(float(each.split(",")[1]) for each in corners) / 8 <= box.bottom

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 from podwire.emulator.cluster.diagnosis.core.routing.obstacle import listed
 from podwire.emulator.cluster.diagnosis.core.services.objects import condition, has_finished, label
 from podwire.emulator.cluster.map.core.keys import finding_key, object_key
+from podwire.emulator.cluster.map.core.last_known import LAST_KNOWN
 from podwire.emulator.cluster.map.core.snapshot import key
 
 if TYPE_CHECKING:
@@ -56,12 +57,15 @@ class EventLog:
 
     def __init__(self) -> None:
         self._events: deque[Event] = deque(maxlen=MAX_EVENTS)
-        self._last: Snapshot | None = None
+        # The newest snapshot, also from before a pause.
+        self.last: Snapshot | None = None
+        self._last_at = 0.0
+        self._is_paused = False
         self._restarts: Mapping[str, int] = {}
 
     def observe(self, snapshot: Snapshot, restarts: Mapping[str, int], now: float) -> None:
         """Record what has changed; ``restarts`` counts the restarts of each machine's process."""
-        last, self._last = self._last, snapshot
+        last, self.last = self.last, snapshot
         known, self._restarts = self._restarts, restarts
         if last is not None:
             # A restart can take less time than a poll.
@@ -72,11 +76,16 @@ class EventLog:
             )
             before, after = last.evidence, snapshot.evidence
             changes = (*_machines(before, after), *_pods(before, after), *_findings(last, snapshot))
-            self._events.extend(_merged((*restarted, *changes), now))
+            events = [*_merged((*restarted, *changes), now)]
+            if events and self._is_paused:
+                gap = f"Not recorded for {now - self._last_at:.0f} s while the map was closed"
+                self._events.append(Event(now, f"{gap}; its changes are above", "", "warning"))
+            self._events.extend(events)
+        self._last_at, self._is_paused = now, False
 
     def pause(self) -> None:
-        """Forget the last snapshot, because the times of the next changes will be unknown."""
-        self._last = None
+        """Note that the times of the next changes will be unknown."""
+        self._is_paused = True
 
     def newest_first(self) -> tuple[Event, ...]:
         """Return the events."""
@@ -206,4 +215,8 @@ def _findings(before: Snapshot, after: Snapshot) -> Iterator[_Change]:
         if ident not in old:
             yield _Change("findings", "", finding.cause, finding_key(finding), "error")
         elif ident not in new:
-            yield _Change("findings", "", f"Ended: {finding.cause}", finding_key(finding))
+            # A machine that does not respond hides its faults.
+            is_hidden = not after.evidence.silent.keys().isdisjoint((finding.node, finding.peer))
+            lead = "No longer observable" if is_hidden else "Ended"
+            cause = finding.cause.removeprefix(LAST_KNOWN)
+            yield _Change("findings", "", f"{lead}: {cause}", finding_key(finding))

@@ -59,6 +59,8 @@ class ProbePanel {
   /** @type {ReturnType<typeof setInterval> | undefined} */
   #playing;
   #isSending = false;
+  /** Whether another probe was submitted while one was running. */
+  #isQueued = false;
   #sent = "";
   #canAct = false;
   #hasFrame = false;
@@ -149,7 +151,9 @@ class ProbePanel {
   }
 
   async #submit() {
-    if (this.#isSending || !this.#canAct) return;
+    if (!this.#canAct) return;
+    this.#isQueued = this.#isSending && JSON.stringify(this.#request()) !== this.#sent;
+    if (this.#isSending) return;
     this.#clear();
     this.#isSending = true;
     this.#drawForm();
@@ -168,6 +172,7 @@ class ProbePanel {
       this.#error.hidden = false;
       this.#drawForm();
     }
+    if (this.#isQueued) await this.#submit();
   }
 
   #clear() {

@@ -129,6 +129,7 @@ def _of_machine(
     if any(device["kind"] == "veth" for device in place.state["devices"]):
         yield from (settings.not_forwarding(place, device["name"]) for device in carriers)
     yield settings.bridge_bypasses_rules(place)
+    yield None if place.node in evidence.starting else routes.no_gateway(place, evidence)
     for route in place.state["routes"]:
         is_specific = route["dst"] != routes.DEFAULT and route["table"] == "main"
         if is_specific and routes.may_be_stray(place, route, evidence):

@@ -144,6 +144,7 @@ class _Loss:
             return
         yield diversions.lost_address(self._address, evidence)
         yield from self._lossy_arp()
+        yield self._unproxied_arp()
         yield self._between_machines()
         yield from self._machines()
         yield from self._missing_routes()
@@ -262,6 +263,17 @@ class _Loss:
         for where, each in passed:
             if each and each["qdisc_effect"].startswith("loses"):
                 yield devices.qdisc(where, each)
+
+    def _unproxied_arp(self) -> Finding | None:
+        """Explain a pod whose node has no route to the gateway for which it should answer."""
+        asked = next((s for s in reversed(self._steps) if s["event"] == "neigh"), None)
+        if asked is None or asked["netns"] == ROOT:
+            return None
+        machine = place_at(self._evidence, asked["node"])
+        if machine is None or asked["mac"]:
+            return None
+        is_cause = asked["next_hop"] == routes.unproxied_gateway(machine, self._evidence)
+        return routes.no_gateway(machine, self._evidence) if is_cause else None
 
     def _unanswered_arp(self) -> Finding | None:
         """Explain a gateway that does not exist."""

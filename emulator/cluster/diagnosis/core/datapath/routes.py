@@ -121,6 +121,38 @@ def no_default(place: Place, evidence: Evidence) -> Finding | None:
     return place.finding("route-missing", Depth.KERNEL, cause, remedy)
 
 
+def no_gateway(machine: Place, evidence: Evidence) -> Finding | None:
+    """Describe a node whose NIC works but whose default route is gone, or return None."""
+    known = evidence.topology.by_name.get(machine.node)
+    if known is None or not known.gateways or not known.interfaces:
+        return None
+    nic = machine.device(known.nic.name)
+    # The findings for a NIC that is down or has no address restore the route, too.
+    if nic is None or not nic["up"] or not nic["addresses"]:
+        return None
+    own = machine.state["routes"]
+    if any(int(each["dst"].partition("/")[2]) <= 1 for each in own):
+        return None
+    effect = "it and its pods reach nothing outside its own subnets"
+    if gateway := unproxied_gateway(machine, evidence):
+        effect = (
+            f"it does not answer its pods' ARP requests for their gateway {gateway}, and they "
+            "can send nothing"
+        )
+    line = f"ip route replace default via {format_ip(known.gateways[0])}"
+    cause = f"{machine} has no default route, so {effect}"
+    remedy = f"Restore it: {machine.command(line)}"
+    return machine.finding("no-default-route", Depth.KERNEL, cause, remedy)
+
+
+def unproxied_gateway(machine: Place, evidence: Evidence) -> str:
+    """Return a gateway of pods for which proxy ARP fails, because it needs a route; or ""."""
+    pods = evidence.nodes[machine.node]["namespaces"][1:]
+    gateways = (each["via"] for pod in pods for each in pod["routes"] if each["dst"] == DEFAULT)
+    unowned = (each for each in gateways if each and each not in evidence.owners)
+    return next((each for each in unowned if not routes_to(machine, each)), "")
+
+
 def unencapsulated(place: Place, route: Route, address: str, evidence: Evidence) -> Finding:
     """Describe a route that gives packets for pods to a router."""
     peer = machine_with(evidence, address)

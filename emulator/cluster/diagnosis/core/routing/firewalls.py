@@ -92,6 +92,8 @@ def _obstacle(evidence: Evidence, names: Sequence[str], group: list[Blocked]) ->
     if names[1:]:
         firewall, action = f"On {listed(names)}, the firewall", f"{action} on each node, as in"
         consequence = _EFFECTS[group[0]["affects"]][1].format(peers=others)
+    if group[0]["affects"] == "forwarding" and all(each["port"] for each in group):
+        consequence = "such connections to or from its pods fail"
     finding = Finding(
         "firewall-drop",
         Depth.FIREWALL,
@@ -126,7 +128,7 @@ def _traffic(group: Sequence[Blocked]) -> str:
         purpose = f"requests to {purpose}"
     if first["protocol"] == "ipip":
         return f"{purpose} (protocol 4)"
-    if not first["port"]:
+    if not all(each["port"] for each in group):
         return purpose
     protocols = in_order(sorted(each["protocol"].upper() for each in group))
     ports = {str(each["port"]) for each in group}

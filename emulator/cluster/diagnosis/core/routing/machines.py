@@ -16,7 +16,7 @@ from podwire.emulator.cluster.diagnosis.core.routing.obstacle import (
     sides,
 )
 from podwire.emulator.net.addr import format_ip
-from podwire.emulator.net.faults import LinkFault, impairments
+from podwire.emulator.net.faults import MACHINE, LinkFault, impairments
 from podwire.emulator.net.faults import machine as endpoint
 
 if TYPE_CHECKING:
@@ -78,15 +78,16 @@ def failed_links(evidence: Evidence, failed: frozenset[str]) -> Iterator[Obstacl
     for name, node in evidence.nodes.items():
         machine = evidence.topology.by_name.get(name)
         nic = machine.nic.name if machine is not None and machine.interfaces else ""
-        if any(d["name"] == nic and not d["up"] for d in node["namespaces"][0]["devices"]):
+        root = node["namespaces"][0]
+        if machine is not None and any(d["name"] == nic and not d["up"] for d in root["devices"]):
             cause = f"{name}'s {nic} is down, so the node and its pods reach no other machine."
-            command = on_node(name, [f"ip link set {nic} up"])
-            remedy = f"Set it up, then restore the routes through it: {command}"
+            command = on_node(name, [f"ip link set {nic} up", *_default_route(machine)])
+            remedy = f"Set it up, and restore the default route that Linux removed: {command}"
             subject = Subject("Machine", name)
             finding = Finding("nic-down", Depth.LINK, cause, remedy, subject, node=name)
             yield Obstacle(finding, Breaks.EVERYTHING, frozenset([name]))
         elif machine is not None and nic and name not in evidence.starting:
-            yield from _lost_addresses(machine, node["namespaces"][0])
+            yield from _lost_addresses(machine, root)
         for link in node["links"] if name not in failed else ():
             found = pairs.setdefault((link["effect"], link["loss"] == 100), [])
             found += [(name, peer) for peer in link["peers"] if peer not in failed]
@@ -104,12 +105,29 @@ def failed_links(evidence: Evidence, failed: frozenset[str]) -> Iterator[Obstacl
                 "link-cut" if is_cut else "link-impaired",
                 Depth.LINK,
                 f"The link between {listed(near, 'machines')} and {others} {effect}{consequence}.",
-                "Restore the link; this command ends all injected faults: podwire heal",
+                _heal(evidence, near, far),
                 Subject("Machine", first),
                 node=first,
                 peer=min(far) if len(far) == 1 else "",
             )
             yield Obstacle(finding, Breaks.EVERYTHING if is_cut else Breaks.NOTHING, near, far)
+
+
+def _heal(evidence: Evidence, near: frozenset[str], far: frozenset[str]) -> str:
+    """Return the remedy for a link, which spares other faults if only one can be responsible."""
+    faults = [
+        each.fault
+        for each in evidence.topology.faults
+        if isinstance(each.fault, LinkFault)
+        and any(
+            impairments([each.fault], endpoint(source), endpoint(target))
+            for source, target in (*product(near, far), *product(far, near))
+        )
+    ]
+    if len(faults) != 1 or any(each.kind != MACHINE for each in faults[0].targets):
+        return "Restore the link; this command ends all injected faults: podwire heal"
+    ends = (",".join(each.name for each in side) for side in (faults[0].near, faults[0].far))
+    return f"Restore the link: podwire heal {' '.join(filter(None, ends))}"
 
 
 def _one_way(evidence: Evidence, near: frozenset[str], far: frozenset[str]) -> str:
@@ -127,6 +145,11 @@ def _one_way(evidence: Evidence, near: frozenset[str], far: frozenset[str]) -> s
     return ways[0] if len(ways) == 1 else ""
 
 
+def _default_route(machine: Machine) -> list[str]:
+    """Return the command that restores a machine's default route, if it has a gateway."""
+    return [f"ip route replace default via {format_ip(each)}" for each in machine.gateways[:1]]
+
+
 def _lost_addresses(machine: Machine, root: NamespaceState) -> Iterator[Obstacle]:
     name, nic = machine.name, machine.nic
     present = {each.partition("/")[0] for d in root["devices"] for each in d["addresses"]}
@@ -136,10 +159,7 @@ def _lost_addresses(machine: Machine, root: NamespaceState) -> Iterator[Obstacle
                 f"{name}'s {nic.name} has lost its address {address}, so no other machine reaches "
                 "the node or its pods."
             )
-            commands = [f"ip addr add {address} dev {nic.name}"]
-            commands += [
-                f"ip route replace default via {format_ip(g)}" for g in machine.gateways[:1]
-            ]
+            commands = [f"ip addr add {address} dev {nic.name}", *_default_route(machine)]
             remedy, subject = f"Restore it: {on_node(name, commands)}", Subject("Machine", name)
             finding = Finding("nic-address", Depth.LINK, cause, remedy, subject, node=name)
             yield Obstacle(finding, Breaks.EVERYTHING, frozenset([name]))

@@ -30,6 +30,7 @@ _ROW_GAP: Final = 7
 _CHARACTER_WIDTH: Final = 7.8
 # Where the kind, the place and the summary of a stage begin.
 _KIND_X, _PLACE_X, _SUMMARY_X = 56, 184, 378
+_MAX_FINDINGS: Final = 9
 _POLICY: Final = "default-src 'none'; style-src 'unsafe-inline'"
 
 
@@ -48,7 +49,8 @@ def as_svg(traced: Traced, snapshot: Snapshot, css: str) -> str:
     placed, scene = layout(snapshot, view), draw(snapshot, view, overlay_of(way))
     width = placed.width
     frame = element("svg", y=_TITLE_HEIGHT, width=width, height=placed.height)
-    rows, bottom = _rows(report, way, width, _TITLE_HEIGHT + placed.height + 2 * _LINE_HEIGHT)
+    top = _TITLE_HEIGHT + placed.height + 2 * _LINE_HEIGHT
+    rows, bottom = _rows(report, way, _findings(snapshot), width, top)
     tone = "good" if report["delivered"] else "bad"
     picture = element(
         "svg",
@@ -65,7 +67,18 @@ def as_svg(traced: Traced, snapshot: Snapshot, css: str) -> str:
     return svg_file(picture, css)
 
 
-def _rows(report: Report, way: Way, width: float, y: float) -> tuple[list[Element], float]:
+def _findings(snapshot: Snapshot) -> list[tuple[str, str]]:
+    """Return the meaning of the round numbers on the map."""
+    shown = enumerate(snapshot.findings[:_MAX_FINDINGS], 1)
+    rows = [(f"Finding {number}", finding.cause) for number, finding in shown]
+    if rest := len(snapshot.findings[_MAX_FINDINGS:]):
+        rows.append(("Findings", f"{rest} more; podwire diagnose lists them all."))
+    return rows
+
+
+def _rows(
+    report: Report, way: Way, findings: Sequence[tuple[str, str]], width: float, y: float
+) -> tuple[list[Element], float]:
     """Return the list below the picture, and the height of the whole sheet."""
     rows = []
     for index, stage in enumerate(report["stages"]):
@@ -78,8 +91,8 @@ def _rows(report: Report, way: Way, width: float, y: float) -> tuple[list[Elemen
         y += len(summary) * _LINE_HEIGHT + _ROW_GAP
     rows.append(element("line", x1=_MARGIN, x2=width - _MARGIN, y1=y - 8, y2=y - 8, class_="rule"))
     y += _LINE_HEIGHT
-    for label, text in report["ending"]:
-        lines = [*_wrapped(text, _MARGIN + 76, y, width)]
+    for label, text in (*report["ending"], *findings):
+        lines = [*_wrapped(text, _MARGIN + 88, y, width)]
         tone = "label bad" if label == "Cause" else "label"
         rows.append(element("g", element("text", label, x=_MARGIN, y=y, class_=tone), *lines))
         y += len(lines) * _LINE_HEIGHT + _ROW_GAP
@@ -121,11 +134,12 @@ def as_html(traced: Traced, snapshot: Snapshot, css: str) -> str:
     )
     whole = element("label", _radio(None), " Whole path (arrow keys step through it)")
     stages = element("ol", *map(_stage, report["stages"], steps), class_="probe-stages")
+    findings = _findings(snapshot)
     body = element(
         "body",
         element("h1", report["heading"]),
         element("main", draw(snapshot, view, overlays)),
-        element("aside", result, whole, stages),
+        element("aside", result, whole, stages, _facts(findings) if findings else None),
         class_="trace-page",
     )
     head = (

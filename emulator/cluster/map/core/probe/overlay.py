@@ -42,12 +42,17 @@ def _draw(way: Way, step: int | None, layout: Layout) -> Element:
     tracks = tracks_of(way, layout)
     space = Space(layout, tracks)
     legs, badges, marks = [], [], []
-    drops: dict[int, Point] = {}
+    # Drops choose first, so that no number pushes one beside another pod.
+    drops = {
+        index: space.beside(track.anchor, _DROP_RADIUS)
+        for index, track in tracks.items()
+        if way.legs[index].dropped
+    }
     spots: dict[int, Point] = {}
     for index, track in tracks.items():
         leg, state, anchor = way.legs[index], _state(index, step), track.anchor
         if leg.dropped:
-            x, y = drops[index] = space.beside(anchor, _DROP_RADIUS)
+            x, y = drops[index]
             anchor = Box(x - _DROP_RADIUS, y - _DROP_RADIUS, 2 * _DROP_RADIUS, 2 * _DROP_RADIUS)
         spots[index] = space.beside(anchor, _BADGE_RADIUS + 1)
         legs.append(_leg(leg, track, state))

@@ -204,10 +204,12 @@ def _pod(pod: Pod, box: Box, place: str) -> Element:
 def _service(service: Service, box: Box) -> Element:
     half = box.h / 2
     outline = f"M{box.x:.1f} {box.cy}l13-{half}H{box.right - 13:.1f}l13 {half}l-13 {half}"
-    ready = counted(sum(service.endpoints.values()), "ready pod")
+    # Without pods, a Service may have other endpoints, as that of the API server has.
+    count = sum(service.endpoints.values())
+    ready = f", {counted(count, 'ready pod')}" if service.endpoints else ""
     return selectable(
         service.key,
-        f"Service {service.key.partition('/')[2]}, {service.address}, {ready}",
+        f"Service {service.key.partition('/')[2]}, {service.address}{ready}",
         f"service{' system' if service.is_system else ''}",
         path(f"{outline}H{box.x + 13:.1f}z", "body"),
         text(service.name, box.cx, box.y + 13, "medium strong middle name", box.w - 26),

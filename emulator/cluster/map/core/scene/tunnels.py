@@ -113,7 +113,7 @@ def faults(evidence: Evidence, layout: Layout) -> Iterator[Element]:
 
 
 def _fault(node: NodeState) -> str:
-    if any(each["affects"] in ("pods", "forwarding") for each in node["blocked"]):
+    if any(each["affects"] == "pods" for each in node["blocked"]):
         return "blocked"
     devices = {each["device"] for each in node["tunnels"] if each["kind"] != "direct"}
     for each in node["mismatches"]:

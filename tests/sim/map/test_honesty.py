@@ -1,0 +1,76 @@
+"""What the map says of faults that are partial, half repaired, or temporarily out of sight."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING
+
+import pytest
+
+from podwire.emulator.cluster.map.core.snapshot import View
+from podwire.emulator.cluster.map.live import LINGER_S
+from tests.sim.diagnosis.test_routing import only_finding, repair
+from tests.sim.map.test_live import map_of, texts, watching
+from tests.support.cluster.diagnosis import service, set_scene, sh
+
+if TYPE_CHECKING:
+    from podwire import Cluster
+
+
+@pytest.mark.podwire(time="virtual", network="calico", nodes=2)
+async def test_a_nic_takes_the_default_route_with_it(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    await set_scene(cluster)
+    await sh(cluster, "node-0", "ip link set eth0 down")
+    await repair(cluster, (await cluster.diagnose())[0], 30)
+    assert (await cluster.trace("client", "web:80")).delivered
+
+    await sh(cluster, "node-0", "ip link set eth0 down; ip link set eth0 up")
+    await asyncio.sleep(90)
+    finding = (await cluster.diagnose())[0]
+    assert all(map(finding.cause.count, ("node-0 has no default route", "169.254.1.1")))
+    address = (await cluster.get("pod/w1"))["status"]["podIP"]
+    for target in (f"{address}:80", "web:80"):
+        assert finding.cause in (await cluster.trace("client", target)).cause
+    await repair(cluster, finding, 120)
+
+
+@pytest.mark.podwire(time="virtual", nodes=2)
+async def test_partial_and_hidden_faults(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    await set_scene(cluster)
+    await sh(cluster, "node-1", "ip route del default")
+    await repair(cluster, await only_finding(cluster, "node-1 has no default route", "outside"))
+    async with cluster.cut("node-0", "node-1"):
+        assert (await cluster.diagnose())[0].remedy.endswith("podwire heal node-0 node-1")
+
+    await sh(cluster, "node-1", "iptables -I FORWARD -p tcp --dport 80 -j DROP")
+    await cluster.apply(service("empty"))
+    async with watching(cluster) as frame:
+        await asyncio.sleep(2)
+        rule, empty = (each["cause"] for each in frame["findings"])
+        assert "forwarded packets (TCP port 80)" in rule
+        assert "✕ blocked" not in str(frame["scene"])
+        assert "0 ready pods" not in str(frame["scene"])
+        async with cluster.crash("controlplane"):
+            await asyncio.sleep(2)
+            assert [each["cause"] for each in frame["findings"]][1:] == [
+                rule,
+                f"Last known: {empty}",
+            ]
+        await asyncio.sleep(10)
+        assert empty in [each["cause"] for each in frame["findings"]]
+        assert [each for each in texts(frame, "events") if f"Ended: {empty}" in each] == []
+        async with cluster.hang("node-1"):
+            await asyncio.sleep(2)
+            assert f"No longer observable: {rule}" in texts(frame, "events")
+
+    live = map_of(cluster)
+    await live.snapshot()
+    await asyncio.sleep(LINGER_S + 5)
+    await sh(cluster, "node-1", "iptables -D FORWARD -p tcp --dport 80 -j DROP")
+    frames = live.frames(View())
+    ended, gap = texts(await anext(frames), "events")[:2]
+    assert (ended, gap[:12]) == (f"Ended: {rule}", "Not recorded")
+    await frames.aclose()
+    await live.aclose()
