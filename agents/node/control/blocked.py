@@ -173,7 +173,8 @@ class _Check:
                 (src, in_dev, sport), (dst, out_dev, dport) = ends[::-1] if is_reply else ends
                 flow = Flow(FORWARDED, TCP, src, dst, sport, dport, in_dev, out_dev, is_reply)
                 if (verdict := self._run.verdict(flow)) is not None:
-                    other = flow._replace(**{"sport" if is_reply else "dport": _EPHEMERAL + 1})
+                    spare = _EPHEMERAL + 1
+                    other = flow._replace(sport=spare) if is_reply else flow._replace(dport=spare)
                     found = self._run.verdict(other)
                     is_general = found is not None and found.text == verdict.text
                     only = 0 if is_general else port or _HTTPS
