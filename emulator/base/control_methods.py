@@ -20,6 +20,7 @@ class NodeMethod(StrEnum):
     INSPECT = auto()
     SESSIONS = auto()
     TRAFFIC = auto()
+    CHANGES = auto()
     PROBE_PLAN = auto()
     TRACE_ARM = auto()
     PROBE = auto()

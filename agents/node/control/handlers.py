@@ -67,6 +67,7 @@ class Handlers:
                 NodeMethod.INSPECT: self._inspect,
                 NodeMethod.SESSIONS: self._sessions,
                 NodeMethod.TRAFFIC: self._traffic,
+                NodeMethod.CHANGES: self._changes,
                 NodeMethod.EXEC: commands.exec,
                 NodeMethod.SET_FAULTS: self._services.faults.set_faults,
                 NodeMethod.READ_CUTS: self._services.faults.read_cuts,
@@ -194,6 +195,14 @@ class Handlers:
 
         interval_s = call.param("interval_s", float)
         async with contextlib.aclosing(reports(self._kernel, self._config, interval_s)) as found:
+            async for each in found:
+                yield each
+
+    async def _changes(self, call: Call) -> AsyncGenerator[bool, None]:
+        from podwire.agents.node.control.changes import changes
+
+        interval_s = call.param("interval_s", float)
+        async with contextlib.aclosing(changes(self._kernel, self._services, interval_s)) as found:
             async for each in found:
                 yield each
 

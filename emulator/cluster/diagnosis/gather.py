@@ -50,14 +50,26 @@ RESOURCES: Final = (
 
 
 async def gather(
-    api: RestClient, status: ClusterStatus, transport: Connector = UNIX_SOCKETS
+    api: RestClient,
+    status: ClusterStatus,
+    transport: Connector = UNIX_SOCKETS,
+    *,
+    known: Mapping[str, NodeState] | None = None,
 ) -> Evidence:
-    """Read the cluster's state; components that do not respond are recorded as such."""
-    machines = machines_of(status)
+    """Read the cluster's state; components that do not respond are recorded as such.
+
+    Machines whose states are ``known`` are not read again.
+    """
+    machines, known = machines_of(status), known or {}
     timeout_s = HANGING_AFTER_S + TIMEOUT_PER_MACHINE_S * len(machines)
+
+    async def state_of(machine: ComponentStatus) -> NodeState | str:
+        state = None if machine.get("fault") else known.get(machine["name"])
+        return state or await _inspect(machine, transport, timeout_s)
+
     (objects, api_error), states = await asyncio.gather(
         _objects(api, status, timeout_s),
-        asyncio.gather(*(_inspect(each, transport, timeout_s) for each in machines)),
+        asyncio.gather(*map(state_of, machines)),
     )
     named = {machine["name"]: state for machine, state in zip(machines, states, strict=True)}
     logs = await dns_logs(api, objects.get("Pod", ()))

@@ -14,12 +14,15 @@ if TYPE_CHECKING:
 
     from podwire.emulator.cluster.diagnosis.core.evidence import Evidence
     from podwire.emulator.cluster.diagnosis.core.finding import Finding
+    from podwire.emulator.host.control.node_state import NodeState
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
     from podwire.emulator.host.control.transport import Connector
     from podwire.emulator.kube.client.rest import RestClient
 
 # Daemons apply a change within this time.
 SETTLE_S: Final = 1.0
+# With more machines, the second look reads only those that the findings name.
+MAX_MACHINES_READ_TWICE: Final = 40
 
 
 async def settled_findings(
@@ -33,5 +36,14 @@ async def settled_findings(
     if causes.lasting(first, ()) == first:
         return first, evidence
     await asyncio.sleep(SETTLE_S)
-    evidence = await gather(api, await fetch_status(), transport)
+    status = await fetch_status()
+    evidence = await gather(api, status, transport, known=_uninvolved(evidence, first))
     return causes.lasting(causes.diagnose(evidence), first), evidence
+
+
+def _uninvolved(evidence: Evidence, findings: list[Finding]) -> dict[str, NodeState]:
+    """Return the states that need no second look."""
+    if len(evidence.nodes) <= MAX_MACHINES_READ_TWICE or not all(each.node for each in findings):
+        return {}
+    named = {name for each in findings for name in (each.node, each.peer)}
+    return {name: state for name, state in evidence.nodes.items() if name not in named}

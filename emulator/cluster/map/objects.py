@@ -28,9 +28,9 @@ _log.setLevel(logging.ERROR)
 class WatchedObjects:
     """The objects that ``gather`` lists, and the nodes' leases; they outlast the API server."""
 
-    def __init__(self, api: RestClient, on_pod: Callable[[str], None]) -> None:
-        """``on_pod`` receives the node of each pod that changes."""
-        self._api, self._on_pod = api, on_pod
+    def __init__(self, api: RestClient, on_change: Callable[[str], None]) -> None:
+        """``on_change`` receives the node of each pod that changes, and "" for other objects."""
+        self._api, self._on_change = api, on_change
         self._informers: dict[str, Informer] = {}
         self._objects: dict[str, Sequence[Object]] = {}
         self._changed: set[str] = set()
@@ -97,11 +97,23 @@ class WatchedObjects:
         def changed(_event: str, old: Object | None, new: Object | None) -> None:
             self._changed.add(kind)
             if kind == "Pod" and (pod := new or old) is not None:
-                self._on_pod(pod["spec"].get("nodeName", ""))
+                self._on_change(pod["spec"].get("nodeName", ""))
+            elif kind not in ("Lease", "Event") and not _is_heartbeat(kind, old, new):
+                self._on_change("")
 
         informer = Informer(self._api, what, namespace=namespace, log=_log)
         informer.add_handler(changed)
         return informer
+
+
+def _is_heartbeat(kind: str, old: Object | None, new: Object | None) -> bool:
+    """Return True for an update of a node that leaves its spec and conditions as they were."""
+
+    def outline(node: Object) -> object:
+        conditions = node.get("status", {}).get("conditions", ())
+        return node.get("spec"), [(each["type"], each["status"]) for each in conditions]
+
+    return kind == "Node" and old is not None and new is not None and outline(old) == outline(new)
 
 
 def _order(obj: Object) -> tuple[str, str]:

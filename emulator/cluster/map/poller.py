@@ -52,7 +52,7 @@ class Poller:
     ) -> None:
         self._fetch_status, self._transport, self._group = status, transport, group
         self._events, self._clock = events, clock
-        self._objects = WatchedObjects(api, self._pod_changed)
+        self._objects = WatchedObjects(api, self._object_changed)
         self._machines: dict[str, tuple[WatchedMachine, asyncio.Task[None]]] = {}
         self._status: ClusterStatus | None = None
         self._status_error = ""
@@ -61,6 +61,12 @@ class Poller:
         # That of the last poll.
         self._topology: object = None
         self._no_early_poll_until = 0.0
+        self._news = asyncio.Event()
+        # The machines that the last poll read because they had changed.
+        self._recent: set[str] = set()
+        self._is_unconfirmed = self._is_busy = False
+        self._silent: set[str] = set()
+        self._asked_cost_s = 0.0
         self._earlier: list[Finding] = []
         self._traffic = Traffic(clock())
         self._cost_s = 0.0
@@ -76,22 +82,24 @@ class Poller:
         status = await self._read_status()
         if is_first:
             self._group.create_task(self._objects.run(status["network"]), name="map.objects")
+            self._group.create_task(self._sweep(), name="map.sweep")
         self._topology = status.get("topology")
         self._follow(status)
         count = len(self._machines)
         self._average_cost_s += (self._cost_s - self._average_cost_s) / 4
         interval_s, self._cost_s = pace.interval_s(count, self._average_cost_s), 0.0
-        awaited, patience_s = [], pace.patience_s(count)
-        for name, (machine, _) in self._machines.items():
-            if count <= pace.MAX_COMPLETE_MACHINES or key("machine", name) in selected:
-                machine.needs_complete = True
-            if machine.ask():
-                awaited.append(machine.replied)
+        asked = [each for each in self._to_read(selected, is_first=is_first) if each.ask()]
+        awaited = [each.replied for each in asked]
+        patience_s = pace.patience_s(count, len(asked))
+        self._asked_cost_s = 0.0 if is_first else pace.responses_s(count, len(asked))
         if is_first:
             patience_s += FIRST_PATIENCE_S
             if not status["controlplane"].get("fault"):
                 awaited.append(self._objects.has_result)
         await _all_set(awaited, patience_s)
+        self._news.clear()
+        if any(each.has_changed and not each.is_asked for each, _ in self._machines.values()):
+            self._news.set()
         loop = asyncio.get_running_loop()
         started = loop.time()
         seen = self._observe(status, interval_s)
@@ -99,21 +107,83 @@ class Poller:
         self.add_cost(loop.time() - started)
         return seen
 
+    @property
+    def _is_large(self) -> bool:
+        return len(self._machines) > pace.MAX_COMPLETE_MACHINES
+
+    def _to_read(self, selected: Collection[str], *, is_first: bool) -> list[WatchedMachine]:
+        machines = [each for each, _ in self._machines.values()]
+        if self._is_large and not is_first:
+            changed = [each for each in machines if each.has_changed and not each.is_asked]
+            changed.sort(key=lambda each: each.read_at)
+            # A finding lasts only if a second reading has it too.
+            names = self._recent if self._is_unconfirmed else set()
+            self._recent = {each.name for each in changed[: pace.MAX_CHANGED_MACHINES]}
+            names = names | self._recent
+            machines = [
+                each
+                for each in machines
+                if each.name in names
+                or each.name in self._silent
+                or key("machine", each.name) in selected
+            ]
+        for each in machines:
+            each.needs_complete = True
+        return machines
+
+    async def _sweep(self) -> None:
+        """Read the machines of a large cluster in turn, for what changes without a report."""
+        while True:
+            step_s = pace.sweep_s(len(self._machines)) / max(1, len(self._machines))
+            if not self._is_large:
+                await asyncio.sleep(pace.MIN_SWEEP_S)
+                continue
+            for machine, _ in list(self._machines.values()):
+                await asyncio.sleep(step_s)
+                if not (machine.has_changed or self._is_busy):
+                    machine.ask()
+
     async def pause(self, started: float, interval_s: float, refresh: asyncio.Event) -> None:
-        """Wait for the end of an interval, ``refresh``, or a change of the topology."""
-        loop, known = asyncio.get_running_loop(), self._topology
-        while (left_s := started + interval_s - loop.time()) > pace.STATUS_INTERVAL_S:
-            await _all_set([refresh], pace.STATUS_INTERVAL_S)
-            if refresh.is_set():
-                return
-            if (
-                loop.time() > self._no_early_poll_until
-                and (await self._read_status()).get("topology") != known
-            ):
-                # A topology that keeps changing at most doubles the number of polls.
-                self._no_early_poll_until = loop.time() + interval_s
-                return
-        await _all_set([refresh], left_s)
+        """Wait for the end of an interval or ``refresh``; in a large cluster, also for news."""
+        loop = asyncio.get_running_loop()
+        now, end = loop.time(), started + interval_s
+        if not self._is_large:
+            await _all_set([refresh], end - now)
+            return
+        if self._is_unconfirmed:
+            end = min(end, started + pace.CONFIRM_AFTER_S)
+        checked_at = now
+        while (now := loop.time()) < end and not refresh.is_set() and not self._news.is_set():
+            await _all_set([self._news], min(end - now, pace.CONFIRM_AFTER_S))
+            self._check_heartbeats()
+            if loop.time() >= checked_at + pace.STATUS_INTERVAL_S and not self._news.is_set():
+                checked_at = loop.time()
+                if (await self._read_status()).get("topology") != self._topology:
+                    break
+        self._no_early_poll_until = pace.next_early_poll(
+            self._no_early_poll_until, started, self._cost_s + self._asked_cost_s
+        )
+        await _all_set([refresh], self._no_early_poll_until - loop.time())
+
+    def _check_load(self) -> None:
+        late = sum(each.is_asked or each.is_quiet() for each, _ in self._machines.values())
+        self._is_busy = late > pace.MAX_LATE_MACHINES
+
+    def _check_heartbeats(self) -> None:
+        """Ask the machines that miss their heartbeats; it is news if one counts as silent."""
+        self._check_load()
+        for each in machines_of(self._status) if self._status else ():
+            name = each["name"]
+            if name in self._machines and name not in self._silent:
+                machine, _ = self._machines[name]
+                if not machine.is_quiet():
+                    continue
+                limit_s = self._limit_s(each)
+                # A busy host delays many heartbeats, and asking them all would make that worse.
+                if machine.quiet_for_s() > limit_s / 2 and not machine.has_changed:
+                    machine.ask()
+                if machine.error(limit_s):
+                    self._news.set()
 
     async def _read_status(self) -> ClusterStatus:
         """Return the newest status, without waiting long for a supervisor that is stuck."""
@@ -139,11 +209,12 @@ class Poller:
         pause_s, pid = component.get("pause_s", 0.0), component.get("pid")
         if pid and not pause_s and is_suspended(pid):
             return 0.0
-        return pace.silent_after_s(len(self._machines)) + pause_s
+        return pace.silent_after_s(len(self._machines), is_busy=self._is_busy) + pause_s
 
-    def _pod_changed(self, node: str) -> None:
+    def _object_changed(self, node: str) -> None:
+        self._news.set()
         if node in self._machines:
-            self._machines[node][0].needs_complete = True
+            self._machines[node][0].changed()
 
     def _follow(self, status: ClusterStatus) -> None:
         """Connect to new machines, and leave those that were removed or have a fault."""
@@ -154,13 +225,14 @@ class Poller:
                 del self._machines[name]
         for name, address in wanted.items():
             if name not in self._machines:
-                machine = WatchedMachine(name, address, self._transport, len(self._machines))
-                task = self._group.create_task(
-                    machine.run(pace.interval_s(len(wanted), 0)), name=f"map.machine.{name}"
+                machine = WatchedMachine(
+                    name, address, self._transport, len(self._machines), self._news.set
                 )
+                task = self._group.create_task(machine.run(len(wanted)), name=f"map.machine.{name}")
                 self._machines[name] = (machine, task)
 
     def _evidence(self, status: ClusterStatus) -> Evidence:
+        self._check_load()
         states: dict[str, NodeState | str] = {}
         for each in machines_of(status):
             name = each["name"]
@@ -168,7 +240,8 @@ class Poller:
                 states[name] = ProcessFault(fault, name).with_remedy()
                 continue
             machine, _ = self._machines[name]
-            if found := machine.error(self._limit_s(each)) or machine.state:
+            limit_s = self._limit_s(each) if machine.is_asked else 0.0
+            if found := machine.error(limit_s) or machine.state:
                 states[name] = found
         api_error = self._objects.error(self._limit_s(status["controlplane"]))
         if fault := status["controlplane"].get("fault"):
@@ -185,14 +258,16 @@ class Poller:
         last = self._events.last
         self._earlier += last.findings if last else ()
         findings, self._earlier = causes.lasting(found, self._earlier), found
+        self._is_unconfirmed, self._silent = len(findings) < len(found), set(evidence.silent)
         reports = {name: each.take_traffic() for name, (each, _) in self._machines.items()}
-        self._traffic.update(evidence, reports, now)
+        offset = now - asyncio.get_running_loop().time()
+        read_at = {name: each.read_at + offset for name, (each, _) in self._machines.items()}
+        loop_times = {name: each.read_at for name, (each, _) in self._machines.items()}
+        self._traffic.update(evidence, reports, now, loop_times)
         shown = tuple(with_last_known(findings, evidence, last))
         snapshot = Snapshot(evidence, shown, self._traffic.flows(), self._traffic.loads())
         components = (status["etcd"], status["controlplane"], *machines_of(status))
         self._events.observe(snapshot, {c["name"]: c.get("restarts", 0) for c in components}, now)
-        offset = now - asyncio.get_running_loop().time()
-        read_at = {name: each.read_at + offset for name, (each, _) in self._machines.items()}
         running = timers(evidence, read_at, status.get("not_ready_after_s", 0.0), now)
         stale = ""
         if self._status_error:

@@ -112,6 +112,10 @@ class NodeClient(TypedClient):
         """Count the node's traffic until the generator is closed; idle intervals yield nothing."""
         return self._stream(NodeMethod.TRAFFIC, interval_s=float(interval_s))
 
+    def changes(self, interval_s: float) -> AsyncGenerator[bool, None]:
+        """Yield True when ``inspect`` has news, and False as a heartbeat every ``interval_s``."""
+        return self._stream(NodeMethod.CHANGES, interval_s=float(interval_s))
+
     async def routes_to(self, addresses: list[str]) -> dict[str, list[str]]:
         """Return the prefixes of the routes that match each address, most specific first.
 

@@ -76,6 +76,8 @@ class Kernel:
         self.timers = Timers(self.wake)
         self.flows = FlowCache(self)
         self.generation = 0
+        # The part of ``generation`` that is due to the states of neighbours, which cycle.
+        self.routine_changes = 0
         # Called after every change of the configuration (``ip monitor``).
         self.watchers: list[Callable[[], None]] = []
         # Each is called once, when the generation changes next.

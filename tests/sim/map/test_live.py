@@ -7,7 +7,7 @@ import contextlib
 from typing import TYPE_CHECKING, Any
 
 import podwire
-from podwire.agents.node.control import traffic
+from podwire.agents.node.control import inspection, traffic
 from podwire.emulator.cluster.map.core import pace
 from podwire.emulator.cluster.map.core.snapshot import View
 from podwire.emulator.cluster.map.live import LINGER_S, LiveMap
@@ -91,7 +91,8 @@ def test_without_viewers_nothing_runs_and_a_slow_viewer_gets_the_newest_frame(mo
     meter = traffic._Meter
 
     def hooks(kernel):
-        return len(kernel.drop_listeners + kernel.root.netfilter.conntrack.listeners)
+        waking = [each for each in kernel.watchers if each.__qualname__ == "Event.set"]
+        return len(kernel.drop_listeners + kernel.root.netfilter.conntrack.listeners + waking)
 
     async def main():
         async with podwire.Cluster(nodes=2, time="virtual") as cluster:
@@ -104,7 +105,7 @@ def test_without_viewers_nothing_runs_and_a_slow_viewer_gets_the_newest_frame(mo
                     await sh(cluster, "node-0", f"ip link set eth0 mtu {mtu}")
                     await asyncio.sleep(2)
                 assert "node-0: eth0 has MTU 1300" in texts(await anext(frames), "events")
-                assert [hooks(each) for each in kernels] == [2, 2]
+                assert [hooks(each) for each in kernels] == [3, 3]
             await asyncio.sleep(LINGER_S + 0.5)
             assert [hooks(each) for each in kernels] == [0, 0]
             assert [t for t in asyncio.all_tasks() if t.get_name().startswith("map.")] == []
@@ -178,20 +179,37 @@ def test_silent_components_delay_nothing_and_their_timers_are_shown():
     podwire.run(main, time="virtual")
 
 
-def test_a_large_cluster_is_polled_briefly_and_rarely_but_injected_faults_appear_soon(monkeypatch):
+def test_in_a_large_cluster_only_a_node_that_changes_is_read_and_within_a_second(monkeypatch):
     monkeypatch.setattr(pace, "MAX_COMPLETE_MACHINES", 0)
-    monkeypatch.setattr(pace, "MIN_INTERVAL_S", 5)
+    monkeypatch.setattr(pace, "MIN_INTERVAL_S", 30)
+    monkeypatch.setattr(pace, "MIN_SWEEP_S", 1000)
+    inspect, read = inspection.inspect, []
+    monkeypatch.setattr(
+        inspection, "inspect", lambda n, *a, **k: read.append(n) or inspect(n, *a, **k)
+    )
+    faults = {
+        "iptables -I INPUT -p udp --dport 8472 -j DROP": "iptables -D INPUT 1",
+        "sysctl -w net.ipv4.ip_forward=0": "sysctl -w net.ipv4.ip_forward=1",
+        "systemctl stop kube-proxy": "systemctl start kube-proxy",
+        "ip link set flannel.1 down": "",
+    }
 
     async def main():
         async with podwire.Cluster(nodes=2, time="virtual") as cluster:
             await set_scene(cluster)
             async with watching(cluster, "service/default/web") as frame:
                 await asyncio.sleep(15)
-                assert (frame["interval_s"], frame["findings"]) == (5, [])
+                assert (frame["interval_s"], frame["findings"]) == (30, [])
                 assert [row[::2] for row in table(frame, "Endpoints")] == [["w1", "Ready"]]
-                await sh(cluster, "node-0", "ip link del flannel.1")
-                await asyncio.sleep(10)
-                assert "node-0 has lost flannel.1" in frame["findings"][0]["cause"]
+                for fault, repair in faults.items():
+                    assert frame["findings"] == []
+                    read.clear()
+                    await sh(cluster, "node-0", fault)
+                    await asyncio.sleep(0.99)
+                    assert "node-0" in frame["findings"][0]["cause"]
+                    assert set(read) == {"node-0"}
+                    await sh(cluster, "node-0", repair or "true")
+                    await asyncio.sleep(0.99)
                 async with cluster.hang("node-1"):
                     await asyncio.sleep(1)
                     assert "node-1: hung" in texts(frame, "events")

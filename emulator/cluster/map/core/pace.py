@@ -14,26 +14,67 @@ _RESPONSE_S: Final = 0.003
 _PER_PEER_S: Final = 0.00004
 # Between the polls of a large cluster, its status is checked this often for injected faults.
 STATUS_INTERVAL_S: Final = 0.8
-# With more machines, polls ask for brief states.
-MAX_COMPLETE_MACHINES: Final = 40
+# With more machines, a poll reads only those that have reported a change, at most this many.
+MAX_COMPLETE_MACHINES: Final = 16
+MAX_CHANGED_MACHINES: Final = 32
+# If more machines are late with their heartbeats or responses, the host is busy.
+MAX_LATE_MACHINES: Final = 8
+# All machines together check their daemons and send heartbeats at most this often.
+HEARTBEATS_PER_S: Final = 100
+MIN_HEARTBEAT_S: Final = 0.5
+# The share of one core for reading the unchanged machines in turn, for their counters and timers.
+SWEEP_SHARE: Final = 0.1
+MIN_SWEEP_S: Final = 2.0
+# The share of one core for the polls that changes cause, and the period over which it applies.
+CHANGES_SHARE: Final = 0.6
+CHANGES_PERIOD_S: Final = 8.0
+# The time until a finding that may be transient is checked again.
+CONFIRM_AFTER_S: Final = 0.25
+MAX_TRAFFIC_INTERVAL_S: Final = 5.0
 
 
-def responses_s(machines: int) -> float:
-    """Return the estimated CPU time of one response from each machine."""
-    return machines * (_RESPONSE_S + _PER_PEER_S * machines)
+def responses_s(machines: int, asked: int | None = None) -> float:
+    """Return the estimated CPU time of one response from each machine, or from ``asked``."""
+    return (machines if asked is None else asked) * (_RESPONSE_S + _PER_PEER_S * machines)
 
 
 def interval_s(machines: int, own_cost_s: float) -> float:
-    """Return the time between polls, given the time that the map itself spends on one."""
-    wanted_s = max(responses_s(machines), own_cost_s) / CPU_SHARE
+    """Return the time between polls without changes, given the map's own time for one."""
+    if machines > MAX_COMPLETE_MACHINES:
+        wanted_s = own_cost_s / SWEEP_SHARE
+    else:
+        wanted_s = max(responses_s(machines), own_cost_s) / CPU_SHARE
     return round(min(MAX_INTERVAL_S, max(MIN_INTERVAL_S, wanted_s)), 1)
 
 
-def patience_s(machines: int) -> float:
+def sweep_s(machines: int) -> float:
+    """Return the time in which all machines of a large cluster are read, changed or not."""
+    return max(MIN_SWEEP_S, responses_s(machines) / SWEEP_SHARE)
+
+
+def traffic_interval_s(machines: int) -> float:
+    """Return the time between a machine's reports of its traffic."""
+    return min(MAX_TRAFFIC_INTERVAL_S, max(MIN_INTERVAL_S, machines / 50))
+
+
+def heartbeat_s(machines: int) -> float:
+    """Return the time between a machine's heartbeats."""
+    return max(MIN_HEARTBEAT_S, machines / HEARTBEATS_PER_S)
+
+
+def next_early_poll(previous: float, now: float, cost_s: float) -> float:
+    """Return the time from which a change may cause a poll, after one that took ``cost_s``."""
+    return max(previous, now - CHANGES_PERIOD_S) + cost_s / CHANGES_SHARE
+
+
+def patience_s(machines: int, asked: int | None = None) -> float:
     """Return how long a poll waits for responses; later ones count for the next poll."""
-    return 0.15 + 2 * responses_s(machines)
+    return 0.15 + 2 * responses_s(machines, asked)
 
 
-def silent_after_s(machines: int) -> float:
-    """Return the time without a response after which a process that is not stopped is stuck."""
-    return 2.0 + 5 * responses_s(machines)
+def silent_after_s(machines: int, *, is_busy: bool) -> float:
+    """Return the time without a response after which a process that is not stopped is stuck.
+
+    A host ``is_busy`` while several machines are late; one of them then has to wait its turn.
+    """
+    return 2.0 + (10 if is_busy else 1) * responses_s(machines)

@@ -57,12 +57,19 @@ class Traffic:
         self._at = now
         self._flows: dict[_Ident, _Rates] = {}
         self._loads: dict[str, _Rates] = {}
-        self._counters: dict[str, tuple[int, int]] = {}
+        self._counters: dict[str, tuple[int, int, float]] = {}
 
     def update(
-        self, evidence: Evidence, reports: Mapping[str, Iterable[Conversation]], now: float
+        self,
+        evidence: Evidence,
+        reports: Mapping[str, Iterable[Conversation]],
+        now: float,
+        read_at: Mapping[str, float] | None = None,
     ) -> None:
-        """Add what each machine has reported since the last call."""
+        """Add what each machine has reported since the last call.
+
+        ``read_at`` has the times at which the machines' counters were read, if not ``now``.
+        """
         elapsed_s, self._at = max(now - self._at, 0.001), now
         counts = self._counted(evidence, reports) if any(reports.values()) else {}
         for ident in counts:
@@ -73,13 +80,16 @@ class Traffic:
         self._flows = {ident: each for ident, each in self._flows.items() if each.idle_s < IDLE_S}
         before = self._counters
         self._counters = {
-            name: _counters(name, each, evidence) for name, each in evidence.nodes.items()
+            name: (*_counters(name, each, evidence), (read_at or {}).get(name, now))
+            for name, each in evidence.nodes.items()
         }
         self._loads = {name: self._loads.get(name) or _Rates() for name in self._counters}
-        for name, (octets, drops) in self._counters.items():
-            old = before.get(name, (octets, drops))
-            # The counters of a machine that has restarted begin at 0.
-            self._loads[name].add((0, max(0, octets - old[0]), max(0, drops - old[1])), elapsed_s)
+        for name, (octets, drops, at) in self._counters.items():
+            old = before.get(name, (octets, drops, at))
+            if at > old[2]:
+                # The counters of a machine that has restarted begin at 0.
+                added = (0, max(0, octets - old[0]), max(0, drops - old[1]))
+                self._loads[name].add(added, at - old[2])
 
     def flows(self) -> tuple[Flow, ...]:
         """Return the most notable flows, in an order that does not depend on their rates."""

@@ -222,6 +222,7 @@ class NeighbourTable:
                 self._permanent += 1
             entry.state = state
             entry.updated_at = now
+            self._kernel.routine_changes += 1
             self._kernel.invalidate_flows()
         if timeout_s is not None:
             when = now + max(timeout_s, MIN_TIMER_S)

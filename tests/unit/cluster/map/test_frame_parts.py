@@ -101,5 +101,16 @@ def test_long_tables_say_that_they_are_shortened():
 
 @pytest.mark.parametrize(("count", "cost_s"), [(3, 0), (30, 0), (300, 0), (3, 1)])
 def test_polls_take_a_bounded_share_of_the_time(count, cost_s):
-    busy_s = max(pace.responses_s(count), cost_s)
-    assert busy_s / pace.interval_s(count, cost_s) <= 1.1 * pace.CPU_SHARE
+    interval_s = pace.interval_s(count, cost_s)
+    all_read_s = pace.sweep_s(count) if count > pace.MAX_COMPLETE_MACHINES else interval_s
+    assert max(pace.responses_s(count) / all_read_s, cost_s / interval_s) <= 1.1 * pace.CPU_SHARE
+
+
+def test_constant_changes_take_a_bounded_share_of_the_time_but_the_first_ones_do_not_wait():
+    allowed, now, starts = 0.0, 100.0, []
+    for _ in range(200):
+        starts.append(now)
+        allowed = pace.next_early_poll(allowed, now, 1.0)
+        now = max(now + 1.0, allowed)
+    assert starts[:4] == [100, 101, 102, 103]
+    assert 200 / (now - 100) <= 1.1 * pace.CHANGES_SHARE

@@ -31,9 +31,11 @@ def failed_sessions(evidence: Evidence, roots: Sequence[Obstacle]) -> Iterator[O
     failed: dict[str, dict[tuple[str, str], Session]] = {}
     for name, node in evidence.nodes.items():
         for each in node["sessions"]:
+            if each["up"]:
+                continue
             # A peer that is only configured has no pods to which routes could be missing.
             is_planned = _is_absent(each, evidence) and not evidence.get("Node", each["peer"])
-            if not (each["up"] or is_planned or evidence.starting & {name, each["peer"]}):
+            if not (is_planned or evidence.starting & {name, each["peer"]}):
                 pair = name, each["peer"] or each["address"]
                 failed.setdefault(each["protocol"], {})[pair] = each
     for protocol, sessions in failed.items():
