@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 import podwire
 from podwire.agents.node.control import inspection, traffic
+from podwire.emulator.cluster.diagnosis import settling
 from podwire.emulator.cluster.map.core import pace
 from podwire.emulator.cluster.map.core.snapshot import View
 from podwire.emulator.cluster.map.live import LINGER_S, LiveMap
@@ -213,5 +214,23 @@ def test_in_a_large_cluster_only_a_node_that_changes_is_read_and_within_a_second
                 async with cluster.hang("node-1"):
                     await asyncio.sleep(1)
                     assert "node-1: hung" in texts(frame, "events")
+
+    podwire.run(main, time="virtual")
+
+
+def test_the_second_look_of_diagnose_in_a_large_cluster_reads_only_the_named_node(monkeypatch):
+    monkeypatch.setattr(settling, "MAX_MACHINES_READ_TWICE", 0)
+    inspect, read = inspection.inspect, []
+    monkeypatch.setattr(
+        inspection, "inspect", lambda n, *a, **k: read.append(n) or inspect(n, *a, **k)
+    )
+
+    async def main():
+        async with podwire.Cluster(nodes=2, time="virtual") as cluster:
+            await set_scene(cluster)
+            await sh(cluster, "node-0", "sysctl -w net.ipv4.ip_forward=0")
+            read.clear()
+            assert [each.node for each in await cluster.diagnose()] == ["node-0"]
+            assert sorted(read) == ["node-0", "node-0", "node-1"]
 
     podwire.run(main, time="virtual")
