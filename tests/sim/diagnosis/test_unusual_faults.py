@@ -145,3 +145,16 @@ async def test_a_source_rule_and_a_missing_route_back(podwire_cluster: Cluster) 
     await sh(cluster, "node-1", "ip route flush dev tunl0")
     trace = await cluster.trace("client", f"{server}:80")
     assert "node-1 has no route back: node-1's bird" in trace.cause, trace.text
+
+
+@pytest.mark.podwire(time="virtual", network="gossip", dns=False)
+async def test_a_cut_with_a_detour_names_the_relay(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    await set_scene(cluster)
+    async with cluster.cut("node-0", "node-1"):
+        async with asyncio.timeout(120):
+            while not (await cluster.trace("client", "w1:80")).delivered:
+                await asyncio.sleep(1)
+        assert [each.cause for each in await cluster.diagnose()] == [
+            "The link between node-0 and node-1 is cut, so their pods' packets go through node-2."
+        ]

@@ -98,7 +98,9 @@ def failed_links(evidence: Evidence, failed: frozenset[str]) -> Iterator[Obstacl
             is_isolated = len(far) > 1 and machines <= near | far
             others = "all other machines" if is_isolated else listed(far, "machines")
             consequence = ", so no packet passes between them" if is_cut else ""
-            if is_cut and (way := _one_way(evidence, near, far)):
+            if is_cut and (relays := _relays(evidence, near, far)):
+                consequence = f", so their pods' packets go through {listed(relays, 'machines')}"
+            elif is_cut and (way := _one_way(evidence, near, far)):
                 consequence = f" in one direction, so no packet passes {way}"
             first = min(near)
             finding = Finding(
@@ -111,6 +113,15 @@ def failed_links(evidence: Evidence, failed: frozenset[str]) -> Iterator[Obstacl
                 peer=min(far) if len(far) == 1 else "",
             )
             yield Obstacle(finding, Breaks.EVERYTHING if is_cut else Breaks.NOTHING, near, far)
+
+
+def _relays(evidence: Evidence, near: frozenset[str], far: frozenset[str]) -> frozenset[str]:
+    """Return the nodes that forward between the sides; none unless every pair has a detour."""
+    found = frozenset(
+        evidence.nodes[source]["detours"].get(target, "") if source in evidence.nodes else ""
+        for source, target in (*product(near, far), *product(far, near))
+    )
+    return frozenset() if "" in found else found
 
 
 def _heal(evidence: Evidence, near: frozenset[str], far: frozenset[str]) -> str:
