@@ -16,6 +16,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.node.config import NodeConfig
     from podwire.agents.node.control.dry_run import Verdict
+    from podwire.agents.node.services import Services
     from podwire.emulator.host.control.node_state import Blocked
     from podwire.emulator.net.stack.kernel import Kernel
 
@@ -41,11 +42,12 @@ class _Need(NamedTuple):
     peers: Mapping[int, str]
 
 
-_cache: Final[WeakKeyDictionary[Kernel, tuple[object, list[Blocked]]]] = WeakKeyDictionary()
+# Not keyed by the kernel: compiled classes do not support weak references.
+_cache: Final[WeakKeyDictionary[Services, tuple[object, list[Blocked]]]] = WeakKeyDictionary()
 
 
 def blocked(
-    config: NodeConfig,
+    services: Services,
     kernel: Kernel,
     machines: Mapping[int, str],
     node_ports: Sequence[tuple[str, int]],
@@ -54,17 +56,18 @@ def blocked(
 
     ``machines`` are the names of all machines by address.
     """
+    config = services.config
     if not config.has_kubelet:
         return []
     pods = _pod_ports(kernel)
     key = (kernel.generation, len(machines), tuple(node_ports), pods)
-    known = _cache.get(kernel)
+    known = _cache.get(services)
     if known is None or known[0] != key:
         check = _Check(config, kernel)
         for need in _needs(config, kernel, machines, node_ports):
             check.local(need)
         check.forwarded(pods)
-        known = _cache[kernel] = (key, list(check.found.values()))
+        known = _cache[services] = (key, list(check.found.values()))
     return known[1]
 
 

@@ -37,7 +37,7 @@ def inspect(name: str, kernel: Kernel, services: Services, *, brief: bool = Fals
         "subnets": daemon_state.subnets_of(kernel.root, services),
         "tunnels": daemon_state.tunnels_of(kernel.root, wants, name_of),
         "detours": {} if services.pods is None else {**services.pods.detours()},
-        "blocked": blocked(services.config, kernel, links.machines, host_ports.node_ports),
+        "blocked": blocked(services, kernel, links.machines, host_ports.node_ports),
         "daemon_faults": obstacles.daemon_faults(services),
         "links": obstacles.impaired_links(links),
         "misconfigurations": obstacles.misconfigurations(services),
