@@ -57,6 +57,8 @@ async def ssh(ctx: ShellContext, argv: list[str]) -> int:
     if not words:
         ctx.err(USAGE)
         return EXIT_FAILED
+    if "t" in args and (words[1:] or ctx.send_prompt is None):
+        ctx.err("ssh: -t: forcing a terminal is not emulated, and has no effect\n")
     user, _, host = words[0].rpartition("@")
     user = args.value("l", user)
     return await log_in(ctx, host, words[1:], port=port, connect_s=connect_s, user=user)
