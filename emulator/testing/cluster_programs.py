@@ -22,6 +22,7 @@ from podwire.emulator.testing.backends.processes import Processes
 from podwire.emulator.testing.blocks import block
 from podwire.emulator.testing.cluster_objects import TIMEOUT_S, ClusterObjects
 from podwire.emulator.testing.serving.host_access import open_forwarder
+from podwire.emulator.testing.serving.instance import Instance
 from podwire.emulator.testing.serving.joined import joined, until_listening
 from podwire.emulator.testing.serving.programs import serving
 from podwire.emulator.testing.watching import time_limit, until_served
@@ -70,8 +71,8 @@ class ClusterPrograms(ClusterObjects):
         pod is not reachable within 30 seconds.
         """
         async with self._behind_service(name, port, node, namespace) as listening:
-            network = self.network(name, namespace=namespace)
-            async with serving(program, network, listening, tls):
+            instance = Instance(namespace, name, self.network(name, namespace=namespace))
+            async with serving(program, instance, listening, tls):
                 await self._until_served(name, namespace)
                 yield
 

@@ -13,12 +13,13 @@ from aiohttp import web
 
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.net.aio.stack_tls import TlsAccepting
+from podwire.emulator.testing.serving.connections import Connection
 
 if TYPE_CHECKING:
     import ssl
     from collections.abc import AsyncGenerator
 
-    from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork
+    from podwire.emulator.testing.serving.instance import Instance
 
 Message = MutableMapping[str, Any]
 # Starlette, FastAPI, Django and others.
@@ -48,12 +49,13 @@ RETRY_S: Final = 0.05
 
 @contextlib.asynccontextmanager
 async def serving(
-    program: Program, network: AsyncioNetwork, port: int, tls: ssl.SSLContext | None = None
+    program: Program, instance: Instance, port: int, tls: ssl.SSLContext | None = None
 ) -> AsyncGenerator[None]:
     """Serve a program at a port of a pod, and again whenever the pod's container has restarted.
 
     Raises UsageError for what is no program, and OSError if the port is taken.
     """
+    network, context = instance.network, instance.context()
     async with contextlib.AsyncExitStack() as stack:
         handler: Any = program
         if _parameter_count(handler) == 3:
@@ -62,8 +64,10 @@ async def serving(
             handler = asgi_application(handler)
         if isinstance(handler, web.Application):
             runner = web.AppRunner(handler, handler_cancellation=True, shutdown_timeout=SHUTDOWN_S)
-            await runner.setup()
-            stack.push_async_callback(runner.cleanup)
+            await asyncio.create_task(runner.setup(), context=context)
+            stack.push_async_callback(
+                lambda: asyncio.create_task(runner.cleanup(), context=context)
+            )
             assert runner.server is not None
             factory: Callable[[], asyncio.Protocol] = runner.server
         elif _parameter_count(handler) == 2:
@@ -79,7 +83,11 @@ async def serving(
             )
         if tls is not None:
             factory = functools.partial(TlsAccepting, factory, tls, network.loop)
-        listen = functools.partial(network.create_server, factory, None, port)
+
+        def accept() -> Connection:
+            return Connection(instance, context.copy().run(factory), context)
+
+        listen = functools.partial(network.create_server, accept, None, port)
         server = await listen()
         keeping = asyncio.create_task(_keep_listening(server, listen), name="serving")
         try:
