@@ -16,7 +16,6 @@ import shutil
 import sys
 import tempfile
 from pathlib import Path
-from types import FunctionType
 from typing import TYPE_CHECKING, Any, Final
 
 import pytest
@@ -27,10 +26,12 @@ if TYPE_CHECKING:
     from podwire import Cluster
     from podwire.emulator.testing.cleaning import Snapshot
     from podwire.emulator.testing.cluster_pool import ClusterPool
+    from podwire.emulator.testing.plugin.marker import Settings
+    from podwire.emulator.testing.plugin.virtual import VirtualTest
 
 MARKER: Final = (
     "podwire(nodes=…, network=…, …): configure this test's podwire_cluster with the arguments "
-    "of podwire.Cluster; seed=… sets the random seed for time='virtual'"
+    "of podwire.Cluster; seed=… sets the random seed"
 )
 # What gives a test a cluster.
 _FIXTURES: Final = frozenset(("podwire_cluster", "podwire_shared"))
@@ -46,6 +47,8 @@ class _State:
     packets: Sequence[object] = ()
     next_item: pytest.Item | None = None
     pool: ClusterPool | None = None
+    virtual: VirtualTest | None = None
+    has_own_cluster = False
 
 
 def _state(owner: pytest.Item | pytest.Config) -> _State:
@@ -124,42 +127,43 @@ def pytest_runtest_protocol(item: pytest.Item, nextitem: pytest.Item | None) -> 
     _state(item).next_item = nextitem
 
 
-def _settings_of(item: pytest.Item) -> dict[str, Any]:
-    """Return the arguments of a test's marker for podwire.Cluster; raise pytest.UsageError."""
-    marker = item.get_closest_marker("podwire")
-    if marker is None:
-        return {}
-    settings = dict(marker.kwargs)
-    if marker.args:
-        if len(marker.args) > 1 or "file" in settings or not _is_path(marker.args[0]):
-            raise pytest.UsageError(
-                "@pytest.mark.podwire: only the cluster file can be a positional argument; name "
-                "the others, such as nodes=2"
-            )
-        settings["file"] = marker.args[0]
-    _check_names("@pytest.mark.podwire", settings, "seed")
-    settings.pop("seed", None)
-    return settings
+def _settings_of(item: pytest.Item) -> Settings:
+    """Return the merged markers of a test; raise pytest.UsageError."""
+    from podwire.emulator.testing.plugin.marker import settings_of
+
+    return settings_of(item)
 
 
-def _is_path(value: object) -> bool:
-    return isinstance(value, str | os.PathLike)
+# Runs after pytest's check for skip markers, which is tryfirst, and before it sets fixtures up.
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    """Validate the markers of a test, and prepare it for virtual time."""
+    if item.get_closest_marker("podwire") is None:
+        return
+    from podwire.emulator.testing.plugin.marker import check_shared
+
+    settings = _settings_of(item)
+    check_shared(item, settings)
+    if settings.is_virtual:
+        from podwire.emulator.testing.plugin.virtual import VirtualTest
+
+        _state(item).virtual = VirtualTest.of(item, settings)
 
 
-def _check_names(where: str, settings: dict[str, Any], *extra: str) -> None:
-    """Raise pytest.UsageError for a name that is no argument of podwire.Cluster."""
-    from difflib import get_close_matches
+@pytest.hookimpl(hookwrapper=True, tryfirst=True)
+def pytest_fixture_setup(fixturedef: Any, request: pytest.FixtureRequest) -> Generator[None]:
+    """Defer the fixtures that must run on the simulated event loop."""
+    virtual = _state(request.node).virtual if fixturedef.scope == "function" else None
+    with virtual.fixtures.intercept(fixturedef, request) if virtual else contextlib.nullcontext():
+        yield
 
-    from podwire import Cluster
 
-    known = [*inspect.signature(Cluster).parameters, *extra]
-    for name in settings:
-        if name not in known:
-            close = get_close_matches(name, known)
-            hint = f"; did you mean {close[0]!r}?" if close else ""
-            raise pytest.UsageError(
-                f"{where}: unknown argument {name!r} (available: {', '.join(known)}){hint}"
-            )
+@pytest.hookimpl(trylast=True)
+def pytest_runtest_call(item: pytest.Item) -> None:
+    """Reject a marker that had no effect.  Until now, the test could still request a cluster."""
+    if item.get_closest_marker("podwire") is not None and not _state(item).has_own_cluster:
+        from podwire.emulator.testing.plugin.marker import check_unused
+
+        check_unused(item)
 
 
 def _next_settings(request: pytest.FixtureRequest) -> dict[str, Any] | None:
@@ -172,77 +176,71 @@ def _next_settings(request: pytest.FixtureRequest) -> dict[str, Any] | None:
         settings = _settings_of(item)
     except pytest.UsageError:
         return None  # that test reports it
-    if settings.get("time") == "virtual" or item.get_closest_marker("skip") is not None:
+    if settings.is_virtual or item.get_closest_marker("skip") is not None:
         return None
-    return settings
+    return settings.cluster
 
 
 @pytest.fixture
 def podwire_cluster(request: pytest.FixtureRequest) -> Generator[Cluster]:
     """Provide a new, running ``Cluster`` for one test, and remove it afterwards.
 
-    ``@pytest.mark.podwire(...)`` configures it with the arguments of ``Cluster``.  With
-    ``time="virtual"``, the marker also takes ``seed`` (default 0), and the test must be ``async
-    def``.
+    ``@pytest.mark.podwire(...)`` configures it with the arguments of ``Cluster``, and also takes
+    ``seed``.  With ``time="virtual"``, the test must be ``async def``.
     """
-    settings = _settings_of(request.node)
-    if settings.get("time") == "virtual":
+    settings, state = _settings_of(request.node), _state(request.node)
+    state.has_own_cluster = True
+    if settings.is_virtual:
         from podwire import Cluster
+        from podwire.emulator.testing.plugin.virtual import not_async
 
-        yield Cluster(**settings)  # the test's own loop starts it
+        if state.virtual is None:
+            raise not_async()
+        state.virtual.cluster = Cluster(**settings.cluster)
+        yield state.virtual.cluster  # the test's own loop starts it
     else:
-        yield from _running(request, settings)
+        yield from _running(request, settings.cluster)
 
 
-@pytest.hookimpl(tryfirst=True)
-def pytest_pycollect_makeitem(collector: pytest.Module | pytest.Class, name: str, obj: Any) -> None:
-    """Run virtual-time tests on the simulated event loop, whichever plugin runs other tests."""
-    # Not isinstance: a module's lazy proxies may raise at any attribute access, even __class__.
-    if type(obj) is not FunctionType:
-        return
-    if not (name.startswith("test") and inspect.iscoroutinefunction(obj)):
-        return
-    own = getattr(obj, "pytestmark", [])  # a list, or a single mark
-    marks = [*(own if isinstance(own, list) else [own]), *collector.iter_markers("podwire")]
-    found = [mark.kwargs for mark in marks if getattr(mark, "name", None) == "podwire"]
-    if found and found[0].get("time") == "virtual":
-        # Items take their function from here.
-        setattr(collector.obj, name, _in_virtual_time(obj, found[0].get("seed", 0)))
+@pytest.hookimpl(hookwrapper=True, trylast=True)
+def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> Generator[None]:
+    """Run a test in virtual time, or an async test with a cluster that no other plugin would run.
 
-
-def _in_virtual_time(test: Any, seed: int) -> Any:
-    @functools.wraps(test)
-    def run(*args: Any, **fixtures: Any) -> None:
-        import podwire
-
-        async def main() -> None:
-            cluster = fixtures.get("podwire_cluster")
-            async with cluster or contextlib.nullcontext():
-                await test(*args, **fixtures)
-
-        podwire.run(main, time="virtual", seed=seed)
-
-    return run
-
-
-def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> bool | None:
-    """Run an asynchronous test that uses a cluster, if no other plugin would run it.
-
-    pytest-asyncio skips tests without a marker, unless its mode is ``auto``.
+    The other plugins see a synchronous function, which they leave to pytest.
     """
-    if _FIXTURES.isdisjoint(getattr(pyfuncitem, "fixturenames", ())):
-        return None
     test = pyfuncitem.obj
-    if not inspect.iscoroutinefunction(test):
-        return None
-    if any(pyfuncitem.get_closest_marker(name) for name in _FRAMEWORKS):
-        return None
-    import asyncio
+    if (virtual := _state(pyfuncitem).virtual) is not None:
+        pyfuncitem.obj = lambda **_: virtual.call()
+    elif _needs_event_loop(pyfuncitem):
+        import asyncio
 
-    # An argument with a default is no fixture.
-    given, names = pyfuncitem.funcargs, inspect.signature(test).parameters
-    asyncio.run(test(**{name: given[name] for name in names if name in given}))
-    return True
+        pyfuncitem.obj = lambda **fixtures: asyncio.run(test(**fixtures))
+    try:
+        with _seeded(pyfuncitem):
+            yield
+    finally:
+        if pyfuncitem.obj is not test:
+            pyfuncitem.obj = test
+
+
+def _needs_event_loop(item: pytest.Function) -> bool:
+    """pytest-asyncio skips tests without a marker, unless its mode is ``auto``."""
+    fixtures = getattr(item, "fixturenames", ())
+    return (
+        not _FIXTURES.isdisjoint(fixtures)
+        and inspect.iscoroutinefunction(item.obj)
+        and "anyio_backend" not in fixtures
+        and not any(item.get_closest_marker(name) for name in _FRAMEWORKS)
+    )
+
+
+def _seeded(item: pytest.Item) -> contextlib.AbstractContextManager[None]:
+    """Seed ``random`` for a test whose marker has a seed, also in real time."""
+    if item.get_closest_marker("podwire") is None or "seed" not in _settings_of(item).options:
+        return contextlib.nullcontext()
+    from podwire.emulator.testing.simulation.entropy import seeded_random
+
+    return seeded_random(_settings_of(item).seed)
 
 
 @pytest.fixture(scope="session")
@@ -261,8 +259,9 @@ def _podwire_for_all(podwire_settings: dict[str, Any]) -> Generator[tuple[Cluste
 
     from podwire import Cluster
     from podwire.emulator.testing.cleaning import Snapshot
+    from podwire.emulator.testing.plugin.marker import check_names
 
-    _check_names("podwire_settings", podwire_settings)
+    check_names("podwire_settings", podwire_settings)
     cluster = Cluster(**podwire_settings).start()
     try:
         yield cluster, asyncio.run(Snapshot.take(cluster))
@@ -342,10 +341,13 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any, None]:
     """Add the state of the cluster to the report of a failed test."""
     outcome = yield
     state = _state(item)
-    if state.cluster is None or outcome.excinfo is not None:
+    if outcome.excinfo is not None:
         return
     cluster, report = state.cluster, outcome.get_result()
-    if report.failed and report.when == "call":
+    if state.virtual is not None and report.failed and report.when == "call":
+        sections = state.virtual.sections.items()
+        report.sections += [(f"podwire: {title}", text) for title, text in sections]
+    if cluster is not None and report.failed and report.when == "call":
         from podwire.emulator.testing.report import describe
 
         state.failed = True

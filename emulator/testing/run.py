@@ -5,7 +5,8 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Any, Literal, TypeVar
 
-from podwire.emulator.net.sim.world import simulate
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.testing.simulation.simulation import Simulation
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine
@@ -28,4 +29,11 @@ def run(
     """
     if time == "real":
         return asyncio.run(main())
-    return simulate(lambda _: main(), seed=seed)
+    if time != "virtual":
+        raise UsageError(f"time: expected 'real' or 'virtual', got {time!r}")
+
+    async def call() -> T:
+        return await main()
+
+    with Simulation(seed) as simulation:
+        return simulation.run(call())

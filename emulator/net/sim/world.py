@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import weakref
 from typing import TYPE_CHECKING, TypeVar
 
 from podwire.emulator.base.clock import Clock, loop_clock
@@ -35,7 +36,9 @@ class World:
         self.loop = loop
         self.trace = EventTrace(loop.time)
         self.clock: Clock = loop_clock(loop, EPOCH_S)
-        self.fabric = Fabric(loop, seeded_rng(seed, "fabric"), self.trace)
+        self._generators: weakref.WeakKeyDictionary[random.Random, tuple[str, ...]]
+        self._generators = weakref.WeakKeyDictionary()
+        self.fabric = Fabric(loop, self.rng("fabric"), self.trace)
         loop.fabric = self.fabric
         loop.world = self
 
@@ -51,7 +54,15 @@ class World:
 
     def rng(self, *path: str) -> random.Random:
         """A generator for one part of this world."""
-        return seeded_rng(self.seed, *path)
+        generator = seeded_rng(self.seed, *path)
+        self._generators[generator] = path
+        return generator
+
+    def reseed(self, seed: int) -> None:
+        """Derive the further numbers of all generators from ``seed``, without repeating any."""
+        self.seed = seed
+        for generator, path in self._generators.items():
+            generator.seed(f"{seed}/{'/'.join(path)}/{generator.getrandbits(64)}")
 
     def env(self, name: str, life: int = 0) -> RoleEnv:
         """The environment of a role in this world; its log lines are part of the trace.

@@ -1,0 +1,119 @@
+"""Reads and validates the ``podwire`` markers of a test."""
+
+from __future__ import annotations
+
+import inspect
+import os
+from dataclasses import dataclass, field
+from difflib import get_close_matches
+from typing import TYPE_CHECKING, Any, Final
+
+import pytest
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Mapping
+
+WHERE: Final = "@pytest.mark.podwire"
+# The arguments that configure the run of the test instead of its cluster.
+RUN_OPTIONS: Final = ("seed",)
+
+
+@dataclass(frozen=True)
+class Settings:
+    """The merged markers of a test: arguments of ``Cluster``, and those in ``RUN_OPTIONS``."""
+
+    cluster: dict[str, Any] = field(default_factory=dict)
+    options: dict[str, Any] = field(default_factory=dict)
+
+    @property
+    def is_virtual(self) -> bool:
+        """Whether the test runs in virtual time."""
+        return self.cluster.get("time") == "virtual"
+
+    @property
+    def seed(self) -> int:
+        """The seed, which is 0 by default."""
+        return int(self.options.get("seed", 0))
+
+
+def settings_of(item: pytest.Item) -> Settings:
+    """Merge the markers of a test; raise pytest.UsageError for an invalid one."""
+    merged: dict[str, Any] = {}
+    for marker in _markers(item):
+        merged |= _arguments(marker)
+    options = {name: merged.pop(name) for name in RUN_OPTIONS if name in merged}
+    return Settings(merged, options)
+
+
+def _markers(item: pytest.Item) -> Iterator[Any]:
+    """Yield the markers by rising precedence: module, class, function, parameter."""
+    yield from reversed(list(item.iter_markers("podwire")))
+    of_parameters = getattr(getattr(item, "callspec", None), "marks", ())
+    yield from (marker for marker in of_parameters if marker.name == "podwire")
+
+
+def _arguments(marker: Any) -> dict[str, Any]:
+    found = dict(marker.kwargs)
+    if marker.args:
+        is_path = isinstance(marker.args[0], str | os.PathLike)
+        if len(marker.args) > 1 or "file" in found or not is_path:
+            raise pytest.UsageError(
+                f"{WHERE}: only the cluster file can be a positional argument; name the others, "
+                "such as nodes=2"
+            )
+        found["file"] = marker.args[0]
+    check_names(WHERE, found, *RUN_OPTIONS)
+    if found.get("time", "real") not in ("real", "virtual"):
+        raise pytest.UsageError(
+            f"{WHERE}: time: expected 'real' or 'virtual', got {found['time']!r}"
+        )
+    if type(found.get("seed", 0)) is not int:
+        raise pytest.UsageError(f"{WHERE}: seed: expected an integer, got {found['seed']!r}")
+    return found
+
+
+def check_names(where: str, settings: Mapping[str, Any], *extra: str) -> None:
+    """Raise pytest.UsageError for a name that is not an argument of podwire.Cluster."""
+    from podwire import Cluster
+
+    known = [*inspect.signature(Cluster).parameters, *extra]
+    for name in settings:
+        if name not in known:
+            close = get_close_matches(name, known)
+            hint = f"; did you mean {close[0]!r}?" if close else ""
+            raise pytest.UsageError(
+                f"{where}: unknown argument {name!r} (available: {', '.join(known)}){hint}"
+            )
+
+
+def check_shared(item: pytest.Item, settings: Settings) -> None:
+    """Raise pytest.UsageError if a marker tries to configure ``podwire_shared``."""
+    fixtures = getattr(item, "fixturenames", ())
+    if "podwire_shared" not in fixtures:
+        return
+    if settings.is_virtual:
+        raise pytest.UsageError(
+            f'{WHERE}: podwire_shared does not support time="virtual"; use podwire_cluster'
+        )
+    if "podwire_cluster" not in fixtures and (names := _cluster_names(settings.cluster)):
+        raise pytest.UsageError(
+            f"{WHERE} cannot set {names} for podwire_shared, which all tests share: use "
+            "podwire_cluster, or override the fixture podwire_settings"
+        )
+
+
+def check_unused(item: pytest.Item) -> None:
+    """Raise pytest.UsageError if a test without ``podwire_cluster`` configures a cluster.
+
+    The marker of a module or class may also cover tests that need no cluster.
+    """
+    for marker in item.own_markers:
+        if marker.name == "podwire" and (names := _cluster_names(_arguments(marker))):
+            raise pytest.UsageError(
+                f"{WHERE} sets {names}, but the test has no cluster: add the fixture "
+                "podwire_cluster to its arguments"
+            )
+
+
+def _cluster_names(arguments: Mapping[str, Any]) -> str:
+    return ", ".join(name for name in arguments if name not in ("time", *RUN_OPTIONS))

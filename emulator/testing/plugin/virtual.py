@@ -1,0 +1,132 @@
+"""Runs a test in virtual time, in two steps: start the cluster, then run the test."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import inspect
+from typing import TYPE_CHECKING, Any
+
+import pytest
+
+from podwire.emulator.testing.plugin.fixtures import DeferredFixtures, check_scopes
+from podwire.emulator.testing.plugin.marker import WHERE
+from podwire.emulator.testing.simulation.simulation import Simulation
+
+if TYPE_CHECKING:
+    from collections.abc import Generator, Mapping
+
+    from podwire.emulator.testing.cluster import Cluster
+    from podwire.emulator.testing.plugin.marker import Settings
+
+
+class VirtualTest:
+    """An async test, its fixtures and its cluster."""
+
+    def __init__(self, item: pytest.Function, settings: Settings) -> None:
+        self.item = item
+        self.settings = settings
+        self.fixtures = DeferredFixtures()
+        # Set by the fixture podwire_cluster.
+        self.cluster: Cluster | None = None
+        # The report's sections about the last failed run, by title.
+        self.sections: dict[str, str] = {}
+        # Saved now, because other plugins replace it with a wrapper for their event loop.
+        self._test = item.obj
+        self._function = _async_function(item.obj)
+
+    @classmethod
+    def of(cls, item: pytest.Item, settings: Settings) -> VirtualTest | None:
+        """Return None for a test that needs no simulation; raise pytest.UsageError."""
+        if not settings.is_virtual:
+            return None
+        is_unittest = hasattr(getattr(item, "cls", None), "defaultTestResult")
+        if isinstance(item, pytest.Function) and not is_unittest and _async_function(item.obj):
+            check_scopes(item)
+            return cls(item, settings)
+        if any(each.name == "podwire" and "time" in each.kwargs for each in item.own_markers):
+            raise not_async()
+        return None
+
+    def call(self) -> None:
+        """Run the test once, or once for each example of Hypothesis."""
+        __tracebackhide__ = True
+        if inspect.iscoroutinefunction(self._test):
+            self._call_once()
+            return
+
+        @functools.wraps(self._function, assigned=("__name__", "__qualname__", "__module__"))
+        def example(*args: Any, **arguments: Any) -> None:
+            with self.start() as simulation:
+                simulation.run(self._main(args, arguments))
+
+        self._test.hypothesis.inner_test = example
+        try:
+            self._test(**self._arguments())
+        finally:
+            self._test.hypothesis.inner_test = self._function
+
+    def _call_once(self) -> None:
+        __tracebackhide__ = True
+        with self.start() as simulation:
+            self.run(simulation)
+
+    @contextlib.contextmanager
+    def start(self) -> Generator[Simulation]:
+        """Step 1: create the loop and start the cluster.  Both end with the block."""
+        with Simulation(self.settings.seed) as simulation:
+            if self.cluster is None:
+                yield simulation
+                return
+            simulation.run(self.cluster.__aenter__())
+            try:
+                yield simulation
+            finally:
+                simulation.run(self.cluster.__aexit__(None, None, None))
+
+    def run(
+        self, simulation: Simulation, seed: int | None = None, *, describe: bool = True
+    ) -> None:
+        """Step 2: reseed, set up the fixtures, run the test and tear the fixtures down.
+
+        Raises what the test raises; with ``describe``, ``sections`` then describes the cluster.
+        """
+        __tracebackhide__ = True
+        simulation.reseed(self.settings.seed if seed is None else seed)
+        simulation.run(self._main((), self._arguments(), describe))
+
+    def _arguments(self) -> dict[str, Any]:
+        # An argument with a default is not a fixture.
+        return {name: self.item.funcargs[name] for name in self.item._fixtureinfo.argnames}
+
+    async def _main(
+        self, args: tuple[Any, ...], arguments: Mapping[str, Any], describe: bool = True
+    ) -> None:
+        __tracebackhide__ = True
+        self.sections = {}
+        async with contextlib.AsyncExitStack() as stack:
+            try:
+                await self.fixtures.set_up(stack)
+                await self._function(*args, **self.fixtures.resolve(arguments))
+            except (Exception, pytest.fail.Exception):
+                if describe and self.cluster is not None:
+                    self.sections = await self._describe(self.cluster)
+                raise
+
+    async def _describe(self, cluster: Cluster) -> dict[str, str]:
+        """Return the sections of the failure report, while the cluster still runs."""
+        return {}
+
+
+def _async_function(test: Any) -> Any:
+    """Return the coroutine function of a test, also inside ``@given``; otherwise None."""
+    function = getattr(getattr(test, "hypothesis", None), "inner_test", test)
+    return function if inspect.iscoroutinefunction(function) else None
+
+
+def not_async() -> pytest.UsageError:
+    """Return the error for a test that cannot run on the simulated event loop."""
+    return pytest.UsageError(
+        f"{WHERE}: time=\"virtual\" needs an 'async def' test outside unittest.TestCase, because "
+        "the clock advances only while the test awaits"
+    )
