@@ -21,6 +21,7 @@ from podwire.emulator.testing.advice import advised
 from podwire.emulator.testing.backends.processes import Processes
 from podwire.emulator.testing.blocks import block
 from podwire.emulator.testing.cluster_objects import TIMEOUT_S, ClusterObjects
+from podwire.emulator.testing.serving.dialing.hooks import intercepting
 from podwire.emulator.testing.serving.host_access import open_forwarder
 from podwire.emulator.testing.serving.instance import Instance
 from podwire.emulator.testing.serving.joined import joined, until_listening
@@ -72,9 +73,10 @@ class ClusterPrograms(ClusterObjects):
         """
         async with self._behind_service(name, port, node, namespace) as listening:
             instance = Instance(namespace, name, self.network(name, namespace=namespace))
-            async with serving(program, instance, listening, tls):
-                await self._until_served(name, namespace)
-                yield
+            with intercepting(self._api.client.config.server):
+                async with serving(program, instance, listening, tls):
+                    await self._until_served(name, namespace)
+                    yield
 
     @contextlib.asynccontextmanager
     async def run(

@@ -227,6 +227,11 @@ class RemoteTransport(_Socket, asyncio.Transport):
             self._eof_written = True
             self._link.transport.write(END)
 
+    def keep_alive(self, idle_s: float, interval_s: float, count: int) -> None:
+        """See ``TcpConnection.keep_alive``."""
+        if not self._is_closing:
+            self._link.transport.write(frame(Kind.KEEPALIVE, [idle_s, interval_s, count]))
+
     def is_closing(self) -> bool:
         return self._is_closing
 

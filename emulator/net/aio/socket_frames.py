@@ -36,6 +36,8 @@ class Kind(IntEnum):
     DATAGRAM = 4
     # A listening socket has a new connection: its number, and the addresses of both ends.
     ACCEPTED = 5
+    # Turns on keepalive probes: the idle time, the interval and their number.
+    KEEPALIVE = 6
 
 
 class Frame(NamedTuple):

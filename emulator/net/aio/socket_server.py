@@ -21,7 +21,7 @@ import asyncio
 import contextlib
 import itertools
 import socket
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, cast
 
 from podwire.emulator.base.errors import PeerError, PodwireError
 from podwire.emulator.net.aio.socket_frames import (
@@ -38,6 +38,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Mapping
 
     from podwire.emulator.net.aio.stack import StackNetwork
+    from podwire.emulator.net.aio.stack_transport import StackTransport
 
 READ_BYTES: Final = 64 * 1024
 # Datagrams that wait for the program; a Linux socket's buffer holds some 250 small ones.
@@ -216,6 +217,8 @@ async def _carry_out(reader: asyncio.StreamReader, pod_writer: asyncio.StreamWri
                 pod_writer.write_eof()
             elif received.kind is Kind.RESET:
                 pod_writer.transport.abort()
+            elif received.kind is Kind.KEEPALIVE:
+                cast("StackTransport", pod_writer.transport).keep_alive(*received.value())
 
 
 async def _carry_back(pod_reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

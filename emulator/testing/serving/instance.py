@@ -36,6 +36,7 @@ class Instance:
     namespace: str
     pod: str
     network: AsyncioNetwork
+    loop: asyncio.AbstractEventLoop = field(default_factory=asyncio.get_running_loop, kw_only=True)
     state: State = State.RUNNING
     # Its open sockets, each with the function that closes it when the instance dies.
     sockets: dict[object, Callable[[], None]] = field(default_factory=dict, repr=False)

@@ -1,0 +1,1 @@
+"""Sends the connections and name lookups of served code through its pod."""

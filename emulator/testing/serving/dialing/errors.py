@@ -1,0 +1,40 @@
+"""The errors for network use that cannot go through the pod of served code."""
+
+from __future__ import annotations
+
+import logging
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.base.errors import UsageError
+
+if TYPE_CHECKING:
+    from podwire.emulator.testing.serving.instance import Instance
+
+LOG: Final = logging.getLogger("podwire")
+RUN: Final = "start the program with run(), which puts a whole process into a pod"
+
+
+def owner_name(instance: Instance | None) -> str:
+    """Name the owner of code or of a connection."""
+    return "the test" if instance is None else f"pod {instance.namespace}/{instance.pod}"
+
+
+def rejected(instance: Instance, what: str, alternative: str = "use asyncio") -> UsageError:
+    """Log and return the error for something that would bypass the pod.
+
+    It is not an OSError, which applications treat as a network failure and retry or ignore.
+    """
+    advice = f"{alternative}, or {RUN}" if alternative else RUN
+    text = f"served code in {owner_name(instance)} cannot use {what}: {advice}"
+    LOG.error("%s", text)
+    return UsageError(text)
+
+
+def crossed(owner: Instance | None, user: Instance | None) -> UsageError:
+    """Log and return the error for a connection that is used outside the place that opened it."""
+    text = (
+        f"{owner_name(user)} cannot send on a connection that {owner_name(owner)} opened: "
+        f"create a separate client in each application's start-up hook or lifespan, or {RUN}"
+    )
+    LOG.error("%s", text)
+    return UsageError(text)

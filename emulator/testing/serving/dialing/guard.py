@@ -1,0 +1,67 @@
+"""Rejects what served code would otherwise do on the host's network.
+
+The interpreter's audit events also report calls through references that were taken before any
+function was replaced, such as ``from socket import gethostbyname``.
+"""
+
+from __future__ import annotations
+
+import functools
+import inspect
+import socket
+import sys
+from typing import Any, Final
+
+from podwire.emulator.testing.serving.dialing.errors import rejected
+from podwire.emulator.testing.serving.dialing.pod import host_text, known_addresses
+from podwire.emulator.testing.serving.instance import CURRENT
+
+SOCKET_EVENTS: Final = {"socket.connect", "socket.bind", "socket.sendto", "socket.sendmsg"}
+LOOKUP_EVENTS: Final = {"socket.getaddrinfo", "socket.gethostbyname"}
+REVERSE_EVENTS: Final = {"socket.gethostbyaddr", "socket.getnameinfo"}
+PROCESS_EVENTS: Final = {"subprocess.Popen", "os.system", "os.posix_spawn", "os.fork", "os.forkpty"}
+EVENTS: Final = frozenset(SOCKET_EVENTS | LOOKUP_EVENTS | REVERSE_EVENTS | PROCESS_EVENTS)
+# These modules run local tools such as ldconfig and uname, often while a library is imported.
+LOCAL_TOOL_USERS: Final = frozenset({"ctypes.util", "platform", "uuid"})
+
+# The host addresses of the API servers, one entry for each ``serve`` block.
+API_SERVERS: Final[list[tuple[str, int]]] = []
+
+
+def is_api_server(address: Any) -> bool:
+    """Whether this is the address in a cluster's kubeconfig, which stays reachable from pods."""
+    return isinstance(address, tuple) and address[:2] in API_SERVERS
+
+
+def is_internet(sock: Any) -> bool:
+    """Whether a socket belongs to a network; Unix sockets are files, which pods share."""
+    return sock.family in (socket.AF_INET, socket.AF_INET6)
+
+
+@functools.cache
+def install_guard() -> None:
+    """Add the audit hook.  Python cannot remove it, but it affects only served code."""
+    sys.addaudithook(_audit)
+
+
+def _audit(event: str, args: tuple[Any, ...]) -> None:
+    if event not in EVENTS or (instance := CURRENT.get()) is None:
+        return
+    if event in SOCKET_EVENTS:
+        sock, address = args
+        if is_internet(sock) and address is not None and not is_api_server(address):
+            raise rejected(instance, f"{event}() for {address!r} on a plain socket")
+    elif event in LOOKUP_EVENTS:
+        if not known_addresses(host_text(args[0])):
+            raise rejected(instance, f"the host's resolver for {args[0]!r}", "use loop.getaddrinfo")
+    elif event in REVERSE_EVENTS:
+        raise rejected(instance, f"a reverse name lookup of {args[0]!r}", "")
+    elif not _runs_local_tool():
+        raise rejected(instance, "a subprocess, which would use the host's network", "")
+
+
+def _runs_local_tool() -> bool:
+    frame = inspect.currentframe()
+    while frame is not None and frame.f_globals.get("__name__") not in LOCAL_TOOL_USERS:
+        frame = frame.f_back
+    return frame is not None

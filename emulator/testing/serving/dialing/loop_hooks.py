@@ -1,0 +1,164 @@
+"""The event loop's network methods, which use the pod when served code calls them."""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+import socket
+from typing import TYPE_CHECKING, Any
+
+from podwire.emulator.testing.serving.dialing import endpoints
+from podwire.emulator.testing.serving.dialing.errors import rejected
+from podwire.emulator.testing.serving.dialing.guard import is_api_server, is_internet
+from podwire.emulator.testing.serving.dialing.pod import (
+    address_infos,
+    host_text,
+    lookup_name,
+    port_number,
+    resolve,
+)
+from podwire.emulator.testing.serving.dialing.raw import RAW, RawConnection
+from podwire.emulator.testing.serving.dialing.transports import PodTransport
+from podwire.emulator.testing.serving.instance import CURRENT, outside_pods
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from podwire.emulator.testing.serving.dialing.patches import Patches
+    from podwire.emulator.testing.serving.instance import Instance
+
+    Original = Callable[..., Any]
+
+
+def hook_loop(patches: Patches, loop: asyncio.AbstractEventLoop) -> None:
+    """Make a loop's network methods depend on who calls them."""
+    for name, hook in _IN_PODS.items():
+        patches.wrap(loop, name, functools.partial(_dispatch, hook))
+    for name in ("sock_recv", "sock_recv_into", "sock_sendall"):
+        patches.wrap(loop, name, functools.partial(_raw_io, name))
+    patches.wrap(loop, "start_tls", _start_tls)
+
+
+def _dispatch(hook: Original, original: Original, /, *args: Any, **options: Any) -> Any:
+    if (instance := CURRENT.get()) is None:
+        return original(*args, **options)
+    return hook(instance, original, *args, **options)
+
+
+def _raw_io(name: str, original: Original, sock: socket.socket, *args: Any) -> Any:
+    raw = RAW.get(sock) if RAW and isinstance(sock, socket.socket) else None
+    return original(sock, *args) if raw is None else getattr(raw, name)(*args)
+
+
+def _start_tls(original: Original, transport: Any, *args: Any, **options: Any) -> Any:
+    if not isinstance(transport, PodTransport):
+        return original(transport, *args, **options)
+    # uvloop's method accepts only its own transports.
+    loop: Any = asyncio.get_running_loop()
+    return asyncio.BaseEventLoop.start_tls(loop, transport, *args, **options)
+
+
+async def _on_host(call: Any) -> Any:
+    return await asyncio.get_running_loop().create_task(call, context=outside_pods())
+
+
+async def _getaddrinfo(
+    instance: Instance, _: Original, host: Any, port: Any, *, flags: int = 0, **hints: int
+) -> Any:
+    addresses = await resolve(instance, lookup_name(host, flags))
+    return address_infos(addresses, port, hints.get("family", 0), hints.get("type", 0))
+
+
+async def _getnameinfo(instance: Instance, _: Original, sockaddr: Any, flags: int = 0) -> Any:
+    if not flags & socket.NI_NUMERICHOST:
+        raise rejected(instance, "a reverse name lookup", "")
+    return sockaddr[0], str(sockaddr[1])
+
+
+async def _sock_connect(
+    instance: Instance, original: Original, sock: socket.socket, address: Any
+) -> None:
+    if not is_internet(sock) or is_api_server(address):
+        await _on_host(original(sock, address))
+    elif sock.type != socket.SOCK_STREAM:
+        raise rejected(instance, "a plain UDP socket", "use loop.create_datagram_endpoint")
+    else:
+        transport = await endpoints.connect(instance, *address[:2])
+        RAW[sock] = RawConnection(transport)
+
+
+async def _create_connection(
+    instance: Instance,
+    original: Original,
+    protocol_factory: Any,
+    host: Any = None,
+    port: Any = None,
+    **options: Any,
+) -> Any:
+    sock = options.get("sock")
+    if sock is not None and sock in RAW:
+        transport = RAW.pop(sock).transport
+        sock.close()
+    elif is_api_server((host, port) if sock is None else sock.getpeername()):
+        return await _on_host(original(protocol_factory, host, port, **options))
+    elif sock is not None:
+        # A socket that was connected on the host is rejected when served code sends on it.
+        return await original(protocol_factory, host, port, **options)
+    elif host is None and port is None:
+        raise ValueError("host and port was not specified and no sock specified")
+    else:
+        host, local = host_text(host) or "localhost", options.get("local_addr")
+        transport = await endpoints.connect(instance, host, port_number(port), local)
+    return await endpoints.start_client(transport, protocol_factory, host, options)
+
+
+async def _create_server(
+    instance: Instance,
+    original: Original,
+    protocol_factory: Any,
+    host: Any = None,
+    port: Any = None,
+    **options: Any,
+) -> Any:
+    if (sock := options.get("sock")) is not None:
+        if is_internet(sock):
+            raise rejected(instance, "a listening socket of the host", "pass a host and a port")
+        return await original(protocol_factory, host, port, **options)
+    hosts = [host or "0.0.0.0"] if host is None or isinstance(host, str) else list(host)
+    if "::" in hosts:  # it includes all IPv4 addresses
+        hosts = ["::"]
+    server = endpoints.PodServer(instance, protocol_factory, options)
+    await server.listen(hosts, port_number(port))
+    return server
+
+
+async def _create_datagram_endpoint(
+    instance: Instance,
+    original: Original,
+    protocol_factory: Any,
+    local_addr: Any = None,
+    remote_addr: Any = None,
+    **options: Any,
+) -> Any:
+    sock = options.get("sock")
+    if sock is not None and is_internet(sock):
+        raise rejected(instance, "a plain UDP socket", "pass local_addr or remote_addr")
+    if sock is not None or options.get("family") == socket.AF_UNIX:
+        return await original(protocol_factory, local_addr, remote_addr, **options)
+    return await endpoints.open_datagram(instance, protocol_factory, local_addr, remote_addr)
+
+
+async def _subprocess(instance: Instance, *_: Any, **__: Any) -> None:
+    raise rejected(instance, "a subprocess, which would use the host's network", "")
+
+
+_IN_PODS: dict[str, Original] = {
+    "getaddrinfo": _getaddrinfo,
+    "getnameinfo": _getnameinfo,
+    "sock_connect": _sock_connect,
+    "create_connection": _create_connection,
+    "create_server": _create_server,
+    "create_datagram_endpoint": _create_datagram_endpoint,
+    "subprocess_exec": _subprocess,
+    "subprocess_shell": _subprocess,
+}

@@ -1,0 +1,105 @@
+"""Calls into a pod's network, and its name lookups."""
+
+from __future__ import annotations
+
+import errno
+import functools
+import ipaddress
+import socket
+from typing import TYPE_CHECKING, Any, Final, TypeVar
+
+from podwire.emulator.testing.serving.dialing.errors import owner_name
+from podwire.emulator.testing.serving.instance import State, outside_pods
+
+if TYPE_CHECKING:
+    import asyncio
+    from collections.abc import Callable, Coroutine
+
+    from podwire.emulator.testing.serving.instance import Instance
+
+T = TypeVar("T")
+AddressInfo = tuple[socket.AddressFamily, socket.SocketKind, int, str, tuple[str, int]]
+
+PROTOCOLS: Final = {socket.SOCK_STREAM: socket.IPPROTO_TCP, socket.SOCK_DGRAM: socket.IPPROTO_UDP}
+
+
+async def in_kernel(
+    instance: Instance, function: Callable[..., Coroutine[Any, Any, T]], *args: Any
+) -> T:
+    """Await a function of the pod's network, which keeps running while the pod is frozen."""
+    check_alive(instance)
+    task = instance.loop.create_task(function(*args), name="pod.socket", context=outside_pods())
+    instance.sockets[task] = functools.partial(_cancel, task)
+    try:
+        return await task
+    finally:
+        instance.sockets.pop(task, None)
+
+
+def _cancel(task: asyncio.Task[Any]) -> None:
+    outside_pods().run(task.cancel)
+
+
+def check_alive(instance: Instance) -> None:
+    """Raise OSError if the container of an instance has exited."""
+    if instance.state is State.DEAD:
+        raise OSError(errno.ENETDOWN, f"the container of {owner_name(instance)} has exited")
+
+
+async def resolve(instance: Instance, host: str) -> list[str]:
+    """Return the addresses of a name, as the pod's resolver finds them."""
+    return known_addresses(host) or await in_kernel(instance, instance.network.getaddrinfo, host)
+
+
+def host_text(host: str | bytes | None) -> str:
+    """Return the ``host`` argument of a socket function as text."""
+    return host.decode("idna") if isinstance(host, bytes) else host or ""
+
+
+def known_addresses(host: str) -> list[str]:
+    """Return the address of a literal or of localhost; nothing for a name that needs a lookup."""
+    if host in ("", "localhost"):
+        return ["127.0.0.1"]
+    try:
+        ipaddress.ip_address(host)
+    except ValueError:
+        return []
+    return [host]
+
+
+def lookup_name(host: str | bytes | None, flags: int) -> str:
+    """Return what ``getaddrinfo`` has to resolve for these arguments."""
+    name = host_text(host)
+    if not name and flags & socket.AI_PASSIVE:
+        return "0.0.0.0"
+    if flags & socket.AI_NUMERICHOST and name and known_addresses(name) != [name]:
+        raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
+    return name
+
+
+def port_number(port: str | bytes | int | None) -> int:
+    """Return the number of a port, which may be given as a service name."""
+    if isinstance(port, int):
+        return port
+    text = host_text(port) or "0"
+    try:
+        return int(text) if text.isdigit() else socket.getservbyname(text)
+    except OSError:
+        raise socket.gaierror(
+            socket.EAI_SERVICE, "Servname not supported for ai_socktype"
+        ) from None
+
+
+def address_infos(addresses: list[str], port: Any, family: int, kind: int) -> list[AddressInfo]:
+    """Return addresses in the format of ``getaddrinfo``."""
+    found: list[AddressInfo] = []
+    for address in addresses:
+        own = socket.AF_INET6 if ":" in address else socket.AF_INET
+        found += [
+            (own, each, protocol, "", (address, port_number(port)))
+            for each, protocol in PROTOCOLS.items()
+            if family in (0, own) and kind in (0, each)
+        ]
+    if not found:
+        raise socket.gaierror(socket.EAI_NODATA, "No address associated with hostname")
+    return found

@@ -1,0 +1,71 @@
+"""What ``transport.get_extra_info("socket")`` returns for a socket in a pod."""
+
+from __future__ import annotations
+
+import errno
+import functools
+import os
+import socket
+from typing import TYPE_CHECKING, Any
+
+from podwire.emulator.testing.serving.dialing.pod import PROTOCOLS
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+
+@functools.cache
+def _idle_descriptor() -> int:
+    return os.eventfd(0)
+
+
+class SocketView:
+    """The addresses and options of an emulated socket, with the methods of a real one."""
+
+    family = socket.AF_INET
+
+    def __init__(
+        self,
+        kind: socket.SocketKind,
+        local: tuple[str, int],
+        peer: tuple[str, int] | None = None,
+        is_idle: Callable[[], bool] = lambda: True,
+        on_option: Callable[[int, int], None] = lambda level, option: None,
+    ) -> None:
+        self.type = kind
+        self.proto = PROTOCOLS[kind]
+        self._local = local
+        self._peer = peer
+        self._is_idle = is_idle
+        self._on_option = on_option
+        self._options: dict[tuple[int, int], Any] = {(socket.SOL_SOCKET, socket.SO_TYPE): kind}
+
+    def fileno(self) -> int:
+        """Return a descriptor that is never readable, or -1 unless the connection is idle.
+
+        Connection pools poll it to decide whether they can reuse the connection.
+        """
+        return _idle_descriptor() if self._is_idle() else -1
+
+    def getsockname(self) -> tuple[str, int]:
+        """Return the address in the pod."""
+        return self._local
+
+    def getpeername(self) -> tuple[str, int]:
+        """Return the address of the peer."""
+        if self._peer is None:
+            raise OSError(errno.ENOTCONN, os.strerror(errno.ENOTCONN))
+        return self._peer
+
+    def gettimeout(self) -> float:
+        """Return 0: asyncio's sockets never block."""
+        return 0.0
+
+    def setsockopt(self, level: int, option: int, value: Any) -> None:
+        """Set an option."""
+        self._options[level, option] = value
+        self._on_option(level, option)
+
+    def getsockopt(self, level: int, option: int, size: int = 0) -> Any:
+        """Return the value that was set, or zero."""
+        return self._options.get((level, option), bytes(size) if size else 0)

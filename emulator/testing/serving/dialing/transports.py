@@ -1,0 +1,340 @@
+"""The transports that served code sees: the boundary between a pod's code and its kernel.
+
+Calls into the pod's network run outside all pods.  Events from the network wait in an inbox and
+reach the protocol through the event loop, in the context of the code that opened the socket.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+import errno
+import socket
+import struct
+from collections import deque
+from typing import TYPE_CHECKING, Any, Final
+
+from podwire.emulator.net.aio.asyncio_network import feed
+from podwire.emulator.testing.serving.dialing.errors import LOG, crossed
+from podwire.emulator.testing.serving.dialing.pod import known_addresses, resolve
+from podwire.emulator.testing.serving.dialing.socket_view import SocketView
+from podwire.emulator.testing.serving.instance import CURRENT, State, outside_pods
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from podwire.emulator.testing.serving.instance import Instance
+
+    Bytes = bytes | bytearray | memoryview
+
+# With this much unread data, the receive window starts to close.
+MAX_UNREAD_BYTES: Final = 64 * 1024
+# More datagrams than this are dropped while they wait for the program or for a name lookup.
+MAX_WAITING_DATAGRAMS: Final = 256
+# Linux's defaults for the idle time, the interval and the number of keepalive probes.
+KEEPALIVE: Final = {socket.TCP_KEEPIDLE: 7200, socket.TCP_KEEPINTVL: 75, socket.TCP_KEEPCNT: 9}
+LINGER: Final = struct.Struct("ii")
+
+
+class _Boundary(asyncio.BaseTransport):
+    """A protocol for the network's transport, and a transport for the protocol of served code."""
+
+    def __init__(self, instance: Instance, context: contextvars.Context | None = None) -> None:
+        super().__init__()
+        self._instance = instance
+        self._context = contextvars.copy_context() if context is None else context
+        self._inner: Any = None
+        self._protocol: Any = None
+        self._inbox: deque[Any] = deque()
+        self._is_scheduled = False
+        self._is_closing = False
+        self._is_lost = False
+        self._error: Exception | None = None
+        self._info: dict[str, Any] = {}
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._inner = transport
+        self._info = {name: transport.get_extra_info(name) for name in ("sockname", "peername")}
+        self._instance.sockets[self] = self._kill
+        if self._is_closing or self._instance.state is State.DEAD:
+            self.abort()
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._is_lost = True
+        self._error = self._error or exc
+        self._instance.sockets.pop(self, None)
+        self._wake()
+
+    def start(self, protocol: asyncio.BaseProtocol) -> None:
+        """Connect the protocol of served code; the caller runs in the pod."""
+        self._protocol = protocol
+        protocol.connection_made(self)
+        self._wake()
+
+    def _wake(self) -> None:
+        loop = self._instance.loop
+        if self._protocol is not None and not self._is_scheduled and not loop.is_closed():
+            self._is_scheduled = True
+            loop.call_soon(self._deliver, context=self._context)
+
+    def _deliver(self) -> None:
+        self._is_scheduled = False
+        if self._protocol is None:
+            return
+        try:
+            self._deliver_inbox()
+        except Exception as error:  # a protocol's bug fails only its own connection
+            message = "Fatal error: a protocol's callback failed."
+            self._instance.loop.call_exception_handler(
+                {"message": message, "exception": error, "transport": self}
+            )
+            self._force_close(error)
+        if self._is_lost and not self._inbox:
+            protocol, self._protocol, self._is_closing = self._protocol, None, True
+            protocol.connection_lost(self._error)
+
+    def _deliver_inbox(self) -> None:
+        raise NotImplementedError
+
+    def _call(self, method: str, *args: Any) -> None:
+        if self._inner is not None and not self._is_lost:
+            outside_pods().run(getattr(self._inner, method), *args)
+
+    def _stop_reading(self) -> None:
+        self._is_closing = True
+        self._inbox.clear()
+        if self._is_lost:
+            self._wake()
+
+    def get_extra_info(self, name: str, default: Any = None) -> Any:
+        return self._info.get(name, default)
+
+    def is_closing(self) -> bool:
+        return self._is_closing
+
+    def close(self) -> None:
+        if not self._is_closing:
+            self._stop_reading()
+            self._call("close")
+
+    def abort(self) -> None:
+        self._force_close(None)
+
+    def _force_close(self, error: Exception | None) -> None:
+        # asyncio's TLS calls this when a handshake fails.
+        self._error = self._error or error
+        self._stop_reading()
+        self._call("abort")
+
+    def _kill(self) -> None:
+        """Reset the connection because the program has exited, unless the program closed it."""
+        if not self._is_closing:
+            self.abort()
+
+    def set_protocol(self, protocol: asyncio.BaseProtocol) -> None:
+        self._protocol = protocol
+
+    def get_protocol(self) -> Any:
+        return self._protocol
+
+    def get_write_buffer_size(self) -> int:
+        return 0 if self._is_lost else int(self._inner.get_write_buffer_size())
+
+
+class PodTransport(_Boundary, asyncio.Transport):
+    """A TCP connection of served code."""
+
+    # Lets loop.start_tls() run TLS over it.
+    _start_tls_compatible = True
+
+    def __init__(
+        self,
+        instance: Instance,
+        context: contextvars.Context | None = None,
+        on_accept: Callable[[PodTransport], None] | None = None,
+    ) -> None:
+        """``on_accept`` is given for the connections of a server."""
+        super().__init__(instance, context)
+        self.on_accept = on_accept
+        self._unread_bytes = 0
+        self._is_reading = True
+        self._is_full = False
+        self._is_writing_paused = False
+        self._has_paused_protocol = False
+
+    # -- from the network --------------------------------------------------------------------------
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        super().connection_made(transport)
+        local, peer = self._info["sockname"], self._info["peername"]
+        self._info["socket"] = SocketView(
+            socket.SOCK_STREAM, local, peer, self._is_idle, self._apply_option
+        )
+        if self.on_accept is not None:
+            self._instance.loop.call_soon(self.on_accept, self, context=self._context)
+
+    def data_received(self, data: bytes) -> None:
+        if self._is_closing:
+            return
+        self._inbox.append(data)
+        self._unread_bytes += len(data)
+        if self._unread_bytes >= MAX_UNREAD_BYTES and not self._is_full:
+            self._is_full = True
+            self._inner.pause_reading()
+        self._wake()
+
+    def eof_received(self) -> bool:
+        self.data_received(b"")
+        return True
+
+    def pause_writing(self) -> None:
+        # Called during write(): drain() must see it before the loop runs again.
+        self._is_writing_paused = True
+        if self._protocol is not None and not self._has_paused_protocol:
+            self._has_paused_protocol = True
+            self._context.copy().run(self._protocol.pause_writing)
+
+    def resume_writing(self) -> None:
+        self._is_writing_paused = False
+        self._wake()
+
+    def _deliver_inbox(self) -> None:
+        if self._has_paused_protocol and not self._is_writing_paused:
+            self._has_paused_protocol = False
+            self._protocol.resume_writing()
+        while self._inbox and (self._is_reading or self._is_lost):
+            data = self._inbox.popleft()
+            self._unread_bytes -= len(data)
+            if data:
+                feed(self._protocol, data, self.is_closing)
+            elif not self._protocol.eof_received():
+                self.close()
+        if self._is_full and not self._inbox:
+            self._is_full = False
+            self._call("resume_reading")
+
+    # -- from served code --------------------------------------------------------------------------
+
+    def _is_foreign(self) -> bool:
+        """Whether a client's connection is being used outside the pod that opened it."""
+        return self.on_accept is None and CURRENT.get() is not self._instance
+
+    def _is_idle(self) -> bool:
+        return not (self._inbox or self._is_lost or self.is_closing())
+
+    def _apply_option(self, level: int, option: int) -> None:
+        view = self._info["socket"]
+        is_timer = level == socket.IPPROTO_TCP and option in KEEPALIVE
+        if is_timer or (level, option) == (socket.SOL_SOCKET, socket.SO_KEEPALIVE):
+            values = [view.getsockopt(socket.IPPROTO_TCP, each) for each in KEEPALIVE]
+            if any(values) and view.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE):
+                pairs = zip(values, KEEPALIVE.values(), strict=True)
+                self._call("keep_alive", *(value or default for value, default in pairs))
+        elif (level, option) == (socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT):
+            LOG.warning("TCP_USER_TIMEOUT is not emulated for served code")
+
+    def is_closing(self) -> bool:
+        """Also true outside the pod, so that a shared pool opens a new connection there."""
+        return self._is_closing or self._is_foreign()
+
+    def close(self) -> None:
+        linger = self._info["socket"].getsockopt(socket.SOL_SOCKET, socket.SO_LINGER)
+        if linger == LINGER.pack(1, 0):
+            self.abort()
+        else:
+            super().close()
+
+    def is_reading(self) -> bool:
+        return self._is_reading and not self._is_closing
+
+    def pause_reading(self) -> None:
+        self._is_reading = False
+
+    def resume_reading(self) -> None:
+        self._is_reading = True
+        if self._inbox:
+            self._wake()
+
+    def write(self, data: Bytes) -> None:
+        if self._is_closing:
+            return
+        if self._is_foreign():
+            # The TLS layer has begun to shut down, and this is its closing alert.
+            state = getattr(getattr(self._protocol, "_state", None), "name", "")
+            if state in ("FLUSHING", "SHUTDOWN"):
+                self.abort()
+                return
+            error = crossed(self._instance, CURRENT.get())
+            self._force_close(ConnectionResetError(errno.ECONNRESET, str(error)))
+            raise error
+        self._call("write", data)
+
+    def can_write_eof(self) -> bool:
+        return True
+
+    def write_eof(self) -> None:
+        self._call("write_eof")
+
+    def get_write_buffer_limits(self) -> tuple[int, int]:
+        limits: tuple[int, int] = self._inner.get_write_buffer_limits()
+        return limits
+
+    def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
+        self._call("set_write_buffer_limits", high, low)
+
+
+class PodDatagramTransport(_Boundary, asyncio.DatagramTransport):
+    """A UDP socket of served code."""
+
+    def __init__(self, instance: Instance) -> None:
+        super().__init__(instance)
+        self._lookups: set[asyncio.Task[None]] = set()
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        super().connection_made(transport)
+        local, peer = self._info["sockname"], self._info["peername"]
+        self._info["socket"] = SocketView(socket.SOCK_DGRAM, local, peer)
+
+    def datagram_received(self, data: bytes, address: tuple[str, int]) -> None:
+        self._receive("datagram_received", data, address)
+
+    def error_received(self, exc: Exception) -> None:
+        self._receive("error_received", exc)
+
+    def _receive(self, *event: Any) -> None:
+        if len(self._inbox) < MAX_WAITING_DATAGRAMS and not self._is_closing:
+            self._inbox.append(event)
+            self._wake()
+
+    def _deliver_inbox(self) -> None:
+        while self._inbox:
+            method, *args = self._inbox.popleft()
+            getattr(self._protocol, method)(*args)
+
+    def sendto(self, data: Bytes, addr: Any = None) -> None:
+        if CURRENT.get() not in (None, self._instance):
+            raise crossed(self._instance, CURRENT.get())
+        if addr is None:
+            self._call("sendto", data)
+        elif known := known_addresses(addr[0]):
+            self._call("sendto", data, (known[0], addr[1]))
+        elif len(self._lookups) < MAX_WAITING_DATAGRAMS:
+            task = self._instance.loop.create_task(self._send_to_name(bytes(data), *addr[:2]))
+            self._lookups.add(task)
+            task.add_done_callback(self._lookups.discard)
+
+    async def _send_to_name(self, data: bytes, host: str, port: int) -> None:
+        try:
+            self._call("sendto", data, ((await resolve(self._instance, host))[0], port))
+        except OSError as error:
+            self.error_received(error)
+
+    def close(self) -> None:
+        """Close the socket after the datagrams that wait for a name lookup were sent."""
+        if self._lookups:
+            next(iter(self._lookups)).add_done_callback(lambda _: self.close())
+        else:
+            super().close()
+
+    def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
+        """Do nothing: datagrams are never buffered."""
