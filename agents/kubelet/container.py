@@ -14,7 +14,7 @@ from podwire.agents.kubelet.core.sysctls import credentials_of
 from podwire.agents.kubelet.core.texts import start_failed
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.owner import CURRENT_OWNER, Owner
-from podwire.emulator.base.usage import Usage
+from podwire.emulator.base.usage import Usage, outside_programs
 from podwire.emulator.userland.dns.resolver import Resolver
 from podwire.emulator.userland.shell.commands.table import image_commands
 from podwire.emulator.userland.shell.context import Command, Pipe, ShellContext
@@ -49,6 +49,7 @@ MAX_OPEN_LINE_BYTES = 256
 MAX_MISSED_BYTES = 16 * 1024
 EXIT_CRASH = 1
 EXIT_KILLED = 128 + 9
+FROZEN = b"cannot exec in a paused container (podwire hang)\n"
 
 
 class ContainerStartError(PodwireError):
@@ -162,6 +163,9 @@ class Container:
     end_reason: str = field(init=False, default="")
     # What its owner should know, for an event.
     notice: str = field(init=False, default="")
+    is_frozen: bool = field(init=False, default=False)
+    # Its exit code if it is killed; a program outside the node reports its own.
+    killed_code: int = field(init=False, default=EXIT_KILLED)
     # Its programs have real terminals, which echo and edit themselves.
     has_terminals: ClassVar[bool] = False
 
@@ -185,6 +189,11 @@ class Container:
     def _directory(self) -> str:
         """Where its program and commands start."""
         return self.spec.working_dir or self.image.working_dir
+
+    def set_frozen(self, is_frozen: bool) -> None:
+        """Freeze or resume its programs; they must be resumed before they are killed."""
+        self.is_frozen = is_frozen
+        self.usage.set_frozen(is_frozen)
 
     def _handle_signal(self, name: str) -> bool:
         """A signal for a program that is process 1; a shell handles its own."""
@@ -274,6 +283,7 @@ class Container:
 
     def _close(self) -> None:
         """The program and all its tasks have exited."""
+        self.usage.set_frozen(False)
         for command in self.executed:  # they are removed later, in callbacks of the loop
             command.cancel()
         self.processes.end()
@@ -372,9 +382,18 @@ class Container:
     def show_in(self, window: Window) -> None:
         """Give the program's real terminal the size of a client's window."""
 
-    def beside(self, work: Coroutine[Any, Any, T], name: str) -> asyncio.Task[T]:
-        """Start a task that stops with the container's program, if not earlier."""
-        task: asyncio.Task[T] = asyncio.create_task(self.usage.counting(work), name=name)
+    def beside(
+        self, work: Coroutine[Any, Any, T], name: str, *, is_inside: bool = True
+    ) -> asyncio.Task[T]:
+        """Start a task that stops with the container's program, if not earlier.
+
+        Unless it ``is_inside`` the container, it keeps running while that is frozen.
+        """
+        task: asyncio.Task[T]
+        if is_inside:
+            task = asyncio.create_task(self.usage.counting(work), name=name)
+        else:
+            task = asyncio.create_task(work, name=name, context=outside_programs())
         self.executed[task] = None
         task.add_done_callback(self.executed.pop)
         return task
@@ -395,6 +414,9 @@ class Container:
 
         ``window`` is that of a real terminal.  For ``send_prompt`` see ``ShellContext``.
         """
+        if self.is_frozen:
+            stderr.write(FROZEN)
+            return EXIT_CRASH
         context = self.shell_context(stdin, stdout, stderr, interrupt, tty=tty)
         context.send_prompt = send_prompt
         command = self.beside(run_command(context, argv), f"exec.{argv[0]}")

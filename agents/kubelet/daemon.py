@@ -153,6 +153,11 @@ class Kubelet:
         """The worker of a pod."""
         return self.workers.get(f"{namespace}/{name}")
 
+    def lacks(self, key: str) -> bool:
+        """Whether the pod NAMESPACE/NAME is known not to be on this node."""
+        is_listed = key in self.workers or self._pods.lister.get_by_key(key) is not None
+        return self._pods.synced.is_set() and not is_listed
+
     def service_at(self, address: str) -> Object | None:
         """The Service with this cluster address."""
         found = self._services.lister.list()

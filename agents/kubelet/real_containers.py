@@ -14,7 +14,7 @@ import posixpath
 import signal
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.agents.kubelet.container import Container, Containers, ContainerStartError
+from podwire.agents.kubelet.container import FROZEN, Container, Containers, ContainerStartError
 from podwire.agents.kubelet.core.messages import MAX_MESSAGE_BYTES
 from podwire.agents.kubelet.core.real_pods import (
     OUT_OF_MEMORY,
@@ -35,7 +35,7 @@ from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.host.linux.cgroups import CpuCgroups, delegated_group
 from podwire.emulator.host.linux.core.remedies import explain
 from podwire.emulator.host.linux.image_roots import Bind
-from podwire.emulator.host.linux.leftovers import kill_all_in
+from podwire.emulator.host.linux.leftovers import kill_all_in, set_stopped
 from podwire.emulator.host.linux.runner_client import NoNamespacesError, RunnerError
 from podwire.emulator.host.linux.trials import read_machine
 from podwire.emulator.host.linux.usage import need_more_than, used_by
@@ -383,6 +383,12 @@ class RealContainer(Container):
         await self.stop.wait()
         self._send((self._image.stop_signal or "TERM").removeprefix("SIG"))
 
+    def set_frozen(self, is_frozen: bool) -> None:
+        """See ``Container``."""
+        if is_frozen != self.is_frozen and self._mounts:
+            set_stopped(self._mounts, is_stopped=is_frozen)
+        self.is_frozen = is_frozen
+
     def _send(self, name: str) -> bool:
         """Send a signal to its program, by name or number."""
         assert self._program is not None
@@ -412,6 +418,9 @@ class RealContainer(Container):
     ) -> int:
         """Run a command in the container, as exec does; returns its exit code."""
         assert self._program is not None
+        if self.is_frozen:
+            stderr.write(FROZEN)
+            return 1
         host_namespaces = self._node.host_namespaces()
         streams = Streams(with_input=stdin is not None, tty=tty)
         try:

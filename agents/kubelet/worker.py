@@ -30,8 +30,10 @@ from podwire.agents.kubelet.status_sender import API_RETRY_S, StatusSender
 from podwire.agents.kubelet.stopping import Stopper
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.notices import level_of
+from podwire.emulator.host.control.node_messages import OUTSIDE_PROGRAM
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kube.client.resource import PODS
+from podwire.emulator.net.faults import CRASH, HANG
 from podwire.emulator.userland.shell.processes import Program
 from podwire.emulator.userland.workloads.context import EXIT_SIGKILL
 
@@ -71,6 +73,40 @@ class PodWorker:
         self._tasks: dict[str, asyncio.Task[int]] = {}
         self._probes: dict[str, asyncio.Task[None]] = {}
         self._stopper = Stopper(node, self.containers, self._tasks, self._event)
+        # The injected fault of its containers: CRASH, HANG or "".
+        self._fault = ""
+
+    def set_fault(self, kind: str) -> None:
+        """Keep the containers down or frozen, also those that start later; "" ends that."""
+        before, self._fault = self._fault, kind
+        if kind == before:
+            return
+        if before == CRASH:
+            for name in self.record.containers:
+                self.end_backoff(name)
+        self._apply_fault()
+
+    def _apply_fault(self) -> None:
+        if self._fault != CRASH:
+            for container in self.containers.values():
+                container.set_frozen(self._fault == HANG)
+            return
+        if self.sandbox is not None and not self.pod.host_network:
+            self.sandbox.ns.sockets.reset_connections()
+        for name in self._tasks:
+            self.signal(name, "KILL")
+
+    async def until_fault_applies(self) -> None:
+        """Return when the containers that have crashed are gone."""
+        if self._fault == CRASH and self._tasks:
+            await asyncio.wait(self._tasks.values())
+
+    def set_program_ready(self, name: str, *, is_ready: bool) -> None:
+        """Take the readiness of a container whose program runs outside the node."""
+        annotations = self.pod.obj["metadata"].get("annotations") or {}
+        if annotations.get(OUTSIDE_PROGRAM) == "true" and name == self.pod.containers[0].name:
+            self.record.container(name).awaits_program = not is_ready
+            self._status.due.set()
 
     def update(self, pod: PodSpec) -> None:
         """Take a changed object."""
@@ -117,13 +153,17 @@ class PodWorker:
         async with asyncio.TaskGroup() as group:
             first = self._status.build()
             sender = group.create_task(self._status.run(first), name=f"status.{self.pod.key}")
-            while not (self.pod.deleting or self._removed):
-                self._wake.clear()
-                delay = await self._sync(group)
-                self._status.due.set()
-                await self._wait(delay)
-                await self._node.role.gate.until_open()
-            await self._terminate()
+            try:
+                while not (self.pod.deleting or self._removed):
+                    self._wake.clear()
+                    delay = await self._sync(group)
+                    self._status.due.set()
+                    await self._wait(delay)
+                    await self._node.role.gate.until_open()
+                await self._terminate()
+            finally:
+                for container in self.containers.values():
+                    container.set_frozen(False)
             sender.cancel()
             await self._delete_pod()
 
@@ -160,6 +200,8 @@ class PodWorker:
         for back_off in actions.back_off:
             self._show_back_off(back_off)
         for name in actions.start:
+            if self._fault == CRASH:
+                break
             spec = next(each for each in self.pod.all_containers if each.name == name)
             # A sidecar that has started lets the next container start.
             if not await self._start(group, spec) or spec.always_restarted:
@@ -250,6 +292,8 @@ class PodWorker:
             state.sync_failed("CreateContainerConfigError", str(error), self._now(), share)
             self._event("Warning", "Failed", f"Error: {error}", spec)
             return False
+        if self._fault == CRASH:
+            return False
         number = state.restart_count + (state.ended is not None)
         log = self.logs.create(spec.name, number)
         container = node.containers.make(
@@ -304,6 +348,10 @@ class PodWorker:
         task = group.create_task(container.run(), name=f"container.{self.pod.key}.{spec.name}")
         self._tasks[spec.name] = task
         task.add_done_callback(lambda done: self._ended(spec.name, done))
+        self.set_program_ready(spec.name, is_ready=False)
+        if self._fault:
+            self._apply_fault()
+        node.config.on_pods_changed()
         if spec.post_start is not None and not await self._post_start(container, spec.post_start):
             return False
         state.started = spec.startup is None
@@ -365,8 +413,9 @@ class PodWorker:
         probes = self._probes.pop(name, None)
         if probes is not None:
             probes.cancel()
-        code = EXIT_SIGKILL if task.cancelled() or task.exception() else task.result()
         state, container = self.record.container(name), self.containers.pop(name, None)
+        killed = EXIT_SIGKILL if container is None else container.killed_code
+        code = killed if task.cancelled() or task.exception() else task.result()
         if state.state is State.RUNNING:
             reason = container.end_reason if container is not None else ""
             reason = reason or ("Completed" if code == 0 else "Error")
@@ -377,9 +426,10 @@ class PodWorker:
         # With process 1 all others of its PID namespace end.
         for each in self.pod.ephemeral_containers:
             if each.target == name and each.name in self._tasks:
-                self._tasks[each.name].cancel()
+                self.signal(each.name, "KILL")
         if not self.record.terminating:
             self._notices.container_ended(name, code)
+        self._node.config.on_pods_changed()
         self._resync()
 
     def _message(self, container: Container, code: int) -> str:
@@ -414,7 +464,7 @@ class PodWorker:
         if container is not None and name in self._tasks:
             grace = self._grace_s if grace_s is None else lambda: min(grace_s, self._grace_s())
             ending = self._stopper.end(self.pod, (name,), grace, {})
-            container.beside(ending, f"stop.{self.pod.key}.{name}")
+            container.beside(ending, f"stop.{self.pod.key}.{name}", is_inside=False)
 
     def _grace_s(self) -> float:
         """How long a container has to end."""
@@ -443,6 +493,7 @@ class PodWorker:
         if container is None or task is None:
             return
         if signal == "KILL":
+            container.set_frozen(False)
             task.cancel()
         else:
             container.processes.signal_first(signal)
@@ -453,7 +504,8 @@ class PodWorker:
         if task is not None:
             self.signal(name, "TERM")
             await asyncio.wait((task,), timeout=grace_s)
-            task.cancel()
+            if not task.done():
+                self.signal(name, "KILL")
 
     async def _stop_all(self) -> None:
         pod, events = self.pod, self._node.config.behavior.events

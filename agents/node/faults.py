@@ -7,17 +7,22 @@ containers start only when they have received the report.  Without such a fault 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import dataclasses
 import math
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
+from podwire.agents.node.control.followers import Followers
 from podwire.agents.node.core.fault_state import FaultState, Member, Report, faults_message, matches
 from podwire.agents.node.fault_store import broadcast, distribute
 from podwire.agents.node.program_faults import ProgramFaults
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.net.addr import format_ip, is_loopback, parse_ip
 from podwire.emulator.net.faults import (
+    CRASH,
+    HANG,
     MACHINE,
+    POWEROFF,
     STOP,
     Incident,
     ProcessFault,
@@ -42,6 +47,9 @@ if TYPE_CHECKING:
     from podwire.emulator.net.faults import Fault
     from podwire.emulator.net.stack.kernel import Kernel
 
+# How long programs get to stop; it must be less than the sender's RESPONSE_TIMEOUT_S.
+SETTLE_TIMEOUT_S: Final = 2.0
+
 
 class NodeFaults:
     """The faults of one node's links, pods and programs."""
@@ -61,6 +69,8 @@ class NodeFaults:
         self._topology = config.topology
         self._announcing: asyncio.Task[None] | None = None
         self._has_started_units = False
+        self.followers = Followers(lambda: self._kubelet)
+        self._has_failed_pods = False
 
     def boot(self) -> None:
         """Before the node's first packet: start the stopped units, and apply the other faults."""
@@ -100,8 +110,43 @@ class NodeFaults:
 
     async def set_faults(self, call: Call) -> list[PodReport]:
         """Apply a message (see ``core/fault_state.py``), and return this node's report."""
+        had_failed_pods = self._has_failed_pods
         self._receive(call.param("message", dict))
+        if had_failed_pods or self._has_failed_pods:
+            await self._until_settled()
         return [self._report.to_json()] if self._report.version else []
+
+    async def halt_programs(self, call: Call) -> None:
+        """Stop the pods' programs, as the whole node is about to fail, or resume them."""
+        self.followers.halted = call.param("kind", str)
+        self._receive({})
+        await self._until_settled()
+
+    async def _until_settled(self) -> None:
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(SETTLE_TIMEOUT_S):
+                for worker in () if self._kubelet is None else [*self._kubelet.workers.values()]:
+                    await worker.until_fault_applies()
+                await self.followers.until_acknowledged()
+
+    def _apply_to_containers(self) -> None:
+        """Give each pod the most severe of its faults."""
+        failed = [
+            (fault.kind, fault.pods)
+            for fault in self._state.faults
+            if isinstance(fault, ProcessFault) and fault.pods is not None
+        ]
+        # Programs of a node without power get no chance to close their connections.
+        halted = {HANG} if self.followers.halted in (HANG, POWEROFF) else set()
+        if self._kubelet is not None and (failed or halted or self._has_failed_pods):
+            for worker in self._kubelet.workers.values():
+                pod = worker.pod.obj
+                kinds = {kind for kind, pods in failed if matches(pods, pod, self._selector_of)}
+                worker.set_fault(
+                    next((each for each in (CRASH, HANG) if each in kinds | halted), "")
+                )
+        self._has_failed_pods = bool(failed or halted)
+        self.followers.notify()
 
     async def read_cuts(self, call: Call) -> None:
         """Apply the stored faults, for clients of earlier releases."""
@@ -138,6 +183,7 @@ class NodeFaults:
 
     def pods_changed(self) -> None:
         """Match the node's pods again, and report a change to the other nodes."""
+        self._apply_to_containers()
         if self._kernel.pod_impairments is None or not self._update_members():
             return
         if self._announcing is None or self._announcing.done():
@@ -177,7 +223,11 @@ class NodeFaults:
             )
             everyone = tuple({**topology.by_name, **added}.values())
             self._topology = dataclasses.replace(topology, machines=everyone)
-        self._links.apply(machine_links(state.faults), self._topology)
+        links = machine_links(state.faults)
+        if self.followers.halted == POWEROFF:
+            links += (ProcessFault(POWEROFF, self._config.name).as_link_fault(),)
+        self._links.apply(links, self._topology)
+        self._apply_to_containers()
         self.programs.apply(state.faults)
         self._apply_incidents()
         faults, applied = pod_links(state.faults), kernel.pod_impairments

@@ -45,6 +45,8 @@ class NodeMethod(StrEnum):
     INCIDENT_OBSTACLE = auto()
     CRASH = auto()
     RESET_CONNECTIONS = auto()
+    FOLLOW_CONTAINER = auto()
+    HALT_PROGRAMS = auto()
 
 
 class NodeUpgrade(StrEnum):

@@ -1,4 +1,4 @@
-"""Measures the CPU time of programs that share a thread.
+"""Measures the CPU time of programs that share a thread, and freezes them.
 
 A program consists of a coroutine, the tasks that it starts, and its connections.  Each of their
 steps is measured, including packet processing, which a kernel also charges to the program.
@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Coroutine
-from contextvars import ContextVar
+from contextvars import Context, ContextVar, copy_context
 from typing import TYPE_CHECKING, Any, TypeVar
 
 if TYPE_CHECKING:
@@ -21,11 +21,25 @@ _T = TypeVar("_T")
 class Usage:
     """What one program has used."""
 
-    __slots__ = ("_is_running", "cpu_s")
+    __slots__ = ("_held", "_is_running", "cpu_s", "is_frozen")
 
     def __init__(self) -> None:
         self.cpu_s = 0.0
         self._is_running = False
+        self.is_frozen = False
+        self._held: list[Callable[[], object]] = []
+
+    def set_frozen(self, is_frozen: bool) -> None:
+        """Stop the program's tasks and connections before their next step, or resume them."""
+        self.is_frozen = is_frozen
+        if not is_frozen:
+            held, self._held = self._held, []
+            for call in held:
+                asyncio.get_running_loop().call_soon(call)
+
+    def hold(self, call: Callable[[], object]) -> None:
+        """Make a call when the frozen program resumes; each task or socket holds at most one."""
+        self._held.append(call)
 
     def counting(self, work: Coroutine[Any, Any, _T]) -> Counted[_T]:
         """The same work, counted here with all tasks that it starts."""
@@ -55,21 +69,40 @@ def current_usage() -> Usage | None:
 class Counted(Coroutine[Any, Any, _T]):
     """A coroutine whose steps are measured."""
 
-    __slots__ = ("_usage", "_work")
+    __slots__ = ("_error", "_is_timed", "_usage", "_work")
 
-    def __init__(self, work: Coroutine[Any, Any, _T], usage: Usage) -> None:
+    def __init__(self, work: Coroutine[Any, Any, _T], usage: Usage, is_timed: bool = True) -> None:
+        self._is_timed = is_timed
+        # The exception that arrived while the program was frozen.
+        self._error: tuple[Any, ...] = ()
         self._work = work
         self._usage = usage
 
     def send(self, value: Any) -> Any:
         """Take one step."""
+        if self._usage.is_frozen:
+            return self._until_resumed()
+        if self._error:
+            return self.throw(*self._error)
         _current.set(self._usage)
-        return self._usage.call(self._work.send, value)
+        if self._is_timed:
+            return self._usage.call(self._work.send, value)
+        return self._work.send(value)
 
     def throw(self, *error: Any) -> Any:
         """Take one step with an exception."""
+        if self._usage.is_frozen:
+            self._error = error
+            return self._until_resumed()
+        self._error = ()
         _current.set(self._usage)
         return self._usage.call(self._work.throw, *error)
+
+    def _until_resumed(self) -> object:
+        """Return what a task expects from a coroutine that awaits a future."""
+        resumed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._usage.hold(lambda: None if resumed.done() else resumed.set_result(None))
+        return next(resumed.__await__())
 
     def close(self) -> None:
         """End it."""
@@ -87,17 +120,32 @@ class Counted(Coroutine[Any, Any, _T]):
 
 
 def count_tasks(loop: asyncio.AbstractEventLoop) -> None:
-    """Account for the tasks that programs start, unless the loop has a custom task factory.
+    """Attribute the tasks that programs start to these programs.
 
-    Simulated worlds have such loops: there, CPU time would make runs nondeterministic.
+    With a custom task factory they are not timed.  Simulated worlds have such loops: there, CPU
+    time would make runs nondeterministic.
     """
-    if loop.get_task_factory() is None:
-        loop.set_task_factory(_make_task)
+    factory = loop.get_task_factory()
+    if not isinstance(factory, _TaskFactory):
+        loop.set_task_factory(_TaskFactory(factory))
 
 
-def _make_task(loop: asyncio.AbstractEventLoop, work: Any, **options: Any) -> asyncio.Task[Any]:
-    context = options.get("context")
-    usage = _current.get() if context is None else context.get(_current)
-    if usage is not None and not isinstance(work, Counted):
-        work = usage.counting(work)
-    return asyncio.Task(work, loop=loop, **options)
+class _TaskFactory:
+    def __init__(self, inner: Callable[..., Any] | None) -> None:
+        self._inner = inner
+
+    def __call__(self, loop: asyncio.AbstractEventLoop, work: Any, **options: Any) -> Any:
+        context = options.get("context")
+        usage = _current.get() if context is None else context.get(_current)
+        if usage is not None and not isinstance(work, Counted):
+            work = Counted(work, usage, self._inner is None)
+        if self._inner is not None:
+            return self._inner(loop, work, **options)
+        return asyncio.Task(work, loop=loop, **options)
+
+
+def outside_programs() -> Context:
+    """Return a copy of the current context, for a task that belongs to no program."""
+    context = copy_context()
+    context.run(_current.set, None)
+    return context

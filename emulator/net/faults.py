@@ -114,6 +114,14 @@ class Target:
     def __str__(self) -> str:
         return self.text or (f"{self.namespace}/{self.name}" if self.namespace else self.name)
 
+    @property
+    def argument(self) -> str:
+        """An unambiguous spelling for the command line."""
+        if self.kind == MACHINE:
+            return self.name
+        name = self.name if self.kind == SELECTOR else f"{self.kind}/{self.name}"
+        return name if self.namespace == "default" else f"{self.namespace}/{name}"
+
 
 def machines(*names: str) -> tuple[Target, ...]:
     """Return the targets for these machines."""
@@ -185,17 +193,20 @@ class ProcessFault:
 
     ``kind`` is ``crash``, ``poweroff``, ``hang`` or ``slow``, or ``stop`` after ``systemctl stop``.
     With ``program`` only that program fails: a daemon on ``machine``, or cluster DNS, which has
-    no machine.
+    no machine.  With ``pods`` the containers of those pods fail, and ``program`` is ``pod``.
     """
 
     kind: str
     machine: str = ""
     program: str = ""
     delay_s: float = 0
+    pods: Target | None = None
 
     @property
     def place(self) -> str:
         """The name that ``podwire heal`` takes for this fault."""
+        if self.pods is not None:
+            return self.pods.argument
         return "/".join(filter(None, (self.machine, self.program)))
 
     @property
@@ -206,6 +217,9 @@ class ProcessFault:
     def as_link_fault(self) -> LinkFault:
         """Return the fault as its peers see it: packets are lost, or responses are late."""
         symptom = Impairment(0 if self.delay_s else 100, f"{self} (podwire heal)", self.delay_s)
+        if self.pods is not None:
+            # Their kernel keeps working, so no packet is lost.
+            return LinkFault((self.pods,), (), symptom._replace(loss=0), one_way=True)
         if self.program == DNS:
             return LinkFault((DNS_PODS,), (), symptom._replace(port=_DNS_PORT), bool(self.delay_s))
         return LinkFault(machines(self.machine), (), symptom)
@@ -217,6 +231,8 @@ class ProcessFault:
 
     def __str__(self) -> str:
         delay = f"with a delay of {_ms(self.delay_s)}"
+        if self.pods is not None:
+            return f"{self.place} {f'responds {delay}' if self.delay_s else _STATES[self.kind]}"
         if self.program == DNS:
             return f"cluster DNS {f'responds {delay}' if self.delay_s else 'is not responding'}"
         if self.kind == STOP:
@@ -313,6 +329,8 @@ def to_json(fault: Fault, pods: Iterable[tuple[str, str]] = ()) -> dict[str, Any
     }
     if isinstance(fault, ProcessFault):
         value |= {"program": fault.program, "kind": fault.kind}
+        if fault.pods is not None:
+            value["targets"] = [[asdict(fault.pods)], []]
         if fault.program == DNS:
             value["machines"] = [name for name, _ in value["pods"]]
         return value
@@ -348,6 +366,8 @@ def _parse(value: Mapping[str, Any]) -> Fault:
         earlier = tuple(value.get("earlier", ()))
         return Incident(value["incident"], value["machines"][0], value["probability"], earlier)
     program, delay_s = value.get("program", ""), value.get("delay_s", 0)
+    if program == POD:
+        return ProcessFault(value["kind"], "", POD, delay_s, Target(**value["targets"][0][0]))
     if program or "kind" in value:
         kind = value.get("kind") or (SLOW if delay_s else CRASH)
         return ProcessFault(kind, "" if program == DNS else value["machines"][0], program, delay_s)

@@ -170,11 +170,17 @@ class ClusterFaults(ClusterObjects):
 
     @contextlib.asynccontextmanager
     async def _process_fault(
-        self, name: str, kind: str, delay_s: float = 0
+        self,
+        name: str,
+        kind: str,
+        delay_s: float = 0,
+        namespace: str = "default",
+        one: bool = False,
     ) -> AsyncGenerator[None]:
         check_text(kind, name, "pass one name")
         injector = await self._machines.injector(self._api.client)
-        async with self._during(injector, await injector.plan_process(name, kind, delay_s)):
+        faults = await injector.plan_process(name, kind, delay_s, namespace=namespace, one=one)
+        async with self._during(injector, faults):
             yield
 
     @contextlib.asynccontextmanager
@@ -186,18 +192,24 @@ class ClusterFaults(ClusterObjects):
             await (await self._machines.injector(self._api.client)).heal(faults)
 
     @fault
-    def crash(self, machine: str) -> AbstractAsyncContextManager[None]:
-        """Kill a node, server or program, and restart it when the ``async with`` block exits.
+    def crash(
+        self, machine: str, *, namespace: str = "default", one: bool = False
+    ) -> AbstractAsyncContextManager[None]:
+        """Kill a node, server, program or pod, and restart it when the ``async with`` block exits.
 
         Its connections are reset.  ``machine`` is a node, ``controlplane``, ``etcd``, or a program:
         ``kube-proxy`` (on all nodes), ``node-1/kube-proxy`` (on one node) or ``dns``.
         A node's other daemons are named like ``node-1/kubelet``: ``flanneld``, ``felix``, ``bird``,
         ``weave``, ``weave-npc`` and ``gossip``, depending on the network.
 
+        Pods are named as for ``cut``, in ``namespace``.  Their containers exit with code 137.  A
+        workload, Service or selector means all its pods, including later ones; with ``one=True``
+        it means the one that ``exec`` would choose.
+
         Raises ``UsageError`` for an unknown name, and ``PodwireError`` if a restarted process is
         not ready within 60 seconds.
         """
-        return self._process_fault(machine, CRASH)
+        return self._process_fault(machine, CRASH, 0, namespace, one)
 
     @fault
     def poweroff(self, machine: str) -> AbstractAsyncContextManager[None]:
@@ -212,25 +224,30 @@ class ClusterFaults(ClusterObjects):
         return self._process_fault(machine, POWEROFF)
 
     @fault
-    def hang(self, machine: str) -> AbstractAsyncContextManager[None]:
-        """Freeze a node, server or program, and resume it when the ``async with`` block exits.
+    def hang(
+        self, machine: str, *, namespace: str = "default", one: bool = False
+    ) -> AbstractAsyncContextManager[None]:
+        """Freeze a node, server, program or pod until the ``async with`` block exits.
 
-        It stops responding but keeps its state.  ``machine`` takes the same names as for ``crash``.
+        It stops responding but keeps its state.  ``machine``, ``namespace`` and ``one`` are the
+        same as for ``crash``.
 
         Raises ``UsageError`` for an unknown name.
         """
-        return self._process_fault(machine, HANG)
+        return self._process_fault(machine, HANG, 0, namespace, one)
 
     @fault
-    def slow(self, machine: str, *, delay: float = 0.5) -> AbstractAsyncContextManager[None]:
-        """Delay the responses of a node, server or program during an ``async with`` block.
+    def slow(
+        self, machine: str, *, delay: float = 0.5, namespace: str = "default", one: bool = False
+    ) -> AbstractAsyncContextManager[None]:
+        """Delay the responses of a node, server, program or pod during an ``async with`` block.
 
-        ``machine`` takes the same names as for ``crash``.  ``delay`` is the maximum added latency
-        in seconds: more than 0 and at most 60.
+        ``machine``, ``namespace`` and ``one`` are the same as for ``crash``.  ``delay`` is the
+        maximum added latency in seconds: more than 0 and at most 60.
 
         Raises ``UsageError`` for an unknown name or a delay out of range.
         """
-        return self._process_fault(machine, SLOW, delay)
+        return self._process_fault(machine, SLOW, delay, namespace, one)
 
     @fault
     @contextlib.asynccontextmanager

@@ -344,21 +344,29 @@ class SyncCluster:
         """Give nodes a kernel bug during a ``with`` block; see ``Cluster.incident``."""
         return self._within(lambda: self._cluster.incident(name, nodes, probability=probability))
 
-    def crash(self, machine: str) -> AbstractContextManager[None]:
-        """Kill a node, server or program for a ``with`` block; see ``Cluster.crash``."""
-        return self._within(lambda: self._cluster.crash(machine))
+    def crash(
+        self, machine: str, *, namespace: str = "default", one: bool = False
+    ) -> AbstractContextManager[None]:
+        """Kill a node, server, program or pod for a ``with`` block; see ``Cluster.crash``."""
+        return self._within(lambda: self._cluster.crash(machine, namespace=namespace, one=one))
 
     def poweroff(self, machine: str) -> AbstractContextManager[None]:
         """Power off a node or server for a ``with`` block; see ``Cluster.poweroff``."""
         return self._within(lambda: self._cluster.poweroff(machine))
 
-    def hang(self, machine: str) -> AbstractContextManager[None]:
-        """Freeze a node, server or program for a ``with`` block; see ``Cluster.hang``."""
-        return self._within(lambda: self._cluster.hang(machine))
+    def hang(
+        self, machine: str, *, namespace: str = "default", one: bool = False
+    ) -> AbstractContextManager[None]:
+        """Freeze a node, server, program or pod for a ``with`` block; see ``Cluster.hang``."""
+        return self._within(lambda: self._cluster.hang(machine, namespace=namespace, one=one))
 
-    def slow(self, machine: str, *, delay: float = 0.5) -> AbstractContextManager[None]:
+    def slow(
+        self, machine: str, *, delay: float = 0.5, namespace: str = "default", one: bool = False
+    ) -> AbstractContextManager[None]:
         """Delay responses during a ``with`` block; see ``Cluster.slow``."""
-        return self._within(lambda: self._cluster.slow(machine, delay=delay))
+        return self._within(
+            lambda: self._cluster.slow(machine, delay=delay, namespace=namespace, one=one)
+        )
 
     def schedule(self, timetable: Timetable) -> AbstractContextManager[None]:
         """Inject scheduled faults during a ``with`` block; see ``Cluster.schedule``."""

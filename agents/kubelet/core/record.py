@@ -74,11 +74,18 @@ class ContainerRecord:
     backoff_shown_at: float = 0.0
     # Its image was changed: stop it and start the new one under any restart policy.
     is_outdated: bool = False
+    # Its program runs outside the node, and has not been reported as ready.
+    awaits_program: bool = False
 
     @property
     def is_running(self) -> bool:
         """Whether others see it run."""
         return self.state is State.RUNNING and not self.is_in_hook
+
+    @property
+    def is_ready(self) -> bool:
+        """Whether it should get traffic."""
+        return self.ready and not self.awaits_program
 
     def run(self, container_id: str, image_id: str, now: float) -> None:
         """The container has started."""

@@ -143,7 +143,7 @@ def _conditions(
         for each in pod.init_containers
         if not _init_done(each.always_restarted, record.container(each.name))
     ]
-    not_ready = [each.name for each in pod.containers if not record.container(each.name).ready]
+    not_ready = [each.name for each in pod.containers if not record.container(each.name).is_ready]
     wanted: list[tuple[str, bool, str, str]] = []
     if config.behavior.has_full_pod_status:
         alive = bool(record.sandbox_id) and not record.sandbox_gone
@@ -238,7 +238,7 @@ def _container_status(
         "name": container.name,
         "state": _state(state, config, creating),
         "lastState": {},
-        "ready": state.ready,
+        "ready": state.is_ready,
         "restartCount": state.restart_count,
         "image": container.image,
         "imageID": state.image_id,

@@ -72,6 +72,8 @@ class Handlers:
                 NodeMethod.SET_FAULTS: self._services.faults.set_faults,
                 NodeMethod.READ_CUTS: self._services.faults.read_cuts,
                 NodeMethod.INCIDENT_OBSTACLE: self._services.faults.incident_obstacle,
+                NodeMethod.FOLLOW_CONTAINER: self._services.faults.followers.follow,
+                NodeMethod.HALT_PROGRAMS: self._services.faults.halt_programs,
                 NodeMethod.CRASH: self._crash,
                 NodeMethod.RESET_CONNECTIONS: self._reset_connections,
                 NodeMethod.GIVE_BACK: self._give_back,

@@ -6,8 +6,10 @@ from typing import TYPE_CHECKING
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.go_duration import parse_duration_s
+from podwire.emulator.cli.faults.link import add_namespace_option
 from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async, show
 from podwire.emulator.cluster.client.faults import injector_of
+from podwire.emulator.cluster.faults.targets import split_names
 from podwire.emulator.net.faults import SLOW
 
 if TYPE_CHECKING:
@@ -18,6 +20,12 @@ DEFAULT_DELAY = "500ms"
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_name_option(parser)
+    add_namespace_option(parser)
+    parser.add_argument(
+        "--one",
+        action="store_true",
+        help="affect only one pod of a workload, Service or selector (default: all its pods)",
+    )
     parser.add_argument(
         "--delay",
         metavar="TIME",
@@ -30,7 +38,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         nargs="+",
         help="nodes, clients, 'controlplane' or 'etcd'; except for poweroff, also the programs "
         "'dns', 'kube-proxy' and 'NODE/DAEMON', where DAEMON is kube-proxy, kubelet, flanneld, "
-        "felix, bird, weave, weave-npc or gossip",
+        "felix, bird, weave, weave-npc or gossip, and pods, as POD, KIND/NAME (such as "
+        "deployment/web or service/web) or a label selector (such as app=web)",
     )
 
 
@@ -48,9 +57,14 @@ async def _run(args: argparse.Namespace) -> int:
     elif args.delay is not None:
         raise UsageError(f"--delay does not apply to {args.verb}; use 'podwire slow'")
     injector = injector_of(await fetch_status(args))
-    names = [name for text in args.nodes for name in text.split(",") if name]
+    names = [name for text in args.nodes for name in split_names(text)]
     # All names are checked before the first one fails.
-    plans = [await injector.plan_process(name, args.verb, delay_s) for name in names]
+    plans = [
+        await injector.plan_process(
+            name, args.verb, delay_s, namespace=args.namespace, one=args.one
+        )
+        for name in names
+    ]
     for faults in plans:
         await injector.add(faults, replace=True)
         for fault in faults:

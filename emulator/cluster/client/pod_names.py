@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.kube.apimachinery.labels import format_label_selector, format_labels
@@ -19,7 +19,8 @@ from podwire.emulator.kube.client.resource import (
 )
 
 if TYPE_CHECKING:
-    from podwire.emulator.kube.apimachinery.objects import Object
+    from collections.abc import Mapping
+
     from podwire.emulator.kube.client.resource import Resource
     from podwire.emulator.kube.client.rest import RestClient
 
@@ -75,11 +76,17 @@ async def find_pod(client: RestClient, name: str, namespace: str) -> str:
     pods = (await client.list(PODS, namespace, label_selector=text)).items if selector else ()
     if not pods:
         raise UsageError(f"{name!r} has no pods")
-    return str(min(pods, key=_rank)["metadata"]["name"])
+    return str(min(pods, key=rank)["metadata"]["name"])
 
 
-def _rank(pod: Object) -> tuple[bool, str]:
+def rank(pod: Mapping[str, Any]) -> tuple[bool, bool, bool, str]:
     """Ready pods first, and always the same one."""
     conditions = (pod.get("status") or {}).get("conditions") or ()
     ready = any(each["type"] == "Ready" and each["status"] == "True" for each in conditions)
-    return not ready, pod["metadata"]["name"]
+    is_running = (pod.get("status") or {}).get("phase") == "Running"
+    return (
+        "deletionTimestamp" in pod["metadata"],
+        not is_running,
+        not ready,
+        pod["metadata"]["name"],
+    )

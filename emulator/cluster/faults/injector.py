@@ -13,8 +13,8 @@ from podwire.agents.node.fault_store import RESPONSE_TIMEOUT_S, broadcast, distr
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cluster.faults.targets import (
     Resolver,
+    UnknownTargetError,
     available,
-    laptop_hint,
     readings,
     split_names,
 )
@@ -22,6 +22,7 @@ from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.net.faults import (
     DNS,
     DNS_PODS,
+    HANG,
     INCIDENTS,
     KUBE_PROXY,
     KUBELET,
@@ -248,11 +249,24 @@ class Injector:
         return machines(*self._zones.get(target.name, [host_of(self._status, target.name)]))
 
     async def plan_process(
-        self, name: str, kind: str, delay_s: float = 0
+        self,
+        name: str,
+        kind: str,
+        delay_s: float = 0,
+        *,
+        namespace: str = "default",
+        one: bool = False,
     ) -> tuple[ProcessFault, ...]:
-        """Return the faults that let a machine or program fail; raises UsageError."""
+        """Return the faults that let a machine, a program or pods fail; raises UsageError.
+
+        With ``one``, a single pod of a workload, Service or selector fails.
+        """
         check_process_fault(name, kind, delay_s)
         name = self._by_host_name(name)
+        if name.startswith("node/") and name.removeprefix("node/") in self._machines:
+            name = name.removeprefix("node/")
+        if one and (name in self._machines or is_program(name)):
+            raise UsageError(f"{kind}: 'one' selects one of several pods, but {name} is not a pod")
         if name in self._machines:
             return (ProcessFault(kind, name, delay_s=delay_s),)
         nodes = [each["name"] for each in self._status["nodes"] if each.get("node_name", True)]
@@ -269,14 +283,48 @@ class Injector:
                     f"(available: {available(daemons)})"
                 )
             known = available([*self._machines, KUBE_PROXY, DNS])
-            hint = laptop_hint(name) or "; only 'cut' and 'impair' accept pods and zones"
+            hint = "; only 'cut' and 'impair' accept zones" if name in self._zones else ""
             if name in daemons:
                 hint = f"; name its node too, as in NODE/{name}"
+            if not hint:
+                pods = await self._failing_pods(name, kind, namespace, one=one)
+                return (ProcessFault(kind, "", POD, delay_s, pods),)
             raise UsageError(f"{kind}: unknown name {name!r} (available: {known}){hint}")
         if name == DNS and not await self._resolver.exists(DNS_PODS):
             raise UsageError(f"{kind}: no cluster DNS pod is running; see 'kubectl get pods -A'")
         program = name.rpartition("/")[2]
         return tuple(ProcessFault(kind, node, program, delay_s) for node in places[name])
+
+    async def _failing_pods(self, name: str, kind: str, namespace: str, *, one: bool) -> Target:
+        """Return the pods that a process fault names; raises UsageError."""
+        # It imports the Kubernetes client, which a command that names only machines does not need.
+        from podwire.emulator.cluster.client.pod_names import rank
+
+        resolver = self._resolver
+        target = await resolver.resolve_pods(name, namespace)
+        if target is None:
+            unknown = await resolver.unknown(name, readings(name, namespace), (KUBE_PROXY, DNS))
+            raise UnknownTargetError(f"{kind}: {unknown}")
+        pods = await resolver.pods_of(target)
+        if not pods:
+            raise UnknownTargetError(f"{kind}: {name} has no pods")
+        if kind == POWEROFF:
+            hosts = {self._by_host_name(pod["spec"].get("nodeName") or "") for pod in pods} - {""}
+            raise UsageError(
+                f"{kind} applies only to nodes, controlplane and etcd; use 'crash' or 'hang' for "
+                f"{name}, or power off {available(sorted(hosts)) or 'its node'}, where it runs"
+            )
+        if one:
+            pods = [min(pods, key=rank)]
+            target = Target(POD, pods[0]["metadata"]["name"], target.namespace)
+        for pod in pods:
+            is_system = target.namespace.startswith("kube-")
+            if pod["spec"].get("hostNetwork") and (kind == SLOW or is_system):
+                raise UsageError(
+                    f"{kind}: pod {pod['metadata']['name']!r} uses its node's network "
+                    "(hostNetwork); name the node, a server, or a daemon as NODE/DAEMON instead"
+                )
+        return target
 
     def plan_incident(self, name: str, nodes: str | None, probability: float) -> Faults:
         """Return an incident for each of the comma-separated nodes, or for all, also later ones.
@@ -325,11 +373,12 @@ class Injector:
         links = [fault for fault in faults if isinstance(fault, LinkFault)]
         incidents = [fault for fault in faults if isinstance(fault, Incident)]
         targets = [target for link in links for target in link.targets]
+        targets += [each.pods for each in processes if each.pods is not None]
         known = [
             *self._machines,
             *self._zones,
             *(each.name for each in incidents),
-            *(each for p in processes for each in (p.program, p.place) if each),
+            *(each for p in processes if p.pods is None for each in (p.program, p.place)),
         ]
 
         def side(text: str) -> set[Target]:
@@ -349,7 +398,15 @@ class Injector:
             nodes = names & {each["name"] for each in self._status["nodes"]}
             return (
                 *(link for link in links if not one.isdisjoint(link.targets)),
-                *(each for each in processes if names & {each.machine, each.program, each.place}),
+                *(
+                    each
+                    for each in processes
+                    if (
+                        each.pods in one
+                        if each.pods
+                        else names & {each.machine, each.program, each.place}
+                    )
+                ),
                 *(
                     each
                     for each in incidents
@@ -384,9 +441,32 @@ class Injector:
             await self._change(change)
         for fault in faults:
             if isinstance(fault, ProcessFault) and not fault.program:
-                await self._processes.fail(fault)
-                self._failed[fault.machine] = fault
+                await self._fail_machine(fault)
         return tuple(replaced)
+
+    async def _fail_machine(self, fault: ProcessFault) -> None:
+        halts = fault.kind != SLOW and fault.machine not in self._failed
+        try:
+            if halts:
+                await self._halt_programs(fault.machine, fault.kind)
+            await self._processes.fail(fault)
+        except BaseException:
+            if halts:
+                await self._halt_programs(fault.machine, "")
+            raise
+        self._failed[fault.machine] = fault
+
+    async def _halt_programs(self, machine: str, kind: str) -> None:
+        """Stop or resume the programs of a node's pods, many of which are not in its process."""
+        for node in self._status["nodes"]:
+            if node["name"] == machine:
+                # The node may be down already, or run an earlier release.
+                with contextlib.suppress(PodwireError, OSError):
+                    async with (
+                        asyncio.timeout(RESPONSE_TIMEOUT_S),
+                        NodeClient(node.get("control", ""), self._store.connector) as client,
+                    ):
+                        await client.halt_programs(kind)
 
     async def heal(self, faults: Iterable[Fault]) -> None:
         """End faults; of several equal ones only as many as are given.  Raises PodwireError."""
@@ -419,7 +499,8 @@ class Injector:
                 f"{', '.join(names)}: not ready within {START_TIMEOUT_S:.0f} s; see 'podwire logs'"
             ) from None
         for name in names:
-            self._failed.pop(name, None)
+            if (ended := self._failed.pop(name, None)) is not None and ended.kind == HANG:
+                await self._halt_programs(name, "")
         # A node that hung could not report its pods; nodes of earlier releases never do.
         with contextlib.suppress(UsageError):
             await distribute(self._store, self._silent())

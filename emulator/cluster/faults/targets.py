@@ -25,6 +25,10 @@ _SELECTOR: Final = re.compile(r"[=!(]")
 _TEMPLATE_KINDS: Final = ("deployment", "statefulset", "daemonset", "replicaset", "job")
 
 
+class UnknownTargetError(UsageError):
+    """A name matches no machine, and no object at present."""
+
+
 def split_names(text: str) -> list[str]:
     """Split one side of a link; consecutive label requirements form one selector, as in kubectl."""
     names: list[str] = []
@@ -97,7 +101,20 @@ class Resolver:
             elif await self.exists(target):
                 await self._check(target, name, port)
                 return target
-        raise UsageError(f"link: {await self._unknown(name, candidates)}")
+        raise UnknownTargetError(f"link: {await self.unknown(name, candidates)}")
+
+    async def resolve_pods(self, name: str, namespace: str) -> Target | None:
+        """Return the existing pods that a name means, or None."""
+        for target in readings(name, namespace):
+            if target.kind != MACHINE and await self.exists(target):
+                return target
+        return None
+
+    async def pods_of(self, target: Target) -> list[Mapping[str, Any]]:
+        """Return the pods that match a target now."""
+        service = await self._get(target) if target.kind == SERVICE else None
+        selector = None if service is None else service["spec"].get("selector")
+        return [pod for pod in await self._list(POD) if matches(target, pod, lambda _: selector)]
 
     async def _list(self, kind: str) -> Sequence[Mapping[str, Any]]:
         from podwire.emulator.cluster.client.pod_names import KINDS
@@ -140,7 +157,9 @@ class Resolver:
                     f"{pod['spec'].get('nodeName') or 'the node'} instead"
                 )
 
-    async def _unknown(self, name: str, candidates: Sequence[Target]) -> str:
+    async def unknown(
+        self, name: str, candidates: Sequence[Target], programs: Sequence[str] = ()
+    ) -> str:
         """Describe a name that does not exist, with a suggestion."""
         target = candidates[-1]
         if target.kind == SELECTOR:
@@ -171,11 +190,11 @@ class Resolver:
         if like:
             hint = f"; did you mean pod {available(like)}{f', or {same[0]}' if same else ''}?"
         else:
-            known = [*self._machines, *(_qualified(*pod) for pod in pods), *groups]
+            known = [*self._machines, *programs, *(_qualified(*pod) for pod in pods), *groups]
             hint = (
                 f"; did you mean {same[0]}?" if same else laptop_hint(name) or _suggest(name, known)
             )
-        return f"unknown name {name!r} (available: {available(self._machines)}){hint}"
+        return f"unknown name {name!r} (available: {available([*self._machines, *programs])}){hint}"
 
     async def _names(self, kind: str) -> list[str]:
         keys = map(_key, await self._list(kind))

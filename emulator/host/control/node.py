@@ -13,6 +13,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.host.control.node_messages import (
         CaptureChunk,
+        ContainerReport,
         ExecInput,
         ExecOutput,
         FaultMessage,
@@ -290,6 +291,18 @@ class NodeClient(TypedClient):
     async def incident_obstacle(self, incident: str) -> str:
         """Return why an incident has no effect on this node at present, or ""."""
         return cast("str", await self._call(NodeMethod.INCIDENT_OBSTACLE, incident=incident))
+
+    def follow_container(
+        self, pod: str, has_existed: bool, feed: AsyncIterator[object]
+    ) -> AsyncGenerator[ContainerReport, None]:
+        """Yield the states of a pod's first container; use ``ContainerFollower``."""
+        return self._stream(
+            NodeMethod.FOLLOW_CONTAINER, feed=feed, pod=pod, has_existed=has_existed
+        )
+
+    async def halt_programs(self, kind: str) -> None:
+        """Stop the pods' programs before a fault of the whole node; "" resumes them."""
+        await self._call(NodeMethod.HALT_PROGRAMS, kind=kind)
 
     async def crash(self) -> None:
         """Reset the node's connections and kill its process; raises ControlError on success."""

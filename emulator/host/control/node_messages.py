@@ -219,3 +219,15 @@ class FaultMessage(TypedDict, total=False):
     reports: list[PodReport]
     # The same faults follow in a second message, with the reports that this one causes.
     preliminary: bool
+
+
+# A pod with this annotation is ready only while the owner of its program reports so.
+OUTSIDE_PROGRAM = "podwire.dev/outside-program"
+ContainerState = Literal["running", "frozen", "exited"]
+
+
+class ContainerReport(TypedDict):
+    """The state of a container; ``container`` identifies its run, and is "" between runs."""
+
+    state: ContainerState
+    container: str

@@ -59,3 +59,15 @@ def kill_all_in(mounts: int) -> bool:
         with contextlib.suppress(ProcessLookupError):
             os.kill(pid, signal.SIGKILL)
     return bool(found)
+
+
+def set_stopped(mounts: int, *, is_stopped: bool) -> None:
+    """Stop or continue the processes of a container, also those that they fork meanwhile."""
+    signalled: set[int] = set()
+    while found := {*programs_in((mounts,), "mnt")} - signalled:
+        for pid in found:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGSTOP if is_stopped else signal.SIGCONT)
+        if not is_stopped:
+            return
+        signalled |= found

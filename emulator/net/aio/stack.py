@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, TypeVar
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.owner import CURRENT_OWNER
+from podwire.emulator.base.usage import current_usage
 from podwire.emulator.net.addr import IP_MAX, LOOPBACK6, V6, format_ip, parse_address
 from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork, start_tls
 from podwire.emulator.net.aio.stack_transport import (
@@ -102,6 +103,10 @@ class StackServer(asyncio.AbstractServer):
 
     def _accept(self) -> None:
         self._scheduled = False
+        if (usage := current_usage()) is not None and usage.is_frozen:
+            self._scheduled = True
+            usage.hold(lambda: self._loop.call_soon(self._accept, context=self._context))
+            return
         # At most ``backlog`` connections in one iteration of the loop, as asyncio's server does.
         for _ in range(self._listener.backlog if self._listener is not None else 0):
             connection = self._listener.accept() if self._listener is not None else None

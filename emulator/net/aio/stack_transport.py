@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import errno
+import functools
 import itertools
 import operator
 import os
@@ -87,6 +88,9 @@ class Pumps:
         for usage, transports in itertools.groupby(due, _USAGE):
             if usage is None:
                 _pump_each(transports)
+            elif usage.is_frozen:
+                for transport in transports:
+                    usage.hold(functools.partial(self.add, transport))
             else:
                 usage.call(_pump_each, transports)
 
@@ -324,6 +328,7 @@ class StackDatagramTransport(asyncio.DatagramTransport):
         self._protocol = protocol
         self._scheduled = False
         self._closing = False
+        self._usage = current_usage()
         sock.notify = self._wake
         loop.call_soon(self._made)
 
@@ -337,6 +342,9 @@ class StackDatagramTransport(asyncio.DatagramTransport):
             self._loop.call_soon(self._pump)
 
     def _pump(self) -> None:
+        if self._usage is not None and self._usage.is_frozen:
+            self._usage.hold(self._pump)
+            return
         self._scheduled = False
         if self._closing:
             return

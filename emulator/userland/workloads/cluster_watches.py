@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.usage import outside_programs
 from podwire.emulator.kube.client.informer import Informer
 
 if TYPE_CHECKING:
@@ -80,7 +81,9 @@ class ClusterWatches:
         if self._group is not None:
             work = self._running[resource].run()
             name = f"watches.{resource.plural}"
-            self._own[resource] = self._group.create_task(work, name=name)
+            self._own[resource] = self._group.create_task(
+                work, name=name, context=outside_programs()
+            )
 
     async def run(self) -> None:
         """Watch until cancelled."""

@@ -6,10 +6,10 @@ import shlex
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.commands import DEFAULT_CLUSTER
-from podwire.emulator.net.faults import MACHINE, SELECTOR, LinkFault, ProcessFault
+from podwire.emulator.net.faults import MACHINE, LinkFault, ProcessFault
 
 if TYPE_CHECKING:
-    from podwire.emulator.net.faults import Fault, Target
+    from podwire.emulator.net.faults import Fault
     from podwire.emulator.net.topology import Topology
 
 Json = dict[str, Any]
@@ -77,12 +77,7 @@ def _machines_of(fault: Fault) -> set[str]:
 
 def _heal_arguments(fault: Fault) -> list[str]:
     if isinstance(fault, LinkFault):
-        return [",".join(map(_argument, side)) for side in (fault.near, fault.far) if side]
+        return [
+            ",".join(each.argument for each in side) for side in (fault.near, fault.far) if side
+        ]
     return [fault.place if isinstance(fault, ProcessFault) else fault.name]
-
-
-def _argument(target: Target) -> str:
-    if target.kind == MACHINE:
-        return target.name
-    name = target.name if target.kind == SELECTOR else f"{target.kind}/{target.name}"
-    return name if target.namespace == "default" else f"{target.namespace}/{name}"

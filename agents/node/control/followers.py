@@ -1,0 +1,115 @@
+"""Reports the state of containers to the owners of programs that run outside the node.
+
+``emulator/cluster/client/following.py`` is the other side.  An owner acknowledges each state when
+its program has followed, so a fault has taken effect when ``until_acknowledged`` returns.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.faults import HANG
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator, Callable
+
+    from podwire.agents.kubelet.container import Container
+    from podwire.agents.kubelet.daemon import Kubelet
+    from podwire.emulator.host.control.node_messages import ContainerReport
+    from podwire.emulator.host.sockets.control import Call
+
+# How often to look for a pod that the kubelet does not know, as after a reboot.
+POLL_S: Final = 0.5
+
+
+@dataclass(eq=False)
+class _Follower:
+    pod: str
+    acknowledged: ContainerReport | None = None
+
+
+class Followers:
+    """The owners that follow containers of one node."""
+
+    def __init__(self, kubelet: Callable[[], Kubelet | None]) -> None:
+        self._kubelet = kubelet
+        self._followers: dict[_Follower, None] = {}
+        self._changed = asyncio.Event()
+        # The kind of fault that the whole node is about to have, or "".
+        self.halted = ""
+
+    def notify(self) -> None:
+        """Look at all containers again."""
+        self._changed.set()
+        self._changed = asyncio.Event()
+
+    async def until_acknowledged(self) -> None:
+        """Return when all owners have acted on the current state of their containers."""
+        while any(each.acknowledged != self._report(each.pod) for each in self._followers):
+            await self._changed.wait()
+
+    async def follow(self, call: Call) -> AsyncGenerator[ContainerReport, None]:
+        """Yield each state of a pod's first container, until the pod is deleted."""
+        follower, has_existed = _Follower(call.param("pod", str)), call.param("has_existed", bool)
+        if "/" not in follower.pod:
+            raise UsageError(f"expected NAMESPACE/POD, got {follower.pod!r}")
+        self._followers[follower] = None
+        listening = asyncio.create_task(self._listen(follower, call), name="follower")
+        try:
+            sent = None
+            while True:
+                changed, kubelet = self._changed, self._kubelet()
+                if (report := self._report(follower.pod)) != sent:
+                    yield (sent := report)
+                    continue
+                exists = kubelet is not None and follower.pod in kubelet.workers
+                if has_existed and kubelet is not None and kubelet.lacks(follower.pod):
+                    return
+                has_existed |= exists
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(POLL_S if report["state"] == "exited" else None):
+                        await changed.wait()
+        finally:
+            listening.cancel()
+            del self._followers[follower]
+            self._set_ready(follower.pod, None, is_ready=False)
+            self.notify()
+
+    async def _listen(self, follower: _Follower, call: Call) -> None:
+        while True:
+            match await call.feed.get():
+                case {"acknowledged": report}:
+                    follower.acknowledged = report
+                    self.notify()
+                case {"container": str(run), "ready": bool(is_ready)}:
+                    self._set_ready(follower.pod, run, is_ready=is_ready)
+                case {"container": str(run), "log": str(text)}:
+                    container = self._container(follower.pod)
+                    if container and container.container_id == run:
+                        container.stderr.write(text.encode(errors="replace"))
+                case {"container": str(run), "exit_code": int(code)}:
+                    container, kubelet = self._container(follower.pod), self._kubelet()
+                    if kubelet and container and container.container_id == run:
+                        container.killed_code = code
+                        kubelet.workers[follower.pod].signal(container.spec.name, "KILL")
+
+    def _set_ready(self, pod: str, run: str | None, *, is_ready: bool) -> None:
+        container, kubelet = self._container(pod), self._kubelet()
+        if kubelet and container and run in (None, container.container_id):
+            kubelet.workers[pod].set_program_ready(container.spec.name, is_ready=is_ready)
+
+    def _container(self, pod: str) -> Container | None:
+        kubelet = self._kubelet()
+        worker = None if kubelet is None else kubelet.workers.get(pod)
+        return None if worker is None else worker.containers.get(worker.pod.containers[0].name)
+
+    def _report(self, pod: str) -> ContainerReport:
+        container = self._container(pod)
+        if container is None or self.halted not in ("", HANG):
+            return {"state": "exited", "container": ""}
+        is_frozen = container.is_frozen or self.halted == HANG
+        return {"state": "frozen" if is_frozen else "running", "container": container.container_id}

@@ -1,0 +1,111 @@
+"""Follows a container's state, for the owner of a program that runs outside the node."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from typing import TYPE_CHECKING, Any, Final
+
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.host.control.node import NodeClient, OutdatedNodeError
+from podwire.emulator.host.control.node_messages import OUTSIDE_PROGRAM
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator, Awaitable, Callable
+
+    from podwire.emulator.host.control.node_messages import ContainerReport, ContainerState
+    from podwire.emulator.host.control.transport import Connector
+
+__all__ = ["OUTSIDE_PROGRAM", "ContainerFollower"]
+
+# How often to try to reach a node that is down.
+RETRY_S: Final = 0.1
+MAX_UNSENT_LOG: Final = 64 * 1024
+
+
+class ContainerFollower:
+    """Calls ``on_state`` for each change of a pod's first container, whatever its cause.
+
+    The first call has the current state, and "exited" always separates two runs.  A fault waits up
+    to two seconds for ``on_state`` to return.  ``address`` is the node's control address.
+    """
+
+    def __init__(
+        self,
+        address: str,
+        connector: Connector,
+        namespace: str,
+        pod: str,
+        on_state: Callable[[ContainerState], Awaitable[None]],
+    ) -> None:
+        self._address, self._connector = address, connector
+        self._pod = f"{namespace}/{pod}"
+        self._on_state = on_state
+        self._report: ContainerReport | None = None
+        self._has_existed = False
+        # The newest message of each kind that has not been sent.
+        self._unsent: dict[str, dict[str, Any]] = {}
+        self._has_unsent = asyncio.Event()
+
+    def report_ready(self, is_ready: bool = True) -> None:
+        """Report on the current run; a pod with the annotation OUTSIDE_PROGRAM waits for it."""
+        self._send_for_run("ready", is_ready)
+
+    def report_exit(self, code: int) -> None:
+        """End the current run of the container with the exit code of the program."""
+        self._send_for_run("exit_code", code)
+
+    def write_log(self, text: str) -> None:
+        """Append to the log of the current run; beyond MAX_UNSENT_LOG the oldest text is lost."""
+        unsent = self._unsent.get("log", {}).get("log", "")
+        self._send_for_run("log", (unsent + text)[-MAX_UNSENT_LOG:])
+
+    def _send_for_run(self, kind: str, value: int | str) -> None:
+        if self._report is not None and self._report["container"]:
+            self._unsent[kind] = {"container": self._report["container"], kind: value}
+            self._has_unsent.set()
+
+    async def _feed(self) -> AsyncGenerator[dict[str, Any], None]:
+        while True:
+            while self._unsent:
+                yield self._unsent.pop(next(iter(self._unsent)))
+            self._has_unsent.clear()
+            await self._has_unsent.wait()
+
+    async def run(self) -> None:
+        """Follow until the pod is deleted; raises OutdatedNodeError or ``on_state``'s error."""
+        async with contextlib.aclosing(self._reports()) as reports:
+            async for report in reports:
+                before = self._report
+                if before and report["container"] not in ("", before["container"]):
+                    await self._change({"state": "exited", "container": ""})
+                await self._change(report)
+                self._has_existed |= bool(report["container"])
+                self._unsent["acknowledged"] = {"acknowledged": report}
+                self._has_unsent.set()
+
+    async def _change(self, report: ContainerReport) -> None:
+        if report != self._report:
+            self._report = report
+            await self._on_state(report["state"])
+
+    async def _reports(self) -> AsyncGenerator[ContainerReport, None]:
+        while True:
+            try:
+                async with (
+                    NodeClient(self._address, self._connector) as node,
+                    contextlib.aclosing(
+                        node.follow_container(self._pod, self._has_existed, self._feed())
+                    ) as reports,
+                ):
+                    async for report in reports:
+                        yield report
+                return
+            except (PodwireError, OSError) as error:
+                if "(this process serves:" in str(error):
+                    raise OutdatedNodeError(
+                        "an earlier release of Podwire started this cluster; restart it with "
+                        "'podwire stop' and 'podwire start'"
+                    ) from None
+            yield {"state": "exited", "container": ""}
+            await asyncio.sleep(RETRY_S)

@@ -1,0 +1,149 @@
+"""Crashed and frozen pods, and the programs outside the node that follow them."""
+
+import asyncio
+import contextlib
+
+import pytest
+
+import podwire
+from podwire.emulator.cluster.client.following import ContainerFollower
+
+WEB = """
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: web}
+spec:
+  replicas: 2
+  selector: {matchLabels: {app: web}}
+  template:
+    metadata: {labels: {app: web}}
+    spec:
+      containers:
+      - {name: web, image: nginx, readinessProbe: {httpGet: {port: 80}, periodSeconds: 1}}
+---
+apiVersion: v1
+kind: Service
+metadata: {name: web}
+spec: {selector: {app: web}, ports: [{port: 80}]}
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: ticker}
+spec:
+  nodeName: node-1
+  containers:
+  - name: main
+    image: busybox
+    command: [sh, -c, "(while true; do echo tick; sleep 1; done) & sleep 9999"]
+"""
+virtual = pytest.mark.podwire(time="virtual", nodes=2)
+
+
+async def start(cluster):
+    await cluster.apply(WEB)
+    for name in ("deployment/web", "pod/ticker"):
+        await cluster.wait(name)
+    await cluster.wait("service/web", "served")
+
+
+async def container(cluster, pod):
+    return (await cluster.get(f"pod/{pod}"))["status"]["containerStatuses"][0]
+
+
+async def ready_replicas(cluster):
+    return (await cluster.get("deployment/web"))["status"].get("readyReplicas", 0)
+
+
+@virtual
+async def test_crashed_pods_stay_down_and_restart_without_backoff(podwire_cluster):
+    cluster = podwire_cluster
+    await start(cluster)
+    for count in (1, 2, 3):
+        async with cluster.crash("ticker"):
+            await asyncio.sleep(30)
+            status = await container(cluster, "ticker")
+            assert status["state"]["terminated"]["exitCode"] == 137
+            assert not status["ready"]
+        await asyncio.sleep(1)
+        status = await container(cluster, "ticker")
+        assert (status["ready"], status["restartCount"]) == (True, count)
+    async with cluster.crash("service/web", one=True):
+        async with cluster.crash("app=web"):
+            await asyncio.sleep(3)
+            assert await ready_replicas(cluster) == 0
+        await asyncio.sleep(3)
+        assert await ready_replicas(cluster) == 1
+    await cluster.wait("deployment/web")
+
+
+@virtual
+async def test_frozen_pods_do_nothing_but_their_kernel_responds(podwire_cluster):
+    cluster = podwire_cluster
+    await start(cluster)
+    async with cluster.hang("pod/ticker"):
+        before = await cluster.logs("ticker")
+        await asyncio.sleep(10)
+        assert await cluster.logs("ticker") == before
+        assert "paused" in (await cluster.exec("ticker", "true")).stderr
+    async with cluster.hang("deployment/web"):
+        reader, writer = await cluster.network("ticker").open_connection("web", 80)
+        writer.write(b"GET / HTTP/1.0\r\n\r\n")
+        response = asyncio.create_task(reader.readline())
+        await asyncio.sleep(10)
+        assert not response.done()
+        assert await ready_replicas(cluster) == 0
+    assert b"200 OK" in await response
+    writer.close()
+    assert await cluster.logs("ticker") != before
+    async with cluster.hang("ticker"):
+        await cluster.delete("pod/ticker")
+        await cluster.wait("pod/ticker", "delete", timeout=60)
+
+
+@virtual
+async def test_invalid_targets(podwire_cluster):
+    cluster = podwire_cluster
+    await start(cluster)
+    for fault, message in (
+        (lambda: cluster.crash("tiker"), "did you mean ticker"),
+        (lambda: cluster.hang("app=wbe"), "no pod matches"),
+        (lambda: cluster.crash("deployment/web", namespace="other"), "not found"),
+        (lambda: cluster.poweroff("ticker"), "power off node-1"),
+        (lambda: cluster.crash("node-1", one=True), "not a pod"),
+    ):
+        with pytest.raises(podwire.UsageError, match=message):
+            async with fault():
+                pass
+
+
+async def check_follower(cluster):
+    await start(cluster)
+    states = asyncio.Queue()
+    machines = cluster._machines
+    address = machines.machine("node-1")["control"]
+    follower = ContainerFollower(address, machines.transport, "default", "ticker", states.put)
+    following = asyncio.create_task(follower.run())
+    try:
+        async with asyncio.timeout(120):
+            assert await states.get() == "running"
+            for fault, name, state in (
+                (cluster.hang, "ticker", "frozen"),
+                (cluster.crash, "ticker", "exited"),
+                (cluster.hang, "node-1", "frozen"),
+                (cluster.poweroff, "node-1", "exited"),
+                (cluster.crash, "node-1", "exited"),
+            ):
+                async with fault(name):
+                    assert states.get_nowait() == state
+                assert await states.get() == "running"
+            follower.report_exit(3)
+            assert await states.get() == "exited"
+    finally:
+        following.cancel()
+        with contextlib.suppress(asyncio.CancelledError):
+            await following
+
+
+@virtual
+async def test_follower_sees_faults_of_pod_and_node(podwire_cluster):
+    await check_follower(podwire_cluster)
