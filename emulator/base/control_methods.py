@@ -19,6 +19,7 @@ class NodeMethod(StrEnum):
     ROUTES_TO = auto()
     INSPECT = auto()
     SESSIONS = auto()
+    DROPS = auto()
     TRAFFIC = auto()
     CHANGES = auto()
     PROBE_PLAN = auto()

@@ -15,6 +15,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Generator
     from types import TracebackType
 
+    from podwire.emulator.testing.journal import Journal
+
 T = TypeVar("T")
 P = ParamSpec("P")
 
@@ -49,8 +51,15 @@ def check_text(where: str, value: object, hint: str) -> None:
 class Block(AbstractAsyncContextManager[T]):
     """What ``async with`` gets; without that, nothing happens, which a test must not overlook."""
 
-    def __init__(self, name: str, manager: AbstractAsyncContextManager[T], note: str = "") -> None:
-        """``note`` is added to an error that ends the block."""
+    def __init__(
+        self,
+        name: str,
+        manager: AbstractAsyncContextManager[T],
+        note: str = "",
+        cluster: object = None,
+    ) -> None:
+        """``note`` is added to an error that ends the block, which the ``cluster`` also records."""
+        self._journal: Journal | None = getattr(cluster, "_journal", None)
         self._name = name
         self._manager = manager
         self._note = note
@@ -69,8 +78,13 @@ class Block(AbstractAsyncContextManager[T]):
     ) -> bool | None:
         if error is not None and self._note:
             error.add_note(self._note)
-        with python_remedies():
-            return await self._manager.__aexit__(kind, error, traceback)
+        try:
+            if error is not None and self._journal is not None:
+                await self._journal.before_cleanup(error, self._name)
+        finally:
+            with python_remedies():
+                is_handled = await self._manager.__aexit__(kind, error, traceback)
+        return is_handled
 
     @property
     def _hint(self) -> str:
@@ -104,7 +118,7 @@ def block(
 
     @functools.wraps(method)
     def made(*args: P.args, **options: P.kwargs) -> AbstractAsyncContextManager[T]:
-        return Block(method.__name__, method(*args, **options))
+        return Block(method.__name__, method(*args, **options), cluster=args[0])
 
     return made
 
@@ -119,7 +133,7 @@ def fault(
         words = [repr(each) for each in args[1:]]
         words += [f"{name}={value!r}" for name, value in options.items()]
         note = f"(active fault: {method.__name__}({', '.join(words)}))"
-        return Block(method.__name__, method(*args, **options), note)
+        return Block(method.__name__, method(*args, **options), note, args[0])
 
     return made
 

@@ -13,6 +13,7 @@ from podwire.emulator.cluster.faults.injector import check_impairment, ineffecti
 from podwire.emulator.net.faults import CRASH, HANG, POWEROFF, SLOW, Impairment
 from podwire.emulator.testing.blocks import block, check_text, fault, python_remedies
 from podwire.emulator.testing.cluster_objects import ClusterObjects
+from podwire.emulator.testing.journal import cluster_time
 from podwire.emulator.testing.observed import Trace
 from podwire.emulator.testing.schedule import keep_schedule, read_timetable
 
@@ -185,9 +186,11 @@ class ClusterFaults(ClusterObjects):
 
     @contextlib.asynccontextmanager
     async def _during(self, injector: Injector, faults: Sequence[Fault]) -> AsyncGenerator[None]:
+        began_at = cluster_time()
         await injector.add(faults)
         try:
-            yield
+            with self._journal.fault("; ".join(map(str, faults)), began_at):
+                yield
         finally:
             await (await self._machines.injector(self._api.client)).heal(faults)
 
@@ -304,7 +307,8 @@ class ClusterFaults(ClusterObjects):
         before = await self._on_node(node, "sysctl", "-n", name)
         await self._on_node(node, "sysctl", "-w", f"{name}={value}")
         try:
-            yield
+            with self._journal.fault(f"{node} has {name}={value}", cluster_time()):
+                yield
         finally:
             await self._on_node(node, "sysctl", "-w", f"{name}={before.strip()}")
 
@@ -321,7 +325,8 @@ class ClusterFaults(ClusterObjects):
         before = shown.partition(" mtu ")[2].split()[0]
         await self._on_node(node, "ip", "link", "set", "dev", interface, "mtu", str(size))
         try:
-            yield
+            with self._journal.fault(f"{interface} of {node} has the MTU {size}", cluster_time()):
+                yield
         finally:
             await self._on_node(node, "ip", "link", "set", "dev", interface, "mtu", before)
 

@@ -14,6 +14,7 @@ from podwire.emulator.cluster.spec.zones import read_zones
 from podwire.emulator.testing.backends.processes import Processes
 from podwire.emulator.testing.blocks import reject_plain_with
 from podwire.emulator.testing.connection import Connection
+from podwire.emulator.testing.journal import Journal
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -97,6 +98,7 @@ class ClusterLife:
         self._dns_answers = False
         self._is_stopping = False
         self._connection: Connection | None = None
+        self._journal = Journal()
 
     async def __aenter__(self) -> Self:
         """Start the cluster; raise ``PodwireError`` if it fails to start."""

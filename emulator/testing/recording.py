@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import re
 import subprocess
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, BinaryIO, Final
 
 from podwire.emulator.base.errors import PodwireError
 
 if TYPE_CHECKING:
-    from collections.abc import Generator
+    from collections.abc import AsyncGenerator, Generator
 
     from podwire.emulator.testing.cluster import Cluster
 
@@ -21,17 +22,14 @@ MAX_PACKETS: Final = 100_000
 # File systems have names of up to 255 bytes, and a node's name takes up to 63.
 MAX_NAME: Final = 150
 DEVICE: Final = "eth0"
+# For the nodes to send the remaining packets.
+END_TIMEOUT_S: Final = 2.0
 
 
 @contextlib.contextmanager
 def record(cluster: Cluster, folder: str, test: str) -> Generator[list[Path]]:
     """Record into ``folder``, which is made; yields the files."""
-    name = re.sub(r"[^\w.-]+", "-", test)[-MAX_NAME:].strip("-")
-    try:
-        Path(folder).mkdir(parents=True, exist_ok=True)
-    except OSError as error:
-        raise PodwireError(f"--podwire-capture {folder}: {error.strerror}") from None
-    files = [Path(folder, f"{name}-{node}.pcapng") for node in cluster.nodes]
+    files = _files(cluster, folder, test)
     with contextlib.ExitStack() as stack:
         programs = [
             stack.enter_context(_capture(cluster.name, node, file))
@@ -43,6 +41,50 @@ def record(cluster: Cluster, folder: str, test: str) -> Generator[list[Path]]:
             if not said.startswith("capturing"):
                 raise PodwireError(f"cannot capture packets: {said.strip()}")
         yield files
+
+
+@contextlib.asynccontextmanager
+async def recorded(cluster: Cluster, folder: str, test: str) -> AsyncGenerator[list[Path]]:
+    """Like ``record``, for virtual time, where no other process can reach the cluster."""
+    files, ended = _files(cluster, folder, test), asyncio.Event()
+
+    async def end() -> AsyncGenerator[object]:
+        await ended.wait()
+        yield "end"
+
+    async def write(node: str, file: BinaryIO, listening: asyncio.Event) -> None:
+        try:
+            with contextlib.suppress(PodwireError):  # the capture ends if its node crashes
+                async with cluster._machines.connect(node) as client:
+                    stream = client.capture("", DEVICE, MAX_PACKETS, end())
+                    async with contextlib.aclosing(stream):
+                        async for item in stream:
+                            listening.set()
+                            file.write(item["data"])
+        finally:
+            listening.set()
+
+    with contextlib.ExitStack() as stack:
+        tasks = []
+        for node, path in zip(cluster.nodes, files, strict=True):
+            file, listening = stack.enter_context(path.open("wb")), asyncio.Event()
+            tasks.append(asyncio.create_task(write(node, file, listening), name="recording"))
+            stack.callback(tasks[-1].cancel)
+            await listening.wait()
+        try:
+            yield files
+        finally:
+            ended.set()
+            await asyncio.wait(tasks, timeout=END_TIMEOUT_S)
+
+
+def _files(cluster: Cluster, folder: str, test: str) -> list[Path]:
+    name = re.sub(r"[^\w.-]+", "-", test)[-MAX_NAME:].strip("-")
+    try:
+        Path(folder).mkdir(parents=True, exist_ok=True)
+    except OSError as error:
+        raise PodwireError(f"--podwire-capture {folder}: {error.strerror}") from None
+    return [Path(folder, f"{name}-{node}.pcapng") for node in cluster.nodes]
 
 
 @contextlib.contextmanager

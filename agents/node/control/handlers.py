@@ -6,6 +6,7 @@ import contextlib
 import os
 from typing import TYPE_CHECKING, cast
 
+from podwire.agents.node.control.drop_log import DropLog
 from podwire.agents.node.control.observe import Observer
 from podwire.agents.node.control.tracing import Tracer
 from podwire.agents.node.core.dns_service import name_of_dns
@@ -28,7 +29,7 @@ if TYPE_CHECKING:
     from podwire.agents.node.services import Services
     from podwire.agents.node.uplink import Uplink
     from podwire.emulator.host.control.node_messages import NodeStatus
-    from podwire.emulator.host.control.node_state import Conversation, NodeState, Session
+    from podwire.emulator.host.control.node_state import Conversation, DroppedFlow, NodeState, Session
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.host.sockets.control import Call
     from podwire.emulator.net.stack.kernel import Kernel
@@ -56,6 +57,7 @@ class Handlers:
         self._uplink, self._services = uplink, services
         self._crash_node = crash
         self._full_tables = FullTables(kernel, env.log)
+        self._drop_log = DropLog(kernel, env.clock.time)
         self._sockets: PodSockets | None = None
         self._joined: JoinedPrograms | None = None
 
@@ -66,6 +68,7 @@ class Handlers:
                 NodeMethod.STATUS: self._status,
                 NodeMethod.INSPECT: self._inspect,
                 NodeMethod.SESSIONS: self._sessions,
+                NodeMethod.DROPS: self._drops,
                 NodeMethod.TRAFFIC: self._traffic,
                 NodeMethod.CHANGES: self._changes,
                 NodeMethod.EXEC: commands.exec,
@@ -191,6 +194,9 @@ class Handlers:
         from podwire.agents.node.control.daemon_state import all_wants, sessions_of
 
         return sessions_of(self._services, all_wants(self._services))
+
+    async def _drops(self, call: Call) -> list[DroppedFlow]:
+        return self._drop_log.flows(clear=call.param("clear", bool, False))
 
     async def _traffic(self, call: Call) -> AsyncGenerator[list[Conversation], None]:
         from podwire.agents.node.control.traffic import reports

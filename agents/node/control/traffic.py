@@ -14,6 +14,7 @@ from podwire.emulator.net.stack.netfilter.conntrack.table import Event
 from podwire.emulator.net.stack.packet import ICMP, IPIP, TCP, UDP, Packet
 from podwire.emulator.net.stack.skb import Skb
 from podwire.emulator.net.wire import icmpv4, ipv4, udp
+from podwire.emulator.net.wire.ethernet import ETHERTYPE_IPV4
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
@@ -21,7 +22,7 @@ if TYPE_CHECKING:
     from podwire.agents.node.config import NodeConfig
     from podwire.emulator.host.control.node_state import Conversation
     from podwire.emulator.net.stack.kernel import Kernel
-    from podwire.emulator.net.stack.netfilter.conntrack.connection import Connection
+    from podwire.emulator.net.stack.netfilter.conntrack.connection import Connection, Tuple
     from podwire.emulator.net.stack.packet import Drop
 
 # Further conversations of one interval are not reported.
@@ -145,6 +146,42 @@ class _Meter:
 
 def _totals(connection: Connection) -> tuple[int, int]:
     return sum(connection.packets), sum(connection.octets)
+
+
+def dropped_conversation(kernel: Kernel, carrier: object) -> tuple[tuple[int, ...], int]:
+    """Return the conversation of what was dropped, and the number of packets.
+
+    The conversation is a ``_Key``, the port that the client asked for, and whether the packet is a
+    reply.  It is empty for anything but an IP packet.
+    """
+    packet, count = _packet_of(carrier)
+    if isinstance(carrier, Skb) and carrier.ethertype != ETHERTYPE_IPV4:
+        packet = None
+    if packet is not None and packet.proto == IPIP:
+        packet = _parsed(packet.data[packet.header_len :])
+    elif packet is not None and packet.proto == UDP and packet.dport in dict(kernel.root.vteps.keys()):
+        packet = _parsed(packet.data[packet.header_len + udp.HEADER_LEN + VXLAN_PREFIX :])
+    if packet is None or (found := tuple_of(packet)) is None:
+        return (), count
+    connection, is_reply = packet.ct, packet.ct_reply
+    if connection is None or connection is UNTRACKED:
+        connection, is_reply = _tracked(kernel, found)
+    if connection is not None:
+        dialed_port = 0 if connection.proto == ICMP else connection.original.dport
+        return (*_key_of(connection), dialed_port, is_reply), count
+    if is_reply := _is_reply(found.proto, found.sport, found.dport):
+        found = found.inverse()
+    port = 0 if found.proto == ICMP else found.dport
+    return (found.proto, found.src, found.dst, found.dst, port, port, is_reply), count
+
+
+def _tracked(kernel: Kernel, key: Tuple) -> tuple[Connection | None, bool]:
+    """Return the connection of a packet before or after NAT, and whether it is a reply."""
+    table = kernel.root.netfilter.conntrack
+    if found := table.lookup(key):
+        return found
+    found = table.lookup(key.inverse())
+    return (found[0], not found[1]) if found else (None, False)
 
 
 def _key_of(connection: Connection) -> _Key:

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
         RequestOutcome,
         Step,
     )
-    from podwire.emulator.host.control.node_state import Conversation, NodeState, Session
+    from podwire.emulator.host.control.node_state import Conversation, DroppedFlow, NodeState, Session
 
 
 class OutdatedNodeError(UsageError):
@@ -104,6 +104,10 @@ class NodeClient(TypedClient):
         kube-proxy's ports, and all but 32 healthy sessions of each protocol.
         """
         return cast("NodeState", await self._call_recent(NodeMethod.INSPECT, brief=brief))
+
+    async def drops(self, *, clear: bool = False) -> list[DroppedFlow]:
+        """Return the conversations that lost packets recently; ``clear`` forgets them."""
+        return cast("list[DroppedFlow]", await self._call_recent(NodeMethod.DROPS, clear=clear))
 
     async def sessions(self) -> list[Session]:
         """Return only the ``sessions`` of ``inspect``."""

@@ -154,6 +154,26 @@ class Session(TypedDict):
     is_reflector: NotRequired[bool]
 
 
+class DroppedFlow(TypedDict):
+    """The packets of a conversation that a node dropped for one cause."""
+
+    reason: str
+    detail: str
+    protocol: str
+    # The client, what it connected to, and the server after NAT; "" if these were not IP packets.
+    source: str
+    dialed: str
+    dialed_port: int
+    destination: str
+    port: int
+    # Whether the packets were the server's.
+    is_reply: bool
+    packets: int
+    # The Unix times of the first and the last drop.
+    first: float
+    last: float
+
+
 class Mismatch(TypedDict):
     """Something that a daemon wants in the kernel, and that is missing or different there."""
 

@@ -41,6 +41,8 @@ class World:
         self.fabric = Fabric(loop, self.rng("fabric"), self.trace)
         loop.fabric = self.fabric
         loop.world = self
+        # Receives the log records of all roles.
+        self.on_log: Callable[[logging.LogRecord], None] | None = None
 
     @classmethod
     def of(cls, loop: SimLoop) -> World:
@@ -70,8 +72,8 @@ class World:
         ``life`` counts the restarts of a role: each gets other random numbers.
         """
         log = logging.Logger(name)
-        log.addHandler(_TraceHandler(self.trace))
-        if not self.trace.is_kept:
+        log.addHandler(_TraceHandler(self))
+        if not self.trace.is_kept and self.on_log is None:
             log.setLevel(logging.CRITICAL)
         return RoleEnv(self.clock, self.rng("role", name, str(life)), log)
 
@@ -92,11 +94,13 @@ class World:
 
 
 class _TraceHandler(logging.Handler):
-    def __init__(self, trace: EventTrace) -> None:
+    def __init__(self, world: World) -> None:
         super().__init__()
-        self._trace = trace
+        self._world, self._trace = world, world.trace
 
     def emit(self, record: logging.LogRecord) -> None:
+        if self._world.on_log is not None:
+            self._world.on_log(record)
         if self._trace.is_kept:
             self._trace.record("log", record.name, record.levelname, record.getMessage())
 

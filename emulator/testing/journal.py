@@ -1,0 +1,69 @@
+"""What a cluster remembers during a test, for the report of a failure."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import time
+from collections import deque
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable, Generator
+
+    from podwire.emulator.testing.report.observing import Observation
+
+# Older entries are discarded.
+MAX_ENTRIES: Final = 1000
+
+
+def cluster_time() -> float:
+    """Return the Unix time as the cluster of the running event loop sees it."""
+    world = getattr(asyncio.get_running_loop(), "world", None)
+    return time.time() if world is None else float(world.clock.time())
+
+
+class Journal:
+    """The faults that were injected and healed, and the cluster's state at the last exception."""
+
+    def __init__(self) -> None:
+        # The Unix time and the API server's revision at the start of the test.
+        self.started_at = 0.0
+        self.revision = 0
+        # Times and texts, and how many were ever added.
+        self.entries: deque[tuple[float, str]] = deque(maxlen=MAX_ENTRIES)
+        self.added = 0
+        # Only in virtual time, whose components have no log files: the last lines of each.
+        self.logs: dict[str, deque[str]] = {}
+        # Set during a test; it reads the cluster's state, and receives the occasion.
+        self.observe: Callable[[str], Awaitable[Observation]] | None = None
+        self.at_error: Observation | None = None
+        self._error: BaseException | None = None
+
+    def add(self, text: str, at: float | None = None) -> None:
+        """Add a line to the timeline, by default at the current time."""
+        self.entries.append((at or cluster_time(), text))
+        self.added += 1
+
+    @contextlib.contextmanager
+    def fault(self, text: str, began_at: float) -> Generator[None]:
+        """Record a fault that is active during the block."""
+        self.add(f"fault: {text}", began_at)
+        try:
+            yield
+        finally:
+            self.add(f"healed: {text}")
+
+    async def before_cleanup(self, error: BaseException, block: str) -> None:
+        """Read the cluster's state before the innermost block that an exception ends cleans up."""
+        is_failure = isinstance(error, Exception) or type(error).__name__ == "Failed"  # pytest's
+        if self.observe is None or not is_failure or _contains(error, self._error):
+            return
+        self._error = error
+        self.at_error = await self.observe(f"when {type(error).__name__} ended {block}()")
+
+
+def _contains(error: BaseException, earlier: BaseException | None) -> bool:
+    if isinstance(error, BaseExceptionGroup) and error is not earlier:
+        return any(_contains(each, earlier) for each in error.exceptions)
+    return error is earlier

@@ -1,0 +1,152 @@
+"""Marks the start of a test, and composes the sections of its report."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import functools
+import logging
+from collections import deque
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.cluster.client.status import machines_of
+from podwire.emulator.host.control.node import NodeClient
+from podwire.emulator.kube.client.resource import NAMESPACES
+from podwire.emulator.testing.journal import Journal, cluster_time
+from podwire.emulator.testing.report.containers import not_ready
+from podwire.emulator.testing.report.drops import dropped, versions
+from podwire.emulator.testing.report.observing import Observation, observe
+from podwire.emulator.testing.report.timeline import offset, timeline
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Iterator
+
+    from podwire.emulator.testing.cluster import Cluster
+
+MAX_CAUSES: Final = 5
+MAX_EFFECTS: Final = 2
+MAX_LINES: Final = 10
+MAX_LINE_LENGTH: Final = 400
+# Of each component, with --podwire-logs.
+MAX_LOG_LINES: Final = 200
+
+
+async def begin(cluster: Cluster, *, shared: bool = False, logs: bool = False) -> None:
+    """Mark the start of a test: the report covers what follows.  Never raises.
+
+    Only a ``shared`` cluster is contacted, to forget the drops and events of earlier tests.
+    ``logs`` keeps the components' log lines in virtual time.
+    """
+    journal = cluster._journal = Journal()
+    machines = cluster._machines
+    journal.observe = functools.partial(observe, machines, journal)
+    if logs and (world := getattr(asyncio.get_running_loop(), "world", None)) is not None:
+        world.on_log = functools.partial(_keep_line, journal)
+
+    async def clear(address: str) -> None:
+        async with NodeClient(address, machines.transport) as node:
+            await node.drops(clear=True)
+
+    if shared:
+        async with Observation(0).reading("the cluster"), machines.client() as api:
+            journal.revision = int((await api.list(NAMESPACES)).resource_version)
+            await asyncio.gather(*(clear(m["control"]) for m in machines_of(await machines.status())))
+    journal.started_at = cluster_time()
+
+
+def _keep_line(journal: Journal, record: logging.LogRecord) -> None:
+    if record.levelno >= logging.INFO:
+        lines = journal.logs.setdefault(record.name, deque(maxlen=MAX_LOG_LINES))
+        when = offset(cluster_time(), journal.started_at)
+        lines.append(f"{when} {record.levelname} {record.getMessage()}")
+
+
+def describe(cluster: Cluster, *, logs: bool = False) -> dict[str, str]:
+    """Return ``sections`` of a cluster in real time, from synchronous code."""
+    return asyncio.run(sections(cluster, logs=logs))
+
+
+async def sections(cluster: Cluster, *, logs: bool = False) -> dict[str, str]:
+    """Return the non-empty sections by title.  Never raises: the test's failure must be shown."""
+    journal = cluster._journal
+    now = await observe(cluster._machines, journal)
+    seen = [now] if journal.at_error is None else [journal.at_error, now]
+    start = journal.started_at or min((at for at, _ in journal.entries), default=now.at)
+    parts: dict[str, Callable[[], Iterable[str]]] = {
+        "causes": lambda: _causes(seen, start),
+        "pods that are not ready": lambda: _pods(seen),
+        "faults": lambda: _first(now.faults),
+        "dropped packets": lambda: dropped(seen, journal.started_at or start),
+        "container logs": lambda: _container_logs(seen),
+        "timeline": lambda: _timeline(journal, seen, start),
+        "missing from this report": lambda: _first([*dict.fromkeys(now.gaps)]),
+    }
+    found = {}
+    for title, lines in parts.items():
+        async with now.reading(title):
+            found[title] = "\n".join(map(_shortened, lines()))
+    if logs:
+        found |= _component_logs(cluster)
+    return {title: text for title, text in found.items() if text}
+
+
+def _shortened(line: str) -> str:
+    return line if len(line) <= MAX_LINE_LENGTH else f"{line[:MAX_LINE_LENGTH]}…"
+
+
+def _first(lines: list[str]) -> list[str]:
+    more = len(lines) - MAX_LINES
+    return [*lines[:MAX_LINES], f"({more} more omitted)"] if more > 0 else lines
+
+
+def _causes(observations: list[Observation], start: float) -> Iterator[str]:
+    shown: set[str] = set()
+    for seen in observations:
+        findings = [each for each in seen.findings if each.cause not in shown]
+        shown |= {each.cause for each in findings}
+        if findings and len(observations) > 1:
+            yield f"At {offset(seen.at, start)}, {seen.occasion or 'after the test'}:"
+        for number, finding in enumerate(findings[:MAX_CAUSES], 1):
+            yield f"{number}. {finding.cause}"
+            yield from (f"   Effect: {each}" for each in finding.effects[:MAX_EFFECTS])
+            if "podwire heal" not in finding.remedy:  # the test's blocks heal its faults
+                yield f"   Remedy: {finding.remedy}"
+        if len(findings) > MAX_CAUSES:
+            yield f"({len(findings) - MAX_CAUSES} more omitted)"
+
+
+def _pods(observations: list[Observation]) -> list[str]:
+    lines = {
+        line.partition(":")[0]: f"{line} ({seen.occasion})" if seen.occasion else line
+        for seen in observations
+        for line in not_ready(seen.evidence.all("Pod"))
+    }
+    return _first([*lines.values()])
+
+
+def _container_logs(observations: list[Observation]) -> Iterator[str]:
+    containers = {name: runs for seen in observations for name, runs in seen.logs.items() if runs}
+    for name, runs in containers.items():
+        for run, text in runs.items():
+            yield f"{name} ({run}):"
+            yield from (f"  {line}" for line in text.splitlines()[-MAX_LINES:] or ["(no output)"])
+
+
+def _timeline(journal: Journal, observations: list[Observation], start: float) -> list[str]:
+    events = {each["metadata"]["uid"]: each for each in versions(observations, "Event")}
+    omitted, pods = journal.added - len(journal.entries), versions(observations, "Pod")
+    return timeline(journal.entries, omitted, events.values(), pods, start, journal.revision)
+
+
+def _component_logs(cluster: Cluster) -> dict[str, str]:
+    if hasattr(asyncio.get_running_loop(), "world"):
+        kept = sorted(cluster._journal.logs.items())
+        found = {f"log of {name}": "\n".join(lines) for name, lines in kept}
+        return found or {"logs": "No component logged anything during the test."}
+    found = {}
+    with contextlib.suppress(PodwireError, OSError):
+        for path in sorted((cluster.kubeconfig.parent / "logs").glob("*.log")):
+            lines = path.read_text(errors="replace").splitlines()
+            found[f"log of {path.stem}"] = "\n".join(lines[-MAX_LOG_LINES:])
+    return found

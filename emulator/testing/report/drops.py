@@ -1,0 +1,157 @@
+"""Describes dropped packets by the pods, Services and policies of their time (pure)."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final
+
+from podwire.agents import networks
+from podwire.agents.networkpolicy.core.flows import End, Flow
+from podwire.emulator.cluster.diagnosis.core.policies.drops import is_allowed, why_denied
+from podwire.emulator.cluster.diagnosis.core.services.objects import external_addresses, label
+from podwire.emulator.kube.apimachinery.objects import dig, namespace_of
+from podwire.emulator.kube.client.meta import key_of, parse_time
+from podwire.emulator.net.addr import format_ip
+from podwire.emulator.testing.report.timeline import offset
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator, Sequence
+
+    from podwire.agents.networkpolicy.core.flows import Direction
+    from podwire.emulator.cluster.diagnosis.core.evidence import Evidence
+    from podwire.emulator.host.control.node_state import DroppedFlow
+    from podwire.emulator.kube.apimachinery.objects import Object
+    from podwire.emulator.testing.report.observing import Observation
+
+MAX_LINES: Final = 12
+_DIRECTIONS: Final[tuple[Direction, ...]] = ("ingress", "egress")
+
+
+def versions(observations: Sequence[Observation], kind: str) -> Iterator[Object]:
+    """Yield every known version of the objects of a kind, including deleted ones."""
+    for seen in observations:
+        yield from (each.object for each in seen.changes.get(kind, ()))
+        yield from seen.evidence.all(kind)
+
+
+def dropped(observations: Sequence[Observation], start: float) -> list[str]:
+    """Return one line for each conversation and cause; those between pods come first."""
+    # A later observation has the same flows with higher counts, unless their node has restarted.
+    flows = {
+        (node, *(value for name, value in flow.items() if name not in ("packets", "last"))): flow
+        for seen in observations
+        for node, found in seen.drops.items()
+        for flow in found
+        if flow["last"] >= start
+    }
+    past = _Past(observations)
+    merged: dict[tuple[bool, str, str], list[DroppedFlow]] = {}
+    for (node, *_), flow in flows.items():
+        source = past.end(flow["source"], 0, flow["last"])
+        target = past.end(flow["destination"], flow["port"], flow["last"])
+        is_minor = source.pod is None and target.pod is None
+        cause = past.cause(str(node), flow, source, target)
+        merged.setdefault((is_minor, past.path(flow, source, target), cause), []).append(flow)
+    lines = []
+    for key in sorted(merged, key=lambda key: (key[0], -_packets(merged[key]), key))[:MAX_LINES]:
+        first = offset(min(each["first"] for each in merged[key]), start)
+        last = offset(max(each["last"] for each in merged[key]), start)
+        when = first if first == last else f"{first} to {last}"
+        lines.append(f"{_packets(merged[key])} × {key[1]} ({when}): {key[2]}")
+    if len(merged) > MAX_LINES:
+        lines.append(f"({len(merged) - MAX_LINES} more omitted)")
+    return lines
+
+
+def _packets(flows: Iterable[DroppedFlow]) -> int:
+    return sum(each["packets"] for each in flows)
+
+
+def _created(obj: Object) -> float:
+    return parse_time(obj["metadata"].get("creationTimestamp"))
+
+
+def _owner(candidates: Iterable[Object], at: float) -> Object | None:
+    """Return the last version of the newest object that had been created by a time."""
+    return max(
+        (each for each in candidates if _created(each) <= at),
+        key=lambda each: (_created(each), int(each["metadata"]["resourceVersion"])),
+        default=None,
+    )
+
+
+class _Past:
+    def __init__(self, observations: Sequence[Observation]) -> None:
+        self._observations = observations
+        known = [each.evidence for each in observations]
+        self._evidence = next((each for each in reversed(known) if each.objects), known[-1])
+        self._machines = {
+            ip: owner.node
+            for each in known
+            for ip, owner in each.owners.items()
+            if owner.namespace["name"] == "root"
+        }
+        for machine in self._evidence.topology.machines:
+            addresses = (each for nic in machine.interfaces for each in nic.addresses)
+            self._machines |= {format_ip(each.ip): machine.name for each in addresses}
+        self._pods: dict[str, list[Object]] = {}
+        self._services: dict[str, list[Object]] = {}
+        for pod in versions(observations, "Pod"):
+            if (ip := dig(pod, "status", "podIP")) and not pod["spec"].get("hostNetwork"):
+                self._pods.setdefault(ip, []).append(pod)
+        for service in versions(observations, "Service"):
+            for ip in (service["spec"].get("clusterIP", ""), *external_addresses(service)):
+                self._services.setdefault(ip, []).append(service)
+
+    def end(self, ip: str, port: int, at: float) -> End:
+        if pod := _owner(self._pods.get(ip, ()), at):
+            namespace = self._evidence.get("Namespace", namespace_of(pod))
+            return End(label(pod), ip, port, pod, dig(namespace, "metadata", "labels") or {})
+        if service := _owner(self._services.get(ip, ()), at):
+            return End(f"service/{label(service)}", ip, port)
+        return End(self._machines.get(ip, ip), ip, port)
+
+    def path(self, flow: DroppedFlow, source: End, target: End) -> str:
+        if not flow["source"]:
+            return "other packets"
+        ends = [_text(source), _text(target)]
+        if (flow["dialed"], flow["dialed_port"]) != (target.ip, target.port):
+            ends.insert(1, _text(self.end(flow["dialed"], flow["dialed_port"], flow["last"])))
+        return f"{flow['protocol']} {' → '.join(ends)}{', replies' if flow['is_reply'] else ''}"
+
+    def cause(self, node: str, flow: DroppedFlow, source: End, target: End) -> str:
+        detail = flow["detail"].removesuffix(" (podwire heal)")
+        if flow["reason"] == "link_broken" and detail:
+            return detail
+        if flow["reason"] == "no_socket":
+            return "nothing listens on the port"
+        network = self._evidence.network
+        patterns = networks.find(network).policy_drops if network else {}
+        for direction in _DIRECTIONS:
+            if direction in patterns and re.search(patterns[direction], detail):
+                denied = Flow(direction, flow["protocol"], source, target)
+                for evidence in self._policy_states(flow["last"]):
+                    if not is_allowed(denied, evidence):
+                        return why_denied(denied, evidence).cause
+        return f"{flow['reason']} on {node}{f': {detail}' if detail else ''}"
+
+    def _policy_states(self, at: float) -> Iterator[Evidence]:
+        """Yield the cluster with each known set of policies, the most recent first."""
+
+        def having(evidence: Evidence, policies: Iterable[Object]) -> Evidence:
+            existing = [each for each in policies if _created(each) <= at]
+            return replace(evidence, objects={**evidence.objects, "NetworkPolicy": existing})
+
+        for seen in self._observations:
+            if seen.evidence.objects:
+                yield having(seen.evidence, seen.evidence.all("NetworkPolicy"))
+        policies = {key_of(each): each for each in self._evidence.all("NetworkPolicy")}
+        for change in reversed(self._observations[-1].changes.get("NetworkPolicy", ())):
+            policies[key_of(change.object)] = change.object
+            yield having(self._evidence, policies.values())
+
+
+def _text(end: End) -> str:
+    port = f":{end.port}" if end.port else ""
+    return f"{end.name}{port}" if end.name == end.ip else f"{end.name}{port} ({end.ip})"

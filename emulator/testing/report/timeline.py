@@ -1,0 +1,79 @@
+"""Merges a test's faults with the events that matter (pure)."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.cluster.diagnosis.core.services.objects import label
+from podwire.emulator.kube.client.meta import parse_time
+from podwire.emulator.testing.report.containers import exit_of, statuses
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
+
+    from podwire.emulator.kube.apimachinery.objects import Object
+
+# Of each: faults that began or ended, and everything else.
+MAX_FAULTS: Final = 40
+MAX_EVENTS: Final = 20
+# Events of type Normal that are not routine.
+NOTABLE: Final = frozenset(("NodeNotReady", "TaintManagerEviction", "Preempted", "SandboxChanged"))
+
+Entry = tuple[float, str]
+
+
+def offset(at: float, start: float) -> str:
+    """Format a time relative to the test's start."""
+    return f"+{max(0.0, at - start):.1f}s"
+
+
+def timeline(
+    faults: Iterable[Entry],
+    omitted: int,
+    events: Iterable[Object],
+    pods: Iterable[Object],
+    start: float,
+    revision: int,
+) -> list[str]:
+    """Return the lines in order; ``pods`` may have several versions of each pod."""
+    own = [*faults]
+
+    others = sorted({*_events(events, start, revision), *_exits(pods, start)})
+    omitted += max(0, len(own) - MAX_FAULTS) + max(0, len(others) - MAX_EVENTS)
+    kept = own[-MAX_FAULTS:]
+    for at, text in others[-MAX_EVENTS:]:
+        # The API truncates times to seconds, which would put an effect before its fault.
+        causes = [t for t, line in own if at <= t < at + 1 and not line.startswith("healed")]
+        kept.append((max(at, min(causes, default=at)), text))
+    lines = [f"{offset(at, start):>8}  {text}" for at, text in sorted(kept, key=lambda e: e[0])]
+    return [f"({omitted} earlier entries omitted)", *lines] if omitted else lines
+
+
+def _events(events: Iterable[Object], start: float, revision: int) -> Iterator[Entry]:
+    for event in events:
+        if event.get("type") != "Warning" and event.get("reason") not in NOTABLE:
+            continue
+        last = parse_time(event.get("lastTimestamp") or event.get("eventTime"))
+        if last < int(start) or int(event["metadata"]["resourceVersion"]) <= revision:
+            continue
+        first, about = parse_time(event.get("firstTimestamp")) or last, event["involvedObject"]
+        text = f"{about.get('kind', '').lower()}/{label({'metadata': about})}: "
+        text += f"{event.get('reason', '')}: {' '.join(event.get('message', '').split())}"
+        if first >= int(start) and (count := event.get("count") or 1) > 1:
+            text += f" ({count} times until {offset(last, start)})"
+        yield first if first >= int(start) else last, text
+
+
+def _exits(pods: Iterable[Object], start: float) -> Iterator[Entry]:
+    for pod in pods:
+        for each in () if pod["metadata"].get("deletionTimestamp") else statuses(pod):
+            where = f"pod/{label(pod)}: container {each['name']}"
+            for state in ("state", "lastState"):
+                ended = exit_of(each, state, start)
+                if ended and (ended["exitCode"] or state == "lastState"):
+                    text = f"{where} exited with code {ended['exitCode']}"
+                    yield parse_time(ended["finishedAt"]), text
+            running = (each.get("state") or {}).get("running") or {}
+            at = parse_time(running.get("startedAt"))
+            if each.get("restartCount") and at >= int(start):
+                yield at, f"{where} restarted (restart {each['restartCount']})"

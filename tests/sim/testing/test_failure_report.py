@@ -1,0 +1,136 @@
+"""The report of a failed test names what happened, also after the test has cleaned up."""
+
+import asyncio
+import contextlib
+from collections.abc import Awaitable, Callable
+from typing import Any
+
+import aiohttp
+import pytest
+
+import podwire
+from podwire.emulator.testing.report import begin, sections
+
+POLICY = {
+    "apiVersion": "networking.k8s.io/v1",
+    "kind": "NetworkPolicy",
+    "metadata": {"name": "only-the-shop"},
+    "spec": {"podSelector": {"matchLabels": {"app": "prices"}}, "policyTypes": ["Ingress"]},
+}
+
+
+def pod(name: str, script: str) -> dict[str, Any]:
+    container = {"name": "main", "image": "busybox", "command": ["sh", "-c", script]}
+    spec = {"containers": [container], "nodeName": "node-0"}
+    return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}
+
+
+async def prices(_: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    writer.close()
+
+
+def report_of(test: Callable[[podwire.Cluster], Awaitable[None]], **options: Any) -> dict[str, str]:
+    async def main() -> dict[str, str]:
+        async with podwire.Cluster(time="virtual", nodes=2, **options) as cluster:
+            await begin(cluster, logs=True)
+            await test(cluster)
+            return await sections(cluster, logs=True)
+
+    found = podwire.run(main, time="virtual", seed=1)
+    print(*(f"--- {title}\n{text}" for title, text in found.items()), sep="\n")
+    return found
+
+
+async def request_prices(cluster: podwire.Cluster) -> None:
+    async with (
+        cluster.serve(prices, name="prices", port=80, node="node-1"),
+        cluster.session(pod="shop", node="node-0", timeout=aiohttp.ClientTimeout(3)) as http,
+    ):
+        with pytest.raises(TimeoutError):
+            await http.get("http://prices/")
+
+
+@pytest.mark.parametrize("network", ["flannel", "calico", "weave"])
+def test_drops_name_pods_and_policies_that_were_deleted(network: str) -> None:
+    async def test(cluster: podwire.Cluster) -> None:
+        await cluster.apply(POLICY)
+        await request_prices(cluster)
+        await cluster.delete("networkpolicy/only-the-shop")
+        await asyncio.sleep(60)
+
+    found = report_of(test, network=network)
+    [line] = found["dropped packets"].splitlines()
+    assert "× tcp shop (" in line
+    assert "→ prices:80 (" in line
+    assert "only-the-shop isolates prices" in line
+    assert "timeline" not in found
+
+
+def test_a_healed_fault_is_a_cause_and_is_in_the_timeline() -> None:
+    async def test(cluster: podwire.Cluster) -> None:
+        with contextlib.suppress(TimeoutError):
+            async with (
+                cluster.serve(prices, name="prices", port=80, node="node-1"),
+                cluster.session(pod="shop", node="node-0") as http,
+            ):
+                address = (await cluster.get("service/prices"))["spec"]["clusterIP"]
+                await asyncio.sleep(10)
+                async with cluster.cut("node-0", "node-1"), asyncio.timeout(5):
+                    await http.get(f"http://{address}/")
+
+    found = report_of(test)
+    assert "when TimeoutError ended cut()" in found["causes"]
+    assert "node-0" in found["causes"]
+    assert "→ service/prices:80 (" in found["dropped packets"]
+    began, healed = (line.split(maxsplit=1) for line in found["timeline"].splitlines())
+    assert began[1] == "fault: node-0 ↔ node-1 is cut"
+    assert healed[1] == "healed: node-0 ↔ node-1 is cut"
+    assert 10 <= float(began[0][:-1]) < 15
+    assert float(healed[0][:-1]) - float(began[0][:-1]) == pytest.approx(5, abs=0.3)
+
+
+def test_logs_and_restarts_of_crashing_containers() -> None:
+    async def test(cluster: podwire.Cluster) -> None:
+        await cluster.apply(pod("loop", "seq 30; echo no database; exit 3"))
+        await cluster.apply(pod("slow", "echo started; sleep 20; echo out of memory; exit 4"))
+        await asyncio.sleep(25)
+
+    found = report_of(test)
+    logs = found["container logs"]
+    assert "  30\n  no database" in logs
+    assert "\n  20\n" not in logs
+    assert "(previous run, exit code 4):\n  started\n  out of memory\n" in logs
+    assert "pod/slow: container main restarted (restart 1)" in found["timeline"]
+    assert "pod/loop: BackOff" in found["timeline"]
+    assert "Pulled" not in found["timeline"]
+
+
+def test_a_report_without_a_node_or_the_control_plane() -> None:
+    async def main() -> None:
+        async with podwire.Cluster(time="virtual", nodes=2) as cluster:
+            await begin(cluster, logs=True)
+            async with cluster.poweroff("node-1"):
+                await asyncio.sleep(70)
+                assert "node/node-1: NodeNotReady" in (await sections(cluster))["timeline"]
+                async with cluster.hang("controlplane"):
+                    found = await sections(cluster, logs=True)
+        assert "node-1 is powered off" in found["causes"]
+        assert "fault: controlplane hangs" in found["timeline"]
+        assert "pods and events" in found["missing from this report"]
+        assert any(title.startswith("log of ") for title in found)
+        assert "missing from this report" in await sections(cluster)
+
+    podwire.run(main, time="virtual", seed=1)
+
+
+def test_a_shared_cluster_forgets_earlier_tests() -> None:
+    async def test(cluster: podwire.Cluster) -> None:
+        await cluster.apply([POLICY, pod("loop", "exit 3")])
+        await request_prices(cluster)
+        await cluster.delete("pod/loop")
+        async with cluster.cut("node-0"):
+            assert {"dropped packets", "timeline"} <= {*await sections(cluster)}
+        await cluster.delete("networkpolicy/only-the-shop")
+        await begin(cluster, shared=True)
+
+    assert [*report_of(test)] == ["logs"]
