@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Any, Final
 import pytest
 
 if TYPE_CHECKING:
-    from collections.abc import Generator, Sequence
+    from collections.abc import Callable, Generator, Mapping, Sequence
 
     from podwire import Cluster
     from podwire.emulator.testing.cleaning import Snapshot
@@ -44,6 +44,8 @@ class _State:
 
     cluster: Cluster | None = None
     failed = False
+    # The report that pytest has not received yet, by title.
+    sections: Mapping[str, str] = {}
     packets: Sequence[object] = ()
     next_item: pytest.Item | None = None
     pool: ClusterPool | None = None
@@ -153,6 +155,7 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 def pytest_fixture_setup(fixturedef: Any, request: pytest.FixtureRequest) -> Generator[None]:
     """Defer the fixtures that must run on the simulated event loop."""
     virtual = _state(request.node).virtual if fixturedef.scope == "function" else None
+    _observe_teardown(request)
     with virtual.fixtures.intercept(fixturedef, request) if virtual else contextlib.nullcontext():
         yield
 
@@ -283,7 +286,7 @@ def podwire_shared(
 
     cluster, snapshot = _podwire_for_all
     _state(request.node).cluster = cluster
-    with _recorded(request, cluster):
+    with _recorded(request, cluster, shared=True):
         yield cluster
     asyncio.run(snapshot.restore(cluster.name))
 
@@ -315,7 +318,12 @@ def _running(request: pytest.FixtureRequest, settings: dict[str, Any]) -> Genera
 
 
 @contextlib.contextmanager
-def _recorded(request: pytest.FixtureRequest, cluster: Cluster) -> Generator[None]:
+def _recorded(
+    request: pytest.FixtureRequest, cluster: Cluster, *, shared: bool = False
+) -> Generator[None]:
+    from podwire.emulator.testing.report import mark_start
+
+    mark_start(cluster, shared=shared)
     folder = request.config.getoption("--podwire-capture")
     if not folder:
         yield
@@ -343,22 +351,50 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any, None]:
     state = _state(item)
     if outcome.excinfo is not None:
         return
-    cluster, report = state.cluster, outcome.get_result()
+    report = outcome.get_result()
     if state.virtual is not None and report.failed and report.when == "call":
         sections = state.virtual.sections.items()
         report.sections += [(f"podwire: {title}", text) for title, text in sections]
-    if cluster is not None and report.failed and report.when == "call":
-        from podwire.emulator.testing.report import describe
+    if report.failed:
+        if report.when != "teardown":
+            _describe(item)
+        report.sections += [(f"podwire: {title}", text) for title, text in state.sections.items()]
+        state.sections = {}
 
-        state.failed = True
-        with_logs = item.config.getoption("--podwire-logs")
-        for title, text in describe(cluster, logs=with_logs).items():
-            report.sections.append((f"podwire: {title}", text))
-        if state.packets:
-            text = "\n".join(map(str, state.packets))
-            report.sections.append(("podwire: packet captures for Wireshark and tcpdump", text))
-        if item.config.getoption("--podwire-keep"):
-            text = (
-                f'eval "$(podwire env --name {cluster.name})"\npodwire down --name {cluster.name}'
-            )
-            report.sections.append(("podwire: the cluster is still running", text))
+
+def _observe_teardown(request: Any) -> None:
+    """Describe the cluster when the teardown of a fixture fails: pytest reports that too late."""
+    item = request.node
+    if not _FIXTURES.isdisjoint(getattr(item, "fixturenames", ())):
+        add = request.addfinalizer
+        request.addfinalizer = lambda finalizer: add(functools.partial(_finalize, item, finalizer))
+
+
+def _finalize(item: pytest.Item, finalizer: Callable[[], object]) -> None:
+    __tracebackhide__ = True
+    try:
+        finalizer()
+    except (Exception, pytest.fail.Exception):
+        _describe(item)
+        raise
+
+
+def _describe(item: pytest.Item) -> None:
+    """Prepare the report of a test's first failure, if its cluster runs in real time."""
+    state = _state(item)
+    if state.cluster is None or state.failed:
+        return
+    from podwire.emulator.testing.report import CAPTURES, describe
+
+    state.failed, name = True, state.cluster.name
+    state.sections = sections = describe(
+        state.cluster, logs=item.config.getoption("--podwire-logs")
+    )
+    if state.packets:
+        sections[CAPTURES] = "\n".join(map(str, state.packets))
+    if item.config.getoption("--podwire-keep") and state.has_own_cluster:
+        text = f'eval "$(podwire env --name {name})"\npodwire down --name {name}'
+        sections["the cluster is still running"] = text
+    elif item.config.getoption("--podwire-keep"):
+        text = "Other tests use the shared cluster, so only podwire_cluster can be kept."
+        sections["--podwire-keep has no effect"] = text

@@ -29,7 +29,12 @@ if TYPE_CHECKING:
     from podwire.agents.node.services import Services
     from podwire.agents.node.uplink import Uplink
     from podwire.emulator.host.control.node_messages import NodeStatus
-    from podwire.emulator.host.control.node_state import Conversation, DroppedFlow, NodeState, Session
+    from podwire.emulator.host.control.node_state import (
+        Conversation,
+        DroppedFlow,
+        NodeState,
+        Session,
+    )
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.host.sockets.control import Call
     from podwire.emulator.net.stack.kernel import Kernel

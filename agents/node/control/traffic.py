@@ -159,7 +159,11 @@ def dropped_conversation(kernel: Kernel, carrier: object) -> tuple[tuple[int, ..
         packet = None
     if packet is not None and packet.proto == IPIP:
         packet = _parsed(packet.data[packet.header_len :])
-    elif packet is not None and packet.proto == UDP and packet.dport in dict(kernel.root.vteps.keys()):
+    elif (
+        packet is not None
+        and packet.proto == UDP
+        and packet.dport in dict(kernel.root.vteps.keys())
+    ):
         packet = _parsed(packet.data[packet.header_len + udp.HEADER_LEN + VXLAN_PREFIX :])
     if packet is None or (found := tuple_of(packet)) is None:
         return (), count

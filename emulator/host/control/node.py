@@ -27,7 +27,12 @@ if TYPE_CHECKING:
         RequestOutcome,
         Step,
     )
-    from podwire.emulator.host.control.node_state import Conversation, DroppedFlow, NodeState, Session
+    from podwire.emulator.host.control.node_state import (
+        Conversation,
+        DroppedFlow,
+        NodeState,
+        Session,
+    )
 
 
 class OutdatedNodeError(UsageError):

@@ -11,6 +11,7 @@ import pytest
 
 from podwire.emulator.testing.plugin.fixtures import DeferredFixtures, check_scopes
 from podwire.emulator.testing.plugin.marker import WHERE
+from podwire.emulator.testing.plugin.reporting import Reporter
 from podwire.emulator.testing.simulation.simulation import Simulation
 
 if TYPE_CHECKING:
@@ -104,18 +105,19 @@ class VirtualTest:
     ) -> None:
         __tracebackhide__ = True
         self.sections = {}
-        async with contextlib.AsyncExitStack() as stack:
+        reporter = Reporter(self.item, self.cluster, describe=describe)
+        async with reporter.observing():
             try:
-                await self.fixtures.set_up(stack)
-                await self._function(*args, **self.fixtures.resolve(arguments))
+                async with contextlib.AsyncExitStack() as stack:
+                    try:
+                        await self.fixtures.set_up(stack)
+                        await self._function(*args, **self.fixtures.resolve(arguments))
+                    except (Exception, pytest.fail.Exception):
+                        await reporter.describe()  # before the fixtures clean up
+                        raise
             except (Exception, pytest.fail.Exception):
-                if describe and self.cluster is not None:
-                    self.sections = await self._describe(self.cluster)
+                self.sections = await reporter.describe()
                 raise
-
-    async def _describe(self, cluster: Cluster) -> dict[str, str]:
-        """Return the sections of the failure report, while the cluster still runs."""
-        return {}
 
 
 def _async_function(test: Any) -> Any:

@@ -1,5 +1,11 @@
 """The report of a failed test: what happened in its cluster, and why."""
 
-from podwire.emulator.testing.report.collecting import begin, describe, sections
+from podwire.emulator.testing.report.collecting import (
+    CAPTURES,
+    begin,
+    describe,
+    mark_start,
+    sections,
+)
 
-__all__ = ["begin", "describe", "sections"]
+__all__ = ["CAPTURES", "begin", "describe", "mark_start", "sections"]

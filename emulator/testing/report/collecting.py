@@ -7,7 +7,8 @@ import contextlib
 import functools
 import logging
 from collections import deque
-from typing import TYPE_CHECKING, Final
+from concurrent.futures import ThreadPoolExecutor
+from typing import TYPE_CHECKING, Final, TypeVar
 
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.client.status import machines_of
@@ -20,10 +21,13 @@ from podwire.emulator.testing.report.observing import Observation, observe
 from podwire.emulator.testing.report.timeline import offset, timeline
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator
+    from collections.abc import Callable, Coroutine, Iterable, Iterator
 
     from podwire.emulator.testing.cluster import Cluster
 
+T = TypeVar("T")
+
+CAPTURES: Final = "packet captures for Wireshark and tcpdump"
 MAX_CAUSES: Final = 5
 MAX_EFFECTS: Final = 2
 MAX_LINES: Final = 10
@@ -51,7 +55,9 @@ async def begin(cluster: Cluster, *, shared: bool = False, logs: bool = False) -
     if shared:
         async with Observation(0).reading("the cluster"), machines.client() as api:
             journal.revision = int((await api.list(NAMESPACES)).resource_version)
-            await asyncio.gather(*(clear(m["control"]) for m in machines_of(await machines.status())))
+            await asyncio.gather(
+                *(clear(m["control"]) for m in machines_of(await machines.status()))
+            )
     journal.started_at = cluster_time()
 
 
@@ -64,7 +70,18 @@ def _keep_line(journal: Journal, record: logging.LogRecord) -> None:
 
 def describe(cluster: Cluster, *, logs: bool = False) -> dict[str, str]:
     """Return ``sections`` of a cluster in real time, from synchronous code."""
-    return asyncio.run(sections(cluster, logs=logs))
+    return _run_in_thread(sections(cluster, logs=logs))
+
+
+def mark_start(cluster: Cluster, *, shared: bool) -> None:
+    """Call ``begin`` for a cluster in real time, from synchronous code."""
+    _run_in_thread(begin(cluster, shared=shared))
+
+
+def _run_in_thread(work: Coroutine[object, None, T]) -> T:
+    """Run a coroutine without replacing the event loop of this thread, which plugins may own."""
+    with ThreadPoolExecutor(1) as pool:
+        return pool.submit(asyncio.run, work).result()
 
 
 async def sections(cluster: Cluster, *, logs: bool = False) -> dict[str, str]:
@@ -79,7 +96,7 @@ async def sections(cluster: Cluster, *, logs: bool = False) -> dict[str, str]:
         "faults": lambda: _first(now.faults),
         "dropped packets": lambda: dropped(seen, journal.started_at or start),
         "container logs": lambda: _container_logs(seen),
-        "timeline": lambda: _timeline(journal, seen, start),
+        "recent events and fault timeline": lambda: _timeline(journal, seen, start),
         "missing from this report": lambda: _first([*dict.fromkeys(now.gaps)]),
     }
     found = {}

@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from podwire.emulator.testing.report.observing import Observation
 
 MAX_LINES: Final = 12
+STARTUP_S: Final = 5.0
 _DIRECTIONS: Final[tuple[Direction, ...]] = ("ingress", "egress")
 
 
@@ -50,7 +51,9 @@ def dropped(observations: Sequence[Observation], start: float) -> list[str]:
     for (node, *_), flow in flows.items():
         source = past.end(flow["source"], 0, flow["last"])
         target = past.end(flow["destination"], flow["port"], flow["last"])
-        is_minor = source.pod is None and target.pod is None
+        is_minor = all(each.namespace in ("", "kube-system") for each in (source, target))
+        if is_minor and _is_routine(flow, source, target):
+            continue
         cause = past.cause(str(node), flow, source, target)
         merged.setdefault((is_minor, past.path(flow, source, target), cause), []).append(flow)
     lines = []
@@ -62,6 +65,12 @@ def dropped(observations: Sequence[Observation], start: float) -> list[str]:
     if len(merged) > MAX_LINES:
         lines.append(f"({len(merged) - MAX_LINES} more omitted)")
     return lines
+
+
+def _is_routine(flow: DroppedFlow, *ends: End) -> bool:
+    """Whether a system component lost the packets only because it was starting."""
+    is_starting = any(each.pod and flow["last"] < _created(each.pod) + STARTUP_S for each in ends)
+    return flow["reason"] == "no_socket" or (is_starting and flow["reason"] != "link_broken")
 
 
 def _packets(flows: Iterable[DroppedFlow]) -> int:
@@ -114,11 +123,25 @@ class _Past:
 
     def path(self, flow: DroppedFlow, source: End, target: End) -> str:
         if not flow["source"]:
-            return "other packets"
+            return "packets without IP addresses, such as ARP"
         ends = [_text(source), _text(target)]
         if (flow["dialed"], flow["dialed_port"]) != (target.ip, target.port):
             ends.insert(1, _text(self.end(flow["dialed"], flow["dialed_port"], flow["last"])))
+        elif service := self._service_of(target, flow["last"]):
+            ends[1] += f" of service/{label(service)}"  # only the client's node sees its address
         return f"{flow['protocol']} {' → '.join(ends)}{', replies' if flow['is_reply'] else ''}"
+
+    def _service_of(self, end: End, at: float) -> Object | None:
+        def selects(service: Object) -> bool:
+            spec = service["spec"]
+            return (
+                namespace_of(service) == end.namespace
+                and bool(spec.get("selector"))
+                and spec["selector"].items() <= end.labels.items()
+                and any(each.get("targetPort") == end.port for each in spec.get("ports") or ())
+            )
+
+        return _owner(filter(selects, versions(self._observations, "Service")), at)
 
     def cause(self, node: str, flow: DroppedFlow, source: End, target: End) -> str:
         detail = flow["detail"].removesuffix(" (podwire heal)")

@@ -58,7 +58,7 @@ class Observation:
         try:
             async with asyncio.timeout(timeout_s):
                 yield
-        except Exception as error:  # noqa: BLE001
+        except Exception as error:
             silent = isinstance(error, TimeoutError) and f"no response within {timeout_s:g} s"
             self.gaps.append(f"{what}: {silent or str(error) or type(error).__name__}")
 
@@ -114,7 +114,10 @@ async def _faults(seen: Observation, machines: Machines, api: RestClient) -> Non
 
 
 async def _drops(seen: Observation, machines: Machines, name: str, address: str) -> None:
-    async with seen.reading(f"the drops of {name}"), NodeClient(address, machines.transport) as node:
+    async with (
+        seen.reading(f"the drops of {name}"),
+        NodeClient(address, machines.transport) as node,
+    ):
         seen.drops[name] = await node.drops()
         seen.faults += [f"{name}: {each}" for each in (await node.status())["faults"]]
 

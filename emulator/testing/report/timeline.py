@@ -43,8 +43,8 @@ def timeline(
     kept = own[-MAX_FAULTS:]
     for at, text in others[-MAX_EVENTS:]:
         # The API truncates times to seconds, which would put an effect before its fault.
-        causes = [t for t, line in own if at <= t < at + 1 and not line.startswith("healed")]
-        kept.append((max(at, min(causes, default=at)), text))
+        causes = [t for t, _ in own if at <= t < at + 1] or [at]
+        kept.append((max(causes) if " restarted " in text else min(causes), text))
     lines = [f"{offset(at, start):>8}  {text}" for at, text in sorted(kept, key=lambda e: e[0])]
     return [f"({omitted} earlier entries omitted)", *lines] if omitted else lines
 

@@ -159,3 +159,60 @@ def test_a_failed_tests_report_shows_its_cluster(tmp_path: Path) -> None:
     down = (sys.executable, "-m", "podwire", "down", "--name", found[1])
     ended = subprocess.run(down, env=env, capture_output=True, text=True, check=True)
     assert ended.stdout == f"cluster '{found[1]}' is down\n"
+
+
+def test_reports_cover_fixtures_and_only_their_own_test(tmp_path: Path) -> None:
+    source = """
+        import asyncio
+        import pytest
+
+        async def degrade(cluster, size):
+            async with cluster.mtu("node-0", size):
+                await cluster.exec("node-0", "ping", "-c1", "172.17.4.1")
+
+        @pytest.fixture(scope="session")
+        def podwire_settings():
+            return {"nodes": 1, "dns": False}
+
+        @pytest.fixture
+        def bad_setup(podwire_shared):
+            asyncio.run(degrade(podwire_shared, 1302))
+            raise RuntimeError
+
+        @pytest.fixture
+        def bad_teardown(podwire_shared):
+            yield
+            asyncio.run(degrade(podwire_shared, 1303))
+            raise RuntimeError
+
+        @pytest.fixture
+        async def bad_virtual(podwire_cluster):
+            yield
+            await degrade(podwire_cluster, 1304)
+            raise RuntimeError
+
+        async def test_passes(podwire_shared):
+            await degrade(podwire_shared, 1301)
+
+        def test_setup(bad_setup):
+            pass
+
+        def test_teardown(bad_teardown):
+            pass
+
+        @pytest.mark.podwire(time="virtual", nodes=1, dns=False)
+        async def test_virtual(bad_virtual):
+            pass
+    """
+    options = ("--podwire-keep", "--podwire-capture=packets")
+    _, out = run_pytest(tmp_path, {"test_it.py": source}, *options)
+    assert re.findall(r"fault: eth0 of node-0 has the MTU (\d+)", out) == ["1302", "1303", "1304"]
+    assert out.count("podwire: --podwire-keep has no effect") == 3
+    files = sorted((tmp_path / "packets").iterdir())
+    assert [each.name.split("-")[1] for each in files] == [
+        "test_setup",
+        "test_teardown",
+        "test_virtual",
+    ]
+    blocks = pcapng.parse_blocks(files[-1].read_bytes())
+    assert any(block.type == pcapng.ENHANCED_PACKET for block in blocks)

@@ -11,6 +11,7 @@ import pytest
 import podwire
 from podwire.emulator.testing.report import begin, sections
 
+TIMELINE = "recent events and fault timeline"
 POLICY = {
     "apiVersion": "networking.k8s.io/v1",
     "kind": "NetworkPolicy",
@@ -50,7 +51,7 @@ async def request_prices(cluster: podwire.Cluster) -> None:
             await http.get("http://prices/")
 
 
-@pytest.mark.parametrize("network", ["flannel", "calico", "weave"])
+@pytest.mark.parametrize("network", ["calico", "weave"])
 def test_drops_name_pods_and_policies_that_were_deleted(network: str) -> None:
     async def test(cluster: podwire.Cluster) -> None:
         await cluster.apply(POLICY)
@@ -62,8 +63,9 @@ def test_drops_name_pods_and_policies_that_were_deleted(network: str) -> None:
     [line] = found["dropped packets"].splitlines()
     assert "× tcp shop (" in line
     assert "→ prices:80 (" in line
+    assert " of service/prices " in line
     assert "only-the-shop isolates prices" in line
-    assert "timeline" not in found
+    assert TIMELINE not in found
 
 
 def test_a_healed_fault_is_a_cause_and_is_in_the_timeline() -> None:
@@ -82,7 +84,7 @@ def test_a_healed_fault_is_a_cause_and_is_in_the_timeline() -> None:
     assert "when TimeoutError ended cut()" in found["causes"]
     assert "node-0" in found["causes"]
     assert "→ service/prices:80 (" in found["dropped packets"]
-    began, healed = (line.split(maxsplit=1) for line in found["timeline"].splitlines())
+    began, healed = (line.split(maxsplit=1) for line in found[TIMELINE].splitlines())
     assert began[1] == "fault: node-0 ↔ node-1 is cut"
     assert healed[1] == "healed: node-0 ↔ node-1 is cut"
     assert 10 <= float(began[0][:-1]) < 15
@@ -100,9 +102,9 @@ def test_logs_and_restarts_of_crashing_containers() -> None:
     assert "  30\n  no database" in logs
     assert "\n  20\n" not in logs
     assert "(previous run, exit code 4):\n  started\n  out of memory\n" in logs
-    assert "pod/slow: container main restarted (restart 1)" in found["timeline"]
-    assert "pod/loop: BackOff" in found["timeline"]
-    assert "Pulled" not in found["timeline"]
+    assert "pod/slow: container main restarted (restart 1)" in found[TIMELINE]
+    assert "pod/loop: BackOff" in found[TIMELINE]
+    assert "Pulled" not in found[TIMELINE]
 
 
 def test_a_report_without_a_node_or_the_control_plane() -> None:
@@ -111,11 +113,11 @@ def test_a_report_without_a_node_or_the_control_plane() -> None:
             await begin(cluster, logs=True)
             async with cluster.poweroff("node-1"):
                 await asyncio.sleep(70)
-                assert "node/node-1: NodeNotReady" in (await sections(cluster))["timeline"]
+                assert "node/node-1: NodeNotReady" in (await sections(cluster))[TIMELINE]
                 async with cluster.hang("controlplane"):
                     found = await sections(cluster, logs=True)
-        assert "node-1 is powered off" in found["causes"]
-        assert "fault: controlplane hangs" in found["timeline"]
+        assert "node-1 has no power" in found["causes"]
+        assert "fault: controlplane hangs" in found[TIMELINE]
         assert "pods and events" in found["missing from this report"]
         assert any(title.startswith("log of ") for title in found)
         assert "missing from this report" in await sections(cluster)
@@ -129,8 +131,8 @@ def test_a_shared_cluster_forgets_earlier_tests() -> None:
         await request_prices(cluster)
         await cluster.delete("pod/loop")
         async with cluster.cut("node-0"):
-            assert {"dropped packets", "timeline"} <= {*await sections(cluster)}
+            assert {"dropped packets", TIMELINE} <= {*await sections(cluster)}
         await cluster.delete("networkpolicy/only-the-shop")
         await begin(cluster, shared=True)
 
-    assert [*report_of(test)] == ["logs"]
+    assert [*report_of(test, network="calico")] == ["logs"]

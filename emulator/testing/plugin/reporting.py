@@ -1,0 +1,61 @@
+"""Applies the ``--podwire-*`` options to a test in virtual time, and keeps its report."""
+
+from __future__ import annotations
+
+import contextlib
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.testing import report
+from podwire.emulator.testing.recording import recorded
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator
+    from pathlib import Path
+
+    import pytest
+
+    from podwire.emulator.testing.cluster import Cluster
+
+NOT_KEPT: Final = (
+    "A cluster in virtual time exists only inside the test's process, so it cannot be kept. "
+    "The same seed repeats the run; use --podwire-logs or --podwire-capture to see more of it."
+)
+
+
+class Reporter:
+    """Observes one run of a test."""
+
+    def __init__(self, item: pytest.Item, cluster: Cluster | None, *, describe: bool) -> None:
+        """Without ``describe``, nothing is captured and ``sections`` stays empty."""
+        self._item, self._cluster, self._describes = item, cluster, describe
+        self._has_logs = bool(item.config.getoption("--podwire-logs"))
+        self._files: list[Path] = []
+        self.sections: dict[str, str] = {}
+
+    @contextlib.asynccontextmanager
+    async def observing(self) -> AsyncGenerator[None]:
+        """Begin the report and the captures; those of a run without a failure are deleted."""
+        async with contextlib.AsyncExitStack() as stack:
+            if self._cluster is not None:
+                # Also without ``describe``: a described run must be the same as any other.
+                await report.begin(self._cluster, logs=self._has_logs)
+                if self._describes and (folder := self._item.config.getoption("--podwire-capture")):
+                    stack.callback(self._delete_unless_failed)
+                    recording = recorded(self._cluster, folder, self._item.nodeid)
+                    self._files = await stack.enter_async_context(recording)
+            yield
+
+    def _delete_unless_failed(self) -> None:
+        for file in () if self.sections else self._files:
+            file.unlink(missing_ok=True)
+
+    async def describe(self) -> dict[str, str]:
+        """Return the report of the run's first failure."""
+        if self._cluster is None or not self._describes or self.sections:
+            return self.sections
+        self.sections = await report.sections(self._cluster, logs=self._has_logs)
+        if self._files:
+            self.sections[report.CAPTURES] = "\n".join(map(str, self._files))
+        if self._item.config.getoption("--podwire-keep"):
+            self.sections["--podwire-keep has no effect"] = NOT_KEPT
+        return self.sections
