@@ -155,15 +155,12 @@ def dropped_conversation(kernel: Kernel, carrier: object) -> tuple[tuple[int, ..
     reply.  It is empty for anything but an IP packet.
     """
     packet, count = _packet_of(carrier)
+    vxlan_ports = {port for port, _ in kernel.root.vteps}
     if isinstance(carrier, Skb) and carrier.ethertype != ETHERTYPE_IPV4:
         packet = None
     if packet is not None and packet.proto == IPIP:
         packet = _parsed(packet.data[packet.header_len :])
-    elif (
-        packet is not None
-        and packet.proto == UDP
-        and packet.dport in dict(kernel.root.vteps.keys())
-    ):
+    elif packet is not None and packet.proto == UDP and packet.dport in vxlan_ports:
         packet = _parsed(packet.data[packet.header_len + udp.HEADER_LEN + VXLAN_PREFIX :])
     if packet is None or (found := tuple_of(packet)) is None:
         return (), count
