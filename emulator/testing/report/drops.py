@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents import networks
 from podwire.agents.networkpolicy.core.flows import End, Flow
@@ -16,7 +16,7 @@ from podwire.emulator.net.addr import format_ip
 from podwire.emulator.testing.report.timeline import offset
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
+    from collections.abc import Iterable, Iterator, Mapping, Sequence
 
     from podwire.agents.networkpolicy.core.flows import Direction
     from podwire.emulator.cluster.diagnosis.core.evidence import Evidence
@@ -77,7 +77,7 @@ def _packets(flows: Iterable[DroppedFlow]) -> int:
     return sum(each["packets"] for each in flows)
 
 
-def _created(obj: Object) -> float:
+def _created(obj: Mapping[str, Any]) -> float:
     return parse_time(obj["metadata"].get("creationTimestamp"))
 
 
