@@ -60,7 +60,14 @@ if TYPE_CHECKING:
     from podwire.emulator.testing.observed import CapturedPacket, Completed, Hop, Trace
     from podwire.emulator.testing.run import run
     from podwire.emulator.testing.schedule import Timetable
-    from podwire.emulator.testing.serving.programs import AsgiApp, Message, Program, StreamHandler
+    from podwire.emulator.testing.serving.instance import current_pod
+    from podwire.emulator.testing.serving.programs import (
+        AsgiApp,
+        Message,
+        Program,
+        StreamHandler,
+        WsgiApp,
+    )
     from podwire.emulator.testing.sync import Response, SyncCluster
 
 __all__ = [
@@ -114,6 +121,8 @@ __all__ = [
     "Topology",
     "Trace",
     "UsageError",
+    "WsgiApp",
+    "current_pod",
     "run",
 ]
 
@@ -139,7 +148,8 @@ _SOURCES = {
     "emulator.testing.observed": "CapturedPacket Completed Hop Trace",
     "emulator.testing.run": "run",
     "emulator.testing.schedule": "Timetable",
-    "emulator.testing.serving.programs": "AsgiApp Message Program StreamHandler",
+    "emulator.testing.serving.instance": "current_pod",
+    "emulator.testing.serving.programs": "AsgiApp Message Program StreamHandler WsgiApp",
     "emulator.testing.sync": "Response SyncCluster",
 }
 

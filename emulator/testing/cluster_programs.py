@@ -23,9 +23,10 @@ from podwire.emulator.testing.blocks import block
 from podwire.emulator.testing.cluster_objects import TIMEOUT_S, ClusterObjects
 from podwire.emulator.testing.serving.dialing.hooks import intercepting
 from podwire.emulator.testing.serving.host_access import open_forwarder
-from podwire.emulator.testing.serving.instance import Instance
 from podwire.emulator.testing.serving.joined import joined, until_listening
-from podwire.emulator.testing.serving.programs import serving
+from podwire.emulator.testing.serving.programs import check_program
+from podwire.emulator.testing.serving.replica import Replica
+from podwire.emulator.testing.serving.replicas import pod_names, running, served_pod
 from podwire.emulator.testing.watching import time_limit, until_served
 
 if TYPE_CHECKING:
@@ -42,6 +43,7 @@ if TYPE_CHECKING:
 
 DNS_NAMESPACE: Final = "kube-system"
 DNS_SERVICE: Final = "kube-dns"
+RUNNING: Final = "jsonpath={.status.phase}=Running"
 
 
 class ClusterPrograms(ClusterObjects):
@@ -58,25 +60,52 @@ class ClusterPrograms(ClusterObjects):
         node: str = "",
         namespace: str = "default",
         tls: ssl.SSLContext | None = None,
+        replicas: int | None = None,
     ) -> AsyncGenerator[None]:
         """Serve a Python application as a pod behind a Service during an ``async with`` block.
 
-        ``program`` is an aiohttp application, an ASGI application, or ``async def handler(reader,
-        writer)``, and runs in this process.  ``name`` names both the pod and the Service in
-        ``namespace``, and ``port`` is the Service's port.  The Service is created unless it exists.
-        ``node`` pins the pod to a node; by default the scheduler chooses.  ``tls`` is a server-side
-        ``ssl.SSLContext``, which webhooks and extension API servers need.
+        ``program`` is an aiohttp, ASGI or WSGI application, ``async def handler(reader, writer)``,
+        or a function without arguments that creates one of these for each replica and each restart.
+        It runs in this process, and stops, freezes and restarts with its pod.
 
-        The block starts when all nodes can reach the application.  Raises ``UsageError`` for an
-        unsupported ``program``, ``ApiError`` if the pod already exists, and ``TimeoutError`` if the
-        pod is not reachable within 30 seconds.
+        ``name`` names both the pod and the Service in ``namespace``, and ``port`` is the Service's
+        port.  The Service is created unless it exists.  With ``replicas``, the pods are ``NAME-0``,
+        ``NAME-1`` and so on, spread over the nodes.  ``node`` pins the pods to a node; by default
+        the scheduler chooses.  ``tls`` is a server-side ``ssl.SSLContext``, which webhooks and
+        extension API servers need.
+
+        The block starts when all nodes can reach the application.  Raises the error of a failed
+        startup, ``UsageError`` for an unsupported ``program``, ``ApiError`` if a pod already
+        exists, and ``TimeoutError`` if a pod is not reachable within 30 seconds.
         """
-        async with self._behind_service(name, port, node, namespace) as listening:
-            instance = Instance(namespace, name, self.network(name, namespace=namespace))
-            with intercepting(self._api.client.config.server):
-                async with serving(program, instance, listening, tls):
-                    await self._until_served(name, namespace)
-                    yield
+        pods, machines = pod_names(name, replicas), self._machines
+        check_program(program, len(pods))
+        async with contextlib.AsyncExitStack() as stack:
+            service = await self._find(SERVICES, namespace, name)
+            if service is None:
+                new = service_for(name, namespace, port)
+                service = await self._api.client.create(SERVICES, new)
+                stack.push_async_callback(self._remove, SERVICES, namespace, name)
+            labels = service["spec"].get("selector") or {LABEL: name}
+            listening, node = (target_port(service, port), tls), await self._prepare_pod(node)
+            for pod in pods:
+                new = served_pod(pod, namespace, labels, node, spread=len(pods) > 1)
+                async with advised(self._api, namespace):
+                    await self._api.client.create(PODS, new)
+                stack.push_async_callback(self._remove, PODS, namespace, pod)
+            served, addresses = [], []
+            for pod in pods:
+                found = await self.wait(f"pod/{pod}", RUNNING, namespace=namespace)
+                assert found is not None
+                addresses.append(found["status"]["podIP"])
+                control = machines.machine(found["spec"]["nodeName"])["control"], machines.transport
+                network = self.network(pod, namespace=namespace)
+                served.append(Replica(program, (namespace, pod), network, control, listening))
+            stack.enter_context(intercepting(self._api.client.config.server))
+            await stack.enter_async_context(running(served))
+            for pod, address in zip(pods, addresses, strict=True):
+                await self._until_forwarded(name, namespace, pod, address)
+            yield
 
     @contextlib.asynccontextmanager
     async def run(
@@ -131,9 +160,13 @@ class ClusterPrograms(ClusterObjects):
 
     async def _until_served(self, name: str, namespace: str) -> None:
         """Wait until all nodes send traffic for a Service to the pod of its name."""
+        address = (await self._api.client.get(PODS, namespace, name))["status"]["podIP"]
+        await self._until_forwarded(name, namespace, name, address)
+
+    async def _until_forwarded(self, name: str, namespace: str, pod: str, address: str) -> None:
+        """Wait until all nodes send traffic for a Service to a pod, which has ``address``."""
         client = self._api.client
-        address = (await client.get(PODS, namespace, name))["status"]["podIP"]
-        missing = f"service/{name}: not all nodes forward its traffic to pod/{name}"
+        missing = f"service/{name}: not all nodes forward its traffic to pod/{pod}"
         advice = "cluster.topology() shows nodes and faults"
         async with time_limit(TIMEOUT_S, missing, advice):
             await until_served(client, self._machines, namespace, name, address)
@@ -232,13 +265,8 @@ class ClusterPrograms(ClusterObjects):
         self, name: str, namespace: str, labels: dict[str, str], node: str
     ) -> AsyncGenerator[Object]:
         """A running pod for a program of this process, which can resolve names."""
-        if self.has_dns and not self._dns_answers:
-            await self._until_dns()
-            self._dns_answers = True
+        node = await self._prepare_pod(node)
         async with advised(self._api, namespace):
-            if node:
-                node = self._machines.node_name(node)
-                await self._api.client.get(NODES, "", node)  # raises if there is none
             await self._api.client.create(PODS, program_pod(name, namespace, labels, node))
         try:
             found = await self.wait(f"pod/{name}", namespace=namespace)
@@ -246,6 +274,17 @@ class ClusterPrograms(ClusterObjects):
             yield found
         finally:
             await self._remove(PODS, namespace, name)
+
+    async def _prepare_pod(self, node: str) -> str:
+        """Wait until new pods can resolve names; return the name of the Node object of ``node``."""
+        if self.has_dns and not self._dns_answers:
+            await self._until_dns()
+            self._dns_answers = True
+        if node:
+            node = self._machines.node_name(node)
+            async with advised(self._api, "default"):
+                await self._api.client.get(NODES, "", node)  # raises if there is none
+        return node
 
     async def _until_dns(self) -> None:
         """Wait for cluster DNS, which starts when the cluster is up already."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextvars
 from typing import TYPE_CHECKING, Protocol
 
 if TYPE_CHECKING:
@@ -38,6 +39,8 @@ class KernelDriver:
         self._scheduled = False
         self._inside = False
         self._running = False
+        # The kernel does not belong to the program that wakes it, which may be stopped.
+        self._context = contextvars.copy_context()
 
     def start(self) -> None:
         """Start running the kernel."""
@@ -56,7 +59,7 @@ class KernelDriver:
         """Have ``run`` called in this iteration of the loop, once however often this is called."""
         if not self._scheduled and not self._inside and self._running:
             self._scheduled = True
-            self._loop.call_soon(self.run)
+            self._loop.call_soon(self.run, context=self._context)
 
     def _fire(self) -> None:
         self._timer = None
@@ -89,4 +92,4 @@ class KernelDriver:
                 return
             self._timer.cancel()
         self._timer_at = at
-        self._timer = self._loop.call_at(at, self._fire)
+        self._timer = self._loop.call_at(at, self._fire, context=self._context)

@@ -8,6 +8,7 @@ closes.
 from __future__ import annotations
 
 import asyncio
+import contextvars
 import errno
 import functools
 import itertools
@@ -71,16 +72,18 @@ class Pumps:
     One callback of the loop serves them all, and reads the CPU clock once for each program.
     """
 
-    __slots__ = ("_due", "loop")
+    __slots__ = ("_context", "_due", "loop")
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self.loop = loop
         self._due: list[StackTransport] = []
+        # The callback does not belong to the program that causes it, which may be stopped.
+        self._context = contextvars.copy_context()
 
     def add(self, transport: StackTransport) -> None:
         """Have ``pump`` called soon."""
         if not self._due:
-            self.loop.call_soon(self._run)
+            self.loop.call_soon(self._run, context=self._context.copy())
         self._due.append(transport)
 
     def _run(self) -> None:

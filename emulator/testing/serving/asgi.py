@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import unquote
 
 from aiohttp import WSCloseCode, WSMsgType, web
@@ -18,36 +18,53 @@ if TYPE_CHECKING:
 
 VERSION: Final = {"version": "3.0", "spec_version": "2.4"}
 READ_BYTES: Final = 64 * 1024
+LIFESPAN_TASK: Final = "asgi.lifespan"
+# What an application without lifespan support raises when it takes the event for a request.
+UNSUPPORTED: Final = (AssertionError, KeyError, NotImplementedError)
 
 
 def asgi_application(app: AsgiApp) -> web.Application:
     """Requests, WebSockets and the lifespan of ``app``."""
+    state: dict[str, Any] = {}
+
+    async def with_state(scope: Message, receive: Any, send: Any) -> None:
+        scope["state"] = dict(state)
+        await app(scope, receive, send)
 
     async def handle(request: web.Request) -> web.StreamResponse:
         upgrade = request.headers.get("Upgrade", "").lower()
-        return await (_websocket if upgrade == "websocket" else _http)(app, request)
+        return await (_websocket if upgrade == "websocket" else _http)(with_state, request)
 
     found = web.Application()
     found.router.add_route("*", "/{path:.*}", handle)
-    found.cleanup_ctx.append(lambda _: _lifespan(app))
+    found.cleanup_ctx.append(lambda _: _lifespan(app, state))
     return found
 
 
-async def _lifespan(app: AsgiApp) -> AsyncGenerator[None]:
+async def _lifespan(app: AsgiApp, state: dict[str, Any]) -> AsyncGenerator[None]:
     """Start the application and stop it; those that do not know the protocol need neither."""
     events: asyncio.Queue[Message] = asyncio.Queue()
     answers: asyncio.Queue[Message] = asyncio.Queue()
-    scope = {"type": "lifespan", "asgi": VERSION, "state": {}}
-    running = asyncio.ensure_future(app(scope, events.get, answers.put))
+    scope = {"type": "lifespan", "asgi": VERSION, "state": state}
+
+    async def run() -> None:
+        await app(scope, events.get, answers.put)
+
+    running = asyncio.create_task(run(), name=LIFESPAN_TASK)
 
     async def notify(phase: str) -> None:
         await events.put({"type": f"lifespan.{phase}"})
         answer = asyncio.ensure_future(answers.get())
         await asyncio.wait({answer, running}, return_when=asyncio.FIRST_COMPLETED)
+        error = running.exception() if running.done() and not running.cancelled() else None
+        failed = f"the application's {phase} failed"
         if not answer.done():
             answer.cancel()
+            if error is not None and events.empty() and not isinstance(error, UNSUPPORTED):
+                raise PodwireError(f"{failed}: {type(error).__name__}: {error}") from error
         elif answer.result()["type"] == f"lifespan.{phase}.failed":
-            raise PodwireError(f"the application's {phase} failed: {answer.result()['message']}")
+            reason = answer.result().get("message") or "it gave no reason"
+            raise PodwireError(f"{failed}: {reason}") from error
 
     try:
         await notify("startup")
@@ -77,7 +94,6 @@ def _scope(request: web.Request, kind: str) -> Message:
         "headers": [(name.lower(), value) for name, value in request.raw_headers],
         "client": peer,
         "server": server,
-        "state": {},
     }
 
 

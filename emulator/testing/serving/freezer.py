@@ -9,6 +9,8 @@ from __future__ import annotations
 
 import asyncio
 import contextvars
+import sys
+import warnings
 from collections import deque
 from typing import TYPE_CHECKING, Any
 
@@ -44,6 +46,14 @@ def can_hold(loop: asyncio.AbstractEventLoop) -> bool:
 
 def hold(loop: Any, variable: contextvars.ContextVar[Any], owner: Hashable) -> None:
     """Stop running the callbacks in whose context ``variable`` is ``owner``."""
+    if not can_hold(loop):
+        warnings.warn(
+            f"stopping served code is not emulated on {type(loop).__module__}: its tasks keep "
+            "running; use asyncio's event loop",
+            RuntimeWarning,
+            stacklevel=1,
+        )
+        return
     if not isinstance(loop._ready, _Filter):
         _replace_queue(loop, _Filter(loop, variable))
     loop._ready.held.setdefault(owner, {})
@@ -51,11 +61,38 @@ def hold(loop: Any, variable: contextvars.ContextVar[Any], owner: Hashable) -> N
 
 def release(loop: Any, owner: Hashable) -> None:
     """Schedule the callbacks that were held back for ``owner``, in their original order."""
-    ready = loop._ready
+    ready = getattr(loop, "_ready", None)
     if isinstance(ready, _Filter):
         ready.extend(ready.held.pop(owner, {}).values())
         if not ready.held:
             _replace_queue(loop, deque())
+
+
+def callbacks(loop: Any, variable: contextvars.ContextVar[Any], owner: Hashable) -> list[Any]:
+    """Return the handles of the callbacks and timers of ``owner`` that have not run yet."""
+    if not can_hold(loop):
+        return []
+    held = loop._ready.held.get(owner, {}) if isinstance(loop._ready, _Filter) else {}
+    waiting = [*loop._ready, *loop._scheduled]
+    return [*held.values(), *(each for each in waiting if each._context.get(variable) is owner)]
+
+
+def tasks(loop: Any, variable: contextvars.ContextVar[Any], owner: Hashable) -> list[Any]:
+    """Return the unfinished tasks of ``owner``; in virtual time, in the order of their creation."""
+    if sys.version_info >= (3, 12):
+        found = {
+            task for task in asyncio.all_tasks(loop) if task.get_context().get(variable) is owner
+        }
+    else:
+        # A task's context is only visible on the callback that will resume it.
+        resuming = [each._callback for each in callbacks(loop, variable, owner)]
+        everyone = asyncio.all_tasks(loop)
+        for task in everyone:
+            waiting = getattr(getattr(task, "_fut_waiter", None), "_callbacks", None) or ()
+            resuming += [each for each, context in waiting if context.get(variable) is owner]
+        resumed = (getattr(each, "__self__", None) for each in resuming)
+        found = everyone & {each for each in resumed if isinstance(each, asyncio.Task)}
+    return sorted(found, key=hash)
 
 
 def _replace_queue(loop: Any, new: deque[asyncio.Handle]) -> None:

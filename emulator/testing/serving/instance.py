@@ -40,6 +40,8 @@ class Instance:
     state: State = State.RUNNING
     # Its open sockets, each with the function that closes it when the instance dies.
     sockets: dict[object, Callable[[], None]] = field(default_factory=dict, repr=False)
+    # Appends text to the container's log; any thread may call it.
+    log: Callable[[str], None] = field(default=lambda text: None, repr=False)
 
     def context(self) -> contextvars.Context:
         """Return a copy of the current context in which code belongs to this instance."""
@@ -59,10 +61,32 @@ class Instance:
             self.state = State.RUNNING
             freezer.release(asyncio.get_running_loop(), self)
 
+    def kill(self) -> None:
+        """Hold back all code for good, and close the sockets, as the kernel does."""
+        self.freeze()
+        self.state = State.DEAD
+        for close in list(self.sockets.values()):
+            close()
+
 
 CURRENT: Final[contextvars.ContextVar[Instance | None]] = contextvars.ContextVar(
     "podwire_instance", default=None
 )
+
+
+def current_pod() -> str | None:
+    """Return the name of the pod in which the calling code is served, or None outside pods.
+
+    It works in the hooks, handlers, tasks and factory of a program passed to ``Cluster.serve``.
+    """
+    instance = CURRENT.get()
+    return None if instance is None else instance.pod
+
+
+def is_dead() -> bool:
+    """Return whether the calling code belongs to an instance that has been killed."""
+    instance = CURRENT.get()
+    return instance is not None and instance.state is State.DEAD
 
 
 def outside_pods() -> contextvars.Context:

@@ -1,4 +1,4 @@
-"""Runs a test's own program in a pod's network: what ``Cluster.serve`` accepts."""
+"""Starts a test's own program: what ``Cluster.serve`` accepts."""
 
 from __future__ import annotations
 
@@ -6,20 +6,17 @@ import asyncio
 import contextlib
 import functools
 import inspect
-from collections.abc import Awaitable, Callable, MutableMapping
-from typing import TYPE_CHECKING, Any, Final, Protocol
+import re
+from collections.abc import Awaitable, Callable, Iterable, MutableMapping
+from typing import TYPE_CHECKING, Any, Final
 
 from aiohttp import web
 
-from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.emulator.net.aio.stack_tls import TlsAccepting
-from podwire.emulator.testing.serving.connections import Connection
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.testing.serving.instance import is_dead
 
 if TYPE_CHECKING:
-    import ssl
-    from collections.abc import AsyncGenerator
-
-    from podwire.emulator.testing.serving.instance import Instance
+    from collections.abc import AsyncGenerator, Generator
 
 Message = MutableMapping[str, Any]
 # Starlette, FastAPI, Django and others.
@@ -27,101 +24,150 @@ AsgiApp = Callable[
     [Message, Callable[[], Awaitable[Message]], Callable[[Message], Awaitable[None]]],
     Awaitable[None],
 ]
+# Flask, Django and others.
+WsgiApp = Callable[[dict[str, Any], Callable[..., Any]], Iterable[bytes]]
 StreamHandler = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
-Program = web.Application | AsgiApp | StreamHandler
-
-
-class Server(Protocol):
-    """A listening socket in a pod, which is closed when its container exits."""
-
-    def is_serving(self) -> bool: ...
-
-    def close(self) -> None: ...
-
-    async def wait_closed(self) -> None: ...
-
+_Application = web.Application | AsgiApp | WsgiApp | StreamHandler
+Program = _Application | Callable[[], _Application | Awaitable[_Application]]
 
 # How long requests may continue when the test has left the program.
 SHUTDOWN_S: Final = 0.5
-# How often to look whether a restarted container runs.
-RETRY_S: Final = 0.05
+
+
+def check_program(program: object, replicas: int) -> None:
+    """Raise UsageError if ``program`` cannot be served, or not in so many pods."""
+    if isinstance(program, web.Application):
+        if replicas > 1:
+            raise UsageError(
+                f"one aiohttp application cannot run in {replicas} replicas: pass a function "
+                "without arguments that creates it, as in serve(create_app, …)"
+            )
+    elif not _is_factory(program):
+        _check_application(program)
+
+
+def _check_application(program: object) -> None:
+    if not isinstance(program, web.Application) and len(_parameters(program) or ()) not in (2, 3):
+        raise UsageError(
+            f"{program!r} cannot be served: expected an aiohttp application, an ASGI or WSGI "
+            "application, 'async def handler(reader, writer)', or a function without arguments "
+            "that returns one of these"
+        )
 
 
 @contextlib.asynccontextmanager
-async def serving(
-    program: Program, instance: Instance, port: int, tls: ssl.SSLContext | None = None
-) -> AsyncGenerator[None]:
-    """Serve a program at a port of a pod, and again whenever the pod's container has restarted.
-
-    Raises UsageError for what is no program, and OSError if the port is taken.
-    """
-    network, context = instance.network, instance.context()
-    async with contextlib.AsyncExitStack() as stack:
-        handler: Any = program
-        if _parameter_count(handler) == 3:
+async def started(program: Program) -> AsyncGenerator[Callable[[], asyncio.Protocol]]:
+    """Run a program's startup and shutdown hooks around a block, which gets its protocol."""
+    application: Any = program
+    if _is_factory(application):
+        application = application()
+        if inspect.isawaitable(application):
+            application = await application
+        _check_application(application)
+    if not isinstance(application, web.Application):
+        if len(_parameters(application) or ()) == 3:
             from podwire.emulator.testing.serving.asgi import asgi_application
 
-            handler = asgi_application(handler)
-        if isinstance(handler, web.Application):
-            runner = web.AppRunner(handler, handler_cancellation=True, shutdown_timeout=SHUTDOWN_S)
-            await asyncio.create_task(runner.setup(), context=context)
-            stack.push_async_callback(
-                lambda: asyncio.create_task(runner.cleanup(), context=context)
-            )
-            assert runner.server is not None
-            factory: Callable[[], asyncio.Protocol] = runner.server
-        elif _parameter_count(handler) == 2:
+            application = asgi_application(application)
+        elif _is_wsgi(application):
+            from podwire.emulator.testing.serving.wsgi import wsgi_application
 
-            def factory() -> asyncio.Protocol:
-                reader = asyncio.StreamReader(loop=network.loop)
-                return asyncio.StreamReaderProtocol(reader, handler, network.loop)
-
+            application = wsgi_application(application)
         else:
-            raise UsageError(
-                f"{program!r} cannot be served: expected an aiohttp application, an ASGI "
-                "application or 'async def handler(reader, writer)'"
-            )
-        if tls is not None:
-            factory = functools.partial(TlsAccepting, factory, tls, network.loop)
-
-        def accept() -> Connection:
-            return Connection(instance, context.copy().run(factory), context)
-
-        listen = functools.partial(network.create_server, accept, None, port)
-        server = await listen()
-        keeping = asyncio.create_task(_keep_listening(server, listen), name="serving")
-        try:
-            yield
-        finally:
-            keeping.cancel()
-            await asyncio.wait({keeping})
-
-
-async def _keep_listening(server: Server, listen: Callable[[], Awaitable[Server]]) -> None:
-    """Listen again after the container was restarted, until cancelled."""
+            yield functools.partial(_stream_protocol, application)
+            return
+    runner = web.AppRunner(application, handler_cancellation=True, shutdown_timeout=SHUTDOWN_S)
+    parts = _applications(application)
+    with _reopened(parts):
+        await runner.setup()
+    assert runner.server is not None
+    entered = [each.cleanup_ctx._exits for each in parts]
     try:
-        while True:
-            await server.wait_closed()
-            while not server.is_serving():
-                # Until the container runs again there is nothing to listen in.
-                with contextlib.suppress(OSError, PodwireError):
-                    server = await listen()
-                    break
-                await asyncio.sleep(RETRY_S)
+        yield runner.server
     finally:
-        server.close()
+        if is_dead():
+            await _discard([context for contexts in entered for context in contexts])
+        else:
+            for each, contexts in zip(parts, entered, strict=True):
+                each.cleanup_ctx._exits = contexts
+            await runner.cleanup()
 
 
-def _parameter_count(program: object) -> int:
-    """How many arguments a call needs; 0 for what cannot be called."""
+def _applications(application: web.Application) -> list[web.Application]:
+    return [application, *(each for sub in application._subapps for each in _applications(sub))]
+
+
+@contextlib.contextmanager
+def _reopened(applications: list[web.Application]) -> Generator[None]:
+    """Let aiohttp applications start as if they had not run before."""
+    frozen = [each for each in applications if each.frozen]
+    for each in frozen:
+        each._frozen = False
+    for each in applications:
+        each.cleanup_ctx._exits = []
+    try:
+        yield
+    finally:
+        for each in frozen:
+            each._frozen = True
+
+
+async def _discard(contexts: list[Any]) -> None:
+    """End aiohttp's cleanup contexts without running the code after their ``yield``."""
+    for context in reversed(contexts):
+        generator = getattr(context, "gen", context)
+        if inspect.isasyncgen(generator):
+            with contextlib.suppress(Exception, asyncio.CancelledError):
+                await generator.aclose()
+
+
+def _stream_protocol(handler: Callable[..., Any]) -> asyncio.Protocol:
+    async def handle(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        try:
+            if inspect.isawaitable(result := handler(reader, writer)):
+                await result
+        except asyncio.CancelledError:
+            if not is_dead():  # asyncio before 3.13 reports a cancelled handler as an error
+                raise
+        except Exception as error:
+            if not is_dead():
+                writer.close()
+                message = "Unhandled exception in a served handler"
+                asyncio.get_running_loop().call_exception_handler(
+                    {"message": message, "exception": error}
+                )
+
+    return asyncio.StreamReaderProtocol(asyncio.StreamReader(), handle)
+
+
+def _is_factory(program: object) -> bool:
+    return not isinstance(program, web.Application) and _parameters(program) == []
+
+
+def _is_wsgi(program: Any) -> bool:
+    """Tell a WSGI application from a stream handler; both take two arguments."""
+    if inspect.iscoroutinefunction(program) or inspect.iscoroutinefunction(type(program).__call__):
+        return False
+    # A plain function may also return a handler's coroutine, so the names decide.
+    first, second = (name.strip("_").lower() for name in _parameters(program) or ())
+    if first.startswith("env") or "start" in second or (first, second) == ("e", "s"):
+        return True
+    if re.search("^r$|read", first) or re.search("^w$|writ", second):
+        return False
+    return getattr(program, "__name__", "") != "<lambda>"
+
+
+def _parameters(program: object) -> list[str] | None:
+    """Return the names of the arguments that a call needs; None if it cannot be called."""
     if not callable(program):
-        return 0
+        return None
     try:
         parameters = inspect.signature(program).parameters.values()
     except (TypeError, ValueError):
-        return 0
-    return sum(
-        each.default is each.empty
-        and each.kind in (each.POSITIONAL_ONLY, each.POSITIONAL_OR_KEYWORD)
+        return None
+    return [
+        each.name
         for each in parameters
-    )
+        if each.default is each.empty
+        and each.kind in (each.POSITIONAL_ONLY, each.POSITIONAL_OR_KEYWORD)
+    ]

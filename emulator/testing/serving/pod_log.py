@@ -1,0 +1,48 @@
+"""Copies the ``logging`` output of served code to the log of its pod."""
+
+from __future__ import annotations
+
+import contextlib
+import copy
+import logging
+from typing import TYPE_CHECKING, Any, Final
+
+from podwire.emulator.testing.serving.instance import CURRENT, State
+
+if TYPE_CHECKING:
+    from collections.abc import Generator
+
+_FORMAT: Final = logging.Formatter(logging.BASIC_FORMAT)
+
+
+class _Copying:
+    """A factory of log records; a handler would change ``basicConfig`` and the default output."""
+
+    def __init__(self) -> None:
+        self.previous = logging.getLogRecordFactory()
+        self.users = 0
+
+    def __call__(self, *args: Any, **options: Any) -> logging.LogRecord:
+        record = self.previous(*args, **options)
+        instance = CURRENT.get()
+        # Another factory may have wrapped an earlier one of these, which must not copy again.
+        if self.users and instance is not None and instance.state is not State.DEAD:
+            # logging itself reports arguments that do not match the message.
+            with contextlib.suppress(TypeError, ValueError, KeyError):
+                instance.log(_FORMAT.format(copy.copy(record)) + "\n")
+        return record
+
+
+@contextlib.contextmanager
+def copied_to_pods() -> Generator[None]:
+    """Copy the records of served code during a block; blocks may overlap."""
+    factory = logging.getLogRecordFactory()
+    copying = factory if isinstance(factory, _Copying) else _Copying()
+    logging.setLogRecordFactory(copying)
+    copying.users += 1
+    try:
+        yield
+    finally:
+        copying.users -= 1
+        if not copying.users and logging.getLogRecordFactory() is copying:
+            logging.setLogRecordFactory(copying.previous)

@@ -1,0 +1,278 @@
+"""Served code starts, freezes, dies and restarts with its pod, in both time modes."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import threading
+from typing import TYPE_CHECKING, Any
+
+import aiohttp
+import pytest
+from aiohttp import web
+
+import podwire
+from podwire import Cluster, PodwireError, UsageError
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator
+
+    Check = Callable[[Cluster], Awaitable[None]]
+    Run = Callable[[Check], None]
+
+pytestmark = pytest.mark.e2e
+
+TICK_S = 0.01
+
+
+@pytest.fixture(scope="module")
+def running() -> Iterator[Cluster]:
+    cluster = Cluster(nodes=2).start()
+    yield cluster
+    cluster.stop()
+
+
+def simulate(check: Check) -> None:
+    async def main() -> None:
+        async with Cluster(nodes=2, time="virtual") as cluster:
+            await check(cluster)
+
+    podwire.run(main, time="virtual", seed=1)
+
+
+@pytest.fixture(params=["real", "virtual"])
+def run(request: pytest.FixtureRequest) -> Run:
+    if request.param == "virtual":
+        return simulate
+    cluster = request.getfixturevalue("running")
+    return lambda check: podwire.run(lambda: check(cluster))
+
+
+async def until(condition: Callable[[], object]) -> None:
+    async with asyncio.timeout(60):
+        while not condition():
+            await asyncio.sleep(TICK_S)
+
+
+class Ticker:
+    """An ASGI application with a task that holds a lock, and a timer."""
+
+    def __init__(self) -> None:
+        self.events: list[str] = []
+        self.ticks = 0
+        self.lock = asyncio.Lock()
+
+    async def work(self) -> None:
+        async with self.lock:
+            self.events.append("locked")
+            while True:
+                self.ticks += 1
+                await asyncio.sleep(TICK_S)
+
+    def timer(self, run: int) -> None:
+        self.ticks += 1
+        self.last_timer = run
+        asyncio.get_running_loop().call_later(TICK_S, self.timer, run)
+
+    async def __call__(self, scope: Any, receive: Any, send: Any) -> None:
+        if scope["type"] == "http":
+            await send({"type": "http.response.start", "status": 200})
+            text = f"{podwire.current_pod()} {scope['state'].pop('run')}"
+            await send({"type": "http.response.body", "body": text.encode()})
+            return
+        await receive()
+        assert scope["state"] == {}
+        self.events.append("startup")
+        scope["state"]["run"] = self.events.count("startup")
+        self.task = asyncio.create_task(self.work())
+        self.timer(scope["state"]["run"])
+        await send({"type": "lifespan.startup.complete"})
+        try:
+            await receive()
+            self.events.append("shutdown")
+            await send({"type": "lifespan.shutdown.complete"})
+        finally:
+            self.events.append("finally")
+
+
+async def text(http: aiohttp.ClientSession, url: str) -> str:
+    async with asyncio.timeout(60):
+        while True:
+            with contextlib.suppress(aiohttp.ClientError, TimeoutError):
+                async with asyncio.timeout(2), http.get(url) as response:
+                    return await response.text()
+            await asyncio.sleep(0.1)
+
+
+@pytest.mark.parametrize(
+    ("fault", "target"), [("poweroff", "node-1"), ("crash", "node-1"), ("crash", "pod/app")]
+)
+def test_killed_code_stops_and_starts_again(run: Run, fault: str, target: str) -> None:
+    async def check(cluster: Cluster) -> None:
+        app = Ticker()
+        async with (
+            cluster.serve(app, name="app", port=80, node="node-1"),
+            cluster.session(node="node-0") as http,
+        ):
+            assert [await text(http, "http://app/") for _ in range(2)] == ["app 1"] * 2
+            async with getattr(cluster, fault)(target):
+                ticks = app.ticks
+                await asyncio.sleep(10 * TICK_S)
+                assert (app.ticks, app.events) == (ticks, ["startup", "locked"])
+            assert await text(http, "http://app/") == "app 2"
+            assert (app.events, app.last_timer) == (["startup", "locked"] * 2, 2)
+        assert app.events.count("shutdown") == 1
+        assert not app.lock.locked()
+
+    run(check)
+
+
+@pytest.mark.parametrize("target", ["node-1", "pod/app"])
+def test_frozen_code_resumes_with_its_state(run: Run, target: str) -> None:
+    async def check(cluster: Cluster) -> None:
+        app = Ticker()
+        async with (
+            cluster.serve(app, name="app", port=80, node="node-1"),
+            cluster.session(node="node-0") as http,
+        ):
+            async with cluster.hang(target):
+                ticks = app.ticks
+                request = asyncio.create_task(text(http, "http://app/"))
+                with pytest.raises(TimeoutError):
+                    await asyncio.wait_for(app.lock.acquire(), 20 * TICK_S)
+                assert (app.ticks, request.done()) == (ticks, False)
+            assert await request == "app 1"
+            await until(lambda: app.ticks > ticks)
+            await cluster.delete("pod/app")
+            await cluster.wait("pod/app", "delete")
+            ticks = -1
+            while ticks != app.ticks:  # the kubelet learns of it after the API server
+                ticks = app.ticks
+                await asyncio.sleep(10 * TICK_S)
+        assert "shutdown" not in app.events
+
+    run(check)
+
+
+def test_an_aiohttp_application_restarts_and_a_failed_restart_is_logged() -> None:
+    events: list[str] = []
+
+    async def context(app: web.Application) -> AsyncGenerator[None]:
+        events.append("startup")
+        app[web.AppKey("runs", int)] = len(events)
+        if len(events) == 2:
+            raise RuntimeError("no database")
+        yield
+        events.append("cleanup")
+
+    async def check(cluster: Cluster) -> None:
+        app = web.Application()
+        app.cleanup_ctx.append(context)
+        async with cluster.serve(app, name="app", port=80):
+            async with cluster.crash("pod/app"):
+                await cluster.wait("pod/app", "condition=Ready=False")
+            await until(lambda: len(events) == 2)
+            await cluster.wait("pod/app", timeout=60)
+            assert events == ["startup"] * 3
+            assert "RuntimeError: no database" in await cluster.logs("app", previous=True)
+        assert events == ["startup"] * 3 + ["cleanup"]
+
+    simulate(check)
+
+
+def test_a_frozen_handler_sends_nothing_and_poweroff_resets_nothing() -> None:
+    async def count(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        while line := await reader.readline():
+            writer.write(line)
+
+    async def check(cluster: Cluster) -> None:
+        async with (
+            cluster.serve(count, name="echo", port=7, node="node-1"),
+            cluster.session(node="node-0"),
+        ):
+            reader, writer = await cluster.network("client").open_connection("echo", 7)
+            async with cluster.hang("pod/echo"):
+                writer.write(b"1\n")
+                await asyncio.sleep(1)
+                writer.write(b"2\n")
+                with pytest.raises(TimeoutError):
+                    await asyncio.wait_for(reader.readline(), 5)
+            assert await reader.readexactly(4) == b"1\n2\n"
+            async with cluster.poweroff("node-1"):
+                with pytest.raises(TimeoutError):
+                    await asyncio.wait_for(reader.readline(), 5)
+            writer.close()
+
+    simulate(check)
+
+
+@pytest.mark.parametrize("run", ["real"], indirect=True)
+def test_replicas_of_a_wsgi_application_and_their_logs(run: Run) -> None:
+    closed: list[str | None] = []
+
+    def application(environ: dict[str, Any], start_response: Any) -> Iterator[bytes]:
+        if environ["PATH_INFO"] == "/fail":
+            raise RuntimeError("out of stock")
+        logging.getLogger("shop").warning("selling %s", environ["QUERY_STRING"])
+        start_response("201 Created", [("Set-Cookie", "a=1"), ("Set-Cookie", "b=2")])
+        assert threading.current_thread() is not threading.main_thread()
+        try:
+            yield f"{podwire.current_pod()} ".encode()
+            yield b""
+            yield environ["wsgi.input"].read(int(environ["CONTENT_LENGTH"]))
+        finally:
+            closed.append(podwire.current_pod())
+
+    created: list[str | None] = []
+
+    async def create() -> Any:
+        created.append(podwire.current_pod())
+        return application
+
+    async def check(cluster: Cluster) -> None:
+        async with (
+            cluster.serve(create, name="shop", port=80, replicas=2),
+            cluster.session() as http,
+        ):
+            assert sorted(map(str, created)) == ["shop-0", "shop-1"]
+            pods = [await cluster.get(f"pod/shop-{number}") for number in range(2)]
+            assert len({pod["spec"]["nodeName"] for pod in pods}) == 2
+            url = f"http://{pods[1]['status']['podIP']}"
+            async with http.post(f"{url}/?tea", data=b"cup") as response:
+                assert (response.status, await response.text()) == (201, "shop-1 cup")
+                assert response.headers.getall("Set-Cookie") == ["a=1", "b=2"]
+            assert closed == ["shop-1"]
+            async with http.get(f"{url}/fail") as response:
+                assert response.status == 500
+            async with asyncio.timeout(30):
+                while "RuntimeError: out of stock" not in (log := await cluster.logs("shop-1")):
+                    await asyncio.sleep(TICK_S)
+            assert "WARNING:shop:selling tea\n" in log
+            assert await cluster.logs("shop-0") == ""
+        assert podwire.current_pod() is None
+
+    factory = logging.getLogRecordFactory()
+    run(check)
+    assert logging.getLogRecordFactory() is factory
+
+
+def test_programs_that_cannot_start_are_reported() -> None:
+    async def failing(scope: Any, receive: Any, send: Any) -> None:
+        await receive()
+        raise ConnectionRefusedError("no database")
+
+    async def check(cluster: Cluster) -> None:
+        wrong: list[tuple[Any, dict[str, Any], type[Exception], str]] = [
+            (failing, {}, PodwireError, "startup failed: ConnectionRefusedError: no database"),
+            (failing, {"replicas": 2}, PodwireError, "no database"),
+            (lambda: 7, {}, UsageError, "7 cannot be served"),
+            (web.Application(), {"replicas": 2}, UsageError, "pass a function"),
+            (failing, {"replicas": 0}, UsageError, "replicas must be"),
+        ]
+        for program, options, error, message in wrong:
+            with pytest.raises(error, match=message):
+                async with cluster.serve(program, name="app", port=80, **options):
+                    pass
+
+    simulate(check)
