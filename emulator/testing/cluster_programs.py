@@ -22,7 +22,7 @@ from podwire.emulator.testing.backends.processes import Processes
 from podwire.emulator.testing.blocks import block
 from podwire.emulator.testing.cluster_objects import TIMEOUT_S, ClusterObjects
 from podwire.emulator.testing.serving.dialing.hooks import intercepting
-from podwire.emulator.testing.serving.host_access import open_forwarder
+from podwire.emulator.testing.serving.host_access import Forwarder
 from podwire.emulator.testing.serving.joined import joined, until_listening
 from podwire.emulator.testing.serving.programs import check_program
 from podwire.emulator.testing.serving.replica import Replica
@@ -233,7 +233,8 @@ class ClusterPrograms(ClusterObjects):
         """Return a loopback URL at which host programs, including browsers, reach a Service.
 
         ``service`` is looked up in ``namespace``.  ``port`` selects one of its ports (default: the
-        first).  The URL works while the current event loop runs.
+        first).  The URL works until the current event loop is closed, also for blocking clients.
+        A blocking client must run in a thread if code from ``serve`` handles its request.
 
         Raises ``ApiError`` if the Service does not exist, and ``UsageError`` if it has no cluster
         IP or no such port, or in virtual time.
@@ -248,9 +249,9 @@ class ClusterPrograms(ClusterObjects):
         assert self._connection is not None
         servers, key = self._connection.servers, (str(address), int(chosen["port"]))
         if key not in servers:
-            servers[key] = await open_forwarder(self._machines.host_network(), *key)
+            servers[key] = Forwarder(self._machines.host_network(), *key)
         scheme = "https" if 443 in (chosen["port"], chosen.get("targetPort")) else "http"
-        return f"{scheme}://127.0.0.1:{servers[key].sockets[0].getsockname()[1]}"
+        return f"{scheme}://127.0.0.1:{servers[key].port}"
 
     async def _find(self, resource: Resource, namespace: str, name: str) -> Object | None:
         try:

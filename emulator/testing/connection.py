@@ -11,6 +11,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
 
     from podwire.emulator.kube.client.rest import RestClient
+    from podwire.emulator.testing.serving.host_access import Forwarder
 
 
 class Connection:
@@ -25,7 +26,7 @@ class Connection:
         self._client = client
         self.objects = Objects(self._client)
         # Servers that end with the loop, too, by the address that they lead to.
-        self.servers: dict[tuple[str, int], asyncio.Server] = {}
+        self.servers: dict[tuple[str, int], Forwarder] = {}
         self._closing = self._close_at_end()
         # Without a first step the loop would not know of it.
         self._first = loop.create_task(anext(self._closing), name="connection")

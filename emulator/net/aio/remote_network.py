@@ -8,9 +8,10 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import select
 import socket
 from collections import deque
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from podwire.emulator.base.control_frames import request_frame
 from podwire.emulator.base.control_methods import NodeUpgrade
@@ -36,6 +37,19 @@ P = TypeVar("P", bound=asyncio.BaseProtocol)
 D = TypeVar("D", bound=asyncio.DatagramProtocol)
 
 
+# The event loop of each listening socket and accepted connection, by its link's descriptor.
+_SERVER_LINKS: Final[dict[int, asyncio.AbstractEventLoop]] = {}
+
+
+def has_unread_requests(loop: asyncio.AbstractEventLoop) -> bool:
+    """Whether connections or data wait for a server on ``loop``; any thread may call it."""
+    poll = select.poll()
+    for descriptor, owner in _SERVER_LINKS.copy().items():
+        if owner is loop:
+            poll.register(descriptor, select.POLLIN)
+    return any(events & select.POLLIN for _, events in poll.poll(0))
+
+
 class _Link(asyncio.Protocol):
     """The connection that represents one socket: an answer, then frames for its ``socket``."""
 
@@ -47,6 +61,13 @@ class _Link(asyncio.Protocol):
         self._frames: deque[Frame] = deque()
         self._is_paused = False
         self._is_lost = False
+        self._descriptor = -1
+
+    def watch_requests(self) -> None:
+        """Include this link of a server in ``has_unread_requests``."""
+        if not self._is_lost:
+            self._descriptor = self.transport.get_extra_info("socket").fileno()
+            _SERVER_LINKS[self._descriptor] = self.response.get_loop()
 
     def attach(self, sock: _Socket) -> None:
         """Pass all frames after the answer to ``sock``, from the loop's next iteration on."""
@@ -84,6 +105,7 @@ class _Link(asyncio.Protocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._is_lost = True
+        _SERVER_LINKS.pop(self._descriptor, None)
         if not self.response.done():
             self.response.set_exception(ConnectionResetError(104, "the pod terminated"))
         self._deliver()
@@ -327,6 +349,7 @@ class RemoteServer(_Socket, asyncio.AbstractServer):
         self._link = link
         self._factory = factory
         self._taking: set[asyncio.Task[None]] = set()
+        link.watch_requests()
         link.attach(self)
 
     def frame_received(self, received: Frame) -> None:
@@ -340,6 +363,7 @@ class RemoteServer(_Socket, asyncio.AbstractServer):
         # The peer may have gone already.
         with contextlib.suppress(OSError, PodwireError):
             link, response = await self._network.request(accept=number)
+            link.watch_requests()
             RemoteTransport(link, self._factory(), response)
 
     def link_lost(self) -> None:

@@ -4,16 +4,24 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import http.client
 import socket
+import ssl
+import subprocess
+import sys
+import urllib.request
+from socket import gethostbyname
 from typing import TYPE_CHECKING, Any
 
 import aiohttp
+import anyio
 import httpx
 import pytest
 from aiohttp import web
 
 import podwire
 from podwire import Cluster
+from podwire.emulator.base.errors import UsageError
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator
@@ -111,3 +119,125 @@ def test_clients_use_the_pod(run: Callable[[Check], None]) -> None:
         assert "create_connection" not in vars(asyncio.get_running_loop())
 
     run(check)
+
+
+def test_servers_and_plain_sockets_are_in_the_pod(run: Callable[[Check], None]) -> None:
+    async def echo(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        writer.write(await reader.readexactly(300_000))
+        writer.close()
+
+    class Mirror(asyncio.DatagramProtocol):
+        def connection_made(self, transport: Any) -> None:
+            self.transport = transport
+
+        def datagram_received(self, data: bytes, addr: Any) -> None:
+            self.transport.sendto(addr[0].encode(), addr)
+
+    async def listen() -> None:
+        await asyncio.start_server(echo, port=7)
+        await asyncio.get_running_loop().create_datagram_endpoint(Mirror, ("0.0.0.0", 7))
+
+    async def use(address: str) -> tuple[bytes, str]:
+        loop = asyncio.get_running_loop()
+        with socket.socket() as sock:
+            sock.setblocking(False)
+            await loop.sock_connect(sock, (address, 7))
+            assert sock.getpeername() == (address, 7)
+            await loop.sock_sendall(sock, bytes(300_000))
+            received = b""
+            while data := await loop.sock_recv(sock, 65536):
+                received += data
+        async with await anyio.create_connected_udp_socket(address, 7) as udp:
+            await udp.send(b"?")
+            return received, (await udp.receive()).decode()
+
+    async def check(cluster: Cluster) -> None:
+        async with pod(cluster, "a") as (in_a, a), pod(cluster, "b") as (in_b, b):
+            await in_a(listen)
+            assert await in_b(lambda: use(a)) == (bytes(300_000), b)
+
+    run(check)
+
+
+def test_a_shared_client_never_crosses_pods(run: Callable[[Check], None]) -> None:
+    async def check(cluster: Cluster) -> None:
+        async with (
+            aiohttp.ClientSession() as session,
+            httpx.AsyncClient() as client,
+            pod(cluster, "a") as (in_a, a),
+            pod(cluster, "b") as (in_b, b),
+        ):
+            for inside, address in [(in_a, a), (in_b, b), (in_a, a)]:
+                assert await inside(lambda: fetch(session, f"http://{b}/")) == address
+                assert (await inside(lambda: client.get(f"http://{b}/"))).text == address
+            _, writer = await in_a(lambda: asyncio.open_connection("b", 80))
+
+            async def write() -> None:
+                writer.write(b"GET")
+
+            with pytest.raises(UsageError, match=r"default/b cannot send .* pod default/a opened"):
+                await in_b(write)
+
+    run(check)
+
+
+def test_what_would_reach_the_host_is_rejected(run: Callable[[Check], None]) -> None:
+    async def attempts(listener: socket.socket, pooled: socket.socket) -> None:
+        address = listener.getsockname()
+        with socket.socket(type=socket.SOCK_DGRAM) as udp:
+            calls: list[Callable[[], object]] = [
+                lambda: socket.create_connection(address),
+                lambda: socket.getaddrinfo("a.invalid", 80),
+                lambda: gethostbyname("a.invalid"),
+                lambda: udp.sendto(b"?", address),
+                lambda: udp.bind(("127.0.0.1", 0)),
+                lambda: pooled.sendall(b"?"),
+                lambda: subprocess.run([sys.executable, "-c", ""], check=False),
+            ]
+            for call in calls:
+                with pytest.raises(UsageError, match=r"run\(\)"), contextlib.suppress(OSError):
+                    call()
+
+    async def check(cluster: Cluster) -> None:
+        async with pod(cluster, "a") as (inside, _):
+            with (
+                socket.create_server(("127.0.0.1", 0)) as listener,
+                socket.create_connection(listener.getsockname()) as pooled,
+            ):
+                await inside(lambda: attempts(listener, pooled))
+
+    run(check)
+
+
+def read(url: str) -> str:
+    direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    with direct.open(url, timeout=30) as response:
+        return str(response.read().decode())
+
+
+async def test_threads_use_the_pod(running: Cluster) -> None:
+    def blocking() -> str:
+        with socket.create_connection(("a", 80)) as sock:
+            assert sock.getpeername() == (socket.gethostbyname("a"), 80)
+        with pytest.raises(ConnectionRefusedError):
+            socket.create_connection(("localhost", 81))
+        with pytest.raises(socket.gaierror):
+            socket.getaddrinfo("missing.invalid", 80)
+        return read("http://a/")
+
+    async with pod(running, "a"), pod(running, "b") as (inside, address):
+        assert await inside(lambda: asyncio.to_thread(blocking)) == address
+
+
+async def test_url_serves_blocking_clients(running: Cluster) -> None:
+    async with pod(running, "a"):
+        # The API server's Service does not need this event loop.
+        port = int((await running.url("kubernetes")).rpartition(":")[2])
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+        with context.wrap_socket(socket.create_connection(("127.0.0.1", port), 30)) as sock:
+            assert sock.version()
+        url = await running.url("a")
+        with pytest.raises(http.client.BadStatusLine, match=r"asyncio\.to_thread"):
+            read(url)
+        assert await asyncio.to_thread(read, url)

@@ -37,9 +37,9 @@ async def connect(instance: Instance, host: str, port: int, local: Any = None) -
 
 def _tls_layer(protocol: Any, options: dict[str, Any], waiter: Any, **role: Any) -> Any:
     context = ssl.create_default_context() if options["ssl"] is True else options["ssl"]
-    timeouts = {key: options.get(key) for key in ("ssl_handshake_timeout", "ssl_shutdown_timeout")}
+    role |= {key: options.get(key) for key in ("ssl_handshake_timeout", "ssl_shutdown_timeout")}
     loop = asyncio.get_running_loop()
-    return sslproto.SSLProtocol(loop, protocol, context, waiter, **role, **timeouts)
+    return sslproto.SSLProtocol(loop, protocol, context, waiter, **role)
 
 
 async def start_client(

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
 from podwire.emulator.testing.serving.dialing.guard import API_SERVERS, install_guard
+from podwire.emulator.testing.serving.dialing.libraries import hook_libraries
 from podwire.emulator.testing.serving.dialing.loop_hooks import hook_loop
 from podwire.emulator.testing.serving.dialing.patches import Patches
 from podwire.emulator.testing.serving.dialing.socket_hooks import hook_sockets
@@ -42,6 +43,7 @@ def intercepting(api_server: str) -> Generator[None]:
 
 def _hook_process(patches: Patches) -> None:
     hook_sockets(patches)
+    hook_libraries(patches)
 
 
 @contextlib.contextmanager

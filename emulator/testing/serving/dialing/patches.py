@@ -19,14 +19,17 @@ class Patches:
 
     def wrap(self, owner: Any, name: str, hook: Callable[..., Any]) -> None:
         """Replace a function or method with ``hook``, whose first argument is the original."""
-        original = getattr(owner, name)
+        saved = vars(owner).get(name, _INHERITED)
+        is_class_method = isinstance(saved, classmethod)
+        original = saved.__func__ if is_class_method else getattr(owner, name)
 
         @functools.wraps(original)
         def replacement(*args: Any, **options: Any) -> Any:
             return hook(original, *args, **options)
 
-        self._saved.append((owner, name, vars(owner).get(name, _INHERITED), replacement))
-        setattr(owner, name, replacement)
+        installed = classmethod(replacement) if is_class_method else replacement
+        self._saved.append((owner, name, saved, installed))
+        setattr(owner, name, installed)
 
     def restore(self) -> None:
         """Restore each function, unless other code has replaced it in the meantime."""

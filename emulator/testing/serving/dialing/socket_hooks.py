@@ -1,35 +1,126 @@
-"""The methods of plain sockets, for sockets that represent a connection in a pod."""
+"""The functions of the socket module, which use the pod when served code calls them."""
 
 from __future__ import annotations
 
+import errno
 import functools
 import socket
+import ssl
 from typing import TYPE_CHECKING, Any
 
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.testing.serving.dialing import blocking
+from podwire.emulator.testing.serving.dialing.blocking import BRIDGES, inode
+from podwire.emulator.testing.serving.dialing.errors import crossed
+from podwire.emulator.testing.serving.dialing.guard import is_api_server, is_internet
+from podwire.emulator.testing.serving.dialing.pod import address_infos, host_text, lookup_name
 from podwire.emulator.testing.serving.dialing.raw import RAW
+from podwire.emulator.testing.serving.instance import CURRENT
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from podwire.emulator.testing.serving.dialing.patches import Patches
+    from podwire.emulator.testing.serving.instance import Instance
 
     Original = Callable[..., Any]
 
 
 def hook_sockets(patches: Patches) -> None:
     """Make the socket module depend on who calls it."""
-    patches.wrap(socket.socket, "close", _close)
+    patches.wrap(socket, "getaddrinfo", _getaddrinfo)
+    patches.wrap(socket, "gethostbyname", _gethostbyname)
+    patches.wrap(socket, "gethostbyname_ex", _gethostbyname_ex)
+    patches.wrap(socket.socket, "connect", _connect)
+    patches.wrap(socket.socket, "connect_ex", _connect_ex)
+    patches.wrap(socket.socket, "_real_close", _close)
     for name in ("sockname", "peername"):
         patches.wrap(socket.socket, f"get{name}", functools.partial(_address, name))
+    for name in ("send", "sendall", "sendmsg", "sendfile"):
+        patches.wrap(socket.socket, name, _send)
+    for name in ("send", "write"):
+        patches.wrap(ssl.SSLSocket, name, _send)
 
 
-def _close(original: Original, sock: socket.socket) -> None:
+def _getaddrinfo(original: Original, *args: Any, **options: Any) -> Any:
+    if (instance := CURRENT.get()) is None:
+        return original(*args, **options)
+    names = ("host", "port", "family", "type", "proto", "flags")
+    given = {**dict.fromkeys(names[2:], 0), **dict(zip(names, args, strict=False)), **options}
+    addresses = blocking.lookup(instance, lookup_name(given["host"], given["flags"]))
+    return address_infos(addresses, given["port"], given["family"], given["type"])
+
+
+def _gethostbyname(original: Original, host: str) -> Any:
+    if (instance := CURRENT.get()) is None:
+        return original(host)
+    return blocking.lookup(instance, host_text(host) or "0.0.0.0")[0]
+
+
+def _gethostbyname_ex(original: Original, host: str) -> Any:
+    if (instance := CURRENT.get()) is None:
+        return original(host)
+    return host, [], blocking.lookup(instance, host_text(host))
+
+
+def _dialing_pod(sock: socket.socket, address: Any) -> Instance | None:
+    instance = CURRENT.get()
+    if instance is None or not is_internet(sock) or sock.type != socket.SOCK_STREAM:
+        return None
+    return None if is_api_server(address) else instance
+
+
+def _connect(original: Original, sock: socket.socket, address: Any) -> None:
+    if (instance := _dialing_pod(sock, address)) is None:
+        original(sock, address)
+        return
+    try:
+        blocking.connect(instance, sock, host_text(address[0]) or "localhost", address[1])
+    except UsageError:
+        sock.close()  # callers close it only after an OSError
+        raise
+
+
+def _connect_ex(original: Original, sock: socket.socket, address: Any) -> Any:
+    if _dialing_pod(sock, address) is None:
+        return original(sock, address)
+    try:
+        _connect(original, sock, address)
+    except socket.gaierror:
+        raise
+    except OSError as error:
+        return error.errno or errno.EAGAIN  # a timeout has no number
+    return 0
+
+
+def _close(original: Original, sock: socket.socket, *args: Any) -> None:
     if RAW and (raw := RAW.pop(sock, None)) is not None:
         raw.transport.close()
-    original(sock)
+    if BRIDGES:
+        BRIDGES.pop(inode(sock), None)
+    original(sock, *args)
 
 
 def _address(name: str, original: Original, sock: socket.socket) -> Any:
     if RAW and (raw := RAW.get(sock)) is not None:
         return raw.transport.get_extra_info(name)
+    if BRIDGES and (bridge := BRIDGES.get(inode(sock))) is not None:
+        return getattr(bridge, name)
     return original(sock)
+
+
+def _send(original: Original, sock: socket.socket, *args: Any, **options: Any) -> Any:
+    user = CURRENT.get()
+    if (user is not None or BRIDGES) and is_internet(sock):
+        bridge = BRIDGES.get(inode(sock))
+        owner = None if bridge is None else bridge.instance
+        if owner is not user and (owner is not None or _reaches_host(sock)):
+            raise crossed(owner, user)
+    return original(sock, *args, **options)
+
+
+def _reaches_host(sock: socket.socket) -> bool:
+    try:
+        return not is_api_server(sock.getpeername())
+    except OSError:  # not connected: sending fails, or the audit hook sees its address
+        return False
