@@ -7,6 +7,7 @@ worker, which then computes all actions for the pod and applies them.
 from __future__ import annotations
 
 import asyncio
+import functools
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from podwire.agents.kubelet.container import ContainerStartError
@@ -30,7 +31,7 @@ from podwire.agents.kubelet.status_sender import API_RETRY_S, StatusSender
 from podwire.agents.kubelet.stopping import Stopper
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.notices import level_of
-from podwire.emulator.host.control.node_messages import OUTSIDE_PROGRAM
+from podwire.emulator.host.control.node_messages import HOST_PROGRAM, OUTSIDE_PROGRAM
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kube.client.resource import PODS
 from podwire.emulator.net.faults import CRASH, HANG
@@ -38,7 +39,7 @@ from podwire.emulator.userland.shell.processes import Program
 from podwire.emulator.userland.workloads.context import EXIT_SIGKILL
 
 if TYPE_CHECKING:
-    from collections.abc import Coroutine
+    from collections.abc import Callable, Coroutine
 
     from podwire.agents.kubelet.container import Container
     from podwire.agents.kubelet.core.actions import BackOff
@@ -75,6 +76,14 @@ class PodWorker:
         self._stopper = Stopper(node, self.containers, self._tasks, self._event)
         # The injected fault of its containers: CRASH, HANG or "".
         self._fault = ""
+        # Set while the keeper of the pod's host program offers to start it.
+        self.make_host_container: Callable[..., Container] | None = None
+
+    @property
+    def has_real_programs(self) -> bool:
+        """Whether host processes may run in the pod's own network."""
+        ns = None if self.sandbox is None or self.pod.host_network else self.sandbox.ns
+        return ns is not None and ns.delivery is not ns.sockets
 
     def set_fault(self, kind: str) -> None:
         """Keep the containers down or frozen, also those that start later; "" ends that."""
@@ -87,6 +96,9 @@ class PodWorker:
         self._apply_fault()
 
     def _apply_fault(self) -> None:
+        host_namespaces = self._node.config.host_namespaces
+        if self.has_real_programs and self.sandbox is not None and host_namespaces is not None:
+            host_namespaces().apply_fault(self.sandbox.ns, self._fault)
         if self._fault != CRASH:
             for container in self.containers.values():
                 container.set_frozen(self._fault == HANG)
@@ -280,6 +292,13 @@ class PodWorker:
         """Start one container; returns False if that fails, with the reason in its record."""
         node, state, sandbox = self._node, self.record.container(spec.name), self.sandbox
         assert sandbox is not None, "a container starts in a sandbox"
+        annotations = self.pod.obj["metadata"].get("annotations") or {}
+        is_host_program = HOST_PROGRAM in annotations and spec.name == self.pod.containers[0].name
+        make = functools.partial(node.containers.make, self.pod)
+        if is_host_program:
+            if self.make_host_container is None:
+                return True  # the keeper's offer wakes the worker
+            make = functools.partial(self.make_host_container)
         pulled = await pull_image(node, self.pod, spec, state, self._event, self._while_wanted)
         if pulled is None:
             return False
@@ -296,8 +315,7 @@ class PodWorker:
             return False
         number = state.restart_count + (state.ended is not None)
         log = self.logs.create(spec.name, number)
-        container = node.containers.make(
-            self.pod,
+        container = make(
             spec=spec,
             container_id=f"{node.role.rng.getrandbits(256):064x}",
             image=pulled.image,

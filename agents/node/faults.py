@@ -138,14 +138,18 @@ class NodeFaults:
         ]
         # Programs of a node without power get no chance to close their connections.
         halted = {HANG} if self.followers.halted in (HANG, POWEROFF) else set()
-        if self._kubelet is not None and (failed or halted or self._has_failed_pods):
+        # Real programs die before their node, which still has to carry their last packets.
+        crashes = self.followers.halted == CRASH
+        if self._kubelet is not None and (failed or halted or crashes or self._has_failed_pods):
             for worker in self._kubelet.workers.values():
                 pod = worker.pod.obj
                 kinds = {kind for kind, pods in failed if matches(pods, pod, self._selector_of)}
+                if crashes and worker.has_real_programs:
+                    kinds.add(CRASH)
                 worker.set_fault(
                     next((each for each in (CRASH, HANG) if each in kinds | halted), "")
                 )
-        self._has_failed_pods = bool(failed or halted)
+        self._has_failed_pods = bool(failed or halted or crashes)
         self.followers.notify()
 
     async def read_cuts(self, call: Call) -> None:

@@ -4,11 +4,17 @@ from __future__ import annotations
 
 import os
 import sys
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.client.joining import join
-from podwire.emulator.host.linux.program import NOT_EXECUTABLE, NOT_FOUND, ProgramEnd, run_program
+from podwire.emulator.host.linux.program import (
+    NOT_EXECUTABLE,
+    NOT_FOUND,
+    ProgramEnd,
+    run_program,
+    without_proxies,
+)
 
 if TYPE_CHECKING:
     import argparse
@@ -16,9 +22,6 @@ if TYPE_CHECKING:
 
     from podwire.emulator.cluster.client.joining import Connection
     from podwire.emulator.host.linux.program import Joined
-
-# Proxies of the host are out of reach in there.
-PROXIES: Final = ("http_proxy", "https_proxy", "all_proxy", "ftp_proxy")
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -76,16 +79,7 @@ def run_in(
 
     The program's errors have the exit codes of a shell.
     """
-    env = dict(os.environ)
-    left_out = [name for name in env if name.lower() in PROXIES]
-    for name in left_out:
-        del env[name]
-    if left_out:
-        print(
-            f"podwire {subcommand}: ignoring {', '.join(sorted(left_out))}: the host's proxies are "
-            "unreachable from the cluster network",
-            file=sys.stderr,
-        )
+    env = without_proxies(os.environ, subcommand)
     try:
         end = run_program(argv, env, place, connection.fileno())
     except FileNotFoundError as error:

@@ -4,17 +4,19 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import signal
+import os
 import sys
-import time
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.emulator.cli.join import run_in
-from podwire.emulator.cluster.client.joining import join_pod
-from podwire.emulator.cluster.client.program_pods import LABEL, program_pod, service_for
+from podwire.emulator.cluster.client.program_keeper import CLIENT_VARIABLES, Keeper, Pod
+from podwire.emulator.cluster.client.program_pods import (
+    LABEL,
+    host_program_pod,
+    program_pod,
+    service_for,
+)
 from podwire.emulator.cluster.client.status import check_api_server, fetch_status
-from podwire.emulator.host.linux.program import NOT_EXECUTABLE, NOT_FOUND
 from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kube.client.resource import PODS, SERVICES
@@ -23,18 +25,9 @@ from podwire.emulator.kube.client.rest import RestClient
 if TYPE_CHECKING:
     import argparse
 
-    from podwire.emulator.cluster.client.joining import Connection
-    from podwire.emulator.host.linux.program import Joined
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.resource import Resource
 
-# How long a pod may take until it has its network: as long as kubectl waits on a busy machine.
-STARTED_WITHIN_S: Final = 30.0
-POLL_S: Final = 0.02
-# A program that cannot run is not to keep the machine busy.
-RESTART_PAUSE_S: Final = 1.0
-# Never restarted: not found, not executable, or terminated on purpose.
-FINAL: Final = (NOT_EXECUTABLE, NOT_FOUND, 128 + signal.SIGINT, 128 + signal.SIGTERM)
 MAX_PORT: Final = 65535
 
 
@@ -68,6 +61,12 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         action="store_true",
         help="restart the command when it exits, except after SIGINT (Ctrl-C) or SIGTERM",
     )
+    parser.add_argument(
+        "--service-account",
+        default="",
+        metavar="NAME",
+        help="service account whose token the command gets (default: default)",
+    )
     parser.add_argument("argv", metavar="CMD", nargs="+", help="the command and its arguments")
 
 
@@ -78,24 +77,17 @@ def run(args: argparse.Namespace) -> int:
         raise UsageError(f"--port must be between 1 and {MAX_PORT}, got {args.port}")
     if args.service and args.port is None:
         raise UsageError("--service requires --port")
-    config = asyncio.run(_create(args, labels))
+    config, uid = asyncio.run(_create(args, labels))
     try:
-        connection, place = _join(args)
-        where = f"pod {args.name} on {connection.node}"
+        pod = Pod(args.cluster, args.namespace, args.name, uid, owns=True)
+        env = {name: text for name, text in os.environ.items() if name not in CLIENT_VARIABLES}
+        keeper = Keeper(pod, args.argv, env, restarts=args.restart)
         service = f", Service http://{args.name}:{args.port}" if args.service else ""
-        print(f"podwire run: {where}{service}", file=sys.stderr)
-        while True:
-            end = run_in(connection, place, args.argv, "run")
-            if not args.restart or end.lost or end.code in FINAL:
-                return end.code
-            print(
-                f"podwire run: the command exited with code {end.code}; restarting it",
-                file=sys.stderr,
-            )
-            time.sleep(RESTART_PAUSE_S)
+        print(f"podwire run: pod {args.name} on {keeper.node}{service}", file=sys.stderr)
+        return keeper.run()
     finally:
         with contextlib.suppress(ApiError, ApiUnreachableError):
-            asyncio.run(_delete(config, args))
+            asyncio.run(_delete(config, args, uid))
 
 
 def _labels(args: argparse.Namespace) -> dict[str, str]:
@@ -105,12 +97,13 @@ def _labels(args: argparse.Namespace) -> dict[str, str]:
     return {key: value for key, _, value in pairs} or {LABEL: args.name}
 
 
-async def _create(args: argparse.Namespace, labels: dict[str, str]) -> KubeConfig:
-    """Create the pod, and its Service, which goes with it."""
+async def _create(args: argparse.Namespace, labels: dict[str, str]) -> tuple[KubeConfig, str]:
+    """Create the pod, and its Service, which goes with it; also returns the pod's UID."""
     status = await fetch_status(args.cluster)
     check_api_server(status, writes=True)
     config = KubeConfig.from_file(status["kubeconfig"])
     pod = program_pod(args.name, args.namespace, labels, "")
+    pod = host_program_pod(pod, None, args.service_account)
     if args.port is not None:
         probe = {"tcpSocket": {"port": args.port}, "periodSeconds": 1}
         ports = [{"containerPort": args.port}]
@@ -125,9 +118,9 @@ async def _create(args: argparse.Namespace, labels: dict[str, str]) -> KubeConfi
             try:
                 await _create_one(client, SERVICES, service)
             except PodwireError:
-                await _delete(config, args)
+                await _delete(config, args, made["metadata"]["uid"])
                 raise
-    return config
+    return config, made["metadata"]["uid"]
 
 
 async def _create_one(client: RestClient, resource: Resource, obj: Object) -> Object:
@@ -143,21 +136,6 @@ async def _create_one(client: RestClient, resource: Resource, obj: Object) -> Ob
         raise UsageError(str(error)) from None
 
 
-async def _delete(config: KubeConfig, args: argparse.Namespace) -> None:
+async def _delete(config: KubeConfig, args: argparse.Namespace, uid: str) -> None:
     async with RestClient(config, user_agent="podwire-run") as client:
-        await client.delete(PODS, args.namespace, args.name, grace_period_s=0)
-
-
-def _join(args: argparse.Namespace) -> tuple[Connection, Joined]:
-    """Join the pod as soon as it has a network."""
-    deadline = time.monotonic() + STARTED_WITHIN_S
-    while True:
-        found = join_pod(args.cluster, args.name, args.namespace, owns=True)
-        if found is not None:
-            return found
-        if time.monotonic() > deadline:
-            raise PodwireError(
-                f"pod {args.name} did not start within {STARTED_WITHIN_S:.0f} s; see 'kubectl get "
-                "events'"
-            )
-        time.sleep(POLL_S)
+        await client.delete(PODS, args.namespace, args.name, grace_period_s=0, uid=uid)

@@ -11,7 +11,7 @@ from podwire.emulator.cluster.client.topology import follow
 from podwire.emulator.host.control.supervisor import SupervisorClient
 from podwire.emulator.net.topology import Topology
 from podwire.emulator.testing.cluster_faults import ClusterFaults
-from podwire.emulator.testing.cluster_programs import ClusterPrograms
+from podwire.emulator.testing.cluster_host_programs import ClusterHostPrograms
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.events import Event
 
 
-class Cluster(ClusterPrograms, ClusterFaults):
+class Cluster(ClusterHostPrograms, ClusterFaults):
     """A temporary Kubernetes cluster that runs for the duration of an ``async with`` block.
 
         async with Cluster(nodes=2) as cluster:

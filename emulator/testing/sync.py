@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.testing.cluster import Cluster
 from podwire.emulator.testing.cluster_objects import TIMEOUT_S
+from podwire.emulator.testing.serving.sync_process import SyncProcess
 
 if TYPE_CHECKING:
     import os
@@ -279,13 +280,24 @@ class SyncCluster:
             lambda: self._cluster.serve(program, name=name, port=port, node=node, **options)
         )
 
+    @contextlib.contextmanager
     def run(
-        self, argv: Sequence[str], *, name: str, port: int, node: str = "", **options: Any
-    ) -> AbstractContextManager[asyncio.subprocess.Process]:
-        """Run a host command as a pod during a ``with`` block; see ``Cluster.run``."""
-        return self._within(
+        self,
+        argv: Sequence[str],
+        *,
+        name: str,
+        port: int | None = None,
+        node: str = "",
+        **options: Any,
+    ) -> Generator[SyncProcess]:
+        """Run a host command as a pod during a ``with`` block; see ``Cluster.run``.
+
+        The methods of the process and of its pipes block, for example ``process.wait(timeout)``.
+        """
+        with self._within(
             lambda: self._cluster.run(argv, name=name, port=port, node=node, **options)
-        )
+        ) as process:
+            yield SyncProcess(process, self._do)
 
     def url(self, service: str, *, port: int = 0, namespace: str = "default") -> str:
         """Return a URL at which host programs reach a Service; see ``Cluster.url``."""

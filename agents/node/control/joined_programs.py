@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.agents.kubelet.core.resolv_conf import resolv_conf
 from podwire.agents.kubelet.core.sandbox import hosts_file
+from podwire.agents.node.control.host_containers import Keeper
 from podwire.emulator.base.control_frames import frame
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.host.linux.core.remedies import explain
@@ -21,7 +22,7 @@ from podwire.emulator.host.linux.trials import read_machine
 from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Awaitable, Callable
 
     from podwire.agents.kubelet.daemon import Kubelet
     from podwire.agents.node.config import NodeConfig
@@ -68,9 +69,15 @@ class JoinedPrograms:
         It is answered with ``hostname``, ``files``, and the descriptors of the user and the network
         namespace; with ``missing`` if the pod is not on this node; or with ``error``.  When the
         network is removed, ``gone`` follows.  A program that ``owns`` its pod takes it along,
-        however it exits.
+        however it exits.  One that ``keeps`` a pod, given by its UID, runs the program of its
+        container; see ``host_containers.py``.
         """
-        pod = call.param("pod", str)
+        pod, keeps = call.param("pod", str), call.param("keeps", str, "")
+        kubelet = self._kubelet()
+        worker = kubelet.find(*pod.split("/", 1)) if kubelet and keeps else None
+        if keeps and (worker is None or worker.pod.uid != keeps or worker.record.terminating):
+            writer.write(frame({"missing": True}))
+            return
         try:
             place = await self._find(pod)
             if place is None:
@@ -85,11 +92,12 @@ class JoinedPrograms:
             usage = isinstance(error, UsageError)
             writer.write(frame({"error": str(error), "usage": usage}))
             return
-        answer = {"hostname": place.hostname, "files": place.files}
+        answer = {"hostname": place.hostname, "files": place.files, "keeps": bool(keeps)}
         self._send(writer, answer, (self._host_namespaces.user_namespace, host_ns.network))
-        if await _is_gone_first(host_ns, reader):
+        serving = reader.read() if worker is None else Keeper(worker, writer).serve(reader)
+        if await _is_gone_first(host_ns, serving):
             writer.write(frame({"gone": f"pod {pod}" if pod else self._config.name}))
-        elif pod and call.param("owns", bool, False) and (kubelet := self._kubelet()):
+        elif pod and call.param("owns", bool, False) and kubelet is not None:
             await kubelet.delete_pod(*pod.split("/", 1))
 
     @staticmethod
@@ -136,10 +144,10 @@ class JoinedPrograms:
         return Place(self._kernel.root, name, files)
 
 
-async def _is_gone_first(host_ns: HostNamespace, reader: asyncio.StreamReader) -> bool:
+async def _is_gone_first(host_ns: HostNamespace, serving: Awaitable[object]) -> bool:
     """Wait until the twin is gone (True), or the program."""
     gone = asyncio.ensure_future(host_ns.gone.wait())
-    left = asyncio.ensure_future(reader.read())
+    left = asyncio.ensure_future(serving)
     try:
         await asyncio.wait({gone, left}, return_when=asyncio.FIRST_COMPLETED)
         return gone.done()

@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import select
 import socket
+import threading
 import time
 from typing import TYPE_CHECKING, Any, Final
 
 import msgpack
 
-from podwire.emulator.base.control_frames import MAX_FRAME_BYTES, request_frame
+from podwire.emulator.base.control_frames import frame, request_frame
 from podwire.emulator.base.control_methods import NodeUpgrade
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cluster.state.home import cluster_directory
@@ -37,11 +39,26 @@ MAX_REQUESTS: Final = 256
 class Connection:
     """The connection of one joined program to its node."""
 
-    def __init__(self, path: Path, pod: str, *, owns: bool) -> None:
+    def __init__(self, path: Path, pod: str, *, owns: bool, keeps: str = "") -> None:
+        """``keeps`` is the UID of the pod, if the caller runs the program of its container."""
+        self.path = path
         self.node = path.name.removesuffix(CONTROL_SUFFIX)
+        # Whether the node has accepted ``keeps``.
+        self.is_keeper = False
+        self._sending = threading.Lock()
         self._socket = socket.socket(socket.AF_UNIX)
-        self._socket.connect(str(path))
-        self._socket.sendall(request_frame(NodeUpgrade.JOIN, {"pod": pod, "owns": owns}))
+        request = {"pod": pod, "owns": owns, "keeps": keeps}
+        try:
+            self._socket.connect(str(path))
+            self._socket.sendall(request_frame(NodeUpgrade.JOIN, request))
+        except OSError:
+            self._socket.close()
+            raise
+
+    def send(self, **message: Any) -> None:
+        """Send a message from any thread; ``read`` reports if the node is gone."""
+        with self._sending, contextlib.suppress(OSError):
+            self._socket.sendall(frame(message))
 
     def fileno(self) -> int:
         """Readable when there is an answer, and later when the network is gone."""
@@ -53,12 +70,15 @@ class Connection:
 
     def read(self) -> tuple[dict[str, Any] | None, list[int]]:
         """The next message and its descriptors; None if the node is gone."""
-        data, descriptors, _, _ = socket.recv_fds(self._socket, MAX_FRAME_BYTES, NAMESPACES)
-        while len(data) < 4 or len(data) < 4 + int.from_bytes(data[:4], "big"):
-            more = self._socket.recv(MAX_FRAME_BYTES)
-            if not more:
-                return None, descriptors
-            data += more
+        try:
+            data, descriptors, _, _ = socket.recv_fds(self._socket, 4, NAMESPACES)
+            while (size := 4 if len(data) < 4 else 4 + int.from_bytes(data[:4])) > len(data):
+                more = self._socket.recv(size - len(data))
+                if not more:
+                    return None, descriptors
+                data += more
+        except ConnectionResetError:
+            return None, []
         return msgpack.unpackb(data[4:]), descriptors
 
 
@@ -75,7 +95,7 @@ def join(cluster: str, target: str, namespace: str) -> tuple[Connection, Joined]
 
 
 def join_pod(
-    cluster: str, pod: str, namespace: str, *, owns: bool = False
+    cluster: str, pod: str, namespace: str, *, owns: bool = False, keeps: str = ""
 ) -> tuple[Connection, Joined] | None:
     """Join the network of a pod; None if no node has it.
 
@@ -84,7 +104,7 @@ def join_pod(
     paths = _nodes(cluster)
     for start in range(0, len(paths), MAX_REQUESTS):
         some = paths[start : start + MAX_REQUESTS]
-        found = _request(cluster, some, f"{namespace}/{pod}", owns=owns)
+        found = _request(cluster, some, f"{namespace}/{pod}", owns=owns, keeps=keeps)
         if found is not None:
             return found
     return None
@@ -127,7 +147,7 @@ def _fault(cluster: str, nodes: Collection[str]) -> str:
 
 
 def _request(
-    cluster: str, paths: list[Path], pod: str, *, owns: bool = False
+    cluster: str, paths: list[Path], pod: str, *, owns: bool = False, keeps: str = ""
 ) -> tuple[Connection, Joined] | None:
     """Query all concurrently; the first node that has the pod responds."""
     asked: dict[int, Connection] = {}
@@ -135,7 +155,7 @@ def _request(
     silent = []
     for path in paths:
         try:
-            connection = Connection(path, pod, owns=owns)
+            connection = Connection(path, pod, owns=owns, keeps=keeps)
         except OSError:
             silent.append(path.name.removesuffix(CONTROL_SUFFIX))
             continue
@@ -153,7 +173,7 @@ def _request(
                 poll.unregister(descriptor)
                 connection = asked.pop(descriptor)
                 try:
-                    found = _joined(connection)
+                    found = joined_by(connection)
                 except PodwireError:
                     connection.close()
                     raise
@@ -170,7 +190,8 @@ def _request(
     return None
 
 
-def _joined(connection: Connection) -> Joined | None:
+def joined_by(connection: Connection) -> Joined | None:
+    """Read a node's response; None if it does not have the pod."""
     response, descriptors = connection.read()
     if response is None or response.get("missing"):
         return None
@@ -178,4 +199,7 @@ def _joined(connection: Connection) -> Joined | None:
         kind = UsageError if response.get("usage") else PodwireError
         raise kind(response["error"])
     user, network = descriptors
+    for each in descriptors:
+        os.set_inheritable(each, False)
+    connection.is_keeper = bool(response.get("keeps"))
     return Joined(user, network, response["hostname"], response["files"])

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.emulator.host.control.node_messages import HOST_PROGRAM, OUTSIDE_PROGRAM
+
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
@@ -29,6 +31,18 @@ def program_pod(name: str, namespace: str, labels: Mapping[str, str], node: str)
         "metadata": {"name": name, "namespace": namespace, "labels": dict(labels)},
         "spec": spec,
     }
+
+
+def host_program_pod(pod: Object, ready_port: int | None, service_account: str) -> Object:
+    """Make a host program the container of a ``program_pod``; see ``program_keeper.py``.
+
+    The pod is Ready while the program runs, once it listens on ``ready_port``.
+    """
+    annotations = {HOST_PROGRAM: str(ready_port or ""), OUTSIDE_PROGRAM: "true"}
+    pod["metadata"].setdefault("annotations", {}).update(annotations)
+    if service_account:
+        pod["spec"]["serviceAccountName"] = service_account
+    return pod
 
 
 def service_for(name: str, namespace: str, port: int) -> Object:

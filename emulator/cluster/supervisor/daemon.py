@@ -31,7 +31,9 @@ from podwire.emulator.cluster.supervisor.live_topology import LiveTopology, with
 from podwire.emulator.cluster.supervisor.membership import changes
 from podwire.emulator.cluster.supervisor.process_faults import (
     begin_fault,
+    kill_with_programs,
     reset_connections,
+    resume,
 )
 from podwire.emulator.cluster.supervisor.slowness import slow_down
 from podwire.emulator.cluster.supervisor.starting import Start
@@ -331,7 +333,9 @@ class Supervisor:
         self._restarts.clear()
         if self.plan.is_disposable:
             for state in self.components.values():
-                if state.pid:
+                if state.pid and state.fault:
+                    kill_with_programs(state.pid)
+                elif state.pid:
                     with contextlib.suppress(ProcessLookupError):
                         os.kill(state.pid, signal.SIGKILL)
         nodes = [node.spec.name for node in self.plan.nodes]
@@ -351,9 +355,11 @@ class Supervisor:
                         for state in states:
                             if state.pid and state.pid not in signalled:
                                 signalled.add(state.pid)
+                                if state.fault:
+                                    kill_with_programs(state.pid)
+                                    continue
                                 with contextlib.suppress(ProcessLookupError):
-                                    # A process that is stopped takes no other signal.
-                                    os.kill(state.pid, signal.SIGKILL if state.fault else number)
+                                    os.kill(state.pid, number)
                                     os.kill(state.pid, signal.SIGCONT)
                         self._changed.clear()
                         if self._orphaned:
@@ -442,7 +448,7 @@ class Supervisor:
             return
         self._log.info("%s is healed", state.component)
         if state.injected.keeps_state and state.pid:
-            os.kill(state.pid, signal.SIGCONT)
+            resume(state.pid)
             state.injected = None
             self.topology.update()
         else:

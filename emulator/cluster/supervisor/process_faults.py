@@ -1,7 +1,7 @@
 """Applies a machine's ``ProcessFault`` to its process, with signals.
 
 A stopped process keeps its sockets open and does not respond, so to its peers it is a machine that
-hangs or has no power.
+hangs or has no power.  A node's real programs are frozen or killed with it.
 """
 
 from __future__ import annotations
@@ -14,7 +14,8 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.host.control.node import NodeClient
-from podwire.emulator.net.faults import CRASH
+from podwire.emulator.host.linux import freezer
+from podwire.emulator.net.faults import CRASH, HANG
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable
@@ -31,8 +32,31 @@ async def begin_fault(kind: str, pid: int, control_socket: Path) -> None:
     if kind == CRASH:
         # A node's kernel resets its connections before it dies.
         await _call(control_socket, NodeClient.crash)
+    # The node stops first, so that it neither sees its programs die nor sends their last packets.
+    freezer.stop_process(pid)
+    with freezer.networks_of(pid) as networks:
+        if kind == HANG:
+            freezer.freeze(networks)
+        else:
+            freezer.kill(networks)
+    if kind == CRASH:
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(pid, signal.SIGKILL)
+
+
+def resume(pid: int) -> None:
+    """Continue a process that hangs, and its real programs."""
+    with freezer.networks_of(pid) as networks:
+        freezer.thaw(networks)
+    os.kill(pid, signal.SIGCONT)
+
+
+def kill_with_programs(pid: int) -> None:
+    """Kill a stopped process and its real programs, which cannot handle another signal."""
+    with freezer.networks_of(pid) as networks:
+        freezer.kill(networks)
     with contextlib.suppress(ProcessLookupError):
-        os.kill(pid, signal.SIGKILL if kind == CRASH else signal.SIGSTOP)
+        os.kill(pid, signal.SIGKILL)
 
 
 async def reset_connections(control_sockets: Iterable[Path], ip: int, died_at: float) -> None:

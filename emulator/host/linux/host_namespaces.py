@@ -9,9 +9,11 @@ import signal
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.host.linux import freezer
 from podwire.emulator.host.linux.core.interface import interface_of
 from podwire.emulator.host.linux.host_link import HostLink
 from podwire.emulator.host.linux.runner_client import RunnerClient, RunnerError
+from podwire.emulator.net.faults import CRASH, HANG
 
 if TYPE_CHECKING:
     import logging
@@ -144,6 +146,17 @@ class HostNamespaces:
         if self._runner is None:
             raise RunnerError(0, "the runner of real programs has exited")
         self._runner.notify("kill", pid=pid, signal=number)
+
+    def apply_fault(self, ns: NetNs, kind: str) -> None:
+        """Kill (CRASH), freeze (HANG) or thaw all processes in a pod, however they were started."""
+        if (host_ns := self._host_namespaces.get(ns.name)) is not None:
+            networks = (os.fstat(host_ns.network).st_ino,)
+            if kind == CRASH:
+                freezer.kill(networks)
+            elif kind == HANG:
+                freezer.freeze(networks)
+            else:
+                freezer.thaw(networks)
 
     def _exit_of(self, pid: int) -> asyncio.Future[int]:
         return self._exits.setdefault(pid, asyncio.get_running_loop().create_future())

@@ -12,12 +12,13 @@ import os
 import select
 import signal
 import socket
+import sys
 from typing import TYPE_CHECKING, Final, NamedTuple, NoReturn
 
-from podwire.emulator.host.linux import calls
+from podwire.emulator.host.linux import calls, overlays
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Callable, Mapping, Sequence
 
 # Libraries ask these daemons for names over unix sockets, which no network namespace stops: they
 # would answer with the host's.
@@ -33,15 +34,22 @@ NOT_EXECUTABLE, NOT_FOUND = 126, 127
 # How long a program whose network is gone gets between SIGHUP and SIGKILL.
 GRACE_MS: Final = 2000
 SCRATCH: Final = "/tmp"
+SERVICE_ACCOUNT: Final = "/var/run/secrets/kubernetes.io/serviceaccount"
+# Proxies of the host are out of reach in there.
+PROXIES: Final = ("http_proxy", "https_proxy", "all_proxy", "ftp_proxy")
 
 
 class Joined(NamedTuple):
-    """Where a program runs: descriptors of namespaces, and what differs from the host."""
+    """Where a program runs: descriptors of namespaces, and what differs from the host.
+
+    A pod's own program has the files of its service ``account`` instead of the user's kubeconfig.
+    """
 
     user_namespace: int
     network: int
     hostname: str
     files: Mapping[str, bytes]
+    account: Mapping[str, bytes] | None = None
 
 
 class ProgramEnd(NamedTuple):
@@ -49,6 +57,18 @@ class ProgramEnd(NamedTuple):
 
     code: int
     lost: bool = False
+
+
+def without_proxies(env: Mapping[str, str], subcommand: str) -> dict[str, str]:
+    """Return an environment without the host's proxies, and tell the user about them."""
+    left_out = sorted(name for name in env if name.lower() in PROXIES)
+    if left_out:
+        print(
+            f"podwire {subcommand}: ignoring {', '.join(left_out)}: the host's proxies are "
+            "unreachable from the cluster network",
+            file=sys.stderr,
+        )
+    return {name: value for name, value in env.items() if name not in left_out}
 
 
 def run_program(
@@ -61,7 +81,7 @@ def run_program(
     errors, report = os.pipe()
     child = os.fork()
     if child == 0:
-        _start(argv, env, place, report)
+        become(argv, env, place, report)
     os.close(report)
     before = {number: signal.getsignal(number) for number in (*TERMINAL_SIGNALS, *FORWARDED)}
     try:
@@ -78,12 +98,11 @@ def _run(child: int, errors: int, gone: int) -> ProgramEnd:
         failure = reader.read().decode(errors="replace")
     if failure:
         os.waitpid(child, 0)
-        code, where, text = failure.split("\0")
-        raise OSError(int(code), text, where)
+        raise failure_of(failure)
     for number in FORWARDED:
         if signal.getsignal(number) is not signal.SIG_IGN:  # nohup
             signal.signal(number, lambda received, _: _signal(child, received))
-    signal.signal(signal.SIGCHLD, lambda *_: _stop_like(child))
+    signal.signal(signal.SIGCHLD, lambda *_: stop_like(child))
     return _wait(child, gone)
 
 
@@ -92,10 +111,20 @@ def _signal(child: int, number: int) -> None:
         os.kill(child, number)
 
 
-def _stop_like(child: int) -> None:
-    """Stop when the program has stopped itself, so that the shell knows; ``fg`` continues both."""
+def failure_of(report: str) -> OSError:
+    """Return the error that ``become`` has reported."""
+    code, where, text = report.split("\0")
+    return OSError(int(code), text, where)
+
+
+def stop_like(child: int) -> None:
+    """Stop when the program has stopped itself, so that the shell knows; ``fg`` continues both.
+
+    SIGSTOP is not job control but a fault, which continues only the program.
+    """
     with contextlib.suppress(ChildProcessError):  # it has exited
-        if os.waitid(os.P_PID, child, os.WSTOPPED | os.WNOHANG) is not None:
+        stopped = os.waitid(os.P_PID, child, os.WSTOPPED | os.WNOHANG)
+        if stopped is not None and stopped.si_status != signal.SIGSTOP:
             os.kill(os.getpid(), signal.SIGSTOP)
 
 
@@ -121,16 +150,23 @@ def _wait(child: int, gone: int) -> ProgramEnd:
         lost, timeout_ms = True, GRACE_MS
 
 
-def _start(argv: Sequence[str], env: Mapping[str, str], place: Joined, report: int) -> NoReturn:
-    """Enter the namespaces and become the program."""
+def become(
+    argv: Sequence[str],
+    env: Mapping[str, str],
+    place: Joined,
+    report: int,
+    entered: Callable[[], None] = lambda: None,
+) -> NoReturn:
+    """Enter the namespaces, call ``entered`` and become the program; errors go to ``report``."""
     try:
         for number in PYTHON_IGNORES:
             signal.signal(number, signal.SIG_DFL)
         parent = os.getppid()
-        _enter(place)
+        _enter(place, env)
         calls.prctl(calls.PR_SET_PDEATHSIG, signal.SIGKILL)
         if os.getppid() != parent:
             os._exit(128 + signal.SIGKILL)
+        entered()
         os.execve(find_program(argv[0], env.get("PATH", os.defpath)), list(argv), dict(env))
     except OSError as error:
         where = argv[0] if error.filename is None else error.filename
@@ -153,7 +189,7 @@ def find_program(word: str, search: str) -> str:
     raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), word)
 
 
-def _enter(place: Joined) -> None:
+def _enter(place: Joined, env: Mapping[str, str]) -> None:
     uid, gid = os.getuid(), os.getgid()
     others = calls.NEWNS | calls.NEWUTS
     try:
@@ -171,6 +207,9 @@ def _enter(place: Joined) -> None:
     calls.mount("none", "/", flags=calls.MS_REC | calls.MS_SLAVE)
     socket.sethostname(place.hostname)
     _replace_files(place.files)
+    if place.account is not None:
+        overlays.add_directory(SERVICE_ACCOUNT, place.account)
+        overlays.hide(os.path.join(env.get("HOME") or os.path.expanduser("~"), ".kube/config"))
     if not is_root:
         # Files and processes look as ever, and no capability is left.
         calls.unshare(calls.NEWUSER)

@@ -24,13 +24,13 @@ class Used(NamedTuple):
 
 def used_by(pids: Iterable[int]) -> Used:
     """The total of these processes and their descendants; exited ones count as zero."""
-    found = _with_descendants(pids)
+    found = with_descendants(pids)
     return Used(float(sum(_each(_cpu_s, found))), int(sum(_each(_exact_memory, found))))
 
 
 def need_more_than(memory: int, pids: Iterable[int]) -> bool:
     """Whether these processes and their descendants have more bytes than that."""
-    found = _with_descendants(pids)
+    found = with_descendants(pids)
     return sum(_each(_quick_memory, found)) > memory and sum(_each(_exact_memory, found)) > memory
 
 
@@ -47,7 +47,8 @@ def _read(pid: int, name: str) -> bytes:
         return file.read()
 
 
-def _with_descendants(pids: Iterable[int]) -> list[int]:
+def with_descendants(pids: Iterable[int]) -> list[int]:
+    """These processes and all their descendants."""
     found = dict.fromkeys(pids)
     waiting = [*found]
     while waiting:

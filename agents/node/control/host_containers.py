@@ -1,0 +1,178 @@
+"""Containers whose program is a host process: those of ``podwire run`` and ``Cluster.run``.
+
+The program's keeper (``cluster/client/program_keeper.py``) has joined the pod, and starts the
+program when the kubelet starts the container.  For each run they exchange these messages:
+
+    keeper → node   {"offer"}             the keeper can start the program
+    node → keeper   {"start", "env", "account"}   with the in-cluster configuration
+    keeper → node   {"entered": INODE}    its process is in the pod, in this mount namespace
+    node → keeper   {"go"}                a fault that comes later will find the process
+    keeper → node   {"started"}, then {"stream", "data"} for the log
+    node → keeper   {"signal": NAME}
+    keeper → node   {"exit": CODE}
+    node → keeper   {"ended": KILLED}     whether the cluster ended it, so that it runs again
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from typing import TYPE_CHECKING, Any, Final
+
+import msgpack
+
+from podwire.agents.kubelet.container import EXIT_KILLED, Container
+from podwire.emulator.base.control_frames import MAX_FRAME_BYTES, frame
+from podwire.emulator.host.control.node_messages import HOST_PROGRAM
+from podwire.emulator.host.linux import freezer
+from podwire.emulator.host.linux.program import SERVICE_ACCOUNT
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from podwire.agents.kubelet.worker import PodWorker
+
+# How long the last output of a killed program is waited for.
+LAST_OUTPUT_S: Final = 1.0
+POLL_S: Final = 0.05
+ACCOUNT_FILES: Final = ("token", "ca.crt", "namespace")
+
+
+class Keeper:
+    """The node's end of the connection to a keeper."""
+
+    def __init__(self, worker: PodWorker, writer: asyncio.StreamWriter) -> None:
+        self.worker = worker
+        self._writer = writer
+        self._container: HostContainer | None = None
+        self._is_connected = True
+
+    def send(self, **message: Any) -> None:
+        """Send a message, unless the keeper is gone."""
+        if self._is_connected:
+            self._writer.write(frame(message))
+
+    async def serve(self, reader: asyncio.StreamReader) -> None:
+        """Handle the keeper's messages until it disconnects."""
+        try:
+            with contextlib.suppress(asyncio.IncompleteReadError, ConnectionError):
+                while (size := int.from_bytes(await reader.readexactly(4))) <= MAX_FRAME_BYTES:
+                    self._handle(msgpack.unpackb(await reader.readexactly(size)))
+        finally:
+            self._is_connected = False
+            if self.worker.make_host_container == self._make:
+                self.worker.make_host_container = None
+            if self._container is not None:
+                self._container.abandon()
+
+    def _handle(self, message: Mapping[str, Any]) -> None:
+        if "offer" in message:
+            self.worker.make_host_container = self._make
+            self.worker.end_backoff(self.worker.pod.containers[0].name)
+        elif self._container is not None:
+            self._container.handle(message)
+
+    def _make(self, **fields: Any) -> Container:
+        self.worker.make_host_container = None
+        self._container = HostContainer(self, **fields)
+        if not self._is_connected:
+            self._container.abandon()
+        return self._container
+
+
+class HostContainer(Container):
+    """One run of a keeper's program."""
+
+    def __init__(self, keeper: Keeper, **fields: Any) -> None:
+        super().__init__(**fields)
+        self._keeper = keeper
+        self._exit: asyncio.Future[int] = asyncio.get_running_loop().create_future()
+        self._awaits_thaw = False
+        self._mounts = 0
+        self._is_killed = False
+
+    def handle(self, message: Mapping[str, Any]) -> None:
+        """Handle a message about this run."""
+        if "data" in message:
+            if not self.log.closed:
+                stream = self.stderr if message["stream"] == "stderr" else self.stdout
+                stream.write(message["data"])
+        elif "entered" in message:
+            self._mounts = message["entered"]
+            self._awaits_thaw = True
+            self.set_frozen(self.is_frozen)
+        elif "started" in message:
+            if not self.log.closed:
+                self.beside(self._report_ready(), "container.ready")
+        elif "exit" in message:
+            self._mounts = 0
+            self._keeper.send(ended=self._is_killed or self.stop.is_set())
+            if not self._exit.done():
+                self._exit.set_result(message["exit"])
+
+    def set_frozen(self, is_frozen: bool) -> None:
+        """Let the program start unless the pod is frozen; the pod's worker freezes processes."""
+        self.is_frozen = is_frozen
+        if self._awaits_thaw and not is_frozen:
+            self._awaits_thaw = False
+            self._is_killed |= self._keeper.worker.containers.get(self.spec.name) is not self
+            self._keeper.send(go=not self._is_killed)
+
+    def abandon(self) -> None:
+        """The keeper is gone, so the program must not stay."""
+        self._kill()
+        if not self._exit.done():
+            self._exit.set_result(EXIT_KILLED)
+
+    def _kill(self) -> None:
+        # A pod that is deleted loses its network, and then the program gets SIGHUP.
+        if not self._keeper.worker.record.terminating:
+            self._is_killed = True
+            if self._mounts:
+                freezer.kill((self._mounts,), "mnt")
+        self._mounts = 0
+
+    async def start(self) -> None:
+        """Have the keeper start the program."""
+        self.files.make_mounted()
+        paths = {name: f"{SERVICE_ACCOUNT}/{name}" for name in ACCOUNT_FILES}
+        account = {
+            name: self.files.read(path) for name, path in paths.items() if self.files.exists(path)
+        }
+        env = {name: text for name, text in self.env.items() if name.startswith("KUBERNETES_")}
+        self._keeper.send(start=True, env=env, account=account)
+
+    async def _report_ready(self) -> None:
+        """Make the pod Ready as soon as the program listens on the port that the pod names."""
+        port = self._keeper.worker.pod.obj["metadata"]["annotations"].get(HOST_PROGRAM, "")
+        while port.isdecimal():
+            try:
+                _, writer = await self.network.open_connection("127.0.0.1", int(port))
+            except OSError:
+                await asyncio.sleep(POLL_S)
+            else:
+                writer.close()
+                break
+        self._keeper.worker.set_program_ready(self.spec.name, is_ready=True)
+
+    async def _run(self) -> int:
+        self.processes.handle_first = self._signal
+        self.beside(self._stop_on_request(), "container.stop")
+        try:
+            return await asyncio.shield(self._exit)
+        except asyncio.CancelledError:
+            self._kill()
+            if self._is_killed:
+                await asyncio.wait((self._exit,), timeout=LAST_OUTPUT_S)
+            raise
+        finally:
+            self._close()
+
+    async def _stop_on_request(self) -> None:
+        await self.stop.wait()
+        if not self._keeper.worker.record.terminating:
+            self._signal("TERM")
+
+    def _signal(self, name: str) -> bool:
+        self._keeper.send(signal=name)
+        return True

@@ -1,0 +1,151 @@
+"""``Cluster.run``: host programs as workloads, and under faults."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import sys
+from asyncio.subprocess import DEVNULL, PIPE
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import pytest
+
+from podwire import Cluster, SyncCluster, UsageError
+from tests.support.cluster.joined_programs import skip_without_namespaces
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable, Iterator
+
+pytestmark = pytest.mark.e2e
+QUIET: dict[str, Any] = {"stdout": DEVNULL, "stderr": DEVNULL}
+# The writer is a detached grandchild.  A signal that can be handled leaves a mark.
+WRITER = """
+trap 'echo signal >> $0; exit' HUP TERM
+(setsid sh -c 'echo $$ > $0.pid; while :; do echo >> $0; sleep 0.01; done' $0 &)
+echo run $$; while :; do sleep 0.05; done
+"""
+OPERATOR = """
+import json, os, ssl, sys, urllib.request as http
+account = "/var/run/secrets/kubernetes.io/serviceaccount/"
+url = "https://{KUBERNETES_SERVICE_HOST}:{KUBERNETES_SERVICE_PORT}/api".format(**os.environ)
+request = http.Request(url, headers={"Authorization": "Bearer " + open(account + "token").read()})
+trust = ssl.create_default_context(cafile=account + "ca.crt")
+seen = [json.load(http.urlopen(request, context=trust))["kind"], open(account + "namespace").read()]
+print(json.dumps([*seen, os.getenv("KUBECONFIG"), os.listdir(os.path.expanduser("~/.kube"))]))
+sys.exit(3)
+"""
+
+
+@pytest.fixture(scope="module")
+def running() -> Iterator[Cluster]:
+    skip_without_namespaces()
+    cluster = Cluster(nodes=2).start()
+    yield cluster
+    cluster.stop()
+
+
+async def eventually(check: Callable[[], Awaitable[object] | object]) -> None:
+    async with asyncio.timeout(60):
+        while not (await found if asyncio.iscoroutine(found := check()) else found):
+            await asyncio.sleep(0.02)
+
+
+def state_of(file: Path) -> str:
+    """The state of the writer's process: T if it is stopped, "" if it is dead."""
+    try:
+        pid = int(Path(f"{file}.pid").read_text())
+        state = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
+    except (OSError, ValueError):
+        return ""
+    return state.strip("ZX")
+
+
+async def test_a_client_has_the_in_cluster_configuration(
+    running: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / ".kube/cache").mkdir(parents=True)
+    (tmp_path / ".kube/config").touch()
+    monkeypatch.setenv("KUBECONFIG", "/of/the/host")
+    env = {**os.environ, "HOME": str(tmp_path)}
+    argv = [sys.executable, "-c", OPERATOR]
+    async with running.run(argv, name="once", stdout=PIPE, env=env) as process:
+        output, _ = await process.communicate()
+        assert process.returncode == 3
+        assert json.loads(output) == ["APIVersions", "default", None, ["cache"]]
+        assert await running.logs("once") == output.decode()
+        await running.wait("pod/once", "condition=Ready=False")
+        await running.wait("service/once", "delete")
+    assert (tmp_path / ".kube/config").exists()
+
+
+def test_the_synchronous_process_blocks(running: Cluster) -> None:
+    with SyncCluster(cluster=running) as cluster:
+        with cluster.run(["sh", "-c", "read a; echo $a"], name="echo", stdin=PIPE) as process:
+            process.communicate(b"hello\n")
+            assert process.wait(60) == 0
+            cluster.wait("pod/echo", "jsonpath={.status.phase}=Succeeded")
+            assert cluster.logs("echo") == "hello\n"
+        with pytest.raises(UsageError, match="not found"), cluster.run(["no-such"], name="echo"):
+            pass
+
+
+async def test_peers_reach_a_program_before_it_is_ready(running: Cluster) -> None:
+    """The first member serves clients only after the second has called its peer port."""
+    first = "s.create_server(('', 81)).accept(); clients = s.create_server(('', 80)); input()"
+    second = "while s.socket().connect_ex(('first', 81)): time.sleep(0.05)"
+
+    async def call() -> int:
+        await running.wait("pod/first", "jsonpath={.status.phase}=Running")
+        await running.wait("service/first", "served")
+        argv = [sys.executable, "-c", f"import socket as s, time\n{second}"]
+        async with running.run(argv, name="second") as process:
+            return await process.wait()
+
+    calling = asyncio.create_task(call())
+    argv = [sys.executable, "-c", f"import socket as s; {first}"]
+    async with running.run(argv, name="first", port=80, ports=[81], stdin=PIPE):
+        assert await calling == 0
+        assert (await running.trace("node-0", "first:80")).delivered
+
+
+async def test_faults_stop_all_processes_and_the_program_returns(
+    running: Cluster, tmp_path: Path
+) -> None:
+    file = tmp_path / "written"
+    argv = ["sh", "-c", WRITER, str(file)]
+    async with running.run(argv, name="db", node="node-1", **QUIET) as process:
+        await eventually(lambda: state_of(file))
+        for target in ("pod/db", "node-1"):
+            async with running.hang(target):
+                assert state_of(file) == "T"
+            assert state_of(file) not in ("T", "")
+        faults = [running.crash("pod/db"), running.poweroff("node-1"), running.crash("node-1")]
+        for count, fault in enumerate(faults, 1):
+            await eventually(lambda: running.logs("db"))
+            before = await running.logs("db")
+            async with fault:
+                assert not state_of(file)
+                if count == 1:
+                    await running.wait("pod/db", "condition=Ready=False")
+            restarts = f"jsonpath={{.status.containerStatuses[0].restartCount}}={count}"
+            await running.wait("pod/db", restarts)
+            await running.wait("pod/db")
+            await eventually(lambda: state_of(file))
+            assert await running.logs("db", previous=True) == before
+        assert process.returncode is None
+        assert "signal" not in file.read_text()
+    assert not state_of(file)
+
+
+async def test_a_block_that_ends_during_a_hang_leaves_nothing(
+    running: Cluster, tmp_path: Path
+) -> None:
+    file = tmp_path / "written"
+    program = running.run(["sh", "-c", WRITER, str(file)], name="left", node="node-1", **QUIET)
+    await program.__aenter__()
+    await eventually(lambda: state_of(file))
+    async with running.hang("node-1"):
+        await program.__aexit__(None, None, None)
+        assert not state_of(file)
