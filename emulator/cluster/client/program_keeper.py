@@ -288,7 +288,7 @@ class Keeper:
     def _until_exit(self, child: int) -> None:
         ended = calls.pidfd_open(child)
         try:
-            while ended not in select.select((ended, self._connection), (), ())[0]:
+            while ended not in select.select((ended, self._connection.fileno()), (), ())[0]:
                 name = self._read().get("signal", "0")
                 self._signal(int(name) if name.isdigit() else getattr(signal, f"SIG{name}", 0))
         except _LostError:

@@ -93,7 +93,7 @@ async def kept(pod: Pod, argv: Sequence[str], **options: Any) -> AsyncGenerator[
         for name, value in given.items()
         if name not in CLIENT_VARIABLES or value != os.environ.get(name)
     }
-    words = (home(), json.dumps(pod), *argv)
+    words = (os.fspath(home()), json.dumps(pod), *argv)
     process = await asyncio.create_subprocess_exec(*KEEPER, *words, **options)
     try:
         yield process
