@@ -13,14 +13,14 @@ from podwire.emulator.cluster.client.program_pods import (
     program_pod,
     target_port,
 )
-from podwire.emulator.kube.client.resource import NODES, PODS, SERVICES
+from podwire.emulator.kube.client.resource import PODS, SERVICES
 from podwire.emulator.testing.advice import advised
 from podwire.emulator.testing.backends.processes import Processes
 from podwire.emulator.testing.blocks import block
 from podwire.emulator.testing.cluster_objects import TIMEOUT_S
 from podwire.emulator.testing.cluster_programs import ClusterPrograms
 from podwire.emulator.testing.serving import joined
-from podwire.emulator.testing.watching import time_limit, until_served
+from podwire.emulator.testing.watching import time_limit
 
 if TYPE_CHECKING:
     import asyncio
@@ -74,7 +74,7 @@ class ClusterHostPrograms(ClusterPrograms):
                 labels = service["spec"].get("selector") or labels
                 listening = None if port is None else target_port(service, port)
                 ready_port = listening if joined.may_delay_readiness(service) else None
-            new = program_pod(name, namespace, labels, node and self._machines.node_name(node))
+            new = program_pod(name, namespace, labels, await self._prepare_pod(node))
             pod = await self._program_pod(stack, host_program_pod(new, ready_port, service_account))
             process = await stack.enter_async_context(joined.kept(pod, argv, **options))
             if listening is not None:
@@ -85,9 +85,8 @@ class ClusterHostPrograms(ClusterPrograms):
                     await joined.until_listening(process, network, listening)
             async with time_limit(TIMEOUT_S, f"pod/{name} was not ready", "see cluster.diagnose()"):
                 await joined.until_ready(client, pod, process)
-                if numbers and process.returncode is None:
-                    address = (await client.get(PODS, namespace, name))["status"]["podIP"]
-                    await until_served(client, self._machines, namespace, name, address)
+            if numbers and process.returncode is None:
+                await self._until_served(name, namespace)
             yield process
 
     async def _program_service(
@@ -112,17 +111,12 @@ class ClusterHostPrograms(ClusterPrograms):
         return service
 
     async def _program_pod(self, stack: contextlib.AsyncExitStack, new: Object) -> Pod:
-        """Create a pod until ``stack`` closes, and wait until it can resolve names."""
+        """Create a pod until ``stack`` closes, and wait until it has its network."""
         client = self._api.client
         namespace, name = new["metadata"]["namespace"], new["metadata"]["name"]
-        if self.has_dns and not self._dns_answers:
-            await self._until_dns()
-            self._dns_answers = True
         # A program that exits successfully completes its pod.
         new["spec"]["restartPolicy"] = "OnFailure"
         async with advised(self._api, namespace):
-            if node := new["spec"].get("nodeName"):
-                await client.get(NODES, "", node)  # raises if there is none
             made = await client.create(PODS, new)
         stack.push_async_callback(self._remove, PODS, namespace, name)
         pod = Pod(self.name, namespace, name, made["metadata"]["uid"])

@@ -18,21 +18,18 @@ from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.resource import NODES, PODS, SERVICES
 from podwire.emulator.net.aio.stack_http import StackConnector
 from podwire.emulator.testing.advice import advised
-from podwire.emulator.testing.backends.processes import Processes
 from podwire.emulator.testing.blocks import block
 from podwire.emulator.testing.cluster_objects import TIMEOUT_S, ClusterObjects
 from podwire.emulator.testing.serving.dialing.hooks import intercepting
 from podwire.emulator.testing.serving.host_access import Forwarder
-from podwire.emulator.testing.serving.joined import joined, until_listening
 from podwire.emulator.testing.serving.programs import check_program
 from podwire.emulator.testing.serving.replica import Replica
 from podwire.emulator.testing.serving.replicas import pod_names, running, served_pod
 from podwire.emulator.testing.watching import time_limit, until_served
 
 if TYPE_CHECKING:
-    import asyncio
     import ssl
-    from collections.abc import AsyncGenerator, Sequence
+    from collections.abc import AsyncGenerator
 
     import httpx
 
@@ -106,42 +103,6 @@ class ClusterPrograms(ClusterObjects):
             for pod, address in zip(pods, addresses, strict=True):
                 await self._until_forwarded(name, namespace, pod, address)
             yield
-
-    @contextlib.asynccontextmanager
-    async def run(
-        self,
-        argv: Sequence[str],
-        *,
-        name: str,
-        port: int,
-        node: str = "",
-        namespace: str = "default",
-        **options: Any,
-    ) -> AsyncGenerator[asyncio.subprocess.Process]:
-        """Run a host command as a pod behind a Service during an ``async with`` block.
-
-        ``argv`` is the command and its arguments; the command must listen on ``port``.  ``name``,
-        ``node`` and ``namespace`` are the same as for ``serve``.  ``options`` are passed to
-        ``asyncio.create_subprocess_exec``, for example ``cwd``, ``env`` and ``stdout``.
-
-        The block starts when all nodes can reach the command, and receives its
-        ``asyncio.subprocess.Process``, which is terminated when the block exits.  Raises
-        ``PodwireError`` if the command exits before it listens, ``TimeoutError`` if it does not
-        listen within 30 seconds, and ``UsageError`` in virtual time.
-        """
-        if not isinstance(self._machines, Processes):
-            raise UsageError("host programs cannot run in virtual time")
-        async with (
-            self._behind_service(name, port, node, namespace) as listening,
-            joined(self.name, namespace, name, argv, **options) as process,
-        ):
-            missing = f"{argv[0]} runs as pod/{name}, but did not listen on port {listening}"
-            advice = "make it listen on that port at 0.0.0.0, or pass the port that it uses"
-            async with time_limit(TIMEOUT_S, missing, advice):
-                network = self.network(name, namespace=namespace)
-                await until_listening(process, network, listening)
-            await self._until_served(name, namespace)
-            yield process
 
     @contextlib.asynccontextmanager
     async def _behind_service(
