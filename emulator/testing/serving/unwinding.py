@@ -35,10 +35,8 @@ async def unwind(instance: Instance, spare: Collection[str] = ()) -> None:
     cancelled: dict[asyncio.Task[Any], None] = {}
     left: list[asyncio.Task[Any]] = []
     try:
+        _drop_callbacks(instance)
         for attempt in range(MAX_CANCELLATIONS + 1):
-            for handle in freezer.callbacks(loop, CURRENT, instance):
-                if isinstance(handle, asyncio.TimerHandle) or not _is_plumbing(handle._callback):
-                    handle.cancel()
             tasks = freezer.tasks(loop, CURRENT, instance)
             left = [task for task in tasks if task.get_name() not in spare]
             if attempt == MAX_CANCELLATIONS or (attempt and not left):
@@ -49,6 +47,7 @@ async def unwind(instance: Instance, spare: Collection[str] = ()) -> None:
             freezer.release(loop, instance)
             for _ in range(ITERATIONS):
                 await asyncio.sleep(0)
+                _drop_callbacks(instance)
     finally:
         if (spare or left) and freezer.can_hold(loop):
             freezer.hold(loop, CURRENT, instance)
@@ -56,9 +55,16 @@ async def unwind(instance: Instance, spare: Collection[str] = ()) -> None:
         if task.done() and not task.cancelled():
             task.exception()  # the errors of a dead program concern nobody
     for task in left:
+        task.cancel()  # the callback is held back, and keeps the task from being collected
         # Otherwise, closing the loop would wait for it forever.
         asyncio.tasks._unregister_task(task)
         task._log_destroy_pending = False  # type: ignore[attr-defined]
+
+
+def _drop_callbacks(instance: Instance) -> None:
+    for handle in freezer.callbacks(instance.loop, CURRENT, instance):
+        if isinstance(handle, asyncio.TimerHandle) or not _is_plumbing(handle._callback):
+            handle.cancel()
 
 
 def _is_plumbing(callback: object) -> bool:

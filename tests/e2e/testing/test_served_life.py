@@ -6,7 +6,9 @@ import asyncio
 import contextlib
 import logging
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Any
+from unittest.mock import ANY
 
 import aiohttp
 import pytest
@@ -14,6 +16,9 @@ from aiohttp import web
 
 import podwire
 from podwire import Cluster, PodwireError, UsageError
+from podwire.emulator.testing.serving.instance import Instance
+from podwire.emulator.testing.serving.threads import threads_in_pods
+from podwire.emulator.testing.serving.unwinding import unwind
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator
@@ -276,3 +281,50 @@ def test_programs_that_cannot_start_are_reported() -> None:
                     pass
 
     simulate(check)
+
+
+def test_threads_belong_to_the_pod_that_gives_them_work() -> None:
+    found: list[str | None] = []
+
+    async def main() -> None:
+        def note() -> None:
+            found.append(podwire.current_pod())
+
+        async def served() -> None:
+            await loop.run_in_executor(pool, note)
+            thread = threading.Thread(target=note)
+            thread.start()
+            thread.join()
+
+        loop = asyncio.get_running_loop()
+        with threads_in_pods(), ThreadPoolExecutor(1) as pool:
+            await loop.create_task(served(), context=Instance("default", "shop", ANY).context())
+            await loop.run_in_executor(pool, note)
+
+    start = threading.Thread.start
+    asyncio.run(main())
+    assert found == ["shop", "shop", None]
+    assert threading.Thread.start is start
+
+
+def test_a_killed_task_that_ignores_cancellation_never_runs_again() -> None:
+    ticks: list[float] = []
+
+    async def stubborn() -> None:
+        while True:
+            with contextlib.suppress(asyncio.CancelledError):
+                await asyncio.sleep(0.001)
+                ticks.append(0)
+
+    async def main() -> None:
+        instance = Instance("default", "shop", ANY)
+        task = asyncio.create_task(stubborn(), context=instance.context())
+        await until(lambda: ticks)
+        instance.kill()
+        ticks.clear()
+        await unwind(instance)
+        await asyncio.sleep(TICK_S)
+        assert not task.done()
+
+    asyncio.run(main())  # it must not wait for the task
+    assert ticks == []
