@@ -60,6 +60,7 @@ if TYPE_CHECKING:
     from podwire.emulator.testing.observed import CapturedPacket, Completed, Hop, Trace
     from podwire.emulator.testing.run import run
     from podwire.emulator.testing.schedule import Timetable
+    from podwire.emulator.testing.search.record import Chaos
     from podwire.emulator.testing.serving.instance import current_pod
     from podwire.emulator.testing.serving.programs import (
         AsgiApp,
@@ -79,6 +80,7 @@ __all__ = [
     "AsgiApp",
     "AsyncioNetwork",
     "CapturedPacket",
+    "Chaos",
     "Cluster",
     "Completed",
     "Depth",
@@ -150,6 +152,7 @@ _SOURCES = {
     "emulator.testing.schedule": "Timetable",
     "emulator.testing.serving.instance": "current_pod",
     "emulator.testing.serving.programs": "AsgiApp Message Program StreamHandler WsgiApp",
+    "emulator.testing.search.record": "Chaos",
     "emulator.testing.sync": "Response SyncCluster",
 }
 

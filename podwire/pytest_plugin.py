@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 MARKER: Final = (
     "podwire(nodes=…, network=…, …): configure this test's podwire_cluster with the arguments "
-    "of podwire.Cluster; seed=… sets the random seed"
+    "of podwire.Cluster; seed=… sets the random seed, and explore=… searches that many seeds"
 )
 # What gives a test a cluster.
 _FIXTURES: Final = frozenset(("podwire_cluster", "podwire_shared"))
@@ -79,6 +79,17 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         "this directory (default: no capture)",
     )
     group.addoption(
+        "--podwire-explore",
+        metavar="N",
+        type=int,
+        help="try N seeds in each test whose marker has explore=, instead of the marker's number",
+    )
+    group.addoption(
+        "--podwire-replay",
+        metavar="FILE",
+        help="run the test that this file names once, with the file's seed and faults",
+    )
+    group.addoption(
         "--podwire-as-kind",
         action="store_true",
         help="replace kind with 'podwire kind' for tests that create clusters with kind",
@@ -88,6 +99,12 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def pytest_configure(config: pytest.Config) -> None:
     """Register the marker, and put ``podwire kind`` on PATH for ``--podwire-as-kind``."""
     config.addinivalue_line("markers", MARKER)
+    if (count := config.getoption("--podwire-explore")) is not None and count < 1:
+        raise pytest.UsageError(f"--podwire-explore: expected a positive integer, got {count}")
+    if config.getoption("--podwire-replay") is not None:
+        from podwire.emulator.testing.plugin.replaying import replay_of
+
+        replay_of(config)  # validates the file
     if config.getoption("--podwire-as-kind"):
         folder = tempfile.mkdtemp(prefix="podwire-kind-")
         config.add_cleanup(lambda: shutil.rmtree(folder, ignore_errors=True))
@@ -115,6 +132,29 @@ def _replace_default_paths(kind_cluster: Any, program: str) -> None:
         start(**{**given, **found})
 
     kind_cluster.__init__ = with_paths
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Select the test of ``--podwire-replay``."""
+    if config.getoption("--podwire-replay") is not None:
+        from podwire.emulator.testing.plugin.replaying import select
+
+        select(config, items)
+
+
+def pytest_terminal_summary(terminalreporter: Any) -> None:
+    """Show what each search tried, unless its failure report does."""
+    lines = [
+        f"{report.nodeid}: {summary}"
+        for outcome in ("passed", "xfailed", "xpassed")
+        for report in terminalreporter.stats.get(outcome, ())
+        for name, summary in getattr(report, "user_properties", ())
+        if name == "podwire_explore"
+    ]
+    if lines:
+        terminalreporter.section("podwire: fault search")
+        terminalreporter.line("\n".join(lines))
 
 
 def pytest_unconfigure(config: pytest.Config) -> None:
@@ -163,10 +203,27 @@ def pytest_fixture_setup(fixturedef: Any, request: pytest.FixtureRequest) -> Gen
 @pytest.hookimpl(trylast=True)
 def pytest_runtest_call(item: pytest.Item) -> None:
     """Reject a marker that had no effect.  Until now, the test could still request a cluster."""
+    if item.config.getoption("--podwire-replay") is not None:
+        from podwire.emulator.testing.plugin.replaying import check_used
+
+        check_used(item.config, _cluster_of(item))
     if item.get_closest_marker("podwire") is not None and not _state(item).has_own_cluster:
         from podwire.emulator.testing.plugin.marker import check_unused
 
         check_unused(item)
+
+
+def _cluster_of(item: pytest.Item) -> Cluster | None:
+    state = _state(item)
+    return state.cluster if state.virtual is None else state.virtual.cluster
+
+
+def _assign(request: pytest.FixtureRequest, cluster: Cluster) -> None:
+    """Make a cluster in real time the test's, with the test's seed for ``chaos()``."""
+    from podwire.emulator.testing.plugin.replaying import plan_for
+
+    _state(request.node).cluster = cluster
+    cluster._chaos = plan_for(request.config, _settings_of(request.node))
 
 
 def _next_settings(request: pytest.FixtureRequest) -> dict[str, Any] | None:
@@ -285,7 +342,7 @@ def podwire_shared(
     import asyncio
 
     cluster, snapshot = _podwire_for_all
-    _state(request.node).cluster = cluster
+    _assign(request, cluster)
     with _recorded(request, cluster, shared=True):
         yield cluster
     asyncio.run(snapshot.restore(cluster.name))
@@ -306,7 +363,7 @@ def _running(request: pytest.FixtureRequest, settings: dict[str, Any]) -> Genera
     outlive = bool(request.config.getoption("--podwire-keep"))
     following = _next_settings(request)
     cluster = pool.take(settings, outlive=outlive, others_follow=following is not None)
-    _state(request.node).cluster = cluster
+    _assign(request, cluster)
     if not outlive and following is not None:
         pool.prepare(following)
     try:
@@ -352,6 +409,10 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any, None]:
     if outcome.excinfo is not None:
         return
     report = outcome.get_result()
+    if report.failed and report.when == "call" and (state.cluster or state.virtual):
+        from podwire.emulator.testing.plugin.replaying import add_section
+
+        add_section(item, report, state.cluster, state.virtual)
     if state.virtual is not None and report.failed and report.when == "call":
         sections = state.virtual.sections.items()
         report.sections += [(f"podwire: {title}", text) for title, text in sections]

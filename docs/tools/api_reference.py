@@ -59,6 +59,7 @@ RESULTS: Final = (
     faults.Impairment,
     *get_args(events.Event),
     podwire.AsyncioNetwork,
+    podwire.Chaos,
 )
 ERRORS: Final = (PodwireError, UsageError, ApiError, podwire.NotSimulatedError)
 # The type aliases that appear in signatures, by module.

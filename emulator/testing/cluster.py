@@ -10,8 +10,8 @@ from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.client.topology import follow
 from podwire.emulator.host.control.supervisor import SupervisorClient
 from podwire.emulator.net.topology import Topology
-from podwire.emulator.testing.cluster_faults import ClusterFaults
 from podwire.emulator.testing.cluster_host_programs import ClusterHostPrograms
+from podwire.emulator.testing.search.cluster_chaos import ClusterChaos
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.events import Event
 
 
-class Cluster(ClusterHostPrograms, ClusterFaults):
+class Cluster(ClusterHostPrograms, ClusterChaos):
     """A temporary Kubernetes cluster that runs for the duration of an ``async with`` block.
 
         async with Cluster(nodes=2) as cluster:

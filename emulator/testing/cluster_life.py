@@ -15,6 +15,7 @@ from podwire.emulator.testing.backends.processes import Processes
 from podwire.emulator.testing.blocks import reject_plain_with
 from podwire.emulator.testing.connection import Connection
 from podwire.emulator.testing.journal import Journal
+from podwire.emulator.testing.search.plan import ChaosPlan
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -96,6 +97,7 @@ class ClusterLife:
         self.has_dns = dns and (file is None or not _disables_dns(file))
         # Whether programs can resolve names.
         self._dns_answers = False
+        self._chaos = ChaosPlan()
         self._is_stopping = False
         self._connection: Connection | None = None
         self._journal = Journal()

@@ -147,7 +147,10 @@ class ClusterPrograms(ClusterObjects):
         within 30 seconds.
         """
         async with contextlib.AsyncExitStack() as stack:
+            self._chaos.client_pods.append((namespace, pod))
+            stack.callback(self._chaos.client_pods.remove, (namespace, pod))
             if await self._find(PODS, namespace, pod) is None:
+                node = node or self._chaos.spared_node
                 await stack.enter_async_context(self._pod(pod, namespace, {LABEL: pod}, node))
             connector = StackConnector(self.network(pod, namespace=namespace))
             session = aiohttp.ClientSession(connector=connector, **options)
@@ -169,6 +172,7 @@ class ClusterPrograms(ClusterObjects):
         """
         from podwire.emulator.testing.serving.httpx_client import pod_transport
 
+        self._chaos.client_pods.append((namespace, pod))
         return pod_transport(self.network(pod, namespace=namespace))
 
     async def kr8s(self) -> Any:

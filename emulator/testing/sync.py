@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from podwire.emulator.testing.objects import Manifest
     from podwire.emulator.testing.observed import CapturedPacket, Completed, Trace
     from podwire.emulator.testing.schedule import Timetable
+    from podwire.emulator.testing.search.record import Chaos
     from podwire.emulator.testing.serving.programs import Program
 
 T = TypeVar("T")
@@ -383,6 +384,16 @@ class SyncCluster:
     def schedule(self, timetable: Timetable) -> AbstractContextManager[None]:
         """Inject scheduled faults during a ``with`` block; see ``Cluster.schedule``."""
         return self._within(lambda: self._cluster.schedule(timetable))
+
+    def chaos(
+        self,
+        *,
+        targets: str | Sequence[str] | None = None,
+        faults: str | Sequence[str] | None = None,
+        seed: int | None = None,
+    ) -> AbstractContextManager[Chaos]:
+        """Inject random faults during a ``with`` block; see ``Cluster.chaos``."""
+        return self._within(lambda: self._cluster.chaos(targets=targets, faults=faults, seed=seed))
 
     def sysctl(self, node: str, name: str, value: object) -> AbstractContextManager[None]:
         """Set a node's kernel parameter for a ``with`` block; see ``Cluster.sysctl``."""

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 WHERE: Final = "@pytest.mark.podwire"
 # The arguments that configure the run of the test instead of its cluster.
-RUN_OPTIONS: Final = ("seed",)
+RUN_OPTIONS: Final = ("seed", "explore", "time_limit")
 
 
 @dataclass(frozen=True)
@@ -41,7 +41,10 @@ def settings_of(item: pytest.Item) -> Settings:
     merged: dict[str, Any] = {}
     for marker in _markers(item):
         merged |= _arguments(marker)
-    options = {name: merged.pop(name) for name in RUN_OPTIONS if name in merged}
+    options: dict[str, Any] = {name: merged.pop(name) for name in RUN_OPTIONS if name in merged}
+    for name in ("explore", "time_limit"):
+        if name in options and merged.get("time") != "virtual":
+            raise pytest.UsageError(f'{WHERE}: {name} needs time="virtual"')
     return Settings(merged, options)
 
 
@@ -69,6 +72,9 @@ def _arguments(marker: Any) -> dict[str, Any]:
         )
     if type(found.get("seed", 0)) is not int:
         raise pytest.UsageError(f"{WHERE}: seed: expected an integer, got {found['seed']!r}")
+    for name in ("explore", "time_limit"):
+        if type(value := found.get(name, 1)) is not int or value < 1:
+            raise pytest.UsageError(f"{WHERE}: {name}: expected a positive integer, got {value!r}")
     return found
 
 

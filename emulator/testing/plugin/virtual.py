@@ -12,6 +12,9 @@ import pytest
 from podwire.emulator.testing.plugin.fixtures import DeferredFixtures, check_scopes
 from podwire.emulator.testing.plugin.marker import WHERE
 from podwire.emulator.testing.plugin.reporting import Reporter
+from podwire.emulator.testing.plugin.searching import run_or_search
+from podwire.emulator.testing.search.plan import ChaosPlan
+from podwire.emulator.testing.search.runs import ending_within
 from podwire.emulator.testing.simulation.simulation import Simulation
 
 if TYPE_CHECKING:
@@ -32,6 +35,10 @@ class VirtualTest:
         self.cluster: Cluster | None = None
         # The report's sections about the last failed run, by title.
         self.sections: dict[str, str] = {}
+        # The limit of a run in virtual time, and what a search found.
+        self.limit_s: int | None = settings.options.get("time_limit")
+        self.summary = ""
+        self.plan = ChaosPlan()
         # Saved now, because other plugins replace it with a wrapper for their event loop.
         self._test = item.obj
         self._function = _async_function(item.obj)
@@ -49,12 +56,20 @@ class VirtualTest:
             raise not_async()
         return None
 
+    def follow(self, plan: ChaosPlan) -> None:
+        """Let ``plan`` decide the faults of the next run's ``chaos()`` blocks."""
+        self.plan = plan
+        if self.cluster is not None:
+            self.cluster._chaos = plan
+
     def call(self) -> None:
         """Run the test once, or once for each example of Hypothesis."""
         __tracebackhide__ = True
         if inspect.iscoroutinefunction(self._test):
             self._call_once()
             return
+        if "explore" in self.settings.options:
+            raise pytest.UsageError(f"{WHERE}: explore cannot be combined with @given")
 
         @functools.wraps(self._function, assigned=("__name__", "__qualname__", "__module__"))
         def example(*args: Any, **arguments: Any) -> None:
@@ -69,8 +84,7 @@ class VirtualTest:
 
     def _call_once(self) -> None:
         __tracebackhide__ = True
-        with self.start() as simulation:
-            self.run(simulation)
+        run_or_search(self)
 
     @contextlib.contextmanager
     def start(self) -> Generator[Simulation]:
@@ -108,7 +122,7 @@ class VirtualTest:
         reporter = Reporter(self.item, self.cluster, describe=describe)
         async with reporter.observing():
             try:
-                async with contextlib.AsyncExitStack() as stack:
+                async with ending_within(self.limit_s), contextlib.AsyncExitStack() as stack:
                     try:
                         await self.fixtures.set_up(stack)
                         await self._function(*args, **self.fixtures.resolve(arguments))

@@ -1,0 +1,151 @@
+"""The marker's ``explore``: runs a virtual-time test in forks, and its simplest failure here."""
+
+from __future__ import annotations
+
+import contextlib
+import importlib.util
+import os
+import shutil
+import tempfile
+import traceback
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+import pytest
+
+from podwire.emulator.testing.backends.leftovers import create_directory
+from podwire.emulator.testing.plugin.replaying import plan_for, replay_of
+from podwire.emulator.testing.search.exploring import explore
+from podwire.emulator.testing.search.plan import ChaosPlan
+from podwire.emulator.testing.search.runs import Outcome, failure_of
+from podwire.emulator.testing.search.snapshots import DirectorySnapshot
+from podwire.emulator.testing.search.workers import Died, Workers
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from podwire.emulator.testing.plugin.virtual import VirtualTest
+    from podwire.emulator.testing.search.exploring import Result
+    from podwire.emulator.testing.search.runs import Run
+    from podwire.emulator.testing.simulation.simulation import Simulation
+
+MAX_WORKERS: Final = 32
+# What most runs would import.  Workers inherit these modules, and their runs do too.
+PRELOADED: Final = (
+    "dns.rdtypes.IN.A",
+    "podwire.emulator.net.stack.ip.redirects",
+    "podwire.emulator.testing.search.chaos",
+    "podwire.emulator.userland.dns.queries",
+    "podwire.emulator.userland.images.pause",
+)
+NO_REPLAY: Final = (
+    "The failure does not replay: the same seed and faults gave another result. The test depends "
+    "on something outside the simulation, such as a file, a process or the address of an object."
+)
+
+
+def run_once(test: VirtualTest, simulation: Simulation, run: Run, *, describe: bool) -> None:
+    """Run the test with a seed and its faults; raises what the test raises."""
+    __tracebackhide__ = True
+    test.follow(ChaosPlan(run.seed, run.steps, run.lengths_s))
+    test.limit_s = run.limit_s
+    test.run(simulation, run.seed, describe=describe)
+
+
+def run_or_search(test: VirtualTest) -> None:
+    """Replay the file that the command line names, search, or run the test once."""
+    __tracebackhide__ = True
+    config, options = test.item.config, test.settings.options
+    replay = replay_of(config)
+    if replay is None and "explore" in options:
+        _search(test, config.getoption("--podwire-explore") or options["explore"])
+        return
+    if replay is not None and replay.seed is not None:
+        options["seed"] = replay.seed if replay.cluster_seed is None else replay.cluster_seed
+        test.limit_s = options.get("time_limit", replay.time_limit)
+    plan = plan_for(config, test.settings)
+    test.follow(plan)
+    with test.start() as simulation:
+        test.run(simulation, plan.seed)
+
+
+def _search(test: VirtualTest, count: int) -> None:
+    """Search with ``count`` seeds; raises the simplest failure."""
+    __tracebackhide__ = True
+    if importlib.util.find_spec("hypothesis") is None:
+        raise pytest.UsageError("explore needs Hypothesis: pip install 'podwire[explore]'")
+    result = _explore(test, count)
+    test.summary, run, outcome = result.summary, result.run, result.outcome
+    if not getattr(outcome, "is_skipped", False):
+        test.item.user_properties.append(("podwire_explore", result.summary))
+    if run is None or outcome is None:
+        return
+    if isinstance(outcome, Died):
+        test.summary = ""
+        pytest.fail(f"{result.summary[:-1]}: {outcome.reason}", pytrace=False)
+    test.follow(ChaosPlan(run.seed, injected=[*(run.steps or ())]))
+    test.limit_s = run.limit_s
+    if result.replays:
+        try:
+            with test.start() as simulation:
+                run_once(test, simulation, run, describe=True)
+        except BaseException as error:
+            if outcome.failure and failure_of(error) != outcome.failure:
+                test.summary += f"\n{NO_REPLAY} The search saw:\n{outcome.traceback}"
+            raise
+    pytest.fail(f"{NO_REPLAY}\n\n{outcome.traceback}", pytrace=False)
+
+
+def _explore(test: VirtualTest, count: int) -> Result:
+    # There is one tmp_path, so runs that use it take turns.
+    own_files = test.item.funcargs.get("tmp_path")
+    snapshots = [DirectorySnapshot(own_files)] if isinstance(own_files, os.PathLike) else []  # type: ignore[arg-type]
+    for name in PRELOADED:
+        importlib.import_module(name)
+    folder = create_directory()
+    parallel = 1 if snapshots else _worker_count(test.item.config)
+    workers = Workers(parallel, folder, lambda: _prepare(test, snapshots))
+    try:
+        limit_s = test.settings.options.get("time_limit")
+        return explore(workers, test.settings.seed, count, limit_s, _minimize)
+    finally:
+        workers.close()
+        shutil.rmtree(folder, ignore_errors=True)
+        for snapshot in snapshots:
+            snapshot.restore()
+
+
+def _minimize(last: int, accepts: Callable[[int], bool]) -> int:
+    from podwire.emulator.testing.search.minimizing import minimize
+
+    return minimize(last, accepts)
+
+
+def _worker_count(config: pytest.Config) -> int:
+    sharing = int(getattr(config, "workerinput", {}).get("workercount", 1))
+    return max(1, min(MAX_WORKERS, len(os.sched_getaffinity(0)) // sharing))
+
+
+def _prepare(test: VirtualTest, others: list[DirectorySnapshot]) -> Callable[[Run], Outcome]:
+    """In a worker: start the cluster, which lives until the worker is killed."""
+    stack = contextlib.ExitStack()
+    simulation = stack.enter_context(test.start())
+    snapshots = [DirectorySnapshot(Path(tempfile.gettempdir())), *others]
+    for snapshot in snapshots:
+        snapshot.release()
+
+    def attempt(run: Run, _alive: object = stack) -> Outcome:
+        for snapshot in snapshots:
+            snapshot.restore()
+        failure, text, is_skipped, began_at = "", "", False, simulation.loop.time()
+        try:
+            run_once(test, simulation, run, describe=False)
+        except pytest.skip.Exception:
+            is_skipped = True
+        except BaseException as error:
+            failure, text = failure_of(error), "".join(traceback.format_exception(error))
+        plan = test.plan
+        virtual_s = simulation.loop.time() - began_at
+        return Outcome(failure, is_skipped, text, (*plan.injected,), (*plan.measured_s,), virtual_s)
+
+    return attempt

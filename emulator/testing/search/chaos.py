@@ -1,0 +1,188 @@
+"""``Cluster.chaos``: injects drawn or recorded faults while a block runs."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import itertools
+from typing import TYPE_CHECKING, Any, Final
+
+from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.base.rng import seeded_rng
+from podwire.emulator.base.single_error import single_error
+from podwire.emulator.testing.schedule import read_timetable
+from podwire.emulator.testing.search.core.drawing import KINDS, draw_steps, read_kinds
+from podwire.emulator.testing.search.core.steps import SECOND, STOPS, entry_line, in_order
+from podwire.emulator.testing.search.record import Chaos
+from podwire.emulator.testing.search.recovery import Recovery
+from podwire.emulator.testing.search.targets import find_targets
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator, Iterable, Sequence
+
+    from podwire.emulator.testing.cluster_faults import ClusterFaults
+    from podwire.emulator.testing.search.core.drawing import Targets
+    from podwire.emulator.testing.search.core.steps import Step
+    from podwire.emulator.testing.search.plan import ChaosPlan
+
+# One block injects no more; that many take about a day.
+MAX_FAULTS: Final = 10_000
+# In a search, faults begin during this multiple of a block's normal length, plus the margin.  A run
+# that is still waiting long after that would never end.
+SEARCH_FACTOR: Final = 3
+SEARCH_MARGIN_S: Final = 60
+
+
+def read_names(argument: str, value: object) -> list[str] | None:
+    """Return the names of ``targets=`` or ``faults=``; raises UsageError."""
+    if value is None:
+        return None
+    names: Any = [value] if isinstance(value, str) else value
+    is_list = isinstance(names, list | tuple | set | frozenset)
+    if not is_list or not names or not all(isinstance(each, str) and each for each in names):
+        raise UsageError(f"chaos: {argument} must be a list of one or more names, got {value!r}")
+    return sorted(names)
+
+
+@contextlib.asynccontextmanager
+async def chaos(
+    cluster: ClusterFaults, names: Sequence[str] | None, faults: Sequence[str] | None, seed: object
+) -> AsyncGenerator[Chaos]:
+    """See ``Cluster.chaos``."""
+    if seed is not None and type(seed) is not int:
+        raise UsageError(f"chaos: seed must be an integer, got {seed!r}")
+    wanted = None if faults is None else read_kinds(faults)
+    plan, loop = cluster._chaos, asyncio.get_running_loop()
+    if plan.is_active:
+        raise UsageError("chaos: another chaos() block is active; give one block all targets")
+    plan.is_active = True
+    try:
+        targets, plan.spared_node = await find_targets(cluster, names, wanted)
+        for kind in wanted or ():
+            if not targets.allows(kind):
+                raise UsageError(f"chaos: the fault {kind!r} {_NEEDS.get(kind, _NEEDS[''])}")
+        default = getattr(getattr(loop, "world", None), "seed", 0)
+        chosen = next(each for each in (seed, plan.seed, default) if each is not None)
+        record = Chaos(chosen if plan.lengths_s is None else plan.seed or 0)
+        kinds = wanted or [*filter(targets.allows, KINDS)]
+        kinds = [kind for kind in kinds if kind != "reset" or hasattr(cluster, kind)]
+        steps = _steps(plan, f"{record.seed}/{chosen}", targets, kinds)
+        recovery = Recovery(cluster)
+        await recovery.begin()
+        plan.measured_s.append(0)
+        began_at = loop.time()
+        try:
+            async with _Injection(cluster, targets, record, recovery).running(steps):
+                try:
+                    yield record
+                finally:
+                    plan.measured_s[-1] = loop.time() - began_at
+        except Exception:
+            with contextlib.suppress(PodwireError, OSError):  # the block's error matters more
+                await recovery.wait()
+            raise
+        await recovery.wait()
+    finally:
+        plan.is_active, plan.spared_node = False, ""
+
+
+_NEEDS: Final = {
+    "dns": "needs a cluster with DNS",
+    "poweroff": "needs a node that runs none of the test's sessions; name one in targets=",
+    "": "applies to none of the targets",
+}
+
+
+def _steps(plan: ChaosPlan, seed: str, targets: Targets, kinds: Sequence[str]) -> Iterable[Step]:
+    """Return the faults of the next block."""
+    block = len(plan.measured_s)
+    if plan.replay is not None:
+        return in_order(step for step in plan.replay if step.block == block)
+    lengths_s = plan.lengths_s or ()
+    length_s = lengths_s[block] if block < len(lengths_s) else None
+    uniform = seeded_rng(0, "chaos", seed, str(block)).random
+    steps: Iterable[Step] = itertools.islice(
+        (step._replace(block=block) for step in draw_steps(uniform, targets, kinds, length_s)),
+        MAX_FAULTS,
+    )
+    if plan.lengths_s is None:
+        return steps
+    last_us = ((length_s or 0) * SEARCH_FACTOR + SEARCH_MARGIN_S) * SECOND
+    return itertools.takewhile(lambda step: step.at_us <= last_us, steps)
+
+
+class _Injection:
+    """Keeps a schedule as ``Cluster.schedule`` does, but reads each entry only when it is due."""
+
+    def __init__(
+        self, cluster: ClusterFaults, targets: Targets, record: Chaos, recovery: Recovery
+    ) -> None:
+        self._cluster = cluster
+        self._targets = targets
+        self._record = record
+        self._recovery = recovery
+        self._over = asyncio.Event()
+        self._errors: list[Exception] = []
+
+    @contextlib.asynccontextmanager
+    async def running(self, steps: Iterable[Step]) -> AsyncGenerator[None]:
+        """Inject faults during the block.  Neither its error nor a fault's interrupts healing."""
+        task = asyncio.create_task(self._start_each(steps), name="chaos")
+        try:
+            yield
+        finally:
+            self._over.set()
+            with single_error():
+                await asyncio.shield(task)
+            if self._errors:
+                raise self._errors[0]
+
+    async def _wait(self, seconds: float | None) -> None:
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                await self._over.wait()
+
+    async def _start_each(self, steps: Iterable[Step]) -> None:
+        loop = asyncio.get_running_loop()
+        began_at = loop.time()
+        active: dict[asyncio.Task[None], Step] = {}
+        async with asyncio.TaskGroup() as group:
+            for step in steps:
+                await self._wait(began_at + step.at_us / SECOND - loop.time())
+                if self._over.is_set():
+                    return
+                active = {task: each for task, each in active.items() if not task.done()}
+                earlier = [task for task, each in active.items() if self._precedes(each, step)]
+                active[group.create_task(self._inject(step, earlier), name="chaos.fault")] = step
+
+    def _precedes(self, earlier: Step, later: Step) -> bool:
+        has_ended = earlier.for_us > 0 and earlier.ends_us <= later.at_us
+        shares_a_name = not earlier.names.isdisjoint(later.names)
+        return (has_ended and shares_a_name) or self._targets.conflict(earlier, later)
+
+    async def _inject(self, step: Step, earlier: Sequence[asyncio.Task[None]]) -> None:
+        if earlier:
+            await asyncio.wait(earlier)
+        if self._over.is_set():
+            return
+        (entry,) = read_timetable([step.entry()])
+        method = getattr(self._cluster, entry.fault)
+        self._record.schedule.append(step.entry())
+        self._cluster._chaos.injected.append(step)
+        try:
+            if entry.fault == "reset":
+                await method(*entry.places, **entry.options)
+                return
+            async with method(*entry.places, **entry.options):
+                if step.fault in STOPS:
+                    self._recovery.note(step.fault, step.places[0])
+                await self._wait(entry.lasts_s)
+        except (PodwireError, OSError) as error:
+            if isinstance(error, UsageError) and self._cluster._chaos.replay is None:
+                # The test has deleted the target, or has given it a fault itself.
+                self._record.schedule.remove(step.entry())
+                self._cluster._chaos.injected.remove(step)
+                return
+            error.add_note(f"chaos() could not inject or heal {entry_line(step.entry())[2:]}")
+            self._errors.append(error)
+            self._over.set()

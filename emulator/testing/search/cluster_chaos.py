@@ -1,0 +1,43 @@
+"""The method ``chaos`` of ``podwire.Cluster``."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from podwire.emulator.testing.blocks import block
+from podwire.emulator.testing.cluster_faults import ClusterFaults
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+    from contextlib import AbstractAsyncContextManager
+
+    from podwire.emulator.testing.search.record import Chaos
+
+
+class ClusterChaos(ClusterFaults):
+    """Random faults."""
+
+    @block
+    def chaos(
+        self,
+        *,
+        targets: str | Sequence[str] | None = None,
+        faults: str | Sequence[str] | None = None,
+        seed: int | None = None,
+    ) -> AbstractAsyncContextManager[Chaos]:
+        """Inject random, overlapping faults during an ``async with`` block.
+
+        ``targets`` lists pods, workloads, Services, label selectors, machines or programs such as
+        ``dns``; the default is your pods and their nodes.  ``faults`` selects among ``cut``,
+        ``one_way``, ``loss``, ``delay``, ``crash``, ``poweroff``, ``hang``, ``reset`` and ``dns``.
+        ``seed`` determines the faults; the default is the test's seed.
+
+        The block receives a ``Chaos``, which records the schedule.  When it has exited, all faults
+        are healed and the stopped pods serve again.
+
+        Raises ``UsageError`` for an unknown target or fault, or inside another ``chaos`` block, and
+        ``TimeoutError`` if a pod does not recover.
+        """
+        from podwire.emulator.testing.search.chaos import chaos, read_names
+
+        return chaos(self, read_names("targets", targets), read_names("faults", faults), seed)

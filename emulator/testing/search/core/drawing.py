@@ -1,0 +1,178 @@
+"""Draws an endless series of faults from random numbers.
+
+Faults come in bursts of up to three that overlap.  A calm period follows each burst, so that a
+correct application can make progress.
+"""
+
+from __future__ import annotations
+
+import math
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.testing.search.core.steps import MS, SECOND, STOPS, Step, duration_text
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator, Mapping, Sequence
+
+    # Returns a number from 0 up to 1.
+    Uniform = Callable[[], float]
+
+T = TypeVar("T")
+
+# The names that ``faults=`` takes, with their weights.
+KINDS: Final = {
+    "cut": 4,
+    "one_way": 3,
+    "loss": 1,
+    "delay": 2,
+    "crash": 2,
+    "poweroff": 2,
+    "hang": 3,
+    "reset": 1,
+    "dns": 1,
+}
+ALIASES: Final = {
+    "partition": ("cut",),
+    "one-way": ("one_way",),
+    "impair": ("loss", "delay"),
+    "freeze": ("hang",),
+}
+LOSS_PERCENT: Final = (10, 30, 50, 80)
+DELAYS_MS: Final = (20, 100, 300, 1000, 3000)
+# Each seed chooses one limit.  All are far below the 350 s after which Kubernetes evicts pods.
+LONGEST_FAULTS_S: Final = (3, 10, 30, 60)
+LONGEST_CALM_S: Final = 20
+
+
+class Targets(NamedTuple):
+    """What faults can name."""
+
+    # The sides of link faults.  One side never mixes pods and machines.
+    pods: tuple[str, ...] = ()
+    nodes: tuple[str, ...] = ()
+    # All nodes: a node is cut off from these, and still reaches the control plane.
+    peers: tuple[str, ...] = ()
+    # Workloads with several pods, which can be separated from each other.
+    groups: tuple[str, ...] = ()
+    # Pods and programs that can crash or hang, and machines, which can also lose power.
+    programs: tuple[str, ...] = ()
+    machines: tuple[str, ...] = ()
+    has_dns: bool = False
+    # Pairs of a program and a machine that runs it.
+    hosts: frozenset[tuple[str, str]] = frozenset()
+
+    def allows(self, kind: str) -> bool:
+        """Return whether a kind of fault has a target."""
+        if kind in STOPS:
+            return bool(self.machines or (self.programs and kind != "poweroff"))
+        if kind == "dns":
+            return self.has_dns
+        return bool(self.pods or (self.nodes and kind != "reset"))
+
+    def conflict(self, one: Step, other: Step) -> bool:
+        """Return whether two faults would stop the same program."""
+        if one.fault not in STOPS or other.fault not in STOPS:
+            return False
+        a, b = one.places[0], other.places[0]
+        return a == b or (a, b) in self.hosts or (b, a) in self.hosts
+
+
+def read_kinds(names: Sequence[str]) -> tuple[str, ...]:
+    """Return the kinds that ``faults=`` names; raises UsageError."""
+    for name in names:
+        if name not in KINDS and name not in ALIASES:
+            raise UsageError(f"chaos: unknown fault {name!r} (available: {', '.join(KINDS)})")
+    wanted = {kind for name in names for kind in ALIASES.get(name, (name,))}
+    return tuple(kind for kind in KINDS if kind in wanted)
+
+
+def draw_steps(
+    uniform: Uniform, targets: Targets, kinds: Sequence[str], length_s: float | None
+) -> Iterator[Step]:
+    """Yield faults in the order of their start; ``length_s`` is the block's length without any.
+
+    If the length is unknown, the first faults begin within milliseconds, and later ones are spread
+    in proportion to the time that has passed.
+    """
+    weighted = [kind for kind in kinds for _ in range(KINDS[kind])]
+    if length_s is not None and uniform() < 0.5:
+        # Some bugs need the same kind repeatedly, or are hidden by another kind.
+        few = {_pick(uniform, weighted) for _ in range(2)}
+        weighted = [kind for kind in weighted if kind in few]
+    longest_s: float = _pick(uniform, LONGEST_FAULTS_S)
+    if length_s is None:
+        now_s = uniform() * 0.01
+    else:
+        now_s = uniform() * length_s * _pick(uniform, (1, 1, 0.3, 0.1))
+    while True:
+        if length_s is None:
+            span_s, longest_s = max(0.03, now_s / 2), min(max(2, now_s), 20)
+        else:
+            span_s = max(0.01, length_s / 4, now_s / 4)
+        burst: list[Step] = []
+        for _ in range(_pick(uniform, (1, 2, 2, 3))):
+            fault, places, options = _fault(uniform, targets, _pick(uniform, weighted))
+            for_s = 0 if fault == "reset" else longest_s / 15 ** uniform()
+            at_us = round(now_s * SECOND, -3 if now_s > 0.05 else -1)
+            step = Step(int(at_us), _two_digits(for_s), fault, places, tuple(options.items()))
+            if not any(targets.conflict(step, each) for each in burst):
+                burst.append(step)
+            now_s += uniform() * min(for_s or 1, _pick(uniform, (span_s, longest_s))) + 0.001
+        yield from burst
+        now_s = max(now_s, *(step.ends_us / SECOND for step in burst))
+        now_s += (0.1 + 0.9 * uniform()) * min(max(span_s, 0.5), LONGEST_CALM_S)
+
+
+def _two_digits(seconds: float) -> int:
+    return int(round(seconds * SECOND, -math.floor(math.log10(seconds)) - 5)) if seconds else 0
+
+
+def _pick(uniform: Uniform, choices: Sequence[T]) -> T:
+    return choices[int(uniform() * len(choices))]
+
+
+def _fault(
+    uniform: Uniform, targets: Targets, kind: str
+) -> tuple[str, tuple[str, ...], Mapping[str, Any]]:
+    if kind == "dns":
+        return _pick(uniform, ("crash", "hang")), ("dns",), {}
+    if kind in STOPS:
+        is_machine = kind == "poweroff" or not targets.programs or uniform() < 0.2
+        names = targets.machines if is_machine and targets.machines else targets.programs
+        return kind, (_pick(uniform, names),), {}
+    if kind == "reset":
+        return kind, (_pick(uniform, targets.pods),), {}
+    sides = _sides(uniform, targets)
+    if kind == "loss":
+        return "impair", sides, {"loss": _pick(uniform, LOSS_PERCENT)}
+    if kind == "delay":
+        return "impair", sides, {"delay": duration_text(_pick(uniform, DELAYS_MS) * MS)}
+    if kind == "one_way":
+        return "cut", sides[:: _pick(uniform, (1, -1))], {"one_way": True}
+    return "cut", sides, {}
+
+
+def _sides(uniform: Uniform, targets: Targets) -> tuple[str, ...]:
+    """Return one of the shapes of a partition."""
+    if targets.nodes and (not targets.pods or uniform() < 0.15):
+        node, *others = sorted(targets.nodes, key=lambda _: uniform())
+        rest = [each for each in targets.peers if each != node]
+        if node not in targets.peers or not rest:
+            return (node,)
+        others = [each for each in others if each in rest]
+        return node, others[0] if others and uniform() < 0.4 else ",".join(rest)
+    names = sorted(targets.pods, key=lambda _: uniform())
+    shapes = ["isolate", "isolate"]
+    shapes += ["pair", "pair"] if len(names) > 1 else []
+    shapes += ["halves", "bridge"] if len(names) > 2 else []
+    shapes += ["replicas"] if names[0] in targets.groups else []
+    shape = _pick(uniform, shapes)
+    if shape == "isolate":
+        return (names[0],)
+    if shape == "replicas":
+        return names[0], names[0]
+    # A bridge is one pod that still reaches both halves.
+    names = {"pair": names[:2], "halves": names, "bridge": names[1:]}[shape]
+    half = len(names) // 2
+    return ",".join(sorted(names[:half])), ",".join(sorted(names[half:]))

@@ -1,0 +1,87 @@
+"""Waits until the pods that a ``chaos()`` block stopped serve again."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final
+
+from podwire.emulator.kube.client.resource import PODS, SERVICES
+from podwire.emulator.net.faults import DNS
+from podwire.emulator.testing.search.targets import is_live, key_of, stable_name
+from podwire.emulator.testing.watching import time_limit, until, until_served
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from podwire.emulator.kube.apimachinery.objects import Object
+    from podwire.emulator.testing.cluster_faults import ClusterFaults
+
+# Longer than the kubelet's longest back-off.
+WITHIN_S: Final = 330.0
+DNS_WORKLOAD: Final = "kube-system/deployment/coredns"
+
+
+def _is_ready(pod: Object) -> bool:
+    conditions = pod.get("status", {}).get("conditions") or ()
+    return any(each["type"] == "Ready" and each["status"] == "True" for each in conditions)
+
+
+def _containers(pod: Object) -> list[Any]:
+    statuses = pod.get("status", {}).get("containerStatuses") or ()
+    return [(each.get("containerID"), each.get("restartCount")) for each in statuses]
+
+
+class Recovery:
+    """Remembers the pods that were ready when a block began."""
+
+    def __init__(self, cluster: ClusterFaults) -> None:
+        self._cluster = cluster
+        self._ready: set[tuple[str, str]] = set()
+        self._affected: set[tuple[str, str]] = set()
+        # The status of a killed pod says Ready until its kubelet has reported the change.
+        self._killed: dict[tuple[str, str], list[Any]] = {}
+        self._pods: list[Object] = []
+
+    async def begin(self) -> None:
+        """Note which pods are ready."""
+        self._pods = [*filter(is_live, (await self._cluster._api.client.list(PODS)).items)]
+        self._ready = {key_of(pod) for pod in self._pods if _is_ready(pod)}
+
+    def note(self, fault: str, name: str) -> None:
+        """Note that a pod, program or machine is about to stop."""
+        cluster = self._cluster
+        node = cluster._machines.node_name(name) if name in cluster.nodes else None
+        for pod in self._pods:
+            own = stable_name(pod, (*cluster.nodes, *cluster.clients))
+            is_named = name in (own, f"pod/{own}") or (name, own) == (DNS, DNS_WORKLOAD)
+            if (is_named or pod["spec"]["nodeName"] == node) and key_of(pod) in self._ready:
+                self._affected.add(key_of(pod))
+                if fault != "hang" and name != DNS:
+                    self._killed[key_of(pod)] = _containers(pod)
+
+    async def wait(self) -> None:
+        """Return when the affected pods are ready, and their Services forward to them."""
+        if not self._affected:
+            return
+        client = self._cluster._api.client
+        services = (await client.list(SERVICES)).items
+        for namespace, name in sorted(self._affected):
+            missing = f"chaos: all faults are healed, but pod/{name} did not become ready again"
+            async with time_limit(WITHIN_S, missing, "check its logs and readiness probe"):
+                pod = await self._until_back(namespace, name)
+                for service in services if pod is not None else ():
+                    assert pod is not None
+                    selector = (service["spec"].get("selector") or {}).items()
+                    labels = (pod["metadata"].get("labels") or {}).items()
+                    if key_of(service)[0] == namespace and selector and selector <= labels:
+                        address = pod["status"]["podIP"]
+                        machines = self._cluster._machines
+                        await until_served(client, machines, *key_of(service), address)
+
+    async def _until_back(self, namespace: str, name: str) -> Object | None:
+        def is_back(found: Mapping[str, Object]) -> bool:
+            if (pod := found.get(name)) is None or not is_live(pod):
+                return True
+            return _is_ready(pod) and _containers(pod) != self._killed.get((namespace, name))
+
+        found = await until(self._cluster._api.client, PODS, namespace, is_back, name=name)
+        return next(filter(is_live, found.values()), None)

@@ -1,0 +1,79 @@
+"""Gives each forked run the files that the cluster had when it was up."""
+
+from __future__ import annotations
+
+import contextlib
+import fcntl
+import os
+import shutil
+import stat
+from pathlib import Path
+from typing import NamedTuple
+
+
+class _Saved(NamedTuple):
+    mode: int
+    content: bytes
+
+
+def _read(path: str, mode: int) -> _Saved:
+    if stat.S_ISLNK(mode):
+        return _Saved(mode, os.fsencode(os.readlink(path)))
+    return _Saved(mode, Path(path).read_bytes() if stat.S_ISREG(mode) else b"")
+
+
+class DirectorySnapshot:
+    """The contents of a directory, in memory."""
+
+    def __init__(self, root: Path) -> None:
+        self._root = os.path.realpath(root)
+        self._saved: dict[str, _Saved] = {}
+        for folder, folders, files in os.walk(self._root):
+            for name in (*folders, *files):
+                path = os.path.join(folder, name)
+                self._saved[path] = _read(path, os.lstat(path).st_mode)
+        # The path, flags and offset of each descriptor that ``release`` closed.
+        self._open: dict[int, tuple[str, int, int]] = {}
+
+    def release(self) -> None:
+        """Give up this process's open files in the directory: forks share offsets and locks."""
+        with open(os.devnull) as null:
+            for number in map(int, os.listdir("/proc/self/fd")):
+                with contextlib.suppress(OSError):
+                    path = os.readlink(f"/proc/self/fd/{number}")
+                    if path in self._saved:
+                        flags = fcntl.fcntl(number, fcntl.F_GETFL)
+                        self._open[number] = (path, flags, os.lseek(number, 0, os.SEEK_CUR))
+                        os.dup2(null.fileno(), number, inheritable=False)
+
+    def restore(self) -> None:
+        """Undo all changes, and reopen the files that were released."""
+        intact: set[str] = set()
+        self._prune(self._root, intact)
+        for path, (mode, content) in self._saved.items():
+            if path in intact:
+                continue
+            if stat.S_ISLNK(mode):
+                os.symlink(content, path)
+            elif stat.S_ISDIR(mode):
+                os.mkdir(path, stat.S_IMODE(mode))
+            elif stat.S_ISREG(mode):
+                Path(path).write_bytes(content)
+                os.chmod(path, stat.S_IMODE(mode))
+        for number, (path, flags, offset) in self._open.items():
+            reopened = os.open(path, flags)
+            os.lseek(reopened, offset, os.SEEK_SET)
+            os.dup2(reopened, number, inheritable=False)
+            os.close(reopened)
+
+    def _prune(self, folder: str, intact: set[str]) -> None:
+        for entry in list(os.scandir(folder)):
+            mode, saved = entry.stat(follow_symlinks=False).st_mode, self._saved.get(entry.path)
+            if saved is None or saved.mode != mode:
+                (shutil.rmtree if stat.S_ISDIR(mode) else os.unlink)(entry.path)
+            elif saved == _read(entry.path, mode):
+                intact.add(entry.path)
+                if stat.S_ISDIR(mode):
+                    self._prune(entry.path, intact)
+            elif stat.S_ISLNK(mode):
+                os.unlink(entry.path)

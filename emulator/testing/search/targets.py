@@ -1,0 +1,141 @@
+"""Finds the targets of a ``chaos()`` block, under names that are the same in every run."""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import TYPE_CHECKING, Final
+
+from podwire.agents.node.core.fault_state import matches
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cluster.faults.injector import SERVERS, is_program
+from podwire.emulator.kube.client.resource import PODS, SERVICES
+from podwire.emulator.net.faults import CRASH, DNS, MACHINE, Impairment
+from podwire.emulator.testing.search.core.drawing import Targets
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Mapping, Sequence
+
+    from podwire.emulator.kube.apimachinery.objects import Object
+    from podwire.emulator.testing.cluster_faults import ClusterFaults
+
+SYSTEM_NAMESPACES: Final = ("kube-system", "kube-flannel", "calico-system", "local-path-storage")
+
+
+def key_of(obj: Object) -> tuple[str, str]:
+    """Return an object's namespace and name."""
+    return obj["metadata"]["namespace"], obj["metadata"]["name"]
+
+
+def is_live(pod: Object) -> bool:
+    """Return whether a pod has a node, and has neither ended nor been deleted."""
+    has_ended = pod.get("status", {}).get("phase") in ("Succeeded", "Failed")
+    is_leaving = has_ended or "deletionTimestamp" in pod["metadata"]
+    return bool(pod["spec"].get("nodeName")) and not is_leaving
+
+
+def stable_name(pod: Object, machines: Collection[str]) -> str:
+    """Return the pod's name for a fault, or its workload's if the pod's has a random suffix."""
+    namespace, name = key_of(pod)
+    for owner in pod["metadata"].get("ownerReferences") or ():
+        suffix = f"-{pod['metadata'].get('labels', {}).get('pod-template-hash')}"
+        if owner["kind"] == "ReplicaSet" and owner["name"].endswith(suffix):
+            name = f"deployment/{owner['name'].removesuffix(suffix)}"
+        elif owner["kind"] in ("ReplicaSet", "DaemonSet", "Job"):
+            name = f"{owner['kind'].lower()}/{owner['name']}"
+    if namespace != "default":
+        return f"{namespace}/{name}"
+    return f"pod/{name}" if name in (*machines, *SERVERS) or is_program(name) else name
+
+
+async def find_targets(
+    cluster: ClusterFaults, names: Sequence[str] | None, kinds: Collection[str] | None
+) -> tuple[Targets, str]:
+    """Return the targets, and a node for the test's clients; raises UsageError."""
+    everything = [pod for pod in (await cluster._api.client.list(PODS)).items if is_live(pod)]
+    hosts = {cluster._machines.node_name(node): node for node in cluster.nodes}
+
+    def node_of(pod: Object) -> str:
+        return hosts.get(pod["spec"]["nodeName"], str(pod["spec"]["nodeName"]))
+
+    def name_of(pod: Object) -> str:
+        return stable_name(pod, (*cluster.nodes, *cluster.clients))
+
+    clients = cluster._chaos.client_pods
+    own = [pod for pod in everything if key_of(pod)[0] not in SYSTEM_NAMESPACES]
+    # The test's clients must survive: they are not part of the application.
+    spared = {node_of(pod) for pod in everything if key_of(pod) in clients}
+    load = Counter(map(node_of, own))
+    programs: list[str] = []
+    if names is None:
+        pods = own
+        if not pods:
+            raise UsageError(
+                "chaos: the cluster has no pods of yours; start them before the block, or name "
+                "nodes with targets="
+            )
+        spared = spared or {min(cluster.nodes, key=lambda node: load[node])}
+        nodes = sorted(load) if len(cluster.nodes) > 1 else []
+        machines = sorted(load.keys() - spared)
+    else:
+        pods, nodes, programs = await _named(cluster, names, everything)
+        machines = nodes
+        if not machines and kinds is not None and "poweroff" in kinds:
+            machines = sorted({*map(node_of, pods)} - spared)
+    linked = Counter(name_of(pod) for pod in pods if not pod["spec"].get("hostNetwork"))
+    programs += {name_of(pod) for pod in pods if key_of(pod) not in clients}
+    programs += {*(names or ())} & {*map(name_of, pods)} - {*programs}
+    pairs = {(name_of(pod), node_of(pod)) for pod in everything}
+    pairs |= {
+        (program, node)
+        for program in (DNS, *filter(is_program, programs))
+        for node in cluster.nodes
+        if "/" not in program or program.startswith(f"{node}/")
+    }
+    targets = Targets(
+        pods=tuple(sorted(linked)),
+        nodes=tuple(nodes),
+        peers=cluster.nodes,
+        groups=tuple(sorted(name for name, count in linked.items() if count > 1)),
+        programs=tuple(sorted(programs)),
+        machines=tuple(machines),
+        has_dns=cluster.has_dns and (names is None or DNS in names or "dns" in (kinds or ())),
+        hosts=frozenset(pairs),
+    )
+    safe = [node for node in cluster.nodes if node not in machines]
+    return targets, min(safe, key=lambda node: load[node], default="")
+
+
+async def _named(
+    cluster: ClusterFaults, names: Sequence[str], everything: Sequence[Object]
+) -> tuple[list[Object], list[str], list[str]]:
+    """Return the pods, the machines and the system programs that ``targets=`` names."""
+    client = cluster._api.client
+    injector = await cluster._machines.injector(client)
+    selectors: Mapping[tuple[str, str], Mapping[str, str]] = {
+        key_of(each): each["spec"].get("selector") for each in (await client.list(SERVICES)).items
+    }
+    pods: dict[tuple[str, str], Object] = {}
+    machines: set[str] = set()
+    programs: set[str] = set()
+    for name in names:
+        try:
+            if is_program(name):
+                await injector.plan_process(name, CRASH)
+                programs.add(name)
+                continue
+            link = await injector.plan_link(name, None, Impairment(loss=100))
+        except UsageError as error:
+            raise UsageError(f"chaos: targets: {str(error).partition(': ')[2] or error}") from None
+        for target in link.near:
+            if target.kind == MACHINE:
+                machines.add(target.name)
+                continue
+            found = [
+                pod
+                for pod in everything
+                if matches(target, pod, lambda each: selectors.get((each.namespace, each.name)))
+            ]
+            if not found:
+                raise UsageError(f"chaos: targets: {name} has no running pod; wait for it first")
+            pods |= {key_of(pod): pod for pod in found}
+    return [*pods.values()], sorted(machines), sorted(programs)
