@@ -104,21 +104,6 @@ class ClusterPrograms(ClusterObjects):
                 await self._until_forwarded(name, namespace, pod, address)
             yield
 
-    @contextlib.asynccontextmanager
-    async def _behind_service(
-        self, name: str, port: int, node: str, namespace: str
-    ) -> AsyncGenerator[int]:
-        """A pod, and its Service unless there is one; the port where its program is to listen."""
-        async with contextlib.AsyncExitStack() as stack:
-            service = await self._find(SERVICES, namespace, name)
-            if service is None:
-                new = service_for(name, namespace, port)
-                service = await self._api.client.create(SERVICES, new)
-                stack.push_async_callback(self._remove, SERVICES, namespace, name)
-            labels = service["spec"].get("selector") or {LABEL: name}
-            await stack.enter_async_context(self._pod(name, namespace, labels, node))
-            yield target_port(service, port)
-
     async def _until_served(self, name: str, namespace: str) -> None:
         """Wait until all nodes send traffic for a Service to the pod of its name."""
         address = (await self._api.client.get(PODS, namespace, name))["status"]["podIP"]
