@@ -1,5 +1,6 @@
-"""Memory optimizations that depend on the internals of CPython.
+"""Code that depends on the internals of CPython.
 
 Apart from ``host``, only this package may use ``ctypes`` or assign to attributes of other modules.
-Everything here is optional: ``tuning.py`` turns it off.
+The memory optimizations are optional: ``tuning.py`` turns them off.  ``redirects.py`` and
+``interrupts.py`` serve tests in virtual time.
 """

@@ -91,6 +91,7 @@ class VirtualCluster:
                 await until_ready(world, group)
         except BaseException:
             await cluster.stop()
+            cluster.leave_world()
             raise
         return cluster
 
@@ -140,6 +141,12 @@ class VirtualCluster:
         await self._supervisor.close()
         for component in reversed(self.components.values()):
             await component.crash()
+
+    def leave_world(self) -> None:
+        """Remove the stopped hosts and their faults, so that another cluster can start."""
+        self.world.fabric.set_faults(())
+        for component in self.components.values():
+            self.world.fabric.remove(component.host)
 
 
 async def until_ready(world: World, components: Collection[Component]) -> None:

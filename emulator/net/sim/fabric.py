@@ -113,6 +113,16 @@ class Fabric:
             self._by_address[address] = host
         return host
 
+    def remove(self, host: SimHost) -> None:
+        """Free the name, addresses and unix sockets of a machine that is powered off."""
+        if self._hosts.get(host.name) is not host:
+            return
+        del self._hosts[host.name]
+        for address in host.addresses:
+            del self._by_address[address]
+        sockets = self.unix_sockets.items()
+        self.unix_sockets = {path: at for path, at in sockets if at[0] not in host.addresses}
+
     def set_quality(self, one: SimHost, other: SimHost, quality: LinkQuality) -> None:
         """Set both directions between two hosts."""
         self._quality[one.name, other.name] = self._quality[other.name, one.name] = quality

@@ -47,7 +47,7 @@ class StalledError(PodwireError):
 
 
 class NotSimulatedError(PodwireError):
-    """Code in virtual time used a thread, a subprocess or a real socket."""
+    """Code in virtual time used a subprocess or a real socket."""
 
 
 class _VirtualSelector(selectors.BaseSelector):
@@ -56,6 +56,7 @@ class _VirtualSelector(selectors.BaseSelector):
     def __init__(self) -> None:
         self.now = 0.0
         self.on_stall: Callable[[], NoReturn] | None = None
+        self.before_waiting: Callable[[float | None], float | None] | None = None
         self._keys: dict[int, selectors.SelectorKey] = {}
 
     def register(self, fileobj: Any, events: int, data: Any = None) -> selectors.SelectorKey:
@@ -72,6 +73,8 @@ class _VirtualSelector(selectors.BaseSelector):
         return self._keys
 
     def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
+        if self.before_waiting is not None:
+            timeout = self.before_waiting(timeout)
         if timeout is None:
             assert self.on_stall is not None
             self.on_stall()
@@ -123,6 +126,14 @@ class SimLoop(asyncio.SelectorEventLoop):
     def time(self) -> float:
         """Seconds since the world began."""
         return self._virtual.now
+
+    def advance(self, seconds: float) -> None:
+        """Move the clock without running anything, as a blocking call does."""
+        self._virtual.now += seconds
+
+    def before_waiting(self, hook: Callable[[float | None], float | None]) -> None:
+        """Call ``hook`` with the time until the next timer; the clock moves by its result."""
+        self._virtual.before_waiting = hook
 
     def call_at(
         self,

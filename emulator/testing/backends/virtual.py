@@ -63,8 +63,8 @@ class Simulated(Machines):
         with contextlib.suppress(KeyError):
             world.fabric.find("etcd")
             raise UsageError(
-                'a simulated event loop can run only one cluster with time="virtual", even after '
-                "that one has stopped: use a separate podwire.run() or test for each cluster"
+                'a simulated event loop can run only one cluster with time="virtual" at a time: '
+                "stop the other cluster first"
             )
         remove_leftovers()
         self._folder = create_directory()
@@ -80,6 +80,7 @@ class Simulated(Machines):
         """See ``Machines``."""
         if self._cluster is not None:
             await self._cluster.stop()
+            self._cluster.leave_world()
         if self._folder is not None:
             shutil.rmtree(self._folder, ignore_errors=True)
 

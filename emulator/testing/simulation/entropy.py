@@ -3,11 +3,23 @@
 from __future__ import annotations
 
 import contextlib
+import os
 import random
-from typing import TYPE_CHECKING
+import sys
+from typing import TYPE_CHECKING, Any, Final
+
+from podwire.emulator.testing.simulation.membership import THREAD
 
 if TYPE_CHECKING:
-    from collections.abc import Generator
+    from collections.abc import Callable, Generator
+    from types import FrameType
+
+    from podwire.emulator.base.cpython.redirects import Redirects
+
+# Modules that pass entropy on to their callers.
+_RELAYS: Final = ("random", "secrets", "uuid")
+# Modules whose keys and file names exist outside the simulation.
+_REAL_ENTROPY: Final = ("podwire.emulator.", "tempfile", "multiprocessing", "hypothesis")
 
 
 @contextlib.contextmanager
@@ -19,3 +31,43 @@ def seeded_random(seed: int) -> Generator[None]:
         yield
     finally:
         random.setstate(state)
+
+
+def _source() -> random.Random | None:
+    """Return the generator for the caller of the calling function; None for real entropy."""
+    simulation = THREAD.simulation
+    if simulation is None:
+        return None
+    frame: FrameType | None = sys._getframe(2)
+    while frame is not None and frame.f_globals.get("__name__") in _RELAYS:
+        frame = frame.f_back
+    if frame is not None and str(frame.f_globals.get("__name__")).startswith(_REAL_ENTROPY):
+        return None
+    # What a module draws during its import outlives the simulation, and is drawn only once.
+    while frame is not None and frame.f_code is not type(simulation).run.__code__:
+        if frame.f_code.co_name == "_find_and_load":
+            return None
+        frame = frame.f_back
+    return simulation.entropy
+
+
+def _urandom(real: Any) -> Callable[..., bytes]:
+    def urandom(size: int, /) -> bytes:
+        source = _source()
+        return bytes(real(size)) if source is None or size < 0 else source.randbytes(size)
+
+    return urandom
+
+
+def _seed(real: Any) -> Callable[..., None]:
+    def seed(self: random.Random, a: Any = None, version: int = 2) -> None:
+        source = _source() if a is None else None
+        real(self, a if source is None else source.getrandbits(256), version)
+
+    return seed
+
+
+def install(redirects: Redirects) -> None:
+    """Redirect ``os.urandom``, which ``uuid4`` and ``secrets`` use, and ``random.Random()``."""
+    redirects.function(os, "urandom", _urandom)
+    redirects.method(random.Random, "seed", _seed)

@@ -3,24 +3,69 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Any, Self, TypeVar
+import contextlib
+import random
+import signal
+import threading
+from concurrent.futures import Executor, ThreadPoolExecutor
+from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
-from podwire.emulator.net.sim.loop import SimLoop
+from podwire.emulator.base.cpython.redirects import SharedRedirects
+from podwire.emulator.base.rng import seeded_rng
+from podwire.emulator.net.sim.loop import NotSimulatedError, SimLoop
 from podwire.emulator.net.sim.world import World
+from podwire.emulator.testing.simulation import blocking, certificates, clocks, entropy
+from podwire.emulator.testing.simulation.membership import member_of
+from podwire.emulator.testing.simulation.threads import Threads
 
 if TYPE_CHECKING:
-    from collections.abc import Coroutine
+    from collections.abc import Callable, Coroutine, Generator
 
 T = TypeVar("T")
 
+_REDIRECTS: Final = SharedRedirects(
+    clocks.install, entropy.install, blocking.install, certificates.install
+)
+
+
+class _ThreadedLoop(SimLoop):
+    """A simulated loop that also runs functions in threads."""
+
+    threads: Threads
+    _chosen_executor: ThreadPoolExecutor | None = None
+
+    def set_default_executor(self, executor: Executor) -> None:
+        if not isinstance(executor, ThreadPoolExecutor):
+            raise TypeError("executor must be ThreadPoolExecutor instance")
+        self._chosen_executor = executor
+
+    def run_in_executor(  # type: ignore[override]
+        self, executor: Any, func: Callable[..., Any], *args: Any
+    ) -> Any:
+        executor = executor or self._chosen_executor or self.threads.pool(None)
+        if type(executor).__name__ == "ProcessPoolExecutor":
+            raise NotSimulatedError("a process pool is not available in virtual time")
+        return asyncio.wrap_future(executor.submit(func, *args), loop=self)
+
 
 class Simulation:
-    """A world and its loop.  Nothing runs between calls of ``run``, so the process may fork."""
+    """A world and its loop.
+
+    Between calls of ``run``, nothing runs and the clocks are real, so the process may fork.
+    """
 
     def __init__(self, seed: int) -> None:
-        self.loop = SimLoop()
+        self.loop = _ThreadedLoop()
         self.world = World(self.loop, seed)
+        self.threads = self.loop.threads = Threads(self)
+        self.loop.before_waiting(self._before_waiting)
+        # What ``os.urandom`` returns.
+        self.entropy = seeded_rng(seed, "entropy")
+        self._interruption: BaseException | None = None
         self._runner = asyncio.Runner(loop_factory=lambda: self.loop)
+        self.until_closed = contextlib.ExitStack()
+        self.until_closed.enter_context(_REDIRECTS.installed())
+        self.until_closed.enter_context(entropy.seeded_random(seed))
 
     def __enter__(self) -> Self:
         return self
@@ -31,11 +76,60 @@ class Simulation:
     def reseed(self, seed: int) -> None:
         """Derive all further randomness from ``seed``."""
         self.world.reseed(seed)
+        self.entropy = seeded_rng(seed, "entropy", "reseeded")
+        random.seed(seed)
 
     def run(self, main: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine to completion."""
-        return self._runner.run(main)
+        __tracebackhide__ = True
+        with self._watching_alarm(), member_of(self):
+            try:
+                return self._runner.run(main)
+            except BaseException:
+                self._interruption = None
+                # If the loop itself raised, the coroutine must still leave its blocks.
+                for task in asyncio.all_tasks(self.loop):
+                    if task.get_coro() is main:
+                        task.cancel()
+                        with contextlib.suppress(Exception, asyncio.CancelledError):
+                            self.loop.run_until_complete(task)
+                raise
+
+    @contextlib.contextmanager
+    def _watching_alarm(self) -> Generator[None]:
+        """End the run if a SIGALRM handler raises, as that of pytest-timeout does.
+
+        Otherwise, its exception would end only the cluster's task that happened to run.
+        """
+        handler = signal.getsignal(signal.SIGALRM)
+        if not callable(handler) or threading.current_thread() is not threading.main_thread():
+            yield
+            return
+
+        def on_alarm(number: int, frame: Any) -> None:
+            try:
+                handler(number, frame)
+            except BaseException as error:
+                self._interruption = error
+                raise
+
+        signal.signal(signal.SIGALRM, on_alarm)
+        try:
+            yield
+        finally:
+            if signal.getsignal(signal.SIGALRM) is on_alarm:
+                signal.signal(signal.SIGALRM, handler)
+
+    def _before_waiting(self, timeout: float | None) -> float | None:
+        if self._interruption is not None:
+            raise self._interruption
+        return self.threads.before_waiting(timeout)
 
     def close(self) -> None:
-        """Cancel the remaining tasks and close the loop."""
-        self._runner.close()
+        """Cancel the remaining tasks, close the loop and restore the standard library."""
+        with self.until_closed, contextlib.closing(self.threads):
+            try:
+                self.threads.run_ready()
+            finally:
+                with member_of(self):
+                    self._runner.close()

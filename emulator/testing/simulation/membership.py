@@ -1,0 +1,32 @@
+"""Records which simulation, if any, each thread belongs to."""
+
+from __future__ import annotations
+
+import contextlib
+import threading
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from collections.abc import Generator
+
+    from podwire.emulator.testing.simulation.simulation import Simulation
+    from podwire.emulator.testing.simulation.threads import Worker
+
+
+class _Membership(threading.local):
+    simulation: Simulation | None = None
+    # None in the thread of the event loop.
+    worker: Worker | None = None
+
+
+THREAD = _Membership()
+
+
+@contextlib.contextmanager
+def member_of(simulation: Simulation | None) -> Generator[None]:
+    """Put this thread into a simulation during the block; None gives it the real world."""
+    previous, THREAD.simulation = THREAD.simulation, simulation
+    try:
+        yield
+    finally:
+        THREAD.simulation = previous
