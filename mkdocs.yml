@@ -63,6 +63,7 @@ nav:
       - Docker Compose: containers.md
       - terminals.md
       - Integration tests: testing.md
+      - Your code in virtual time: virtual-time.md
       - Serving Python code: serving.md
       - kind.md
       - commands.md

@@ -24,8 +24,9 @@ def run(
 
     ``main`` is an ``async def`` function without arguments; its exceptions propagate to the caller.
     With ``time="virtual"``, the clock jumps to the next scheduled event instead of waiting;
-    ``Cluster(time="virtual")`` requires this mode.  ``seed`` determines all of the simulation's
-    randomness, so the same seed reproduces the same run.  It has no effect in real time.
+    ``Cluster(time="virtual")`` requires this mode.  ``time``, ``datetime``, ``random``, ``uuid4``
+    and threads then follow the simulation, so the same ``seed`` reproduces the same run.  The seed
+    has no effect in real time.
     """
     if time == "real":
         return asyncio.run(main())
