@@ -473,6 +473,39 @@ def processes_of(cluster: UserPodwire) -> list[str]:
     return found
 
 
+def test_faults_freeze_and_kill_containers(cluster: UserPodwire) -> None:
+    def states() -> set[str]:
+        found = set()
+        for pid in processes_of(cluster):
+            with contextlib.suppress(OSError):
+                found.add(Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0])
+        return found
+
+    node = cluster.get("pod", "shop")["spec"]["nodeName"]
+    for fault, left in (("hang", {"T"}), ("poweroff", set())):
+        cluster.podwire(fault, node)
+        assert states() == left
+        cluster.podwire("heal")
+        wait_for("running processes", lambda: states() and "T" not in states())
+
+
+def test_a_host_program_has_the_service_account_and_returns(cluster: UserPodwire) -> None:
+    script = "cat /var/run/secrets/kubernetes.io/serviceaccount/namespace; echo; exec sleep 600"
+    words = [cluster.python, "-m", "podwire", "run", "--cluster", cluster.name, "--name", "own"]
+    with cluster.start([*words, "--", "sh", "-c", script]) as process:
+        try:
+            assert process.stdout is not None
+            assert process.stdout.readline() == "default\n"
+            cluster.podwire("crash", "pod/own")
+            cluster.podwire("heal")
+            assert process.stdout.readline() == "default\n"
+            previous = ("logs", "--previous", "own")
+            wait_for("the log", lambda: cluster.kubectl(*previous, check=False).out == "default\n")
+        finally:
+            process.terminate()
+    assert process.returncode == 128 + signal.SIGTERM
+
+
 def test_a_killed_node_takes_its_containers_along(cluster: UserPodwire) -> None:
     before = processes_of(cluster)
     assert before
