@@ -80,6 +80,8 @@ def networks_of(node: int) -> Generator[set[int]]:
 
 def _members(namespaces: Collection[int], kind: str) -> list[int]:
     """The processes, including those that made namespaces for themselves; older ones first."""
+    if not namespaces:
+        return []
     # A fault must never reach the namespace of the caller, which is the host's.
     others = set(namespaces) - {os.stat(f"/proc/self/ns/{kind}").st_ino}
     return with_descendants(programs_in(others, kind)) if others else []
