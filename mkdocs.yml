@@ -88,6 +88,7 @@ nav:
       - cluster-file.md
       - emulated.md
       - images.md
+      - metrics.md
       - limits.md
       - Benchmarks: benchmarks.md
   - Project:

@@ -13,6 +13,7 @@ from podwire.agents.apiserver.handlers.batches import serve_batch
 from podwire.agents.apiserver.handlers.computed import Computed
 from podwire.agents.apiserver.handlers.heartbeats import Heartbeats
 from podwire.agents.apiserver.handlers.metrics import Metrics
+from podwire.agents.apiserver.handlers.request_counts import Labels, RequestCounts, labels_of
 from podwire.agents.apiserver.protocol.call import Call
 from podwire.agents.apiserver.protocol.negotiate import accepted, indent, respond
 from podwire.agents.apiserver.protocol.request import Request
@@ -59,8 +60,8 @@ _PUBLIC_PATHS: Final = ("/healthz", "/livez", "/readyz", "/version", "/version/"
 _STREAMS: Final = ("log", "exec", "attach", "portforward")
 _NAMESPACE_SUBRESOURCES: Final = ("status", "finalize")
 _WELL_FORMED_PATHS: Final = (
-    "/api", "/api/v1", "/apis", "/healthz", "/livez", "/openapi/v2", "/openapi/v3", "/readyz",
-    "/version",
+    "/api", "/api/v1", "/apis", "/healthz", "/livez", "/metrics", "/openapi/v2", "/openapi/v3",
+    "/readyz", "/version",
 )  # fmt: skip
 
 
@@ -105,8 +106,13 @@ class ApiServer:
         self._rng = rng
         self._log = log
         self._steps = StepClock()
+        self._counts = RequestCounts()
         self.heartbeats = Heartbeats(
-            rest.objects, authenticator.user, self.handle, has_rbac=gate is not None
+            rest.objects,
+            authenticator.user,
+            self.handle,
+            counts=self._counts,
+            has_rbac=gate is not None,
         )
 
     async def handle_http(self, http: web.BaseRequest) -> web.StreamResponse:
@@ -182,7 +188,14 @@ class ApiServer:
             case ["version"]:
                 return respond(self._version)
             case [name, *_] if name in health.NAMES:
-                return await health.serve(request, parts, self._rest.objects.store)
+                labels = Labels("GET", "", "", "", f"/{name}", "")
+                checking = health.serve(request, parts, self._rest.objects.store)
+                return await self._counts.measure(labels, checking)
+            case ["metrics"]:
+                from podwire.agents.apiserver.handlers import prometheus
+
+                cache = self._rest.objects.cache
+                return prometheus.serve(self._counts, self._registry, cache, self._version)
             case ["api"] | ["apis"]:
                 self._only_get(request)
                 return self._discovery.root(request, "/" + parts[0])
@@ -264,6 +277,11 @@ class ApiServer:
         if resource.strategy.note_user is not None:
             resource = _recording_user(resource, resource.strategy.note_user, user_object(user))
         call = Call(request, user, resource, namespace, name, subresource)
+        return await self._counts.measure(labels_of(call), self._call(call, rest[3:]))
+
+    async def _call(self, call: Call, proxied_path: list[str]) -> web.StreamResponse:
+        request, resource = call.request, call.resource
+        namespace, name, subresource = call.namespace, call.name, call.subresource
         if resource.strategy.review is not None:
             return await self._review(call, resource.strategy.review)
         if resource is BINDING:
@@ -280,7 +298,7 @@ class ApiServer:
             from podwire.agents.apiserver.proxy import httpproxy
 
             await self._connect(call)
-            return await httpproxy.serve(self._nodes, call, rest[3:])
+            return await httpproxy.serve(self._nodes, call, proxied_path)
         if subresource:
             return await self._subresource(call)
         return await self._object(call) if name else await self._collection(call)

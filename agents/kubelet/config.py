@@ -12,6 +12,8 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Mapping
     from pathlib import Path
 
+    from prometheus_client.core import Metric
+
     from podwire.agents.kubelet.core.spec import ContainerSpec, PodSpec
     from podwire.emulator.base.eras import KubeletBehavior, Tools
     from podwire.emulator.host.linux.host_namespaces import HostNamespaces
@@ -87,6 +89,8 @@ class KubeletConfig:
     host_paths: tuple[str, ...] = ()
     # Returns the image of a container that runs daemons of the node; None for other containers.
     system_image: Callable[[PodSpec, ContainerSpec], PulledImage | None] | None = None
+    # Returns the node's metrics, which /metrics serves with the kubelet's.
+    node_metrics: Callable[[], Iterable[Metric]] = tuple
 
     def read_resolv_conf(self) -> str:
         """The node's /etc/resolv.conf (upstream's --resolv-conf), "" without one."""

@@ -40,6 +40,10 @@ class Meter:
 
     def summary(self) -> dict[str, Any]:
         """The answer of ``/stats/summary``."""
+        return summary(self._node_name, self._rates, *self.totals(), self._clock.time())
+
+    def totals(self) -> tuple[Program, list[tuple[dict[str, str], dict[str, Program]]]]:
+        """Return the node's usage, and each pod's reference and the usage of its containers."""
         running = [*self._containers()]
         resident = _resident_bytes()
         grown = resident - self._memory_before - sum(c.files.memory() for c in running)
@@ -51,7 +55,7 @@ class Meter:
             )
             for worker in self._workers.values()
         ]
-        return summary(self._node_name, self._rates, self._node(resident), pods, self._clock.time())
+        return self._node(resident), pods
 
     def _containers(self) -> Iterator[Container]:
         for worker in self._workers.values():

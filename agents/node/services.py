@@ -29,6 +29,8 @@ from podwire.etcd.client import EtcdClient
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine, Iterable
 
+    from prometheus_client.core import Metric
+
     from podwire.agents.kubelet.daemon import Kubelet
     from podwire.agents.kubeproxy.proxier import Proxier
     from podwire.agents.node.config import NodeConfig
@@ -236,6 +238,11 @@ class Services:
 
         await self.faults.programs.run(KUBE_PROXY, run, env.on_ready)
 
+    def _metrics(self) -> Iterable[Metric]:
+        from podwire.agents.node.control.metrics import network_metrics
+
+        return network_metrics(self._kernel, self)
+
     async def _run_kubelet(self, pods: NodeNetwork) -> None:
         config, uplink = self._config, self._uplink
         kubelet = kubelet_config(
@@ -247,6 +254,7 @@ class Services:
             self.host_namespaces,
             self.faults,
         )
+        kubelet = dataclasses.replace(kubelet, node_metrics=self._metrics)
         if self.system_pods is not None:
             kubelet = dataclasses.replace(kubelet, system_image=self.system_pods.image_of)
         # The containers are tasks of the kubelet, so a fault only closes its gate.

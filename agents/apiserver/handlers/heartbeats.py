@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, Final, NoReturn
 import orjson
 from multidict import CIMultiDict
 
+from podwire.agents.apiserver.handlers.request_counts import Labels, RequestCounts
 from podwire.agents.apiserver.protocol.request import Request
 from podwire.emulator.kube.apimachinery.kinds.coordination.lease import KIND as LEASE
 from podwire.emulator.kube.apimachinery.status import StatusError, bad_request
@@ -36,6 +37,7 @@ NAMESPACE: Final = "kube-node-lease"
 # A connection is closed after this idle time; the kubelet reconnects.
 MAX_SILENCE_S: Final = 300.0
 MICRO_TIME: Final = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{6}Z")
+_RENEWAL: Final = Labels("PATCH", LEASE.group, LEASE.version, LEASE.plural, "", "resource")
 
 
 def renewed(lease: Object, patch: Any) -> Object | None:
@@ -64,10 +66,11 @@ class Heartbeats:
         handle: Handle,
         *,
         has_rbac: bool,
+        counts: RequestCounts,
     ) -> None:
         """``handle`` serves a regular request, which is always needed with RBAC."""
         self._objects, self._user_of, self._handle = objects, user_of, handle
-        self._has_rbac = has_rbac
+        self._has_rbac, self._counts = has_rbac, counts
         self._connections: set[asyncio.StreamWriter] = set()
 
     def close(self) -> None:
@@ -95,8 +98,11 @@ class Heartbeats:
     async def _renew(self, request: Request, name: str, patch: bytes) -> bool:
         user = self._user_of(request)  # the token may have expired
         if not self._has_rbac:
+            clock = asyncio.get_running_loop().time
+            began_at = clock()
             with contextlib.suppress(orjson.JSONDecodeError):
                 if await self._store_directly(name, orjson.loads(patch)):
+                    self._counts.add(_RENEWAL, 200, clock() - began_at)
                     return True
         headers = CIMultiDict(request.headers)
         del headers["Upgrade"]

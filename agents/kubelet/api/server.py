@@ -1,4 +1,4 @@
-"""The kubelet's API on port 10250: logs, exec, attach, port-forward, proxy, pods, health.
+"""The kubelet's API on port 10250: logs, exec, attach, port-forward, proxy, pods, health, metrics.
 
 Clients must send the bearer token of the configuration; otherwise every path but /healthz is 401.
 """
@@ -138,6 +138,8 @@ class KubeletServer:
         app.router.add_get("/pods", self._list)
         app.router.add_get("/runningpods/", self._list)
         app.router.add_get("/stats/summary", self._stats)
+        app.router.add_get("/metrics", self._metrics)
+        app.router.add_get("/metrics/resource", self._resource_metrics)
         app.router.add_get("/containerLogs/{ns}/{pod}/{container}", self._logs)
         for verb, handler in (("exec", self._exec), ("attach", self._attach)):
             app.router.add_route("*", f"/{verb}/{{ns}}/{{pod}}/{{container}}", handler)
@@ -185,6 +187,18 @@ class KubeletServer:
 
     async def _stats(self, request: web.Request) -> web.StreamResponse:
         return web.json_response(self._meter.summary())
+
+    async def _metrics(self, request: web.Request) -> web.StreamResponse:
+        from podwire.agents.kubelet.api import metrics
+
+        names = (pod["metadata"] for pod in self._pods())
+        workers = (self._find(each["namespace"], each["name"]) for each in names)
+        return metrics.serve(self._config, [each for each in workers if each is not None])
+
+    async def _resource_metrics(self, request: web.Request) -> web.StreamResponse:
+        from podwire.agents.kubelet.api import metrics
+
+        return metrics.serve_resource(self._meter)
 
     def _worker(self, request: web.Request) -> PodWorker:
         namespace, name = request.match_info["ns"], request.match_info["pod"]

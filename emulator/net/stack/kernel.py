@@ -72,6 +72,8 @@ class Kernel:
         self.on_table_full: Callable[[str, str], None] = _ignore
         # Each receives every drop, with the packet, frame or batch that it concerns.
         self.drop_listeners: list[Callable[[Drop, object], None]] = []
+        # The drops of all namespaces, including deleted ones.
+        self.drop_totals: dict[DropReason, int] = {}
         self._woken = False
         self.timers = Timers(self.wake)
         self.flows = FlowCache(self)

@@ -325,6 +325,8 @@ class NetNs(Lookups):
         """Count a drop and note it in the packet's trace; returns it."""
         counter = self.drops[drop.reason]
         counter.packets += 1
+        totals = self.kernel.drop_totals
+        totals[drop.reason] = totals.get(drop.reason, 0) + 1
         if drop.reason in _FULL_TABLES:
             self.report_full(*_FULL_TABLES[drop.reason])
         if carrier is None:

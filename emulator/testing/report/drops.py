@@ -13,7 +13,7 @@ from podwire.emulator.cluster.diagnosis.core.services.objects import external_ad
 from podwire.emulator.kube.apimachinery.objects import dig, namespace_of
 from podwire.emulator.kube.client.meta import key_of, parse_time
 from podwire.emulator.net.addr import format_ip
-from podwire.emulator.testing.report.timeline import offset
+from podwire.emulator.testing.report.timeline import STARTUP_S, offset
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -25,7 +25,6 @@ if TYPE_CHECKING:
     from podwire.emulator.testing.report.observing import Observation
 
 MAX_LINES: Final = 12
-STARTUP_S: Final = 5.0
 _DIRECTIONS: Final[tuple[Direction, ...]] = ("ingress", "egress")
 
 

@@ -16,6 +16,8 @@ if TYPE_CHECKING:
 # Of each: faults that began or ended, and everything else.
 MAX_FAULTS: Final = 40
 MAX_EVENTS: Final = 20
+# For this long, a new system pod fails probes and loses packets.
+STARTUP_S: Final = 5.0
 # Events of type Normal that are not routine.
 NOTABLE: Final = frozenset(("NodeNotReady", "TaintManagerEviction", "Preempted", "SandboxChanged"))
 
@@ -57,6 +59,9 @@ def _events(events: Iterable[Object], start: float, revision: int) -> Iterator[E
         if last < int(start) or int(event["metadata"]["resourceVersion"]) <= revision:
             continue
         first, about = parse_time(event.get("firstTimestamp")) or last, event["involvedObject"]
+        is_starting = about.get("namespace") == "kube-system" and last < start + STARTUP_S
+        if is_starting and event.get("reason") == "Unhealthy" and not revision:
+            continue
         text = f"{about.get('kind', '').lower()}/{label({'metadata': about})}: "
         text += f"{event.get('reason', '')}: {' '.join(event.get('message', '').split())}"
         if first >= int(start) and (count := event.get("count") or 1) > 1:

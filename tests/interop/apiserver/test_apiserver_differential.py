@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 import yaml
 from hypothesis import HealthCheck, Phase, given, seed, settings
+from prometheus_client.parser import text_string_to_metric_families
 
 from tests.support.apiserver.api_comparison import COLLECTIONS, Servers, differences
 from tests.support.apiserver.api_servers import api_server
@@ -330,3 +331,28 @@ def test_discovery(servers: Servers) -> None:
     assert here.keys() - there.keys() == AHEAD
     both = here.keys() & there.keys()
     assert [each for key in both for each in differences(here[key], there[key], key)] == []
+
+
+def test_requests_are_counted_with_the_same_labels(servers: Servers) -> None:
+    path = "/api/v1/namespaces/default/podtemplates"
+    template = {"spec": {"containers": [{"name": "a", "image": "a"}]}}
+    obj = {"metadata": {"name": "a"}, "template": template}
+    found = []
+    for server in servers:
+        server.send("POST", f"{path}?dryRun=All", obj)
+        server.send("POST", path, obj)
+        for each in (path, f"{path}/a", f"{path}/b", "/api/v1/podtemplates", f"{path}/a/typo/x"):
+            server.send("GET", each)
+        server.send("PATCH", f"{path}/a", {})
+        server.send("DELETE", f"{path}/a")
+        families = text_string_to_metric_families(server.send("GET", "/metrics").body.decode())
+        found.append(
+            {
+                (each.name, *sorted(each.labels.items()))
+                for family in families
+                if family.name in ("apiserver_request", "apiserver_request_duration_seconds")
+                for each in family.samples
+                if each.labels.get("resource") == "podtemplates"
+            }
+        )
+    assert found[0] == found[1] != set()
