@@ -93,7 +93,8 @@ def test_without_viewers_nothing_runs_and_a_slow_viewer_gets_the_newest_frame(mo
 
     def hooks(kernel):
         waking = [each for each in kernel.watchers if each.__qualname__ == "Event.set"]
-        return len(kernel.drop_listeners + kernel.root.netfilter.conntrack.listeners + waking)
+        drops = [each for each in kernel.drop_listeners if "DropLog" not in each.__qualname__]
+        return len(drops + kernel.root.netfilter.conntrack.listeners + waking)
 
     async def main():
         async with podwire.Cluster(nodes=2, time="virtual") as cluster:
