@@ -143,7 +143,7 @@ class NodeFaults:
         if self._kubelet is not None and (failed or halted or crashes or self._has_failed_pods):
             for worker in self._kubelet.workers.values():
                 pod = worker.pod.obj
-                kinds = {kind for kind, pods in failed if matches(pods, pod, self._selector_of)}
+                kinds = {kind for kind, pods in failed if self.matches(pods, pod)}
                 if crashes and worker.has_real_programs:
                     kinds.add(CRASH)
                 worker.set_fault(
@@ -289,13 +289,17 @@ class NodeFaults:
         for key, worker in self._kubelet.workers.items():
             if worker.sandbox is not None and not worker.pod.host_network:
                 pod = worker.pod.obj
-                found = (*own, *(each for each in targets if matches(each, pod, self._selector_of)))
+                found = (*own, *(each for each in targets if self.matches(each, pod)))
                 if found or worker.sandbox.ip in claimed:
                     yield Member(worker.sandbox.ip, key, found)
 
     def _service(self, key: str) -> Mapping[str, Any]:
         found = None if self._kubelet is None else self._kubelet.services.lister.get_by_key(key)
         return {} if found is None else dict(found["spec"])
+
+    def matches(self, target: Target, pod: Mapping[str, Any]) -> bool:
+        """Return whether a pod belongs to a target."""
+        return matches(target, pod, self._selector_of)
 
     def _selector_of(self, service: Target) -> Mapping[str, str] | None:
         return self._service(f"{service.namespace}/{service.name}").get("selector")

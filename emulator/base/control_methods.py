@@ -48,6 +48,8 @@ class NodeMethod(StrEnum):
     RESET_CONNECTIONS = auto()
     FOLLOW_CONTAINER = auto()
     HALT_PROGRAMS = auto()
+    TCP_ENDS = auto()
+    RESET_ENDS = auto()
 
 
 class NodeUpgrade(StrEnum):

@@ -11,7 +11,9 @@ import threading
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.eras import ERAS
+from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cli.editor import edit_text, has_terminal
+from podwire.emulator.cli.in_pod import POD_HELP, names_pod, run_kubectl
 from podwire.emulator.cli.running_cluster import add_name_option, node_socket, run_async
 from podwire.emulator.host.control.node import NodeClient
 
@@ -40,11 +42,17 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "-i", "--stdin", action="store_true", help="pass standard input to the command"
     )
-    parser.add_argument("node", metavar="NODE", help="the node or client that runs the command")
+    parser.add_argument(
+        "node", metavar="NODE", help=f"the node or client that runs the command, or {POD_HELP}"
+    )
     parser.add_argument("argv", metavar="CMD", nargs="+", help="the command and its arguments")
 
 
 def run(args: argparse.Namespace) -> int:
+    if names_pod(args.node):
+        if args.style:
+            raise UsageError("--style applies only to nodes and clients")
+        return run_kubectl(args, args.node, "exec", *["-i"] * args.stdin, "--", *args.argv)
     return run_async(_run(args))
 
 

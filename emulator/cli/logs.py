@@ -7,6 +7,7 @@ import time
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cli.in_pod import POD_HELP, names_pod, run_kubectl
 from podwire.emulator.cli.log_lines import LogLines
 from podwire.emulator.cli.running_cluster import add_name_option
 from podwire.emulator.cluster.client.status import directory_of
@@ -23,7 +24,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "component",
         nargs="?",
         metavar="COMPONENT",
-        help="supervisor, etcd, controlplane or a node (default: all logs, merged by time)",
+        help=f"supervisor, etcd, controlplane, a node, or {POD_HELP} "
+        "(default: all logs, merged by time)",
     )
     parser.add_argument(
         "-f", "--follow", action="store_true", help="keep printing new lines until Ctrl-C"
@@ -32,6 +34,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
+    if args.component is not None and names_pod(args.component):
+        return run_kubectl(args, args.component, "logs", *["--follow"] * args.follow)
     folder = directory_of(args.name) / "logs"
     known = sorted(file.stem for file in folder.glob("*.log"))
     if not known and (folder.parent / RECORD).exists():

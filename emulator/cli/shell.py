@@ -12,8 +12,10 @@ import threading
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.eras import ERAS
+from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cli.editor import edit_text
 from podwire.emulator.cli.exec import run_on_node
+from podwire.emulator.cli.in_pod import POD_HELP, names_pod, run_kubectl
 from podwire.emulator.cli.running_cluster import add_name_option, node_socket, run_async
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.userland.shell.context import END_OF_INPUT, INTERRUPT
@@ -43,7 +45,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "node",
         metavar="NODE",
-        help="a node, or 'laptop' for an emulated machine outside the cluster",
+        help=f"a node, 'laptop' for an emulated machine outside the cluster, or {POD_HELP}",
     )
 
 
@@ -52,6 +54,11 @@ def run(args: argparse.Namespace) -> int:
 
     A prompt is shown only on a terminal.
     """
+    if names_pod(args.node):
+        if args.style:
+            raise UsageError("--style applies only to nodes and clients")
+        has_terminal = sys.stdin is not None and sys.stdin.isatty()
+        return run_kubectl(args, args.node, "exec", "-it" if has_terminal else "-i", "--", "sh")
     path = run_async(node_socket(args, args.node, hint="; for a pod, use 'kubectl exec -it'"))
     # sys.stdin is None if it was closed.
     if sys.stdin is None or not sys.stdin.isatty():

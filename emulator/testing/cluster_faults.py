@@ -7,9 +7,11 @@ import warnings
 from typing import TYPE_CHECKING
 
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.cluster.client.pod_names import locate_pod
 from podwire.emulator.cluster.diagnosis.matrix import trace_matrix
 from podwire.emulator.cluster.diagnosis.settling import settled_findings
 from podwire.emulator.cluster.faults.injector import check_impairment, ineffective_setting
+from podwire.emulator.cluster.faults.units import impairment_of, parse_setting
 from podwire.emulator.net.faults import CRASH, HANG, POWEROFF, SLOW, Impairment
 from podwire.emulator.testing.blocks import block, check_text, fault, python_remedies
 from podwire.emulator.testing.cluster_objects import ClusterObjects
@@ -88,13 +90,22 @@ class ClusterFaults(ClusterObjects):
     ) -> AbstractAsyncContextManager[list[CapturedPacket]]:
         """Capture the IPv4 packets of an interface during an ``async with`` block.
 
-        ``where`` is a node, or a pod in ``namespace``, and ``interface`` is one of its interfaces.
+        ``where`` and ``namespace`` name a node or pod as for ``exec``; ``interface`` is one of its
+        interfaces.
         The block receives a list of ``CapturedPacket``, which is complete after the block exits.
 
         Raises ``ApiError`` if the pod does not exist, ``UsageError`` for an unknown interface, and
         ``PodwireError`` if the node has crashed, hangs or is powered off.
         """
-        return self._machines.capture(self._api.client, namespace, where, interface)
+        return self._capture(where, interface, namespace)
+
+    @contextlib.asynccontextmanager
+    async def _capture(
+        self, where: str, interface: str, namespace: str
+    ) -> AsyncGenerator[list[CapturedPacket]]:
+        namespace, where = await locate_pod(self._api.client, where, namespace)
+        async with self._machines.capture(self._api.client, namespace, where, interface) as packets:
+            yield packets
 
     @fault
     def cut(
@@ -124,13 +135,13 @@ class ClusterFaults(ClusterObjects):
         near: str,
         far: str | None = None,
         *,
-        loss: float = 0,
-        delay: float = 0,
-        jitter: float = 0,
-        rate: int = 0,
-        duplicate: float = 0,
-        reorder: float = 0,
-        corrupt: float = 0,
+        loss: float | str = 0,
+        delay: float | str = 0,
+        jitter: float | str = 0,
+        rate: int | str = 0,
+        duplicate: float | str = 0,
+        reorder: float | str = 0,
+        corrupt: float | str = 0,
         mtu: int = 0,
         port: int = 0,
         one_way: bool = False,
@@ -144,19 +155,43 @@ class ClusterFaults(ClusterObjects):
         seconds.  ``rate`` is a bandwidth limit in bits per second.  IP packets longer than ``mtu``
         bytes are dropped silently.  ``port`` restricts the fault to one TCP or UDP port, and needs
         pods on at least one side.  The value 0 disables each setting.  The effects of nested
-        blocks add up.
+        blocks add up.  Strings have the command line's units: ``"10%"``, ``"100ms"``,
+        ``"500kbit"``.
 
         Raises ``UsageError`` for an unknown name, for a value out of range, or if no impairment is
         set.  ``reorder`` needs ``delay`` or ``jitter``: alone it is rejected, and beside other
         settings it causes a ``RuntimeWarning``.
         """
-        impairment = Impairment(
-            loss, "", delay, jitter, rate, duplicate, reorder, corrupt, port, mtu
-        )
+        percentages = {"loss": loss, "duplicate": duplicate, "reorder": reorder, "corrupt": corrupt}
+        others = {"delay": delay, "jitter": jitter, "rate": rate, "port": port, "mtu": mtu}
+        impairment = impairment_of(percentages | others)
         check_impairment(impairment)
         if warning := ineffective_setting(impairment):
             warnings.warn(warning, RuntimeWarning, stacklevel=3)
         return self._link_fault(near, far, impairment, one_way, namespace)
+
+    async def reset(self, near: str, far: str | None = None, *, namespace: str = "default") -> int:
+        """Reset established TCP connections, like ``podwire reset``, and return their number.
+
+        ``near``, ``far`` and ``namespace`` name the two ends as for ``cut``; a node includes its
+        pods.  Without ``far``, all connections of ``near`` are reset.  Both ends see ECONNRESET,
+        and new connections work.
+
+        Raises ``UsageError`` for an unknown name.
+        """
+        for side in (near,) if far is None else (near, far):
+            check_text("reset", side, "separate several names with commas: 'web,client'")
+        with python_remedies():
+            injector = await self._injector()
+            link = await injector.plan_reset(near, far, namespace)
+            count = await injector.reset(link)
+        self._journal.add(f"reset: {count} connections of {link.link}")
+        return count
+
+    async def _injector(self) -> Injector:
+        injector = await self._machines.injector(self._api.client)
+        injector.remember_in(self._machines.listings)
+        return injector
 
     @contextlib.asynccontextmanager
     async def _link_fault(
@@ -164,7 +199,7 @@ class ClusterFaults(ClusterObjects):
     ) -> AsyncGenerator[None]:
         for side in (near,) if far is None else (near, far):
             check_text("link", side, "separate several names with commas: 'node-0,node-1'")
-        injector = await self._machines.injector(self._api.client)
+        injector = await self._injector()
         link = await injector.plan_link(near, far, impairment, one_way=one_way, namespace=namespace)
         async with self._during(injector, [link]):
             yield
@@ -179,7 +214,7 @@ class ClusterFaults(ClusterObjects):
         one: bool = False,
     ) -> AsyncGenerator[None]:
         check_text(kind, name, "pass one name")
-        injector = await self._machines.injector(self._api.client)
+        injector = await self._injector()
         faults = await injector.plan_process(name, kind, delay_s, namespace=namespace, one=one)
         async with self._during(injector, faults):
             yield
@@ -192,7 +227,7 @@ class ClusterFaults(ClusterObjects):
             with self._journal.fault("; ".join(map(str, faults)), began_at):
                 yield
         finally:
-            await (await self._machines.injector(self._api.client)).heal(faults)
+            await (await self._injector()).heal(faults)
 
     @fault
     def crash(
@@ -241,21 +276,27 @@ class ClusterFaults(ClusterObjects):
 
     @fault
     def slow(
-        self, machine: str, *, delay: float = 0.5, namespace: str = "default", one: bool = False
+        self,
+        machine: str,
+        *,
+        delay: float | str = 0.5,
+        namespace: str = "default",
+        one: bool = False,
     ) -> AbstractAsyncContextManager[None]:
         """Delay the responses of a node, server, program or pod during an ``async with`` block.
 
         ``machine``, ``namespace`` and ``one`` are the same as for ``crash``.  ``delay`` is the
-        maximum added latency in seconds: more than 0 and at most 60.
+        maximum added latency in seconds, or a string such as ``"2s"``: more than 0
+        and at most 60.
 
         Raises ``UsageError`` for an unknown name or a delay out of range.
         """
-        return self._process_fault(machine, SLOW, delay, namespace, one)
+        return self._process_fault(machine, SLOW, parse_setting("delay", delay), namespace, one)
 
     @fault
     @contextlib.asynccontextmanager
     async def incident(
-        self, name: str, nodes: str | None = None, *, probability: float = 100
+        self, name: str, nodes: str | None = None, *, probability: float | str = 100
     ) -> AsyncGenerator[None]:
         """Give nodes a kernel bug during an ``async with`` block, like ``podwire incident``.
 
@@ -270,8 +311,8 @@ class ClusterFaults(ClusterObjects):
         check_text("incident", name, "pass one name")
         if nodes is not None:
             check_text("incident", nodes, "separate several names with commas: 'node-0,node-1'")
-        injector = await self._machines.injector(self._api.client)
-        incidents = injector.plan_incident(name, nodes, probability)
+        injector = await self._injector()
+        incidents = injector.plan_incident(name, nodes, parse_setting("probability", probability))
         for warning in await injector.incident_warnings(incidents):
             warnings.warn(warning, RuntimeWarning, stacklevel=3)
         async with self._during(injector, incidents):
@@ -283,16 +324,19 @@ class ClusterFaults(ClusterObjects):
 
         ``timetable`` is the path of a YAML file, a multi-line YAML string, or a list of entries
         such as ``{"at": "5s", "for": "10s", "cut": ["web", "client"]}``.  Each entry names one of
-        ``cut``, ``impair``, ``crash``, ``poweroff``, ``hang``, ``slow`` and ``incident``, and may
-        set that method's keyword arguments; ``delay`` and ``jitter`` are durations such as ``1s``.
+        ``cut``, ``impair``, ``crash``, ``poweroff``, ``hang``, ``slow``, ``incident`` and
+        ``reset``, and may set that method's keyword arguments, in the command line's units.
         ``at`` counts from the start of the block (default ``0s``).  Without ``for``, the fault
         lasts until the block exits.  A fault that follows another on the same target begins when
         that one has been healed, which can be later than ``at``.
 
-        Raises ``UsageError`` for an invalid entry, or if two faults of one machine overlap.  If a
+        Raises ``UsageError`` for an invalid entry, or if two faults of one machine overlap.  Names
+        are checked when the block is entered, except for pods that it may still create.  If a
         fault cannot be injected, the block is cancelled and raises that error.
         """
-        return keep_schedule(self, read_timetable(timetable), self._machines.node_name)
+        return keep_schedule(
+            self, read_timetable(timetable), self._machines.node_name, self._injector
+        )
 
     @fault
     @contextlib.asynccontextmanager

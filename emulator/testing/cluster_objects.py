@@ -6,6 +6,7 @@ import asyncio
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cluster.client.pod_names import locate_pod
 from podwire.emulator.kube.client.resource import NODES, SERVICES
 from podwire.emulator.testing.advice import advised, state_of_pods
 from podwire.emulator.testing.blocks import check_text
@@ -138,7 +139,9 @@ class ClusterObjects(ClusterLife):
 
         ``where`` is a node (like ``podwire exec``) or a pod in ``namespace`` (like ``kubectl
         exec``).  ``argv`` is the command and its arguments, and ``stdin`` its standard input.
-        ``container`` selects a container of the pod.
+        ``container`` selects a container of the pod.  A workload such as ``deployment/web``,
+        ``service/web`` or a label selector means one of its pods, a ready one if possible; without
+        any it raises ``UsageError``.
 
         A non-zero exit code is not an error.  Raises ``ApiError`` if the pod does not exist, and
         ``PodwireError`` if the command cannot be started, for example because the node has
@@ -150,6 +153,7 @@ class ClusterObjects(ClusterLife):
             return await self._machines.run_on_node(where, argv, stdin)
         api = self._api.client
         async with advised(self._api, namespace):
+            namespace, where = await locate_pod(api, where, namespace)
             return await self._machines.run_in_pod(api, namespace, where, argv, container, stdin)
 
     async def logs(
@@ -162,11 +166,12 @@ class ClusterObjects(ClusterLife):
     ) -> str:
         """Return the log that a container has written so far, like ``kubectl logs``.
 
-        ``pod`` is looked up in ``namespace``, and ``container`` selects one of its containers.
+        ``pod`` and ``namespace`` name a pod as for ``exec``; ``container`` selects a container.
         With ``previous=True``, the log is that of the instance before the last restart.
 
         Raises ``ApiError`` if the pod does not exist, and ``PodwireError`` if there is no such log.
         """
         client = self._api.client
         async with advised(self._api, namespace):
+            namespace, pod = await locate_pod(client, pod, namespace)
             return await self._machines.logs(client, namespace, pod, container, previous)

@@ -5,7 +5,8 @@ A list in YAML.  Each entry begins ``at`` a time, and ends after ``for`` or with
     - {at: 5s, for: 10s, cut: [web, client]}
     - {at: 20s, impair: [node-0, node-1], loss: 10, delay: 100ms}
     - {at: 30s, for: 5s, crash: node-1}
-    - {at: 40s, incident: dns-race, nodes: node-0, probability: 30}
+    - {at: 40s, incident: dns-race, nodes: node-0, probability: 30%}
+    - {at: 50s, reset: [web, client]}
 """
 
 from __future__ import annotations
@@ -13,38 +14,47 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import itertools
+import json
 import math
 import os
+import re
 from collections.abc import Iterable, Mapping
+from difflib import get_close_matches
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.textfile import read_text_file
 from podwire.emulator.base.files.yamltext import load_yaml
-from podwire.emulator.base.go_duration import parse_duration_s
+from podwire.emulator.base.go_duration import format_duration, parse_duration_s
 from podwire.emulator.base.single_error import single_error
 from podwire.emulator.cluster.faults.injector import (
     MAX_DELAY_S,
+    SERVERS,
     check_impairment,
     check_incident,
     check_process_fault,
     is_program,
 )
-from podwire.emulator.cluster.faults.targets import readings, split_names
-from podwire.emulator.net.faults import MACHINE, Impairment
+from podwire.emulator.cluster.faults.targets import UnknownTargetError, readings, split_names
+from podwire.emulator.cluster.faults.units import TIMES, impairment_of, parse_setting
+from podwire.emulator.net.faults import DNS, KUBE_PROXY, MACHINE, POWEROFF, SLOW, Impairment
 from podwire.emulator.testing.blocks import check_text
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Callable
+    from collections.abc import AsyncGenerator, Awaitable, Callable
 
+    from podwire.emulator.cluster.faults.injector import Injector
     from podwire.emulator.testing.cluster_faults import ClusterFaults
 
 Timetable = str | os.PathLike[str] | Iterable[Mapping[str, Any]]
 
-LINKS: Final = ("cut", "impair")
+LINKS: Final = ("cut", "impair", "reset")
 MACHINES: Final = ("crash", "poweroff", "hang", "slow")
-FAULTS: Final = (*LINKS, *MACHINES, "incident")
-TIMES: Final = ("delay", "jitter")
+FAULTS: Final = ("cut", "impair", *MACHINES, "incident", "reset")
+# Anything longer is a mistake, even in virtual time.
+MAX_DURATION_S: Final = 30 * 24 * 3600
+# How similar an unknown name must be to that of a machine to count as a typo.
+TYPO_SIMILARITY: Final = 0.75
 # The keyword arguments of each fault's method.
 OPTIONS: Final = {
     "cut": ("one_way", "namespace"),
@@ -52,7 +62,10 @@ OPTIONS: Final = {
         *(name.removesuffix("_s") for name in Impairment._fields if name != "reason"),
         *("one_way", "namespace"),
     ),
-    "slow": ("delay",),
+    "reset": ("namespace",),
+    "crash": ("namespace", "one"),
+    "hang": ("namespace", "one"),
+    "slow": ("delay", "namespace", "one"),
     "incident": ("nodes", "probability"),
 }
 
@@ -69,46 +82,104 @@ class Entry(NamedTuple):
     @property
     def ends_s(self) -> float:
         """The planned end, rounded so that 100ms and 200ms add up to 300ms."""
+        if self.fault == "reset":
+            return self.at_s
         return math.inf if self.lasts_s is None else round(self.at_s + self.lasts_s, 9)
 
 
 def read_timetable(timetable: Timetable) -> list[Entry]:
-    """The entries of a file, a text of several lines or a list; raises UsageError."""
+    """Return the entries of a file, a YAML text or a list; raises UsageError."""
     entries: Any = timetable
     if isinstance(timetable, str | os.PathLike):
-        is_text = isinstance(timetable, str) and "\n" in timetable
-        text = str(timetable) if is_text else read_text_file(os.fspath(timetable))
-        entries = next(iter(load_yaml(text)), [])
-    if not isinstance(entries, list | tuple) or not all(isinstance(each, dict) for each in entries):
+        entries = _load(timetable)
+    elif isinstance(entries, Iterable) and not isinstance(entries, Mapping):
+        entries = [*timetable]
+    if not isinstance(entries, list) or not all(isinstance(each, Mapping) for each in entries):
         raise UsageError(
             "a schedule must be a list of mappings, such as {at: 5s, for: 10s, cut: [a, b]}"
         )
-    return [_entry(each, f"schedule[{number}]") for number, each in enumerate(entries)]
+    found = [_entry(each, f"schedule[{number}]") for number, each in enumerate(entries)]
+    # Which other names are machines turns out when the block is entered.
+    _predecessors(_sorted(found), str, lambda name: bool(re.fullmatch(r"node-\d+", name)))
+    return found
 
 
-def _entry(fields: dict[str, Any], where: str) -> Entry:
+def _load(source: str | os.PathLike[str]) -> object:
+    is_text = isinstance(source, str) and ("\n" in source or source.startswith(("- ", "[{", "[]")))
+    where = "schedule" if is_text else os.fspath(source)
+    text = str(source) if is_text else read_text_file(where)
+    try:
+        documents = [each for each in load_yaml(text) if each is not None]
+    except UsageError as error:
+        raise UsageError(f"{where}: {error}") from None
+    if len(documents) > 1:
+        raise UsageError(
+            f"{where}: expected one YAML document, got {len(documents)}; remove the '---' lines"
+        )
+    return documents[0] if documents else []
+
+
+def write_timetable(entries: Iterable[Entry]) -> str:
+    """Return entries as YAML with one line for each, which ``read_timetable`` reads back equal."""
+    return "".join(f"- {{{', '.join(_fields(entry))}}}\n" for entry in entries) or "[]\n"
+
+
+def _fields(entry: Entry) -> list[str]:
+    names = ", ".join(map(_scalar, entry.places))
+    return [
+        f"at: {format_duration(entry.at_s)}",
+        *([] if entry.lasts_s is None else [f"for: {format_duration(entry.lasts_s)}"]),
+        f"{entry.fault}: {f'[{names}]' if len(entry.places) > 1 else names}",
+        *(
+            f"{name}: {format_duration(value) if name in TIMES else _scalar(value)}"
+            for name, value in entry.options.items()
+        ),
+    ]
+
+
+def _scalar(value: object) -> str:
+    is_word = isinstance(value, str) and re.fullmatch(r"[a-z][\w./=-]*", value, re.ASCII)
+    # YAML reads words such as "no" as other types.
+    return str(value) if is_word and load_yaml(str(value)) == [value] else json.dumps(value)
+
+
+def _entry(fields: Mapping[str, Any], where: str) -> Entry:
     rest = dict(fields)
     at_s = _seconds(rest.pop("at", "0s"), f"{where}.at")
-    lasts = rest.pop("for", None)
+    lasts_s = _seconds(rest.pop("for"), f"{where}.for") if "for" in rest else None
+    if lasts_s == 0:
+        raise UsageError(f"{where}.for: must be more than 0s; omit it for a fault that stays")
     faults = [name for name in FAULTS if name in rest]
-    if len(faults) != 1:
-        raise UsageError(f"{where}: expected one of {', '.join(FAULTS)}")
-    places = rest.pop(faults[0])
+    if len(faults) > 1:
+        raise UsageError(
+            f"{where}: expected one of {', '.join(FAULTS)}, got {' and '.join(faults)}; "
+            "write an entry for each"
+        )
+    if not faults:
+        hint = next(filter(None, (_suggest(name, FAULTS) for name in rest)), "")
+        raise UsageError(f"{where}: expected one of {', '.join(FAULTS)}{hint}")
+    fault = faults[0]
+    places = rest.pop(fault)
     places = tuple(places) if isinstance(places, list | tuple) else (places,)
-    are_names = all(isinstance(place, str | int) for place in places)
-    if not 1 <= len(places) <= (2 if faults[0] in LINKS else 1) or not are_names:
-        wanted = "one or two names" if faults[0] in LINKS else "one name"
-        raise UsageError(f"{where}.{faults[0]}: expected {wanted}")
+    are_names = all(type(place) is int or (isinstance(place, str) and place) for place in places)
+    if not 1 <= len(places) <= (2 if fault in LINKS else 1) or not are_names:
+        wanted = "one or two names" if fault in LINKS else "one name"
+        raise UsageError(f"{where}.{fault}: expected {wanted}")
+    if fault == "reset" and lasts_s is not None:
+        raise UsageError(f"{where}: reset has no field 'for': it happens once")
+    if fault == "cut" and rest.keys() - OPTIONS["cut"] == {"loss"}:  # as in 'podwire cut --loss'
+        fault = "impair"
     for name in TIMES:
         if name in rest:
             rest[name] = _seconds(rest[name], f"{where}.{name}")
-    lasts_s = None if lasts is None else _seconds(lasts, f"{where}.for")
     places = tuple(map(str, places))
     try:
-        _check_options(faults[0], places, rest)
+        _check_fields(fault, rest)
+        options = {name: parse_setting(name, value) for name, value in rest.items()}
+        _check_options(fault, places, options)
     except UsageError as error:
         raise UsageError(f"{where}: {error}") from None
-    return Entry(at_s, lasts_s, faults[0], places, rest)
+    return Entry(at_s, lasts_s, fault, places, options)
 
 
 def _seconds(value: object, where: str) -> float:
@@ -117,16 +188,32 @@ def _seconds(value: object, where: str) -> float:
         raise UsageError(f"{where}: {value!r} is not a duration, such as 5s or 100ms")
     if seconds < 0:
         raise UsageError(f"{where}: {value!r} must not be negative")
+    if seconds > MAX_DURATION_S:
+        raise UsageError(f"{where}: {value!r} must be at most {MAX_DURATION_S // 3600}h")
     return round(seconds, 9)
+
+
+def _suggest(name: object, known: Iterable[str]) -> str:
+    close = get_close_matches(str(name).lower(), [*known], 1)
+    return f"; did you mean {close[0]!r}?" if close else ""
+
+
+def _check_fields(fault: str, options: Mapping[str, Any]) -> None:
+    known = ("at", *(() if fault == "reset" else ("for",)), *OPTIONS.get(fault, ()))
+    for name in options:
+        if name not in known:
+            raise UsageError(
+                f"{fault} has no field {name!r} (available: {', '.join(known)})"
+                f"{_suggest(name, known)}"
+            )
 
 
 def _check_options(fault: str, places: tuple[str, ...], options: dict[str, Any]) -> None:
     """Raise UsageError for everything that is invalid in any cluster."""
-    known = OPTIONS.get(fault, ())
-    for name in options:
-        if name not in known:
-            fields = ", ".join(("at", "for", *known))
-            raise UsageError(f"{fault} has no field {name!r} (available: {fields})")
+    for name in ("one_way", "one"):
+        if not isinstance(options.get(name, False), bool):
+            raise UsageError(f"{name} must be true or false, got {options[name]!r}")
+    check_text("namespace", namespace := options.get("namespace", "default"), "pass one name")
     if fault == "incident":
         check_incident(places[0], options.get("probability", 100))
         if (nodes := options.get("nodes")) is not None:
@@ -134,10 +221,10 @@ def _check_options(fault: str, places: tuple[str, ...], options: dict[str, Any])
         return
     if fault in MACHINES:
         check_process_fault(places[0], fault, options.get("delay", MAX_DELAY_S))
+        if len(split_names(places[0])) != 1:
+            raise UsageError(f"{fault}: expected one name; write an entry for each")
+        readings(places[0], namespace)
         return
-    if not isinstance(options.get("one_way", False), bool):
-        raise UsageError(f"one_way must be true or false, got {options['one_way']!r}")
-    check_text("namespace", namespace := options.get("namespace", "default"), "pass one name")
     sides = [split_names(place) for place in places]
     if not all(sides):
         raise UsageError(f"{fault}: a side of the link is empty")
@@ -146,37 +233,43 @@ def _check_options(fault: str, places: tuple[str, ...], options: dict[str, Any])
         if is_single and len(sides) == 2 and all(name in side for side in sides):
             raise UsageError(f"{name} is on both sides of the link")
     if fault == "impair":
-        settings = {
-            f"{name}_s" if name in TIMES else name: value
-            for name, value in options.items()
-            if name not in OPTIONS["cut"]
-        }
-        check_impairment(Impairment(**settings))
+        check_impairment(_impairment(options))
+
+
+def _impairment(options: Mapping[str, Any]) -> Impairment:
+    return impairment_of({name: options[name] for name in options if name not in OPTIONS["cut"]})
 
 
 def _targets(entry: Entry, canonical: Callable[[str], str]) -> set[str]:
     """Return the names that an entry affects; ``NODE/kube-proxy`` counts as its node."""
-    names = (name for place in entry.places for name in split_names(place))
+    names = (name.removeprefix("node/") for place in entry.places for name in split_names(place))
     return {canonical(name.partition("/")[0] if is_program(name) else name) for name in names}
 
 
-def _stops_machine(entry: Entry) -> bool:
-    return entry.fault in MACHINES and not is_program(entry.places[0])
+def _sorted(entries: Iterable[Entry]) -> list[Entry]:
+    return sorted(entries, key=lambda entry: (entry.at_s, entry.ends_s))
 
 
-def _predecessors(entries: list[Entry], canonical: Callable[[str], str]) -> list[list[int]]:
+def _predecessors(
+    entries: list[Entry], canonical: Callable[[str], str], is_machine: Callable[[str], bool]
+) -> list[list[int]]:
     """Return for each of the sorted entries the indexes of those that must have ended before it.
 
     Raises UsageError if faults of one machine overlap.
     """
     targets = [_targets(entry, canonical) for entry in entries]
+    stops_machine = [
+        entry.fault in MACHINES and (name in SERVERS or is_machine(name))
+        for entry in entries
+        for name in [entry.places[0].removeprefix("node/")]
+    ]
     found: list[list[int]] = [[] for _ in entries]
     for (i, earlier), (j, later) in itertools.combinations(enumerate(entries), 2):
         if targets[i].isdisjoint(targets[j]):
             continue
         if earlier.ends_s <= later.at_s:
             found[j].append(i)
-        elif _stops_machine(earlier) and _stops_machine(later):
+        elif stops_machine[i] and stops_machine[j]:
             raise UsageError(
                 f"schedule: {later.fault} of {later.places[0]} at {later.at_s:g} s overlaps its "
                 f"{earlier.fault} at {earlier.at_s:g} s; end the earlier fault in time with 'for'"
@@ -184,13 +277,57 @@ def _predecessors(entries: list[Entry], canonical: Callable[[str], str]) -> list
     return found
 
 
+async def _check_names(injector: Injector, entry: Entry) -> None:
+    """Raise UsageError unless an entry could be injected now."""
+    near, far = (*entry.places, None)[:2]
+    assert near is not None
+    options = entry.options
+    namespace = options.get("namespace", "default")
+    if entry.fault == "incident":
+        injector.plan_incident(near, options.get("nodes"), options.get("probability", 100))
+    elif entry.fault == "reset":
+        await injector.plan_reset(near, far, namespace)
+    elif entry.fault in LINKS:
+        impairment = _impairment(options) if entry.fault == "impair" else Impairment(loss=100)
+        await injector.plan_link(near, far, impairment, namespace=namespace)
+    else:
+        delay_s = options.get("delay", MAX_DELAY_S) if entry.fault == SLOW else 0
+        one = options.get("one", False)
+        await injector.plan_process(near, entry.fault, delay_s, namespace=namespace, one=one)
+
+
+async def _check_in_advance(injector: Injector, entries: list[Entry]) -> list[Entry]:
+    """Check all names, and return the entries whose pods the block may still create."""
+    unresolved = []
+    fixed = [*injector.places, KUBE_PROXY, DNS]
+    for number, entry in enumerate(entries):
+        try:
+            await _check_names(injector, entry)
+        except UsageError as error:
+            if (
+                not isinstance(error, UnknownTargetError)
+                or not entry.at_s
+                or entry.fault == POWEROFF
+                or error.name.startswith("node/")
+                or get_close_matches(error.name, fixed, 1, TYPO_SIMILARITY)
+            ):
+                raise UsageError(f"schedule[{number}]: {error}") from None
+            unresolved.append(entry)
+    return unresolved
+
+
 @contextlib.asynccontextmanager
 async def keep_schedule(
-    cluster: ClusterFaults, entries: list[Entry], canonical: Callable[[str], str]
+    cluster: ClusterFaults,
+    entries: list[Entry],
+    canonical: Callable[[str], str],
+    injector: Callable[[], Awaitable[Injector]],
 ) -> AsyncGenerator[None]:
     """Begin and end the faults while the block runs; ``canonical`` unifies the names of a node."""
-    entries = sorted(entries, key=lambda entry: (entry.at_s, entry.ends_s))
-    predecessors = _predecessors(entries, canonical)
+    first = await injector()
+    unresolved = await _check_in_advance(first, entries)
+    entries = _sorted(entries)
+    predecessors = _predecessors(entries, canonical, first.is_machine)
     over, healed = asyncio.Event(), [asyncio.Event() for _ in entries]
 
     async def wait(seconds: float | None) -> None:
@@ -203,8 +340,14 @@ async def keep_schedule(
         for earlier in predecessors[index]:
             await healed[earlier].wait()
         if not over.is_set():
-            async with getattr(cluster, entry.fault)(*entry.places, **entry.options):
-                await wait(entry.lasts_s)
+            if entry in unresolved:
+                unresolved.remove(entry)
+            injecting = getattr(cluster, entry.fault)(*entry.places, **entry.options)
+            if entry.fault == "reset":
+                await injecting
+            else:
+                async with injecting:
+                    await wait(entry.lasts_s)
         healed[index].set()
 
     with single_error():
@@ -215,3 +358,6 @@ async def keep_schedule(
                 yield
             finally:
                 over.set()
+    # A block that ends early must not hide a misspelled pod.
+    for entry in unresolved:
+        await _check_names(await injector(), entry)

@@ -351,8 +351,12 @@ class SyncCluster:
         """Degrade a link during a ``with`` block; see ``Cluster.impair``."""
         return self._within(lambda: self._cluster.impair(near, far, **impairment))
 
+    def reset(self, near: str, far: str | None = None, *, namespace: str = "default") -> int:
+        """Reset established TCP connections; see ``Cluster.reset``."""
+        return self._do(self._cluster.reset(near, far, namespace=namespace))
+
     def incident(
-        self, name: str, nodes: str | None = None, *, probability: float = 100
+        self, name: str, nodes: str | None = None, *, probability: float | str = 100
     ) -> AbstractContextManager[None]:
         """Give nodes a kernel bug during a ``with`` block; see ``Cluster.incident``."""
         return self._within(lambda: self._cluster.incident(name, nodes, probability=probability))
@@ -374,7 +378,12 @@ class SyncCluster:
         return self._within(lambda: self._cluster.hang(machine, namespace=namespace, one=one))
 
     def slow(
-        self, machine: str, *, delay: float = 0.5, namespace: str = "default", one: bool = False
+        self,
+        machine: str,
+        *,
+        delay: float | str = 0.5,
+        namespace: str = "default",
+        one: bool = False,
     ) -> AbstractContextManager[None]:
         """Delay responses during a ``with`` block; see ``Cluster.slow``."""
         return self._within(

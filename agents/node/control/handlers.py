@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from podwire.agents.node.control.joined_programs import JoinedPrograms
     from podwire.agents.node.services import Services
     from podwire.agents.node.uplink import Uplink
-    from podwire.emulator.host.control.node_messages import NodeStatus
+    from podwire.emulator.host.control.node_messages import NodeStatus, TcpEnds
     from podwire.emulator.host.control.node_state import (
         Conversation,
         DroppedFlow,
@@ -82,6 +82,8 @@ class Handlers:
                 NodeMethod.INCIDENT_OBSTACLE: self._services.faults.incident_obstacle,
                 NodeMethod.FOLLOW_CONTAINER: self._services.faults.followers.follow,
                 NodeMethod.HALT_PROGRAMS: self._services.faults.halt_programs,
+                NodeMethod.TCP_ENDS: self._tcp_ends,
+                NodeMethod.RESET_ENDS: self._reset_ends,
                 NodeMethod.CRASH: self._crash,
                 NodeMethod.RESET_CONNECTIONS: self._reset_connections,
                 NodeMethod.GIVE_BACK: self._give_back,
@@ -154,6 +156,16 @@ class Handlers:
 
     async def _crash(self, call: Call) -> None:
         self._crash_node()
+
+    async def _tcp_ends(self, call: Call) -> TcpEnds:
+        from podwire.agents.node.control.tcp_ends import list_ends
+
+        return list_ends(call, self._config.name, self._kernel, self._services)
+
+    async def _reset_ends(self, call: Call) -> None:
+        from podwire.agents.node.control.tcp_ends import reset_ends
+
+        await reset_ends(call, self._kernel)
 
     async def _reset_connections(self, call: Call) -> None:
         """Reset the TCP connections with the node ``ip``, whose kernel died with its programs."""

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cli.faults.link import add_sides, inject
 from podwire.emulator.cli.running_cluster import run_async
+from podwire.emulator.cluster.faults.units import parse_setting
 from podwire.emulator.net.faults import Impairment
 
 if TYPE_CHECKING:
@@ -17,7 +18,6 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_sides(parser, "drop")
     parser.add_argument(
         "--loss",
-        type=int,
         default=100,
         metavar="PERCENT",
         help="percentage of packets to drop, from 1 to 100 (default: 100)",
@@ -25,6 +25,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    if not 1 <= args.loss <= 100:
-        raise UsageError(f"--loss must be between 1 and 100 percent, got {args.loss}")
-    return run_async(inject(args, Impairment(loss=args.loss)))
+    loss = parse_setting("loss", args.loss, "--")
+    if not 1 <= loss <= 100:
+        raise UsageError(f"--loss must be between 1 and 100 percent, got {loss:g}")
+    return run_async(inject(args, Impairment(loss=int(loss) if loss == int(loss) else loss)))

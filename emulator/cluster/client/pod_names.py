@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.kube.apimachinery.labels import format_label_selector, format_labels
+from podwire.emulator.kube.apimachinery.labels import format_label_selector, format_labels, parse
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.resource import (
     DAEMONSETS,
@@ -56,11 +56,30 @@ def kind_called(name: str) -> Resource | None:
     return kind
 
 
+async def locate_pod(client: RestClient, name: str, namespace: str) -> tuple[str, str]:
+    """Like ``find_pod``, but allow ``NAMESPACE/`` before a name, and return the namespace too."""
+    first, _, rest = name.partition("/")
+    if rest and not _is_selector(first) and "." not in first:
+        is_kind = first.lower() in KINDS or first.lower().removesuffix("s") in KINDS
+        if not is_kind or ("/" in rest and not _is_selector(rest)):
+            namespace, name = first, rest
+    return namespace, await find_pod(client, name, namespace)
+
+
+def _is_selector(name: str) -> bool:
+    return any(each in name for each in "=!(")
+
+
 async def find_pod(client: RestClient, name: str, namespace: str) -> str:
     """The name of the pod that is meant: of a workload's, one that is ready if there is any.
 
     Raises UsageError if a workload does not exist or has none.
     """
+    if _is_selector(name):
+        selected = (await client.list(PODS, namespace, label_selector=str(parse(name)))).items
+        if not selected:
+            raise UsageError(f"no pod matches the selector {name!r} in namespace {namespace!r}")
+        return str(min(selected, key=rank)["metadata"]["name"])
     kind, own = kind_called(name), name.partition("/")[2]
     if kind is None or kind == PODS:
         return own or name

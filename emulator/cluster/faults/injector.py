@@ -11,6 +11,7 @@ from podwire.agents import networks
 from podwire.agents.node.core.fault_state import FaultState, faults_message
 from podwire.agents.node.fault_store import RESPONSE_TIMEOUT_S, broadcast, distribute
 from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.cluster.faults.resetting import reset_connections
 from podwire.emulator.cluster.faults.targets import (
     Resolver,
     UnknownTargetError,
@@ -18,6 +19,7 @@ from podwire.emulator.cluster.faults.targets import (
     readings,
     split_names,
 )
+from podwire.emulator.cluster.faults.units import PERCENTAGES
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.net.faults import (
     DNS,
@@ -31,11 +33,13 @@ from podwire.emulator.net.faults import (
     POD,
     POWEROFF,
     SLOW,
+    Impairment,
     Incident,
     LinkFault,
     ProcessFault,
     Target,
     machine_faults,
+    machine_links,
     machines,
     pod_links,
 )
@@ -44,12 +48,11 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
 
     from podwire.agents.node.fault_store import Faults, FaultStore
-    from podwire.emulator.cluster.faults.targets import ListObjects
+    from podwire.emulator.cluster.faults.targets import Listings, ListObjects
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus, ComponentStatus
-    from podwire.emulator.net.faults import Fault, Impairment
+    from podwire.emulator.net.faults import Fault
 
 SERVERS: Final = ("controlplane", "etcd")
-PERCENTAGES: Final = ("loss", "duplicate", "reorder", "corrupt")
 # The smallest MTU that IPv4 allows, and the size of its largest packet.
 MIN_MTU: Final = 68
 MAX_MTU: Final = 65535
@@ -58,6 +61,8 @@ MAX_PORT: Final = 65535
 MAX_DELAY_S: Final = 60.0
 # A node starts within a second or two; many nodes on a busy host take longer.
 START_TIMEOUT_S: Final = 60.0
+# How long to wait for a restarted machine that a link fault may keep from becoming ready.
+IMPAIRED_START_S: Final = 1.0
 
 
 class ProcessControl(Protocol):
@@ -178,6 +183,32 @@ class Injector:
                 self._zones.setdefault(zone, []).append(each["name"])
         self._resolver = Resolver([*self._machines, *self._zones], list_objects)
         self._failed = {fault.machine: fault for fault in machine_faults(_entries(status))}
+        self._resolver.is_api_down = self._is_api_down
+        self._remembers = False
+
+    def remember_in(self, listings: Listings) -> None:
+        """Keep the objects here, so that later injectors find pods without the API server."""
+        self._resolver.remembered, self._remembers = listings, True
+
+    @property
+    def places(self) -> list[str]:
+        """The names of the machines and zones."""
+        return [*self._machines, *self._zones]
+
+    def is_machine(self, name: str) -> bool:
+        """Return whether a name is that of a machine or its Node object."""
+        return self._by_host_name(name) in self._machines
+
+    def _stops_api(self, fault: Fault) -> bool:
+        hosts = {*SERVERS, *(host_of(self._status, name) for name in SERVERS)}
+        if isinstance(fault, LinkFault):
+            is_isolation = not fault.far and fault.impairment.loss == 100
+            return is_isolation and not {*machines(*hosts)}.isdisjoint(fault.near)
+        is_down = isinstance(fault, ProcessFault) and not fault.program and fault.kind != SLOW
+        return is_down and fault.machine in SERVERS
+
+    def _is_api_down(self) -> bool:
+        return any(map(self._stops_api, self.faults()))
 
     def faults(self) -> Faults:
         """Return all faults: those of links and programs, then those of machines."""
@@ -220,6 +251,28 @@ class Injector:
                 "etcd' to make etcd unresponsive"
             )
         return fault
+
+    async def plan_reset(self, near: str, far: str | None, namespace: str) -> LinkFault:
+        """Return the two ends of the connections to reset; raises UsageError."""
+        try:
+            link = await self.plan_link(near, far, Impairment(loss=100), namespace=namespace)
+        except UsageError as error:
+            error.args = (str(error).replace("link: ", "reset: ", 1),)
+            raise
+        for target in link.targets:
+            if target.kind == MACHINE and target.name in SERVERS:
+                raise UsageError(
+                    f"reset: not emulated for {target}; 'crash' resets a server's connections"
+                )
+        return link
+
+    async def reset(self, link: LinkFault) -> int:
+        """Reset the established TCP connections of a link, and return how many there were."""
+        silent = self._silent()
+        entries = [*self._status["nodes"], *self._status.get("clients", ())]
+        addresses = {each["name"]: each.get("control", "") for each in entries}
+        working = {name: each for name, each in addresses.items() if each and each not in silent}
+        return await reset_connections(link, working, self._store.connector)
 
     async def _side(self, text: str, namespace: str, port: int) -> tuple[Target, ...]:
         found = [await self._resolver.resolve(name, namespace, port) for name in self._names(text)]
@@ -291,7 +344,9 @@ class Injector:
                 return (ProcessFault(kind, "", POD, delay_s, pods),)
             raise UsageError(f"{kind}: unknown name {name!r} (available: {known}){hint}")
         if name == DNS and not await self._resolver.exists(DNS_PODS):
-            raise UsageError(f"{kind}: no cluster DNS pod is running; see 'kubectl get pods -A'")
+            raise UnknownTargetError(
+                f"{kind}: no cluster DNS pod is running; see 'kubectl get pods -A'"
+            )
         program = name.rpartition("/")[2]
         return tuple(ProcessFault(kind, node, program, delay_s) for node in places[name])
 
@@ -304,10 +359,10 @@ class Injector:
         target = await resolver.resolve_pods(name, namespace)
         if target is None:
             unknown = await resolver.unknown(name, readings(name, namespace), (KUBE_PROXY, DNS))
-            raise UnknownTargetError(f"{kind}: {unknown}")
+            raise UnknownTargetError(f"{kind}: {unknown}", name)
         pods = await resolver.pods_of(target)
         if not pods:
-            raise UnknownTargetError(f"{kind}: {name} has no pods")
+            raise UnknownTargetError(f"{kind}: {name} has no pods", name)
         if kind == POWEROFF:
             hosts = {self._by_host_name(pod["spec"].get("nodeName") or "") for pod in pods} - {""}
             raise UsageError(
@@ -429,6 +484,8 @@ class Injector:
         With ``replace`` a fault supersedes an earlier one of the same link and port, or of the
         same program; otherwise their effects add up.
         """
+        if self._remembers and any(map(self._stops_api, faults)) and not self._is_api_down():
+            await self._resolver.remember_all()
         stored = [fault for fault in faults if not _is_of_machine(fault)]
         places = {*map(_place, stored)} if replace else set()
         replaced: list[Fault] = []
@@ -491,19 +548,33 @@ class Injector:
                 await self._heal_machines(names)
 
     async def _heal_machines(self, names: Sequence[str]) -> None:
+        healing = asyncio.create_task(self._processes.heal(names), name="heal")
         try:
             async with asyncio.timeout(START_TIMEOUT_S):
-                await self._processes.heal(names)
+                while not (await asyncio.wait([healing], timeout=IMPAIRED_START_S))[0]:
+                    if self._is_cut_off(names):
+                        break
+                else:
+                    healing.result()
         except TimeoutError:
             raise PodwireError(
                 f"{', '.join(names)}: not ready within {START_TIMEOUT_S:.0f} s; see 'podwire logs'"
             ) from None
+        finally:
+            healing.cancel()
+            await asyncio.wait([healing])
         for name in names:
             if (ended := self._failed.pop(name, None)) is not None and ended.kind == HANG:
                 await self._halt_programs(name, "")
         # A node that hung could not report its pods; nodes of earlier releases never do.
         with contextlib.suppress(UsageError):
             await distribute(self._store, self._silent())
+
+    def _is_cut_off(self, names: Sequence[str]) -> bool:
+        """Return whether a link fault may keep a restarted machine from becoming ready."""
+        own = {*machines(*(host_of(self._status, name) for name in names))}
+        links = machine_links(self._store.read()[1])
+        return any(self._stops_api(link) or not own.isdisjoint(link.targets) for link in links)
 
     async def _change(self, change: Callable[[Faults], Faults]) -> None:
         # Nodes of earlier releases reject every message; their stored faults must stay unchanged.

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 import re
 from difflib import get_close_matches
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.node.core.fault_state import matches
-from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.kube.apimachinery import labels
 from podwire.emulator.net.faults import MACHINE, POD, SELECTOR, SERVICE, Target
 
@@ -17,8 +19,12 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.client.resource import Resource
 
     ListObjects = Callable[[Resource], Awaitable[Sequence[Mapping[str, Any]]]]
+    # The last list of each kind of object.
+    Listings = dict[str, Sequence[Mapping[str, Any]]]
 
 MAX_SHOWN: Final = 10
+# After this time without a response, the objects of the last list are used.
+LIST_TIMEOUT_S: Final = 5.0
 # A comma inside "app in (a,b)" does not separate names.
 _COMMA: Final = re.compile(r",(?![^(]*\))")
 _SELECTOR: Final = re.compile(r"[=!(]")
@@ -27,6 +33,10 @@ _TEMPLATE_KINDS: Final = ("deployment", "statefulset", "daemonset", "replicaset"
 
 class UnknownTargetError(UsageError):
     """A name matches no machine, and no object at present."""
+
+    def __init__(self, message: str, name: str = "") -> None:
+        super().__init__(message)
+        self.name = name
 
 
 def split_names(text: str) -> list[str]:
@@ -90,6 +100,16 @@ class Resolver:
         self._machines = machines
         self._list_objects = list_objects
         self._listed: dict[str, Sequence[Mapping[str, Any]]] = {}
+        # Names are resolved with these while the API server is unavailable.
+        self.remembered: Listings = {}
+        self.is_api_down: Callable[[], bool] = lambda: False
+
+    async def remember_all(self) -> None:
+        """List all kinds, as the API server is about to fail."""
+        with contextlib.suppress(PodwireError, OSError):
+            async with asyncio.timeout(LIST_TIMEOUT_S):
+                for kind in (POD, SERVICE, *_TEMPLATE_KINDS):
+                    await self._list(kind)
 
     async def resolve(self, name: str, namespace: str, port: int = 0) -> Target:
         """Return the existing target that a name means; raises UsageError."""
@@ -101,7 +121,7 @@ class Resolver:
             elif await self.exists(target):
                 await self._check(target, name, port)
                 return target
-        raise UnknownTargetError(f"link: {await self.unknown(name, candidates)}")
+        raise UnknownTargetError(f"link: {await self.unknown(name, candidates)}", name)
 
     async def resolve_pods(self, name: str, namespace: str) -> Target | None:
         """Return the existing pods that a name means, or None."""
@@ -120,7 +140,13 @@ class Resolver:
         from podwire.emulator.cluster.client.pod_names import KINDS
 
         if kind not in self._listed:
-            self._listed[kind] = await self._list_objects(KINDS[kind])
+            if kind not in self.remembered:
+                self.remembered[kind] = await self._list_objects(KINDS[kind])
+            elif not self.is_api_down():
+                with contextlib.suppress(PodwireError, OSError):
+                    async with asyncio.timeout(LIST_TIMEOUT_S):
+                        self.remembered[kind] = await self._list_objects(KINDS[kind])
+            self._listed[kind] = self.remembered[kind]
         return self._listed[kind]
 
     async def _get(self, target: Target) -> Mapping[str, Any] | None:

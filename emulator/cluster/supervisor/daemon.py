@@ -452,15 +452,19 @@ class Supervisor:
             state.injected = None
             self.topology.update()
         else:
-            await self.end_processes([state])
-            if state.fault:  # not healed concurrently
-                state.injected, state.backoff_s = None, RESTART_FIRST_S
-                self.spawn(state)
+            # The caller stops waiting for a machine that is cut off.
+            await asyncio.shield(self._restart_healed(state))
         while not (state.ready or state.fault or self._stopping.is_set()):
             if self._lacks_server(needed):
                 return
             self._changed.clear()
             await self._changed.wait()
+
+    async def _restart_healed(self, state: ComponentState) -> None:
+        await self.end_processes([state])
+        if state.fault:  # not healed concurrently
+            state.injected, state.backoff_s = None, RESTART_FIRST_S
+            self.spawn(state)
 
     def _lacks_server(self, needed: Collection[str]) -> bool:
         """Whether one of these is at fault, so that no node can become ready."""

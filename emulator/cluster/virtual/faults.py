@@ -6,7 +6,8 @@ looks the same to its peers.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+import asyncio
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.faults import CRASH, SLOW
@@ -17,6 +18,9 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.virtual.hosts import Component
     from podwire.emulator.net.faults import ProcessFault
     from podwire.emulator.net.sim.fabric import Fabric
+
+# How often to check for new faults while a machine restarts.
+POLL_S: Final = 0.5
 
 
 class HostFaults:
@@ -51,9 +55,20 @@ class HostFaults:
         for component in stopped:
             component.start()
         self._changed()
-        servers = (self.active.get(name) for name in ("etcd", "controlplane"))
-        if all(fault is None or fault.kind == SLOW for fault in servers):
-            await self._until_ready(stopped)
+        if self._hinders(names):
+            return None
+        ready = asyncio.ensure_future(self._until_ready(stopped))
+        try:
+            while not self._hinders(names):
+                if (await asyncio.wait([ready], timeout=POLL_S))[0]:
+                    return ready.result()
+        finally:
+            ready.cancel()
+
+    def _hinders(self, names: Sequence[str]) -> bool:
+        """Return whether a fault keeps these machines from becoming ready."""
+        faults = (self.active.get(name) for name in ("etcd", "controlplane", *names))
+        return any(fault is not None and fault.kind != SLOW for fault in faults)
 
     def _changed(self) -> None:
         running = (fault for fault in self.active.values() if fault.keeps_state)

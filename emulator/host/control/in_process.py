@@ -47,11 +47,12 @@ class InProcess:
         accept, context = self._servers[address]
         client, server = _PipeEnd(contextvars.copy_context()), _PipeEnd(context.copy())
         client.peer, server.peer = server, client
+        reader, writer = server.streams()
         serving = asyncio.get_running_loop().create_task(
-            accept(*server.streams()), name="control.accept", context=context.copy()
+            accept(reader, writer), name="control.accept", context=context.copy()
         )
         # The client also sees the end of a task that is cancelled before its first step.
-        serving.add_done_callback(lambda _: server.close())
+        serving.add_done_callback(lambda _: writer.close())
         return client.streams()
 
 

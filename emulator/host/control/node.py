@@ -26,6 +26,8 @@ if TYPE_CHECKING:
         ProbeOutcome,
         RequestOutcome,
         Step,
+        TcpEnd,
+        TcpEnds,
     )
     from podwire.emulator.host.control.node_state import (
         Conversation,
@@ -312,6 +314,14 @@ class NodeClient(TypedClient):
     async def halt_programs(self, kind: str) -> None:
         """Stop the pods' programs before a fault of the whole node; "" resumes them."""
         await self._call(NodeMethod.HALT_PROGRAMS, kind=kind)
+
+    async def tcp_ends(self, link: dict[str, Any]) -> TcpEnds:
+        """Return the connected sockets, each with the sides of a link fault that it belongs to."""
+        return cast("TcpEnds", await self._call_recent(NodeMethod.TCP_ENDS, link=link))
+
+    async def reset_ends(self, ends: list[TcpEnd]) -> None:
+        """Reset sockets that ``tcp_ends`` has returned."""
+        await self._call(NodeMethod.RESET_ENDS, ends=ends)
 
     async def crash(self) -> None:
         """Reset the node's connections and kill its process; raises ControlError on success."""

@@ -234,3 +234,19 @@ class ContainerReport(TypedDict):
 
     state: ContainerState
     container: str
+
+
+class TcpEnd(TypedDict):
+    """A connected socket; ``key`` is its address and port, and those of its peer."""
+
+    netns: str
+    key: list[int]
+    is_near: bool
+    is_far: bool
+
+
+class TcpEnds(TypedDict):
+    """A node's sockets, and the original and reply tuples of the connections that it translates."""
+
+    ends: list[TcpEnd]
+    translations: list[list[list[int]]]

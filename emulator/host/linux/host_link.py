@@ -18,8 +18,9 @@ from podwire.emulator.host.linux.core.frames import (
 )
 from podwire.emulator.net.stack.hooks import LocalDelivery
 from podwire.emulator.net.stack.ip.family import IPV4
+from podwire.emulator.net.stack.netfilter.conntrack.connection import tuple_of
 from podwire.emulator.net.stack.packet import ICMP, Drop, DropReason, Packet
-from podwire.emulator.net.wire import icmpv4, ipv4
+from podwire.emulator.net.wire import icmpv4, ipv4, tcp
 
 if TYPE_CHECKING:
     import asyncio
@@ -54,6 +55,8 @@ class HostLink(LocalDelivery):
         self._on_closed = on_closed
         # Frames the real kernel did not take.
         self.lost = 0
+        # By connection: gets a segment's sequence and ACK numbers, and returns its replacement.
+        self.intercepted: dict[tuple[int, int, int, int], Callable[[int, int], bytes]] = {}
         os.set_blocking(descriptor, False)
         ns.delivery = self
         loop.add_reader(descriptor, self._read)
@@ -91,6 +94,10 @@ class HostLink(LocalDelivery):
         self._ns.sockets.icmp_error(packet)
         self._write(packet.data)
 
+    def inject(self, data: bytes) -> None:
+        """Give the real programs a packet that has not crossed the emulated network."""
+        self._write(data)
+
     def _write(self, data: bytes, gso_size: int = 0) -> Drop | None:
         try:
             os.writev(self._descriptor, write_frame(data, gso_size, self._ethernet))
@@ -125,9 +132,21 @@ class HostLink(LocalDelivery):
             if complete is None:
                 return
             data = complete.data
+        if self.intercepted and (replacement := self._intercept(data)) is not None:
+            data, gso_size = replacement, 0
         drop = self._ns.output(data, gso_size=gso_size)
         if drop is not None and drop.icmp is not None:
             # An emulated socket gets an errno; of ICMP the real kernel makes the same.
             source = ipv4.source(data)
             message = icmpv4.error(*IPV4.icmp_errors[drop.icmp], data[:QUOTED], mtu=drop.mtu).emit()
             self._write(ipv4.build(source, source, ICMP, message))
+
+    def _intercept(self, data: bytes) -> bytes | None:
+        packet = Packet(data)
+        found, at = tuple_of(packet), ipv4.header_length(data)
+        if found is None or found.proto != tcp.PROTO:
+            return None
+        replace = self.intercepted.get((found.src, found.sport, found.dst, found.dport))
+        if replace is None or tcp.flags_of(data, at) & (tcp.SYN | tcp.RST | tcp.ACK) != tcp.ACK:
+            return None
+        return replace(tcp.seq_of(data, at), tcp.ack_of(data, at))

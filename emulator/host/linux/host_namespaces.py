@@ -81,6 +81,10 @@ class HostNamespaces:
         assert self._runner is not None, "get() a namespace first"
         return self._runner.first_user
 
+    def find(self, ns: NetNs) -> HostNamespace | None:
+        """Return the host network namespace of ``ns``, if it has one."""
+        return self._host_namespaces.get(ns.name)
+
     async def get(self, ns: NetNs, hostname: str) -> HostNamespace:
         """Return the host network namespace of ``ns``, and create it if needed.
 

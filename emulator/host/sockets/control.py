@@ -217,11 +217,13 @@ class ControlClient:
         return self
 
     async def __aexit__(self, *exc: object) -> None:
+        # It is closed before the first wait, in which the caller may be cancelled.
+        if self._writer is not None:
+            self._writer.close()
         if self._reader_task is not None:
             self._reader_task.cancel()
             await asyncio.gather(self._reader_task, return_exceptions=True)
         if self._writer is not None:
-            self._writer.close()
             with contextlib.suppress(ConnectionError):
                 await self._writer.wait_closed()
 

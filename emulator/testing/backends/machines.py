@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 from abc import ABC, abstractmethod
 from typing import TYPE_CHECKING
 
@@ -28,6 +29,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.cluster.diagnosis.traced import Traced
     from podwire.emulator.cluster.faults.injector import Injector
+    from podwire.emulator.cluster.faults.targets import Listings
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus, ComponentStatus
     from podwire.emulator.host.control.transport import Connector
     from podwire.emulator.kube.apimachinery.objects import Object
@@ -47,6 +49,11 @@ class Machines(ABC):
     # Set by ``start``: the way to the control addresses, and the status at that time.
     transport: Connector = UNIX_SOCKETS
     _initial: ClusterStatus | None = None
+
+    @functools.cached_property
+    def listings(self) -> Listings:
+        """The objects with which faults find their pods while the API server is unavailable."""
+        return {}
 
     # What depends on the run mode
 

@@ -147,3 +147,102 @@ async def check_follower(cluster):
 @virtual
 async def test_follower_sees_faults_of_pod_and_node(podwire_cluster):
     await check_follower(podwire_cluster)
+
+
+async def check_reset(cluster):
+    seen = asyncio.Queue()
+
+    async def echo(reader, writer):
+        try:
+            while data := await reader.read(100):
+                writer.write(data)
+        except ConnectionResetError as error:
+            seen.put_nowait(error)
+        writer.close()
+
+    async def connect(pod):
+        reader, writer = await cluster.network(pod).open_connection("echo", 7)
+        writer.write(b"1")
+        assert await reader.read(1) == b"1"
+        return reader, writer
+
+    async with (
+        asyncio.timeout(120),
+        cluster.serve(echo, name="echo", port=7, node="node-0"),
+        cluster.session(pod="a", node="node-1"),
+        cluster.session(pod="b", node="node-1"),
+    ):
+        for sides in (("a", "service/echo"), ("echo", "a"), ("a",)):
+            (reader, writer), (other, other_writer) = await connect("a"), await connect("b")
+            async with cluster.cut("node-0", "node-1"):
+                assert await cluster.reset(*sides) == 1
+                with pytest.raises(ConnectionResetError):
+                    await reader.read(1)
+                await seen.get()
+            other_writer.write(b"2")
+            assert await other.read(1) == b"2"
+            writer.close()
+            other_writer.close()
+
+
+@virtual
+async def test_reset_reaches_both_ends_and_spares_others(podwire_cluster):
+    await check_reset(podwire_cluster)
+
+
+@virtual
+async def test_commands_and_logs_choose_a_pod(podwire_cluster):
+    cluster = podwire_cluster
+    await start(cluster)
+    async with cluster.crash("deployment/web", one=True):
+        await asyncio.sleep(2)
+        (finding, *_) = await cluster.diagnose()
+        assert "injected fault" in finding.cause
+        for name in ("deployment/web", "svc/web", "app=web", "default/app=web"):
+            assert (await cluster.exec(name, "hostname")).stdout.startswith("web-")
+    assert "tick" in await cluster.logs("pod/ticker")
+    with pytest.raises(podwire.UsageError, match="no pod matches"):
+        await cluster.logs("app=none")
+    async with cluster.crash("deployment/web"):
+        assert "injected fault" in str(await cluster.trace("ticker", "web:80"))
+
+
+@virtual
+async def test_overlapping_faults_need_no_control_plane(podwire_cluster):
+    cluster, now = podwire_cluster, asyncio.get_running_loop().time
+    await start(cluster)
+    began = now()
+    async with cluster.schedule("""
+        - {at: 1s, for: 10s, hang: etcd}
+        - {at: 2s, for: 20s, crash: deployment/web}
+        - {at: 3s, for: 5s, hang: deployment/web}
+        - {at: 4s, reset: [ticker, service/web]}
+        - {at: 5s, for: 10s, crash: controlplane}
+        - {at: 6s, for: 2s, impair: ticker, loss: 10%, rate: 500kbit}
+        - {at: 20s, for: 200s, cut: node-1}
+        - {at: 21s, for: 2s, crash: node-1}
+        - {at: 25s, for: 2s, poweroff: node-0}
+        - {at: 27.2s, for: 100s, crash: controlplane}
+        """):
+        await asyncio.sleep(9)
+        assert {str(each.fault) for each in (await cluster.topology()).faults} == {
+            "etcd hangs",
+            "controlplane has crashed",
+            "deployment/web has crashed",
+        }
+        await asyncio.sleep(began + 130 - now())
+    assert not (await cluster.topology()).faults
+    await cluster.wait("deployment/web", timeout=120)
+
+
+@virtual
+async def test_names_in_a_schedule_are_checked(podwire_cluster):
+    cluster = podwire_cluster
+    for entry in ({"cut": "node-7"}, {"crash": "node-0/bird"}, {"hang": "control-plane"}):
+        with pytest.raises(podwire.UsageError, match=r"schedule\[0\]"):
+            await cluster.schedule([{"at": "1h", **entry}]).__aenter__()
+    with pytest.raises(podwire.UsageError, match="unknown name 'ticker'"):
+        async with cluster.schedule([{"at": "1h", "crash": "ticker"}]):
+            pass
+    async with cluster.schedule([{"at": "1h", "crash": "ticker"}]):
+        await start(cluster)

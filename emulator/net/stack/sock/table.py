@@ -284,6 +284,11 @@ class SocketTable(PassiveOpen, LocalDelivery):
         """Return the connections in all states."""
         return list(self._connections.values())
 
+    def established(self) -> dict[Key, TcpConnection]:
+        """Return the TCP connections that have completed their handshake and are not closed."""
+        opening = (State.SYN_SENT, State.SYN_RECEIVED, State.TIME_WAIT, State.CLOSED)
+        return {key: each for key, each in self._connections.items() if each.state not in opening}
+
     def reset_connections(self) -> None:
         """Reset all TCP connections, as if programs were killed."""
         for connection in list(self._connections.values()):

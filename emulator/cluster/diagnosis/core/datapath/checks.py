@@ -52,6 +52,7 @@ def check_kernels(evidence: Evidence) -> list[Finding]:
             found.append(devices.detached(place, evidence) or routes.no_default(place, evidence))
             found.append(devices.hairpin_off(place, evidence) if uses_hairpin else None)
     found += (links.pod_link_finding(active) for active, _ in links.pod_links(evidence))
+    found += (finding for _, finding in links.failed_pods(evidence))
     found += addresses.duplicates(evidence).values()
     new = (each for each in found if each and not _is_reported(each, evidence))
     return [*{each.cause: each for each in new}.values()]

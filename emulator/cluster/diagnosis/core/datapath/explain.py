@@ -46,6 +46,11 @@ def explain_loss(attempt: Attempt, evidence: Evidence) -> Finding | None:
     """Return the reason why a kernel or a link lost or delayed the packets of an attempt."""
     exchanges = [each for each in attempt.exchanges if each.purpose != "lookup"]
     journeys = [journey_of(each) for each in exchanges]
+    # The kernel of a frozen pod accepts connections, so only a request fails.
+    failing = {ip for each in exchanges if each.failed for ip in (each.address, each.endpoint)}
+    for address, finding in links.failed_pods(evidence):
+        if address in failing:
+            return finding
     for journey in journeys:
         place = journey.end and place_at(evidence, *place_of(journey.end))
         if journey.end and place:

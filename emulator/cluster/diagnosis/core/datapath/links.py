@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import shlex
 from itertools import pairwise
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.cluster.diagnosis.core.datapath.drops import HEAL
 from podwire.emulator.cluster.diagnosis.core.finding import Depth, Finding, Subject
 from podwire.emulator.cluster.diagnosis.core.path import duration
-from podwire.emulator.net.faults import MACHINE, LinkFault
+from podwire.emulator.net.faults import MACHINE, LinkFault, ProcessFault
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -34,6 +35,21 @@ def pod_link_finding(active: ActiveFault, effect: str = "") -> Finding:
     namespace, _, name = active.pods[0][0].rpartition("/")
     cause = f"The link {active.fault}{effect}."
     return Finding("link", Depth.LINK, cause, HEAL, Subject("Pod", name, namespace))
+
+
+def failed_pods(evidence: Evidence) -> Iterator[tuple[str, Finding]]:
+    """Yield the address of each pod that an injected fault stops or slows, and its finding."""
+    for active in evidence.topology.faults:
+        fault = active.fault
+        if isinstance(fault, ProcessFault) and fault.pods is not None:
+            for key, address in active.pods:
+                namespace, _, name = key.rpartition("/")
+                cause = (
+                    f"Pod {name if namespace == 'default' else key} has an injected fault: {fault}."
+                )
+                remedy = f"podwire heal {shlex.quote(fault.place)}"
+                subject = Subject("Pod", name, namespace)
+                yield address, Finding("pod-fault", Depth.LINK, cause, remedy, subject)
 
 
 def degraded(attempt: Attempt, journey: Journey, evidence: Evidence) -> Finding | None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import shlex
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.cluster.diagnosis.core.finding import Depth, Finding
@@ -17,6 +18,7 @@ from podwire.emulator.cluster.diagnosis.core.services.objects import (
     subject,
 )
 from podwire.emulator.kube.apimachinery.objects import dig, items
+from podwire.emulator.net.faults import ProcessFault
 
 if TYPE_CHECKING:
     from podwire.emulator.cluster.diagnosis.core.evidence import Evidence, Object
@@ -113,6 +115,12 @@ def _statuses(pod: Object) -> list[Object]:
 
 
 def _container_problem(pod: Object, evidence: Evidence) -> _Problem | None:
+    key = f"{pod['metadata'].get('namespace')}/{pod['metadata']['name']}"
+    for active in evidence.topology.faults:
+        fault = active.fault
+        if isinstance(fault, ProcessFault) and fault.pods is not None and key in dict(active.pods):
+            text = f"has an injected fault: {fault}"
+            return "pod-fault", text, f"podwire heal {shlex.quote(fault.place)}"
     inits = {each["name"]: each for each in items(pod, "spec", "initContainers")}
     specs = inits | {each["name"]: each for each in items(pod, "spec", "containers")}
     for status in _statuses(pod):

@@ -1,0 +1,90 @@
+"""Resets the TCP connections between two groups of pods or machines.
+
+Each node lists its sockets and its address translations.  With these, the two ends of a connection
+are matched, also through a Service, and each is reset where it is: even a partition hides nothing.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, Final
+
+from podwire.agents.node.fault_store import RESPONSE_TIMEOUT_S
+from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.host.control.node import NodeClient
+from podwire.emulator.net.faults import to_json
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable, Mapping
+
+    from podwire.emulator.host.control.node_messages import TcpEnd, TcpEnds
+    from podwire.emulator.host.control.transport import Connector
+    from podwire.emulator.net.faults import LinkFault
+
+# A connection is translated on the client's node, by a load balancer, and on the server's node.
+MAX_TRANSLATIONS: Final = 4
+
+
+def select_ends(
+    listed: Mapping[str, TcpEnds], has_far: bool
+) -> tuple[dict[str, list[TcpEnd]], int]:
+    """Return the sockets to reset on each machine, and the number of their connections."""
+    ends = {(*end["key"],): (name, end) for name, each in listed.items() for end in each["ends"]}
+    translated: dict[tuple[int, ...], tuple[int, ...]] = {}
+    for each in listed.values():
+        for original, reply in each["translations"]:
+            translated[(*original,)] = _inverse(reply)
+            translated[(*reply,)] = _inverse(original)
+    chosen: dict[str, list[TcpEnd]] = {}
+    seen: set[tuple[int, ...]] = set()
+    count = 0
+    for key, (name, end) in ends.items():
+        if not end["is_near"] or key in seen:
+            continue
+        arriving = key
+        for _ in range(MAX_TRANSLATIONS):
+            if _inverse(arriving) not in ends:
+                arriving = translated.get(arriving, arriving)
+        peer = ends.get(_inverse(arriving))
+        if has_far and (peer is None or not peer[1]["is_far"]):
+            continue
+        count += 1
+        for machine, socket in ((name, end), *([peer] if peer else ())):
+            seen.add((*socket["key"],))
+            chosen.setdefault(machine, []).append(socket)
+    return chosen, count
+
+
+def _inverse(key: list[int] | tuple[int, ...]) -> tuple[int, ...]:
+    return (*key[2:], *key[:2])
+
+
+async def reset_connections(link: LinkFault, nodes: Mapping[str, str], connector: Connector) -> int:
+    """Return the number of connections that were reset; ``nodes`` has the control addresses."""
+    listed: dict[str, TcpEnds] = {}
+
+    async def call(name: str, method: Callable[[str, NodeClient], Awaitable[None]]) -> None:
+        is_connected = False
+        try:
+            async with (
+                asyncio.timeout(RESPONSE_TIMEOUT_S),
+                NodeClient(nodes[name], connector) as client,
+            ):
+                is_connected = True
+                await method(name, client)
+        except TimeoutError:
+            raise PodwireError(f"reset: {name} does not respond") from None
+        except (PodwireError, OSError) as error:
+            # A machine that is down or goes down has no connections.
+            if is_connected and isinstance(error, UsageError):
+                raise
+
+    async def list_ends(name: str, client: NodeClient) -> None:
+        listed[name] = await client.tcp_ends(to_json(link))
+
+    await asyncio.gather(*(call(name, list_ends) for name in nodes))
+    chosen, count = select_ends({name: listed[name] for name in sorted(listed)}, bool(link.far))
+    await asyncio.gather(
+        *(call(name, lambda name, client: client.reset_ends(chosen[name])) for name in chosen)
+    )
+    return count
