@@ -18,6 +18,14 @@ class _Membership(threading.local):
     # None in the thread of the event loop.
     worker: Worker | None = None
 
+    def enter(self, simulation: Simulation, worker: Worker) -> None:
+        """Make this thread a worker of a simulation."""
+        self.simulation, self.worker = simulation, worker
+
+    def leave(self) -> None:
+        """Return this thread to the real world, where it may start a simulation itself."""
+        self.simulation = self.worker = None
+
 
 THREAD = _Membership()
 

@@ -79,11 +79,12 @@ class Threads:
             _acquire(worker.resumed)
             del thread.run
             if not worker.is_released:
-                THREAD.simulation, THREAD.worker = self._simulation, worker
+                THREAD.enter(self._simulation, worker)
             try:
                 run()
             finally:
-                THREAD.simulation, worker.has_ended = None, True
+                THREAD.leave()
+                worker.has_ended = True
                 if not worker.is_released:
                     worker.paused.release()
 
@@ -131,7 +132,7 @@ class Threads:
             worker.paused.release()
             _acquire(worker.resumed)
         if worker.is_released:
-            THREAD.simulation = None
+            THREAD.leave()
             if worker.call_began is not None:
                 raise SystemExit  # otherwise its pool would block Python's exit
 

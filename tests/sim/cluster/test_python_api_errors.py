@@ -11,8 +11,8 @@ import pytest
 import podwire
 from podwire import Cluster, PodwireError, UsageError
 from podwire.emulator.cluster.virtual.cluster import until_ready
+from podwire.emulator.testing.plugin.marker import settings_of
 from podwire.networks import simulate
-from podwire.pytest_plugin import _settings_of
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -116,8 +116,8 @@ async def test_arguments_without_an_effect_are_reported(podwire_cluster: Cluster
 def test_the_arguments_of_the_marker_are_checked() -> None:
     def settings(*args: object, **options: object) -> dict[str, Any]:
         marker = pytest.mark.podwire(*args, **options).mark
-        item: Any = SimpleNamespace(get_closest_marker=lambda _: marker)
-        return _settings_of(item)
+        item: Any = SimpleNamespace(iter_markers=lambda _: [marker])
+        return settings_of(item).cluster
 
     assert settings("a.yaml", nodes=1, seed=2) == {"file": "a.yaml", "nodes": 1}
     with pytest.raises(pytest.UsageError, match="did you mean 'clients'"):
