@@ -37,7 +37,8 @@ class Journal:
         self.logs: dict[str, deque[str]] = {}
         # Set during a test; it reads the cluster's state, and receives the occasion.
         self.observe: Callable[[str], Awaitable[Observation]] | None = None
-        self.at_error: Observation | None = None
+        # One observation, and another if the API server was down during the first.
+        self.at_error: list[Observation] = []
         self._error: BaseException | None = None
 
     def add(self, text: str, at: float | None = None) -> None:
@@ -57,10 +58,14 @@ class Journal:
     async def before_cleanup(self, error: BaseException, block: str) -> None:
         """Read the cluster's state before the innermost block that an exception ends cleans up."""
         is_failure = isinstance(error, Exception) or type(error).__name__ == "Failed"  # pytest's
-        if self.observe is None or not is_failure or _contains(error, self._error):
+        if self.observe is None or not is_failure:
+            return
+        earlier = self.at_error if _contains(error, self._error) else []
+        if earlier and not earlier[-1].evidence.api_error:
             return
         self._error = error
-        self.at_error = await self.observe(f"when {type(error).__name__} ended {block}()")
+        seen = await self.observe(f"when {type(error).__name__} ended {block}()")
+        self.at_error = [*earlier[:1], seen]
 
 
 def _contains(error: BaseException, earlier: BaseException | None) -> bool:

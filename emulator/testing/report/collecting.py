@@ -88,7 +88,7 @@ async def sections(cluster: Cluster, *, logs: bool = False) -> dict[str, str]:
     """Return the non-empty sections by title.  Never raises: the test's failure must be shown."""
     journal = cluster._journal
     now = await observe(cluster._machines, journal)
-    seen = [now] if journal.at_error is None else [journal.at_error, now]
+    seen = [*journal.at_error, now]
     start = journal.started_at or min((at for at, _ in journal.entries), default=now.at)
     parts: dict[str, Callable[[], Iterable[str]]] = {
         "causes": lambda: _causes(seen, start),

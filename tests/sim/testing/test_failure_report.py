@@ -125,6 +125,23 @@ def test_a_report_without_a_node_or_the_control_plane() -> None:
     podwire.run(main, time="virtual", seed=1)
 
 
+def test_the_log_of_served_code_outlives_its_pod_and_a_hung_api_server() -> None:
+    async def test(cluster: podwire.Cluster) -> None:
+        with contextlib.suppress(RuntimeError):
+            async with cluster.serve(prices, name="prices", port=80):
+                async with cluster.crash("prices"):
+                    await asyncio.sleep(2)
+                await cluster.wait("pod/prices")
+                async with cluster.hang("controlplane"):
+                    raise RuntimeError
+
+    found = report_of(test)
+    assert "The API server hangs" in found["causes"]
+    assert (
+        "default/prices, container program (previous run, exit code 137)" in found["container logs"]
+    )
+
+
 def test_a_shared_cluster_forgets_earlier_tests() -> None:
     async def test(cluster: podwire.Cluster) -> None:
         await cluster.apply([POLICY, pod("loop", "exit 3")])
