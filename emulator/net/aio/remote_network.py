@@ -11,7 +11,7 @@ import contextlib
 import select
 import socket
 from collections import deque
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
 
 from podwire.emulator.base.control_frames import request_frame
 from podwire.emulator.base.control_methods import NodeUpgrade
@@ -94,8 +94,7 @@ class _Link(asyncio.Protocol):
             sock.link_lost()
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        assert isinstance(transport, asyncio.Transport)
-        self.transport = transport
+        self.transport = cast("asyncio.Transport", transport)  # uvloop's is not a subclass
 
     def data_received(self, data: bytes) -> None:
         self._frames.extend(self._reader.feed(data))

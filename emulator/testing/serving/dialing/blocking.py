@@ -22,7 +22,9 @@ from podwire.emulator.net.sim.loop import SimLoop
 from podwire.emulator.testing.serving.dialing import endpoints
 from podwire.emulator.testing.serving.dialing.errors import LOG, rejected
 from podwire.emulator.testing.serving.dialing.pod import check_alive, known_addresses, resolve
+from podwire.emulator.testing.serving.dialing.virtual_bridge import VirtualBridge
 from podwire.emulator.testing.serving.instance import outside_pods
+from podwire.emulator.testing.simulation.membership import THREAD
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine
@@ -46,6 +48,7 @@ class Bridge(NamedTuple):
     instance: Instance
     sockname: tuple[str, int]
     peername: tuple[str, int]
+    virtual: VirtualBridge | None = None
 
 
 # By inode, which stays the same when TLS moves the descriptor to a new socket object.
@@ -81,10 +84,10 @@ def _wait(
     """Run ``work`` on the event loop, and block the calling thread until it ends."""
     loop = instance.loop
     if asyncio._get_running_loop() is loop:
-        advice = "use an asyncio client" if isinstance(loop, SimLoop) else "call it in a thread"
-        raise rejected(instance, f"{what} on the event loop's thread", advice)
-    if isinstance(loop, SimLoop):
-        raise rejected(instance, f"{what} in virtual time", "use an asyncio client or real time")
+        raise rejected(instance, f"{what} on the event loop's thread", "call it in a thread")
+    if isinstance(loop, SimLoop) and (THREAD.worker is None or asyncio._get_running_loop()):
+        where = "a second event loop, or a thread that is not part of the simulation"
+        raise rejected(instance, f"{what} from {where}", "use real time")
     check_alive(instance)
 
     async def limited() -> T:
@@ -122,13 +125,18 @@ def _loopback_pair() -> tuple[socket.socket, socket.socket]:
 
 async def _bridge(instance: Instance, host: str, port: int) -> socket.socket:
     transport = await endpoints.connect(instance, host, port)
+    ends = transport.get_extra_info("sockname"), transport.get_extra_info("peername")
+    if isinstance(instance.loop, SimLoop):
+        virtual = VirtualBridge(instance, transport)
+        _record(virtual.near, Bridge(instance, *ends, virtual))
+        return virtual.near
     with contextlib.ExitStack() as undo:
         undo.callback(transport.abort)
         near, far = outside_pods().run(_loopback_pair)
         undo.callback(near.close)
         await _relay(instance, far, transport)
         undo.pop_all()
-    _record(near, Bridge(instance, *map(transport.get_extra_info, ("sockname", "peername"))))
+    _record(near, Bridge(instance, *ends))
     return near
 
 

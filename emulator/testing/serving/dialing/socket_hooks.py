@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from podwire.emulator.testing.serving.dialing.patches import Patches
+    from podwire.emulator.testing.serving.dialing.virtual_bridge import VirtualBridge
     from podwire.emulator.testing.serving.instance import Instance
 
     Original = Callable[..., Any]
@@ -28,6 +29,7 @@ if TYPE_CHECKING:
 
 def hook_sockets(patches: Patches) -> None:
     """Make the socket module depend on who calls it."""
+    BRIDGES.clear()  # of sockets that outlived the previous hooks
     patches.wrap(socket, "getaddrinfo", _getaddrinfo)
     patches.wrap(socket, "gethostbyname", _gethostbyname)
     patches.wrap(socket, "gethostbyname_ex", _gethostbyname_ex)
@@ -36,6 +38,13 @@ def hook_sockets(patches: Patches) -> None:
     patches.wrap(socket.socket, "_real_close", _close)
     for name in ("sockname", "peername"):
         patches.wrap(socket.socket, f"get{name}", functools.partial(_address, name))
+    for name in ("recv", "recv_into", "recvfrom", "recvmsg", "send", "sendmsg", "shutdown"):
+        patches.wrap(socket.socket, name, _in_virtual_time)
+    for name in ("read", "write", "send", "do_handshake", "unwrap"):
+        patches.wrap(ssl.SSLSocket, name, _in_virtual_time)
+    patches.wrap(socket.socket, "sendall", _sendall)
+    patches.wrap(socket.socket, "sendfile", _sendfile)
+    patches.wrap(socket.socket, "setsockopt", _setsockopt)
     for name in ("send", "sendall", "sendmsg", "sendfile"):
         patches.wrap(socket.socket, name, _send)
     for name in ("send", "write"):
@@ -96,9 +105,42 @@ def _connect_ex(original: Original, sock: socket.socket, address: Any) -> Any:
 def _close(original: Original, sock: socket.socket, *args: Any) -> None:
     if RAW and (raw := RAW.pop(sock, None)) is not None:
         raw.transport.close()
-    if BRIDGES:
-        BRIDGES.pop(inode(sock), None)
+    bridge = BRIDGES.pop(inode(sock), None) if BRIDGES else None
     original(sock, *args)
+    if bridge is not None and bridge.virtual is not None:
+        bridge.virtual.wake(is_closed=True)
+
+
+def _virtual(sock: socket.socket) -> VirtualBridge | None:
+    bridge = BRIDGES.get(inode(sock)) if BRIDGES else None
+    return None if bridge is None else bridge.virtual
+
+
+def _in_virtual_time(original: Original, sock: socket.socket, *args: Any, **options: Any) -> Any:
+    if (virtual := _virtual(sock)) is None:
+        return original(sock, *args, **options)
+    return virtual.call(functools.partial(original, **options), sock, *args)
+
+
+def _sendall(original: Original, sock: socket.socket, data: Any, *flags: int) -> None:
+    if _virtual(sock) is None:
+        original(sock, data, *flags)
+        return
+    rest = memoryview(data).cast("B")
+    while rest:
+        rest = rest[sock.send(rest, *flags) :]
+
+
+def _sendfile(original: Original, sock: Any, *args: Any, **options: Any) -> Any:
+    if _virtual(sock) is None:
+        return original(sock, *args, **options)
+    return sock._sendfile_use_send(*args, **options)
+
+
+def _setsockopt(original: Original, sock: socket.socket, level: int, *args: Any) -> None:
+    # A Unix socket has no TCP options.
+    if level == socket.SOL_SOCKET or _virtual(sock) is None:
+        original(sock, level, *args)
 
 
 def _address(name: str, original: Original, sock: socket.socket) -> Any:
