@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import http.client
+import multiprocessing
 import socket
 import ssl
 import subprocess
@@ -193,6 +194,7 @@ def test_what_would_reach_the_host_is_rejected(run: Callable[[Check], None]) -> 
                 lambda: udp.bind(("127.0.0.1", 0)),
                 lambda: pooled.sendall(b"?"),
                 lambda: subprocess.run([sys.executable, "-c", ""], check=False),
+                multiprocessing.get_context("spawn").Process().start,
             ]
             for call in calls:
                 with pytest.raises(UsageError, match=r"run\(\)"), contextlib.suppress(OSError):

@@ -30,6 +30,11 @@ def rejected(instance: Instance, what: str, alternative: str = "use asyncio") ->
     return UsageError(text)
 
 
+def rejected_subprocess(instance: Instance) -> UsageError:
+    """Log and return the error for starting a process."""
+    return rejected(instance, "a subprocess, which would use the host's network", "")
+
+
 def crossed(owner: Instance | None, user: Instance | None) -> UsageError:
     """Log and return the error for a connection that is used outside the place that opened it."""
     text = (

@@ -12,7 +12,7 @@ import socket
 import sys
 from typing import Any, Final
 
-from podwire.emulator.testing.serving.dialing.errors import rejected
+from podwire.emulator.testing.serving.dialing.errors import rejected, rejected_subprocess
 from podwire.emulator.testing.serving.dialing.pod import host_text, known_addresses
 from podwire.emulator.testing.serving.instance import CURRENT
 
@@ -57,7 +57,7 @@ def _audit(event: str, args: tuple[Any, ...]) -> None:
     elif event in REVERSE_EVENTS:
         raise rejected(instance, f"a reverse name lookup of {args[0]!r}", "")
     elif not _runs_local_tool():
-        raise rejected(instance, "a subprocess, which would use the host's network", "")
+        raise rejected_subprocess(instance)
 
 
 def _runs_local_tool() -> bool:

@@ -5,13 +5,14 @@ from __future__ import annotations
 import contextlib
 import functools
 import importlib
+import multiprocessing.process
 import sys
 import weakref
 from typing import TYPE_CHECKING, Any, Final
 
 import aiohttp
 
-from podwire.emulator.testing.serving.dialing.errors import rejected
+from podwire.emulator.testing.serving.dialing.errors import rejected, rejected_subprocess
 from podwire.emulator.testing.serving.instance import CURRENT
 
 if TYPE_CHECKING:
@@ -42,6 +43,7 @@ def hook_libraries(patches: Patches) -> None:
     patches.wrap(aiohttp.AsyncResolver, "resolve", _resolve)
     if hasattr(aiohttp.TCPConnector, "_resolve_host"):
         patches.wrap(aiohttp.TCPConnector, "_resolve_host", _resolve_host)
+    patches.wrap(multiprocessing.process.BaseProcess, "start", _start_process)
     for module, class_name, functions in NATIVE_CLIENTS:
         library = module.partition(".")[0]
         if library not in sys.modules:
@@ -67,6 +69,13 @@ def _resolve_host(original: Original, connector: Any, *args: Any, **options: Any
         _CACHE_OWNERS[connector] = CURRENT.get()
         connector.clear_dns_cache()
     return original(connector, *args, **options)
+
+
+def _start_process(original: Original, process: Any) -> None:
+    """The start methods other than fork raise no audit event."""
+    if (instance := CURRENT.get()) is not None:
+        raise rejected_subprocess(instance)
+    original(process)
 
 
 def _reject(library: str, original: Original, /, *args: Any, **options: Any) -> Any:

@@ -8,7 +8,7 @@ import socket
 from typing import TYPE_CHECKING, Any
 
 from podwire.emulator.testing.serving.dialing import endpoints
-from podwire.emulator.testing.serving.dialing.errors import rejected
+from podwire.emulator.testing.serving.dialing.errors import rejected, rejected_subprocess
 from podwire.emulator.testing.serving.dialing.guard import is_api_server, is_internet
 from podwire.emulator.testing.serving.dialing.pod import (
     address_infos,
@@ -149,7 +149,7 @@ async def _create_datagram_endpoint(
 
 
 async def _subprocess(instance: Instance, *_: Any, **__: Any) -> None:
-    raise rejected(instance, "a subprocess, which would use the host's network", "")
+    raise rejected_subprocess(instance)
 
 
 _IN_PODS: dict[str, Original] = {
