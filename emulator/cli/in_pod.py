@@ -30,5 +30,6 @@ def run_kubectl(args: argparse.Namespace, name: str, verb: str, *words: str) -> 
             return await locate_pod(client, name, "default")
 
     namespace, pod = run_async(locate())
-    argv = [verb, "--namespace", namespace, pod, *words]
+    at = words.index("--") if "--" in words else len(words)
+    argv = [verb, "--namespace", namespace, *words[:at], pod, *words[at:]]
     return kubectl.run(argparse.Namespace(name=args.name, builtin=True, argv=argv))

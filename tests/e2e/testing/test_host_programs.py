@@ -149,3 +149,43 @@ async def test_a_block_that_ends_during_a_hang_leaves_nothing(
     async with running.hang("node-1"):
         await program.__aexit__(None, None, None)
         assert not state_of(file)
+
+
+WAITING_SERVER = """
+import socket
+server = socket.create_server(("", 80))
+while True:
+    with server.accept()[0] as peer:
+        try:
+            if peer.recv(1):
+                peer.send(b"1")
+                peer.recv(1)
+        except ConnectionResetError:
+            print("reset", flush=True)
+"""
+WAITING_CLIENT = """
+import socket
+while True:
+    with socket.create_connection(("waiter", 80)) as peer:
+        try:
+            peer.send(b"1")
+            print("connected", peer.recv(1), flush=True)
+            peer.recv(1)
+        except ConnectionResetError:
+            print("reset", flush=True)
+"""
+
+
+async def test_idle_connections_between_programs_are_reset(running: Cluster) -> None:
+    async def has(pod: str, word: str, count: int) -> bool:
+        return (await running.logs(pod)).count(word) >= count
+
+    async with (
+        running.run([sys.executable, "-c", WAITING_SERVER], name="waiter", port=80, **QUIET),
+        running.run([sys.executable, "-c", WAITING_CLIENT], name="caller", **QUIET),
+    ):
+        await eventually(lambda: has("caller", "connected", 1))
+        assert await running.reset("caller", "service/waiter") == 1
+        await eventually(lambda: has("caller", "reset", 1))
+        await eventually(lambda: has("waiter", "reset", 1))
+        await eventually(lambda: has("caller", "connected", 2))

@@ -203,8 +203,11 @@ async def test_commands_and_logs_choose_a_pod(podwire_cluster):
     assert "tick" in await cluster.logs("pod/ticker")
     with pytest.raises(podwire.UsageError, match="no pod matches"):
         await cluster.logs("app=none")
-    async with cluster.crash("deployment/web"):
-        assert "injected fault" in str(await cluster.trace("ticker", "web:80"))
+    await cluster.wait("deployment/web")
+    await asyncio.sleep(2)
+    for fault in (cluster.hang, cluster.crash):
+        async with fault("deployment/web"):
+            assert "injected fault" in str(await cluster.trace("ticker", "http://web/"))
 
 
 @virtual

@@ -47,7 +47,9 @@ def explain_loss(attempt: Attempt, evidence: Evidence) -> Finding | None:
     exchanges = [each for each in attempt.exchanges if each.purpose != "lookup"]
     journeys = [journey_of(each) for each in exchanges]
     # The kernel of a frozen pod accepts connections, so only a request fails.
-    failing = {ip for each in exchanges if each.failed for ip in (each.address, each.endpoint)}
+    has_failed_request = any(each.failed and each.purpose != "connect" for each in exchanges)
+    suspects = (each for each in exchanges if each.failed or has_failed_request)
+    failing = {ip for each in suspects for ip in (each.address, each.endpoint)}
     for address, finding in links.failed_pods(evidence):
         if address in failing:
             return finding
