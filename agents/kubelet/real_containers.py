@@ -12,6 +12,7 @@ import functools
 import os
 import posixpath
 import signal
+import stat
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.kubelet.container import FROZEN, Container, Containers, ContainerStartError
@@ -36,6 +37,7 @@ from podwire.emulator.host.linux.cgroups import CpuCgroups, delegated_group
 from podwire.emulator.host.linux.core.remedies import explain
 from podwire.emulator.host.linux.image_roots import Bind
 from podwire.emulator.host.linux.leftovers import kill_all_in, set_stopped
+from podwire.emulator.host.linux.root_ids import container_root, give_to, obstacle
 from podwire.emulator.host.linux.runner_client import NoNamespacesError, RunnerError
 from podwire.emulator.host.linux.trials import read_machine
 from podwire.emulator.host.linux.usage import need_more_than, used_by
@@ -88,9 +90,9 @@ USERS_GONE: Final = (
     "the image's files belong to subordinate users that the host no longer grants (/etc/subuid, "
     "newuidmap): remove the image with 'podwire images rm' and load it again"
 )
-ROOT_FORBIDDEN: Final = (
-    "real images cannot run in a cluster started by root, because containers could modify the "
-    "host; start the cluster as an ordinary user"
+OWNED_BY_ROOT: Final = (
+    "the image's files belong to the host's root, but containers run as an unprivileged user: "
+    "remove the image with 'podwire images rm' and load it again"
 )
 
 
@@ -123,6 +125,8 @@ class RealContainers(Containers):
         self.host_namespaces = host_namespaces
         self.folder = folder
         self._log = log
+        # In a cluster started by root, the host's ID that gets the containers' files; else 0.
+        self.owner = container_root()
         remove_all(os.fspath(folder))  # of a node that was killed
 
     def remove(self, path: Path) -> None:
@@ -214,8 +218,10 @@ class RealContainer(Container):
             raise
 
     async def _start(self) -> None:
-        if os.getuid() == 0:
-            raise PodwireError(ROOT_FORBIDDEN)
+        if os.getuid() == 0 and not self._node.owner:
+            raise PodwireError(f"real images cannot run as an unprivileged user: {obstacle()}")
+        if self._node.owner and not self._image.first_user:
+            raise PodwireError(OWNED_BY_ROOT)
         if not self.argv:
             raise PodwireError("no command specified")
         image = self._image
@@ -230,6 +236,7 @@ class RealContainer(Container):
             "binds": self._binds(),
             "read_only": self.spec.read_only_root,
         }
+        give_to(self._node.owner, os.fspath(self._folder))
         sandbox = self.sandbox
         host_namespaces = self._node.host_namespaces()
         await host_namespaces.get(sandbox.ns, sandbox.hostname)
@@ -240,6 +247,7 @@ class RealContainer(Container):
         self._streams = Streams(with_input=self.stdin is not None, tty=self.spec.tty)
         where = {"sandbox": sandbox.ns.name, "processes": self._pid_namespace, "image": root}
         with self._streams.given() as given:
+            self._give_pipes(given)
             self._program = await host_namespaces.start(
                 "run", given, **where, **self._words(self.argv)
             )
@@ -247,6 +255,12 @@ class RealContainer(Container):
         self._processes[self._program.process] = None
         with contextlib.suppress(OSError):  # it has exited
             self._mounts = os.stat(f"/proc/{self._program.process}/ns/mnt").st_ino
+
+    def _give_pipes(self, streams: Sequence[int]) -> None:
+        """Let the container reopen its standard streams, as ``/dev/stdout`` does."""
+        for each in streams:
+            if self._node.owner and stat.S_ISFIFO(os.fstat(each).st_mode):
+                os.fchown(each, self._node.owner, self._node.owner)
 
     def _words(self, argv: Sequence[str], *, tty: bool | None = None) -> dict[str, Any]:
         """What a program of this container is started with."""
@@ -288,9 +302,10 @@ class RealContainer(Container):
             if isinstance(volume, KeptFiles):
                 folder = volume.folder
                 let_all_write(folder)
+                give_to(self._node.owner, os.fspath(folder))
             else:
                 new = self._node.folder / f"{pod}-{id(volume):x}"
-                folder = directory_of(volume, new, self._node.remove)
+                folder = directory_of(volume, new, self._node.remove, self._node.owner)
             # As in Kubernetes, content from the API server is read-only.
             is_fixed = read_only or volume.is_from_api
             owner = -1 if group is None else group
@@ -425,6 +440,7 @@ class RealContainer(Container):
         streams = Streams(with_input=stdin is not None, tty=tty)
         try:
             with streams.given() as given:
+                self._give_pipes(given)
                 words = self._words(argv, tty=tty)
                 program = await host_namespaces.start("exec", given, pid=self._program.pid, **words)
         except RunnerError as error:

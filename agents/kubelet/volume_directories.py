@@ -8,6 +8,7 @@ import posixpath
 import stat
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.host.linux.root_ids import give_to
 from podwire.emulator.host.linux.user_namespace import remove_all
 
 if TYPE_CHECKING:
@@ -23,8 +24,12 @@ PIECE: Final = 1 << 20
 class VolumeFolder:
     """A copy of a volume's files, which follows when ConfigMaps and Secrets change."""
 
-    def __init__(self, path: Path, volume: MemoryFiles, remove: Callable[[Path], None]) -> None:
+    def __init__(
+        self, path: Path, volume: MemoryFiles, remove: Callable[[Path], None], owner: int = 0
+    ) -> None:
+        """``owner`` gets the files if it is not 0; see ``root_ids.container_root``."""
         self.path = path
+        self._owner = owner
         self._remove = remove
         path.mkdir(parents=True)
         if not volume.is_from_api:
@@ -39,6 +44,7 @@ class VolumeFolder:
         self._copy("/")
         for name in before - self._written:
             remove_all(f"{self.path}{name}")
+        give_to(self._owner, os.fspath(self.path))
 
     def _copy(self, folder: str) -> None:
         for name in self._volume.listdir(folder):
@@ -53,6 +59,10 @@ class VolumeFolder:
             self._written.add(path)
             part, offset = f"{target}.new", 0
             with open(part, "wb") as file:
+                if self._owner:  # before a program can see it
+                    os.fchown(
+                        file.fileno(), self._owner, os.stat(file.fileno()).st_gid or self._owner
+                    )
                 os.fchmod(file.fileno(), self._mode(path, target))
                 while piece := self._volume.read_part(path, offset, PIECE):
                     file.write(piece)
@@ -78,11 +88,13 @@ def let_all_write(folder: Path) -> None:
             folder.chmod(0o777)
 
 
-def directory_of(volume: MemoryFiles, new: Path, remove: Callable[[Path], None]) -> Path:
+def directory_of(
+    volume: MemoryFiles, new: Path, remove: Callable[[Path], None], owner: int = 0
+) -> Path:
     """The folder of a volume; ``new`` is where it is made if it has none yet.
 
     ``remove`` gets it when the volume is no longer in use.
     """
     if volume.copy is None:
-        volume.copy = VolumeFolder(new, volume, remove)
+        volume.copy = VolumeFolder(new, volume, remove, owner)
     return volume.copy.path

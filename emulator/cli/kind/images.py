@@ -10,6 +10,7 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cli.images import is_built_in, load_archive
 from podwire.emulator.cluster.state.home import image_directory
 from podwire.emulator.cluster.state.stored import read_record
+from podwire.emulator.host.linux import root_ids
 from podwire.emulator.host.oci.core.references import Reference, familiar
 from podwire.emulator.host.oci.node_images import node_names
 from podwire.emulator.host.oci.notices import warn
@@ -57,8 +58,8 @@ def release_layers() -> None:
 
 
 def can_be_real() -> bool:
-    """True if this user's clusters may run real images: root's never do."""
-    return os.geteuid() != 0
+    """True if this user's clusters may run real images; root's need unprivileged IDs for them."""
+    return os.geteuid() != 0 or not root_ids.obstacle()
 
 
 def load_images(to: Destination, names: Iterable[str]) -> Iterator[str]:
@@ -122,7 +123,7 @@ def _use_built_in(names: Sequence[str], why: str) -> Iterator[str]:
 def _obstacle(cluster: Path) -> str:
     """Explain why the pods of a cluster run built-in images only; empty if they do not."""
     if not can_be_real():
-        return "clusters started by root cannot run real images; run this as an ordinary user"
+        return f"real images cannot run as an unprivileged user: {root_ids.obstacle()}"
     if (record := read_record(cluster)) is None or not record.request.spec().image_source:
         return "the cluster was started without 'images: {source: local}' in its file"
     return ""

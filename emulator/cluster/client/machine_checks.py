@@ -26,7 +26,7 @@ from podwire.emulator.cluster.spec.plan import (
     LAST_RANGE,
 )
 from podwire.emulator.cluster.state.home import home
-from podwire.emulator.host.linux import trials, user_namespace
+from podwire.emulator.host.linux import root_ids, trials, user_namespace
 from podwire.emulator.host.linux.cgroups import delegated_group
 from podwire.emulator.host.linux.core.remedies import explain
 from podwire.emulator.host.linux.link_device import TUN_DEVICE
@@ -71,9 +71,16 @@ def real_programs() -> Iterator[Finding]:
         yield _tried("overlay mounts", f"in {folder.rpartition('/')[0]}", _overlay_in(folder))
     with tempfile.TemporaryDirectory() as folder:
         yield _tried("/proc mounts", "allowed", lambda: trials.use_proc(folder))
-    if os.getuid() != 0:  # whose clusters run no real images
-        yield _users()
-        yield _cpu_time()
+    yield _users_of_root() if os.getuid() == 0 else _users()
+    yield _cpu_time()
+
+
+def _users_of_root() -> Finding:
+    what = "users in containers"
+    if obstacle := root_ids.obstacle():
+        return Finding(what, False, f"none, so real images cannot run: {obstacle}")
+    text = f"{root_ids.ID_COUNT} unprivileged IDs from {root_ids.FIRST_ID}; never the host's root"
+    return _tried(what, text, lambda: root_ids.enter_nested(0))
 
 
 def _users() -> Finding:

@@ -13,6 +13,7 @@ import stat
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.host.linux import calls
+from podwire.emulator.host.linux.root_ids import become_container_root
 from podwire.emulator.host.linux.user_namespace import is_known
 
 if TYPE_CHECKING:
@@ -55,13 +56,19 @@ class ImageRoot(NamedTuple):
 
 
 def mount_image(root: ImageRoot) -> str:
-    """Mount everything in this mount namespace; returns where."""
-    target = f"{root.state}/root"
-    binds = [_open_bind(Bind(*fields)) for fields in root.binds]
+    """Mount everything in this mount namespace; returns where.
+
+    Only the directories that the node names are opened with the rights of the cluster's user.
+    """
+    sources = [(_open(bind.source), bind) for bind in (Bind(*fields) for fields in root.binds)]
+    opened_state = _open(root.state)
     devices = [(_open(f"/dev/{name}"), f"/dev/{name}", False) for name in DEVICES]
     # The options are at most one page: the names of layers are short, and relative.
     os.chdir(root.layers)
-    state = root.state.replace("\\", "\\\\").replace(",", "\\,")
+    become_container_root()
+    binds = [_open_bind(*each) for each in sources]
+    state = f"/proc/self/fd/{opened_state}"
+    target = f"{state}/root"
     lower = ":".join(reversed(root.names))
     options = f"lowerdir={lower},upperdir={state}/upper,workdir={state}/work,userxattr"
     calls.mount("overlay", target, "overlay", calls.MS_NOSUID | calls.MS_NODEV, options)
@@ -77,28 +84,28 @@ def mount_image(root: ImageRoot) -> str:
         _make_read_only("/")
     os.fchdir(outside)
     os.chroot(".")
-    for descriptor in (outside, *(each[0] for each in (*devices, *binds))):
+    os.chdir(target)
+    for descriptor in (outside, opened_state, *(each[0] for each in (*devices, *binds))):
         os.close(descriptor)
-    return target
+    return "."
 
 
 def _open(path: str) -> int:
     return os.open(path, os.O_PATH | os.O_CLOEXEC)
 
 
-def _open_bind(bind: Bind) -> tuple[int, str, bool]:
-    opened = _open_below(bind.source, bind.below)
+def _open_bind(source: int, bind: Bind) -> tuple[int, str, bool]:
+    opened = _open_below(source, bind.below)
     if bind.group >= 0 and is_known("gid", bind.group):
         _give_to_group(opened, bind.group, writable=not bind.read_only)
     return opened, bind.path, bind.read_only
 
 
-def _open_below(source: str, below: str) -> int:
-    """Open a folder in a volume, which is made if it is missing.
+def _open_below(found: int, below: str) -> int:
+    """Exchange a volume's descriptor for that of a directory in it, which is created if needed.
 
     Programs write to volumes: a link there must not lead to other files of the host.
     """
-    found = _open(source)
     for part in below.split("/"):
         if part in ("", "."):
             continue

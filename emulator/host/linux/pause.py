@@ -12,6 +12,7 @@ import signal
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.host.linux import calls
+from podwire.emulator.host.linux.root_ids import become_container_root
 
 if TYPE_CHECKING:
     from typing import NoReturn
@@ -33,6 +34,7 @@ def _pause() -> NoReturn:
     try:
         signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the kernel then reaps them
         _rename()
+        become_container_root()
         os.closerange(0, os.sysconf("SC_OPEN_MAX"))
         while True:
             signal.pause()

@@ -28,6 +28,8 @@ SOCK_SEQPACKET socket:
 
 When a program started by ``run`` or ``exec`` exits, the node receives {"exit": pid, "code"}.
 
+In a cluster started by root, the user namespace has only unprivileged IDs; see ``root_ids.py``.
+
 A second process stays outside of these namespaces.  Programs that others have started in them, as
 ``podwire join`` does, are not the runner's children: when their network is gone, this process kills
 them.
@@ -51,6 +53,11 @@ from podwire.emulator.host.linux import calls, link_device
 from podwire.emulator.host.linux.containers import ALL, Program, make_root, start
 from podwire.emulator.host.linux.leftovers import end_programs
 from podwire.emulator.host.linux.pause import start_pause
+from podwire.emulator.host.linux.root_ids import (
+    become_container_root,
+    container_root,
+    enter_nested,
+)
 from podwire.emulator.host.linux.user_namespace import enter
 
 if TYPE_CHECKING:
@@ -197,7 +204,12 @@ class Runner:
     def exec(self, streams: Sequence[int], pid: int, **program: Any) -> Response:
         """Start one more program in a container."""
         container = self._programs[pid]
-        return self._start(program, streams, lambda: calls.setns(container, ALL), container)
+
+        def enter() -> None:
+            calls.setns(container, ALL)
+            become_container_root()
+
+        return self._start(program, streams, enter, container)
 
     def _start(
         self,
@@ -334,7 +346,7 @@ def _found(node: socket.socket, living: int, adopted_out: int, adopted_in: int) 
     """Make the namespaces.  Only a child can be process 1 of the new PID namespace."""
     try:
         _limit_processes()
-        first_user = enter(OWN_NAMESPACES)
+        first_user = (enter_nested if container_root() else enter)(OWN_NAMESPACES)
         is_founder = os.fork() > 0
     except OSError as error:
         send(node, failure(error), [])

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any, Final
 import podwire
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.host.linux import calls
+from podwire.emulator.host.linux.root_ids import outer_namespace
 from podwire.emulator.host.linux.runner import MAX_DESCRIPTORS, MAX_MESSAGE
 
 if TYPE_CHECKING:
@@ -132,6 +133,8 @@ class RunnerClient:
         try:
             hello, (self.user_namespace,) = await started
             self.first_user = hello["first_user"]
+            if self.first_user and os.getuid() == 0:
+                self.user_namespace = outer_namespace(self.user_namespace)
         except RunnerError as error:
             raise NoNamespacesError(error.errno, str(error)) from None
 

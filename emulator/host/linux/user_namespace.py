@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, NoReturn, TypeVar
 from podwire.emulator.base.files.removal import remove
 from podwire.emulator.host.linux import calls
 from podwire.emulator.host.linux.core.subordinate_ids import Range, largest_range
+from podwire.emulator.host.linux.root_ids import is_mapped
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -31,7 +32,7 @@ class Granted(NamedTuple):
 
 
 def granted_ids() -> Granted | None:
-    """Return the host's grant, which is verified only on use.  Root needs nothing."""
+    """Return the host's grant, which is verified only on use.  For root see ``root_ids``."""
     user = os.getuid()
     if user == 0:
         return None
@@ -147,8 +148,7 @@ def _work(work: Callable[[int], object], writable: int) -> NoReturn:
 
 def is_known(kind: str, number: int) -> bool:
     """Whether there is such a user (``uid``) or group (``gid``) in this process's namespace."""
-    rows = (line.split() for line in Path(f"/proc/self/{kind}_map").read_text().splitlines())
-    return any(int(first) <= number < int(first) + int(size) for first, _, size in rows)
+    return is_mapped(kind, number)
 
 
 def remove_all(path: str) -> None:

@@ -24,6 +24,7 @@ import tempfile
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
 
 from podwire.emulator.base.files.removal import remove
+from podwire.emulator.host.linux.root_ids import container_root
 from podwire.emulator.host.linux.user_namespace import call_inside, has_other_users
 from podwire.emulator.host.oci.core.documents import ImageError
 from podwire.emulator.host.oci.core.records import (
@@ -85,13 +86,17 @@ class _Record(NamedTuple):
 class ImageStore:
     """The store in one folder."""
 
-    def __init__(self, folder: Path, first_user: int = 0, *, names: Path | None = None) -> None:
+    def __init__(
+        self, folder: Path, first_user: int = 0, *, names: Path | None = None, id_offset: int = 0
+    ) -> None:
         """``first_user`` is for images that are added, see ``StoredImage`` and ``change``.
 
         With ``names``, the store has only the images of the node that keeps its records there.
+        For ``id_offset`` see ``unpack``.
         """
         self.folder = folder
         self.first_user = first_user
+        self._id_offset = id_offset
         self.layers = self.layers_of(first_user)
         self._names = names or folder / "names"
         self._is_of_node = names is not None
@@ -214,6 +219,8 @@ class ImageStore:
         for each in (self.folder, self.layers, self.folder / "new"):
             # No other user may use the files, whatever their own modes are.
             each.mkdir(mode=0o700, parents=True, exist_ok=True)
+        if self._id_offset:
+            os.chown(self.layers, self._id_offset, self._id_offset)
         with open(self.folder / "lock", "a") as lock:
             fcntl.flock(lock, fcntl.LOCK_EX)
             for each in (self.folder / "new").iterdir():  # of processes that were killed
@@ -301,7 +308,13 @@ class ImageStore:
         try:
             below = [self.layer(each) for each in lower]
             depends = unpack(
-                source, part, name, digest, lower=below, keeps_owners=self.first_user > 0
+                source,
+                part,
+                name,
+                digest,
+                lower=below,
+                keeps_owners=self.first_user > 0,
+                id_offset=self._id_offset,
             )
             # Another image, or a running container, may have the layer in another form.
             while os.path.lexists(self.layer(name)):
@@ -368,6 +381,8 @@ def _discard(path: Path) -> None:
 
 def change(folder: Path, work: Callable[[ImageStore], T], names: Path | None = None) -> T:
     """Do ``work`` on a store that can have the users of images, where the host grants them."""
+    if root := container_root():
+        return work(ImageStore(folder, root + 1, names=names, id_offset=root))
     if not has_other_users():
         return work(ImageStore(folder, names=names))
     return call_inside(lambda first_user: work(ImageStore(folder, first_user, names=names)))

@@ -20,6 +20,7 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
 from podwire.emulator.base.files.removal import remove
+from podwire.emulator.host.linux.root_ids import ID_COUNT
 from podwire.emulator.host.oci.core.documents import ImageError, check_digest
 from podwire.emulator.host.oci.core.layers import LayerTree, What
 
@@ -126,7 +127,8 @@ UNLISTED: Final = _Attributes(0o755, 0, 0, 0)
 class _LowerLayers:
     """The directories of the layers below, merged as by overlayfs; no link is followed."""
 
-    def __init__(self, layers: Sequence[Path]) -> None:
+    def __init__(self, layers: Sequence[Path], id_offset: int) -> None:
+        self._id_offset = id_offset
         self.was_read = False
         self._merged = {"": [os.fspath(each) for each in reversed(layers)]}
 
@@ -142,7 +144,8 @@ class _LowerLayers:
         if not folders:
             return UNLISTED
         found = os.lstat(folders[0])
-        return _Attributes(found.st_mode, found.st_uid, found.st_gid, found.st_mtime)
+        uid, gid = (each - self._id_offset for each in (found.st_uid, found.st_gid))
+        return _Attributes(found.st_mode, uid, gid, found.st_mtime)
 
     def _folders(self, path: str) -> list[str]:
         if path not in self._merged:
@@ -170,22 +173,24 @@ def unpack(
     *,
     lower: Sequence[Path] = (),
     keeps_owners: bool = False,
+    id_offset: int = 0,
 ) -> bool:
     """Unpack an archive, compressed or not, into an empty directory.
 
     ``diff_id`` is the digest of the archive itself, ``digest`` that of ``source``, "" if it is not
     known.  Raises ImageError if they differ, or if an entry would leave the directory.  With
-    ``keeps_owners`` the caller must be root of a user namespace.
+    ``keeps_owners`` the caller must be root of a user namespace, or root of the host with an
+    ``id_offset``, which is added to all user and group IDs.
 
     ``lower`` are the layers below, the lowest first.  Returns whether the result depends on them.
     """
     packed = Hashed(source)
     plain = Hashed(decompressed(cast("IO[bytes]", packed)))
-    below = _LowerLayers(lower)
+    below = _LowerLayers(lower, id_offset)
     try:
         stream = cast("IO[bytes]", plain)
         with tarfile.open(fileobj=stream, mode="r|", bufsize=TAR_BUFFER) as archive:
-            _Extraction(archive, os.fspath(folder), keeps_owners=keeps_owners).run(below)
+            _Extraction(archive, os.fspath(folder), id_offset, keeps_owners=keeps_owners).run(below)
         check_digest(plain.drain(), diff_id, "a layer")
     except damage_errors() as error:
         raise ImageError(f"a layer cannot be unpacked: {error}") from None
@@ -206,7 +211,10 @@ def _reporting(name: str) -> Iterator[None]:
 class _Extraction:
     """Writes the entries of one archive."""
 
-    def __init__(self, archive: tarfile.TarFile, top: str, *, keeps_owners: bool) -> None:
+    def __init__(
+        self, archive: tarfile.TarFile, top: str, id_offset: int, *, keeps_owners: bool
+    ) -> None:
+        self._id_offset = id_offset
         self._archive = archive
         self._top = top
         self._keeps_owners = keeps_owners
@@ -242,6 +250,7 @@ class _Extraction:
                 os.mkdir(where, stat.S_IRWXU)
             case What.GONE:
                 os.mknod(where, stat.S_IFCHR, 0)
+                self._own(where, 0, 0)
             case What.OPAQUE:
                 os.setxattr(where, OPAQUE_ATTRIBUTE, b"y")
             case What.HARD_LINK:
@@ -271,6 +280,10 @@ class _Extraction:
 
     def _own(self, where: str, user: int, group: int) -> None:
         """Give a file of root to its user, unless the namespace has no user of that number."""
+        if self._id_offset:
+            uid, gid = (each if 0 <= each < ID_COUNT else 0 for each in (user, group))
+            os.lchown(where, self._id_offset + uid, self._id_offset + gid)
+            return
         for uid, gid in ((user, -1), (-1, group)):
             if not self._keeps_owners or not max(uid, gid):
                 continue

@@ -123,8 +123,6 @@ def test_a_job_for_kind_runs(podwire: UserPodwire) -> None:
 
 def _check_own_image(podwire: UserPodwire, kind: Callable[..., tuple[str, str]]) -> None:
     """A job loads the image that it has built, and runs it."""
-    if podwire.user is None and os.geteuid() == 0:
-        return
     if attempt(use_user_namespace) is not None or shutil.which(BUSYBOX) is None:
         return
     layers = (busybox_layer(),)
@@ -171,6 +169,9 @@ def test_what_cannot_be_had_is_refused_with_its_reason(home: Path) -> None:
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="is about clusters of root")
-def test_root_is_told_why_its_own_images_are_refused(tmp_path: Path) -> None:
-    with pytest.raises(UsageError, match="clusters started by root cannot run real images"):
+def test_root_without_unprivileged_ids_is_told_why_its_images_are_rejected(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("podwire.emulator.host.linux.root_ids.is_mapped", lambda *_: False)
+    with pytest.raises(UsageError, match="as in a rootless container"):
         list(load_images(destination(tmp_path), ["me/app:1"]))
