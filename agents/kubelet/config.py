@@ -83,6 +83,8 @@ class KubeletConfig:
     host_namespaces: Callable[[], HostNamespaces] | None = None
     # Images that are not there are pulled from registries.
     pulls_images: bool = False
+    # Containers whose image is unavailable run a stand-in.
+    has_stand_ins: bool = False
     # The records of the images that were loaded into a kind node; None for other nodes.
     image_names: Path | None = None
     # Folders of this machine below which real containers may mount a hostPath.

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 from typing import TYPE_CHECKING, Any
 
+from podwire.agents.kubelet import stand_ins
 from podwire.agents.kubelet.core import texts
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.host.oci.core.references import Reference, familiar_repository, full_name
@@ -32,6 +33,13 @@ async def pull_image(
     ``record_event`` writes an event, ``while_wanted`` cancels a pull when its pod is deleted.
     """
     events, now = node.config.behavior.events, node.role.clock.time
+
+    def use_stand_in(cause: str) -> PulledImage:
+        """It is not cached on the node: the next start looks for the image again."""
+        image, text = stand_ins.stand_in(pod, spec, cause)
+        record_event("Warning", stand_ins.REASON, text, spec)
+        return image
+
     if node.config.system_image is not None and (own := node.config.system_image(pod, spec)):
         record_event("Normal", "Pulled", texts.already_present(spec.image), spec)
         return own
@@ -47,6 +55,9 @@ async def pull_image(
         node.images[name] = present
     if spec.pull_policy == "Never" and present is None:
         text = f'Container image "{spec.image}" is not present with pull policy of Never'
+        if node.config.has_stand_ins:
+            with contextlib.suppress(UsageError):  # an invalid name gets no stand-in
+                return use_stand_in(text)
         state.sync_failed("ErrImageNeverPull", text, now(), node.role.rng.random())
         record_event("Warning", "ErrImageNeverPull", text, spec)
         return None
@@ -70,6 +81,8 @@ async def pull_image(
         record_event("Warning", "InspectFailed", str(error), spec)
         return None
     except (ImageNotFoundError, PullError) as error:
+        if node.config.has_stand_ins:
+            return use_stand_in(str(error).partition("; this cluster does not download")[0])
         code = "NotFound" if isinstance(error, ImageNotFoundError) else "Unknown"
         cause = f"rpc error: code = {code} desc = {error}"
         record_event("Warning", "Failed", texts.pull_failed(spec.image, cause), spec)

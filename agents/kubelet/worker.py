@@ -27,6 +27,7 @@ from podwire.agents.kubelet.logs import PodLogs, last_output
 from podwire.agents.kubelet.pod_notices import PodNotices
 from podwire.agents.kubelet.prober import Prober
 from podwire.agents.kubelet.pulling import image_id, pull_image
+from podwire.agents.kubelet.stand_ins import as_run
 from podwire.agents.kubelet.status_sender import API_RETRY_S, StatusSender
 from podwire.agents.kubelet.stopping import Stopper
 from podwire.emulator.base.errors import PodwireError
@@ -302,6 +303,7 @@ class PodWorker:
         pulled = await pull_image(node, self.pod, spec, state, self._event, self._while_wanted)
         if pulled is None:
             return False
+        spec = as_run(spec, pulled)
         await node.role.gate.until_open()
         try:
             node.containers.check(self.pod, spec, pulled.image)

@@ -105,6 +105,8 @@ class NodeConfig:
     image_store: Path | None = None
     # What is not there comes from registries.
     pulls_images: bool = False
+    # Containers whose image is unavailable run a stand-in.
+    has_stand_ins: bool = False
     # The records of the images that were loaded into a kind node; None for other nodes.
     image_names: Path | None = None
     # Directories of the host below which real containers may mount a hostPath.

@@ -74,5 +74,6 @@ def kubelet_config(
         host_namespaces=host_namespaces,
         host_paths=config.host_paths,
         image_names=config.image_names,
+        has_stand_ins=config.has_stand_ins,
         pulls_images=config.pulls_images,
     )

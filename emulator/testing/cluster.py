@@ -34,7 +34,9 @@ class Cluster(ClusterHostPrograms, ClusterChaos):
     network's daemons as DaemonSets.
 
     ``clients`` is the number of machines outside the cluster, and ``zones`` the number of zones, or
-    a mapping such as ``{"count": 2, "delay": "10ms"}``.
+    a mapping such as ``{"count": 2, "delay": "10ms"}``.  ``timings`` and ``images`` are mappings
+    with the fields of the cluster file, such as ``{"notReadyAfter": "2s", "evictAfter": "1s"}`` and
+    ``{"unknown": "stand-in"}``.
 
     ``name`` is the name for ``podwire --name``; the default is a random one, available as the
     attribute ``name``.  The cluster file's ``name`` is not used, so that tests can share a file.

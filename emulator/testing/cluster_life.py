@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import os
 import secrets
 from typing import TYPE_CHECKING, Any, Literal, Self
@@ -10,6 +11,8 @@ from typing import TYPE_CHECKING, Any, Literal, Self
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.textfile import read_text_file
 from podwire.emulator.cluster.spec.fields import TOP, Fields
+from podwire.emulator.cluster.spec.image_settings import read_image_settings
+from podwire.emulator.cluster.spec.timings import read_timings
 from podwire.emulator.cluster.spec.zones import read_zones
 from podwire.emulator.testing.backends.processes import Processes
 from podwire.emulator.testing.blocks import reject_plain_with
@@ -18,7 +21,7 @@ from podwire.emulator.testing.journal import Journal
 from podwire.emulator.testing.search.plan import ChaosPlan
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Callable, Mapping
     from pathlib import Path
 
     from podwire.emulator.testing.backends.machines import Machines
@@ -30,6 +33,16 @@ def _zones_option(zones: int | Mapping[str, Any]) -> str:
     found = read_zones(Fields({}, TOP), zones)
     delay = "" if isinstance(zones, int) else f":{found.delay_s:.9f}s"
     return f"--zones={len(found.names)}{delay}"
+
+
+def _mapping_option(
+    name: str, value: Mapping[str, Any] | None, read: Callable[[Fields], object]
+) -> list[str]:
+    """Return the option of ``podwire up`` that overrides a mapping; raises UsageError."""
+    if value is None:
+        return []
+    read(Fields({}, TOP).overridden(name, value))
+    return [f"--{name}={json.dumps(dict(value), default=str)}"]
 
 
 def _disables_dns(file: str | os.PathLike[str]) -> bool:
@@ -59,6 +72,8 @@ class ClusterLife:
         clients: int | None = None,
         zones: int | Mapping[str, Any] | None = None,
         system_pods: bool = False,
+        timings: Mapping[str, Any] | None = None,
+        images: Mapping[str, Any] | None = None,
         time: Literal["real", "virtual"] = "real",
     ) -> None:
         self.name = name or f"test-{secrets.token_hex(4)}"
@@ -79,6 +94,8 @@ class ClusterLife:
                 dns=None if dns else False,
                 rbac=rbac,
                 system_pods=system_pods,
+                timings=timings,
+                images=images,
                 control_traffic="host" if file is None else None,
             )
             self._machines = Simulated(spec)
@@ -89,6 +106,8 @@ class ClusterLife:
             words += [] if dns else ["--no-dns"]
             words += ["--rbac"] if rbac else []
             words += ["--system-pods"] if system_pods else []
+            words += _mapping_option("timings", timings, read_timings)
+            words += _mapping_option("images", images, read_image_settings)
             # As the host's traffic, requests to the API server take half of a node's start.
             words += ["--control-traffic=host"] if file is None else [os.fspath(file)]
             self._machines = Processes(self.name, words)

@@ -84,10 +84,12 @@ class SyncCluster:
         clients: int | None = None,
         zones: int | Mapping[str, Any] | None = None,
         system_pods: bool = False,
+        timings: Mapping[str, Any] | None = None,
+        images: Mapping[str, Any] | None = None,
         cluster: Cluster | None = None,
     ) -> None:
         """Prepare a new cluster, or wrap the running ``cluster``."""
-        settings = (file, nodes, network, name, era, clients, zones)
+        settings = (file, nodes, network, name, era, clients, zones, timings, images)
         is_configured = any(each is not None for each in settings) or rbac or not dns
         if cluster is not None and (is_configured or system_pods):
             raise UsageError(
@@ -106,6 +108,8 @@ class SyncCluster:
             clients=clients,
             zones=zones,
             system_pods=system_pods,
+            timings=timings,
+            images=images,
         )
         self._loop: asyncio.AbstractEventLoop  # made when the thread starts
         self._thread = threading.Thread(target=self._run_loop, name="podwire", daemon=True)

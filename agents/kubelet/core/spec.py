@@ -212,9 +212,9 @@ class PodSpec(NamedTuple):
     def field_path(self, container: ContainerSpec) -> str:
         """The container's field path in the object, as used in its events."""
         key = "containers"
-        if container in self.init_containers:
+        if any(each.name == container.name for each in self.init_containers):
             key = "initContainers"
-        elif container in self.ephemeral_containers:
+        elif any(each.name == container.name for each in self.ephemeral_containers):
             key = "ephemeralContainers"
         return f"spec.{key}{{{container.name}}}"
 

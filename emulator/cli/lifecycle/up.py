@@ -133,6 +133,19 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         help="run kube-proxy and the network's daemons as DaemonSets, with logs and ConfigMaps",
     )
     parser.add_argument(
+        "--images",
+        type=_fields,
+        metavar="FIELD=VALUE,...",
+        help="override fields of the cluster file's images, such as source=local, or "
+        "unknown=stand-in to replace unavailable images with idle stand-ins",
+    )
+    parser.add_argument(
+        "--timings",
+        type=_fields,
+        metavar="FIELD=VALUE,...",
+        help="override fields of the cluster file's timings, such as notReadyAfter=2s",
+    )
+    parser.add_argument(
         "--control-traffic",
         choices=CONTROL_TRAFFIC,
         help="how nodes reach the API server and etcd: over the emulated network (emulated), or "
@@ -162,6 +175,18 @@ def _zones(text: str) -> int | dict[str, Any]:
         return {"count": int(count), "delay": delay} if colon else int(count)
     except ValueError:
         raise argparse.ArgumentTypeError(f"expected N or N:DELAY, got {text!r}") from None
+
+
+def _fields(text: str) -> dict[str, Any]:
+    """Parse ``FIELD=VALUE,...``, or a JSON object, whose values can also be lists."""
+    try:
+        if text.startswith("{"):
+            return dict(json.loads(text))
+        return dict(each.split("=", 1) for each in text.split(","))
+    except ValueError:
+        raise argparse.ArgumentTypeError(
+            f"expected FIELD=VALUE,... or a JSON object, got {text!r}"
+        ) from None
 
 
 def add_open_option(parser: argparse.ArgumentParser) -> None:
@@ -359,6 +384,8 @@ def request_of(args: argparse.Namespace) -> tuple[Request, ClusterSpec]:
         args.clients,
         args.zones,
         system_pods=args.system_pods,
+        timings=args.timings,
+        images=args.images,
     )
     with name_file_in_errors(args.file):
         return request, request.spec()

@@ -212,6 +212,7 @@ def node_config(
         files=node.spec.files,
         images=node.spec.images,
         image_store=image_directory() if plan.spec.image_source else None,
+        has_stand_ins=plan.spec.has_stand_ins,
         host_paths=plan.spec.host_paths,
         image_names=(
             node_names(plan.directory, node.spec.name) if plan.spec.image_source == "kind" else None

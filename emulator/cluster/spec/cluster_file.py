@@ -24,9 +24,9 @@ from podwire.emulator.cluster.spec.default_networks import (
 )
 from podwire.emulator.cluster.spec.external_dns import read_external_dns
 from podwire.emulator.cluster.spec.fields import PREFIX_PATTERN, TOP, Fields, type_name
+from podwire.emulator.cluster.spec.image_settings import read_image_settings
 from podwire.emulator.cluster.spec.node_fields import (
     read_files,
-    read_host_paths,
     read_images,
     read_labels_and_taints,
     read_published,
@@ -65,10 +65,6 @@ _NODE_NAME: Final = re.compile(r"[a-z0-9]([-a-z0-9.]*[a-z0-9])?")
 # The other processes of a cluster; their logs and sockets have these names.
 ROLES: Final = ("supervisor", "etcd", "controlplane")
 _ETCD_ENDPOINT: Final = re.compile(r"(https?://)?[^\s/,]+:[0-9]{1,5}/?")
-
-# Where pods' images may come from.
-BUILT_IN: Final = "built-in"
-IMAGE_SOURCES: Final = (BUILT_IN, "local", "registry", "kind")
 
 # What Kubernetes calls a node: its host name, or its address as CoreOS' scripts have it.
 NODE_NAMES: Final = ("hostname", "address")
@@ -148,6 +144,8 @@ class ClusterSpec:
     clients: tuple[NodeSpec, ...] = ()
     # kube-proxy and the network's daemons run as DaemonSets.
     system_pods: bool = False
+    # Containers whose image is unavailable run a stand-in.
+    has_stand_ins: bool = False
 
     @property
     def machines(self) -> tuple[NodeSpec, ...]:
@@ -180,6 +178,8 @@ def load_spec(
     clients: int | None = None,
     zones: int | Mapping[str, Any] | None = None,
     system_pods: bool = False,
+    timings: Mapping[str, Any] | None = None,
+    images: Mapping[str, Any] | None = None,
     changed_nodes: Sequence[Mapping[str, Any]] = (),
 ) -> ClusterSpec:
     """Parse the text of a cluster file (None: an empty one); the other arguments override fields.
@@ -227,13 +227,10 @@ def load_spec(
     era_in_file = top.choice("era", MODERN.name, tuple(ERAS))
     open_in_file = top.boolean("open", False)
     node_names = top.choice("nodeNames", "hostname", NODE_NAMES)
-    timings = read_timings(Fields(top.get("timings", {}), "timings"))
+    timers = read_timings(top.overridden("timings", timings))
     rbac_in_file = top.boolean("rbac", default=False)
     system_pods_in_file = top.boolean("systemPods", default=False)
-    images = Fields(top.get("images", {}), "images")
-    source = images.choice("source", BUILT_IN, IMAGE_SOURCES)
-    host_paths = read_host_paths(images)
-    images.refuse_unknown()
+    image_settings = read_image_settings(top.overridden("images", images))
     behaviors = find_era(era or era_in_file)
     proxy_mode = read_mode(Fields(top.get("kubeProxy", {}), "kubeProxy"), behaviors)
     zone_spec = read_zones(top, zones)
@@ -272,16 +269,17 @@ def load_spec(
         external_dns,
         behaviors,
         node_names,
-        timings,
+        timers,
         rbac or rbac_in_file,
         pool,
-        "" if source == BUILT_IN else source,
-        host_paths,
+        image_settings.source,
+        image_settings.host_paths,
         proxy_mode,
         addons,
         zone_spec,
         client_specs,
         system_pods or system_pods_in_file,
+        image_settings.has_stand_ins,
     )
     _check_conflicts(spec)
     return spec

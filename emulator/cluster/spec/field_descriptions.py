@@ -117,6 +117,11 @@ DESCRIPTIONS: Final = {
         "with `podwire images load`. `registry` also pulls real images from registries. "
         "`kind`, which `podwire kind` sets, adds only the images loaded with `podwire kind load`."
     ),
+    "images.unknown": (
+        "What happens to a container whose image is unavailable. With `fail`, it waits in "
+        "`ImagePullBackOff`. With `stand-in`, an idle stand-in replaces it, so that its pod "
+        "becomes Ready."
+    ),
     "images.hostPaths": (
         "The host directories below which real images may mount a `hostPath` volume."
     ),

@@ -6,6 +6,7 @@ declarations to generate the JSON Schema.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
 
@@ -183,6 +184,13 @@ class Fields:
         value = self.get(name, None)
         self.declare(name, type="object")
         return None if value is None else Fields(value, self.path(name))
+
+    def overridden(self, name: str, overrides: object) -> Fields:
+        """A nested mapping, in which the fields of ``overrides`` replace those of the file."""
+        where = self.path(name)
+        in_file = Fields(self.get(name, {}), where)
+        given = Fields(dict(overrides) if isinstance(overrides, Mapping) else overrides, where)
+        return Fields(in_file._value | given._value, where)
 
     def refuse_unknown(self) -> None:
         """Raise UsageError if the mapping has a field that was not read."""

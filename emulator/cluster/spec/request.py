@@ -44,6 +44,8 @@ class Request(NamedTuple):
     # All nodes as in a cluster file, after some were added or removed.
     changed_nodes: tuple[Mapping[str, Any], ...] = ()
     system_pods: bool = False
+    timings: Mapping[str, Any] | None = None
+    images: Mapping[str, Any] | None = None
 
     def spec(self) -> ClusterSpec:
         """The cluster that is asked for; raises UsageError."""
@@ -63,6 +65,8 @@ class Request(NamedTuple):
             clients=self.clients,
             zones=self.zones,
             system_pods=self.system_pods,
+            timings=self.timings,
+            images=self.images,
             changed_nodes=self.changed_nodes,
         )
 

@@ -49,6 +49,7 @@ IGNORED: Final = frozenset(
         "balancer_pool",
         "image_source",
         "host_paths",
+        "has_stand_ins",
         "proxy_mode",
         "clients",
         # The zone of each node is part of ``nodes``; the delay can change.

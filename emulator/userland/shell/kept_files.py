@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import contextlib
+import stat
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.userland.shell.disk_files import DiskFiles
 from podwire.emulator.userland.shell.files import DISK_FILES_LIMIT_BYTES, MemoryFiles, normalize
 from podwire.emulator.userland.shell.large_files import LARGE_FILE_BYTES, LargeFile
+from podwire.emulator.userland.shell.volume_disk import VolumeDisk
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -35,13 +37,14 @@ class KeptFiles(MemoryFiles):
         """``directory`` is a path below ``root``, the node's root; it is made if it is missing."""
         super().__init__(clock, disk=root, disk_limit=limit)
         self._root = root
-        self._kept = DiskFiles(root)
+        disk = DiskFiles(root)
         self._base = normalize(directory)
         made = ""
         for part in self._base.strip("/").split("/"):
             made += f"/{part}"
-            if not self._kept.is_dir(made):
-                self._kept.make_dir(made)
+            if not disk.is_dir(made):
+                disk.make_dir(made)
+        self._kept = VolumeDisk(self.folder)
         self._is_read = False
 
     @property
@@ -57,40 +60,40 @@ class KeptFiles(MemoryFiles):
         return self
 
     def _load(self, directory: str) -> None:
-        for name in self._kept.listdir(self._base + directory):
-            # Real programs may keep files to their own users.
-            with contextlib.suppress(PermissionError):
+        for name in self._kept.listdir(directory):
+            # Real programs may keep files to their own users, or leave dangling links.
+            with contextlib.suppress(PermissionError, FileNotFoundError):
                 self._load_one(normalize(f"{directory}/{name}"))
 
     def _load_one(self, path: str) -> None:
-        if self._kept.is_dir(self._base + path):
+        found = self._kept.stat(path)
+        if stat.S_ISDIR(found.st_mode):
             self._directories[path] = None
             self._load(path)
             return
-        size = self._kept.size(self._base + path)
         content: bytes | LargeFile
-        if size > LARGE_FILE_BYTES:
+        if found.st_size > LARGE_FILE_BYTES:
             content = LargeFile(self._root)
-            while piece := self._kept.read_part(self._base + path, len(content), _PIECE_BYTES):
+            while piece := self._kept.read_part(path, len(content), _PIECE_BYTES):
                 content.append(piece)
         else:
-            content = self._kept.read(self._base + path)
-        self._files[path] = (content, self._kept.mtime(self._base + path))
+            content = self._kept.read_part(path, 0, found.st_size)
+        self._files[path] = (content, found.st_mtime)
 
     def clear(self) -> None:
         """Nothing: the files outlive the pods that use them."""
 
     def _on_write(self, name: str, data: bytes, *, append: bool) -> None:
-        self._kept.write(self._base + name, data, append=append)
+        self._kept.write(name, data, append=append)
 
     def _on_set_mtime(self, name: str, mtime: float) -> None:
-        self._kept.set_mtime(self._base + name, mtime)
+        self._kept.set_mtime(name, mtime)
 
     def _on_remove(self, name: str) -> None:
-        self._kept.remove(self._base + name)
+        self._kept.remove(name)
 
     def _on_make_dir(self, name: str) -> None:
-        self._kept.make_dir(self._base + name)
+        self._kept.make_dir(name)
 
     def _on_remove_dir(self, name: str) -> None:
-        self._kept.remove_dir(self._base + name)
+        self._kept.remove_dir(name)

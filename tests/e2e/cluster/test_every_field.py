@@ -263,6 +263,16 @@ async def addons(cluster: Cluster) -> None:
     assert (await cluster._api.client.raw("GET", "/apis/metrics.k8s.io/v1beta1")).status == 404
 
 
+@check("all", "images.unknown")
+async def stand_ins(cluster: Cluster) -> None:
+    spec = {"containers": [{"name": "main", "image": "example.com/missing:1"}]}
+    await cluster.apply(
+        {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "idle"}, "spec": spec}
+    )
+    await cluster.wait("pod/idle")
+    await cluster.delete("pod/idle")
+
+
 @check("all")
 async def admission_webhook(cluster: Cluster) -> None:
     async def deny(request: web.Request) -> web.Response:

@@ -69,6 +69,7 @@ def cluster_file(network: str, name: str = "every-field") -> File:
         "rbac": True,
         "nodeNames": "address",
         "timings": {"notReadyAfter": "15s", "evictAfter": "77s"},
+        "images": {"unknown": "stand-in"},
         "kubeProxy": {"mode": "nftables"},
         "addons": {"ingress": False, "metrics": False, "storageClass": "standard"},
     }

@@ -7,6 +7,8 @@ from typing import Final, NamedTuple
 
 from podwire.emulator.base.errors import UsageError
 
+# The digest in the imageID of a container whose unavailable image was replaced by a stand-in.
+STAND_IN_DIGEST: Final = "sha256:" + b"podwire stand-in".hex().ljust(64, "0")
 DEFAULT_REGISTRY: Final = "docker.io"
 LEGACY_REGISTRY: Final = "index.docker.io"
 # Grammar of distribution/reference, without the port's range.

@@ -16,6 +16,7 @@ from podwire.emulator.cluster.diagnosis.core.services.objects import (
     subject,
 )
 from podwire.emulator.cluster.diagnosis.core.services.pods import why_not_ready
+from podwire.emulator.host.oci.core.references import STAND_IN_DIGEST
 from podwire.emulator.kube.apimachinery.objects import name_of
 
 if TYPE_CHECKING:
@@ -92,9 +93,40 @@ def _server_problem(ip: str, port: int, protocol: str, evidence: Evidence) -> Fi
         )
         return _about_owner("listener-address", ip, cause, "Bind the server to 0.0.0.0", evidence)
     pod = evidence.pods_by_address.get(ip)
+    if pod and (image := _missing_image(pod, port)):
+        cause = (
+            f"Pod {label(pod)} runs a stand-in for the unavailable image {image}, so nothing "
+            f"listens on {protocol.upper()} port {port}"
+        )
+        remedy = (
+            "Load the image with 'podwire images load', set 'images: {source: local}' in the "
+            "cluster file and recreate the pod, or use a built-in image"
+        )
+        return _about_owner("stand-in", ip, cause, remedy, evidence)
     problem = why_not_ready(pod, evidence) if pod else None
     # A failing probe does not close a port.
     return problem if problem and problem.kind not in ("pod-probe", "pod-gate") else None
+
+
+def _missing_image(pod: Object, port: int) -> str:
+    """Return the image of a running stand-in that might have served the port; empty if none."""
+    status, spec = pod["status"], pod["spec"]
+    stand_ins = {
+        each["name"]
+        for each in (*status.get("containerStatuses", ()), *status.get("initContainerStatuses", ()))
+        if each.get("imageID", "").endswith(STAND_IN_DIGEST) and "running" in each.get("state", {})
+    }
+    if not stand_ins:
+        return ""
+    containers = [*spec["containers"], *spec.get("initContainers", ())]
+    declaring = [
+        each
+        for each in containers
+        if any(declared.get("containerPort") == port for declared in each.get("ports") or ())
+    ]
+    return next(
+        (each["image"] for each in declaring or containers if each["name"] in stand_ins), ""
+    )
 
 
 def why_endpoint_closed(
