@@ -74,7 +74,7 @@ async def test_unavailable_images_get_stand_ins(podwire_cluster: Cluster) -> Non
         trace = await cluster.trace("client", target)
         assert not trace.delivered
         assert "stand-in for the unavailable image example.com/shop:1" in trace.cause
-    assert "stand-in" in [finding.kind for finding in await cluster.diagnose("client", "shop:80")]
+    assert "stand-in" in [finding.kind for finding in await cluster.diagnose()]
     await cluster.delete("pod/shop")
     await cluster.wait("pod/shop", "delete", timeout=10)
 

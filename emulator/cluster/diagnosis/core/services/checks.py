@@ -15,6 +15,7 @@ from podwire.emulator.cluster.diagnosis.core.services.ingresses import (
 from podwire.emulator.cluster.diagnosis.core.services.listeners import (
     is_closed,
     listeners_at,
+    missing_image,
     why_endpoint_closed,
 )
 from podwire.emulator.cluster.diagnosis.core.services.objects import (
@@ -100,7 +101,9 @@ def _of_service(service: Object, evidence: Evidence) -> Iterator[Finding | None]
                 yield invalid_endpoint(service, each.ip, evidence)
             # The sockets of a real container are not visible, and a headless Service's port is
             # often a placeholder.
-            if is_headless(service) or not listeners_at(each.ip, evidence):
+            pod = evidence.pods_by_address.get(each.ip)
+            is_stand_in = pod and each.ip in evidence.owners and missing_image(pod, each.port)
+            if is_headless(service) or not (is_stand_in or listeners_at(each.ip, evidence)):
                 continue
             if evidence.owners[each.ip].namespace["redirects"]:
                 continue

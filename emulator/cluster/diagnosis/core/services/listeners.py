@@ -93,7 +93,7 @@ def _server_problem(ip: str, port: int, protocol: str, evidence: Evidence) -> Fi
         )
         return _about_owner("listener-address", ip, cause, "Bind the server to 0.0.0.0", evidence)
     pod = evidence.pods_by_address.get(ip)
-    if pod and (image := _missing_image(pod, port)):
+    if pod and (image := missing_image(pod, port)):
         cause = (
             f"Pod {label(pod)} runs a stand-in for the unavailable image {image}, so nothing "
             f"listens on {protocol.upper()} port {port}"
@@ -108,7 +108,7 @@ def _server_problem(ip: str, port: int, protocol: str, evidence: Evidence) -> Fi
     return problem if problem and problem.kind not in ("pod-probe", "pod-gate") else None
 
 
-def _missing_image(pod: Object, port: int) -> str:
+def missing_image(pod: Object, port: int) -> str:
     """Return the image of a running stand-in that might have served the port; empty if none."""
     status, spec = pod["status"], pod["spec"]
     stand_ins = {
