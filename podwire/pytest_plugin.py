@@ -335,13 +335,14 @@ def podwire_shared(
 ) -> Generator[Cluster]:
     """Provide the running ``Cluster`` that all tests of one pytest worker share.
 
-    After each test, the fixture deletes the objects that the test created, heals all faults, and
-    restores the nodes' labels, taints and schedulability.  ``podwire_settings`` configures the
-    cluster.  Teardown raises ``PodwireError`` if objects remain after 30 seconds.
+    After each test, the fixture heals all faults, deletes the objects that the test created, and
+    restores those that it changed or deleted.  ``podwire_settings`` configures the cluster.
+    Teardown raises ``PodwireError`` if that takes more than 30 seconds.
     """
     import asyncio
 
     cluster, snapshot = _podwire_for_all
+    asyncio.run(snapshot.update(cluster.name))
     _assign(request, cluster)
     with _recorded(request, cluster, shared=True):
         yield cluster

@@ -12,7 +12,12 @@ from podwire.emulator.testing.advice import advised, state_of_pods
 from podwire.emulator.testing.blocks import check_text
 from podwire.emulator.testing.cluster_life import ClusterLife
 from podwire.emulator.testing.objects import read_manifest
-from podwire.emulator.testing.waiting import describe_state, parse_condition
+from podwire.emulator.testing.waiting import (
+    UnreachableError,
+    describe_state,
+    parse_condition,
+    why_unreachable,
+)
 from podwire.emulator.testing.watching import time_limit, until, until_served
 
 if TYPE_CHECKING:
@@ -84,7 +89,9 @@ class ClusterObjects(ClusterLife):
         ``jsonpath={.status.x}=1``.
 
         Raises ``TimeoutError`` with the object's last status after ``timeout`` seconds, and
-        ``UsageError`` for an unknown kind or condition.
+        ``UsageError`` for an unknown kind or condition.  If the object can no longer meet the
+        condition, such as a failed Job or pod, the error is raised immediately, with the reason; it
+        is then also a ``PodwireError``.
         """
         resource, namespace, key = await self._resolve(name, namespace)
         if condition == "served" and resource == SERVICES:
@@ -98,7 +105,7 @@ class ClusterObjects(ClusterLife):
             missing = "it does not exist"
             last.clear()
             last.update(found)
-            return is_met(found.get(key))
+            return is_met(found.get(key)) or bool(why_unreachable(found.get(key), condition))
 
         try:
             async with asyncio.timeout(timeout):
@@ -108,6 +115,10 @@ class ClusterObjects(ClusterLife):
             if key in last:
                 state = describe_state(last[key]) + await state_of_pods(self._api, last[key])
             raise TimeoutError(f"{name}: not {condition} within {timeout:g} s: {state}") from None
+        if not is_met(last.get(key)):
+            reason = why_unreachable(last[key], condition)
+            state = describe_state(last[key]) + await state_of_pods(self._api, last[key])
+            raise UnreachableError(f"{name}: will never be {condition}: {reason}; {state}")
         return last.get(key)
 
     async def _until_service_is_served(self, namespace: str, name: str, timeout_s: float) -> Object:

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
-from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.kube.apimachinery import jsonpath
 
 if TYPE_CHECKING:
@@ -12,6 +12,14 @@ if TYPE_CHECKING:
 
     # None is an object that does not exist.
     Condition = Callable[[Mapping[str, Any] | None], bool]
+
+# The conditions of a pod that cannot become true after its end.
+READINESS: Final = ("ready", "containersready", "initialized")
+DETAILS: Final = ("reason", "message")
+
+
+class UnreachableError(PodwireError, TimeoutError):
+    """An object can no longer meet a condition; earlier releases reported that as a timeout."""
 
 
 def parse_condition(text: str) -> Condition:
@@ -86,6 +94,52 @@ def is_ready(obj: Mapping[str, Any] | None) -> bool:
         if name in conditions:
             return _status_of(obj, name) == "true"
     return True
+
+
+def why_unreachable(obj: Mapping[str, Any] | None, condition: str) -> str:
+    """Explain why an object that does not meet a condition never will; "" if it still can."""
+    metadata = (obj or {}).get("metadata") or {}
+    # An object that is being deleted can be replaced by another of the same name.
+    if obj is None or metadata.get("deletionTimestamp") or condition in ("create", "delete"):
+        return ""
+    kind, _, rest = condition.partition("=")
+    name = rest.partition("=")[0].lower() if kind == "condition" else ""
+    path = rest.lstrip("'\"{.") if kind == "jsonpath" else ""
+    status = _status(obj)
+    match obj.get("kind"):
+        case "Job" if not path or path.startswith("status"):
+            # FailureTarget comes first, while the Job's pods terminate.
+            early = ("FailureTarget",) if kind == "ready" or name == "complete" else ()
+            if (reason := _reason_of(obj, "Failed", *early)) is not None:
+                return f"it has failed{reason}"
+            return "" if _reason_of(obj, "Complete") is None else "it has completed"
+        case "Pod" if status.get("phase") in ("Failed", "Succeeded"):
+            owners = {each.get("kind") for each in metadata.get("ownerReferences") or ()}
+            is_final = kind == "ready" or path.startswith("status.phase") or name in READINESS
+            if is_final and "StatefulSet" not in owners:  # which recreates it under its name
+                details = "".join(f": {status[key]}" for key in DETAILS if status.get(key))
+                return f"it has {status['phase'].lower()}{details}{_exit_codes(status)}"
+        case "CertificateSigningRequest" if name == "approved" or "status.certificate" in path:
+            if (reason := _reason_of(obj, "Denied", "Failed")) is not None:
+                return f"it was denied or has failed{reason}"
+    return ""
+
+
+def _reason_of(obj: Mapping[str, Any], *types: str) -> str | None:
+    """The reason and message of the first true condition of these types; None without one."""
+    for each in _status(obj).get("conditions") or ():
+        if each.get("type") in types and each.get("status") == "True":
+            return "".join(f": {each[key]}" for key in DETAILS if each.get(key))
+    return None
+
+
+def _exit_codes(status: Mapping[str, Any]) -> str:
+    return "".join(
+        f"; container {each['name']} exited with code {ended['exitCode']}"
+        for kind in ("initContainerStatuses", "containerStatuses")
+        for each in status.get(kind) or ()
+        if (ended := (each.get("state") or {}).get("terminated")) and ended.get("exitCode")
+    )
 
 
 def _is_observed(obj: Mapping[str, Any]) -> bool:

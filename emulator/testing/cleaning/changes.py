@@ -1,0 +1,127 @@
+"""Decides what a test has changed in a shared cluster, and what the original objects look like."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from podwire.emulator.kube.apimachinery.objects import Object
+    from podwire.emulator.testing.cleaning.inventory import Stored
+
+# The metadata that users control.
+METADATA: Final = ("labels", "annotations", "finalizers", "ownerReferences")
+# Annotations in which controllers count rollouts.
+COUNTERS: Final = ("deployment.kubernetes.io/revision", "deprecated.daemonset.template.generation")
+# The namespaces of the leases that kubelets and the control plane renew.
+SYSTEM_LEASES: Final = ("kube-node-lease", "kube-system")
+# Taints that reflect a node's health, which a fault of an earlier test may have left.
+NODE_STATES: Final = ("node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable")
+# Controllers replace these at any time; those of existing owners do not belong to the test.
+REPLACEABLE: Final = ("pods", "endpointslices")
+
+
+class Changes(NamedTuple):
+    """Keys of objects: new ones, modified ones, and those that are gone or terminating."""
+
+    added: list[str]
+    modified: list[str]
+    deleted: list[str]
+
+
+def compare(before: Mapping[str, Stored], now: Mapping[str, Stored]) -> Changes:
+    """Return what must be undone."""
+    names = {(each.resource.kind, *each.address[1:]) for each in before.values()}
+    found = Changes([], [], [])
+    for key, each in now.items():
+        if key in before or _is_system_lease(each):
+            continue
+        owner, namespace = controller_of(each), each.address[1]
+        is_replacement = (
+            owner is not None
+            and each.resource.plural in REPLACEABLE
+            and any((owner["kind"], where, owner["name"]) in names for where in (namespace, ""))
+        )
+        if not is_replacement:
+            found.added.append(key)
+    for key, old in before.items():
+        new = now.get(key)
+        if new is old or _is_system_lease(old) or is_terminating(old):
+            continue
+        if new is None or is_terminating(new):
+            if not _is_derived(old, names):
+                found.deleted.append(key)
+        elif not _is_maintained(old, names) and restored(old, new) != new.obj:
+            found.modified.append(key)
+    return found
+
+
+def controller_of(stored: Stored) -> Object | None:
+    """The reference to the object's controller."""
+    owners = stored.metadata.get("ownerReferences") or ()
+    return next((each for each in owners if each.get("controller")), None)
+
+
+def is_terminating(stored: Stored) -> bool:
+    """Whether the object's deletion has begun."""
+    return bool(stored.metadata.get("deletionTimestamp"))
+
+
+def _is_system_lease(stored: Stored) -> bool:
+    return stored.resource.plural == "leases" and stored.address[1] in SYSTEM_LEASES
+
+
+def _is_maintained(stored: Stored, names: set[tuple[str, str, str]]) -> bool:
+    """Whether the cluster keeps the object up to date."""
+    plural = stored.resource.plural
+    return plural == "endpointslices" or (
+        plural == "endpoints" and ("Service", *stored.address[1:]) in names
+    )
+
+
+def _is_derived(stored: Stored, names: set[tuple[str, str, str]]) -> bool:
+    """Whether the cluster recreates the object when it is needed."""
+    return controller_of(stored) is not None or _is_maintained(stored, names)
+
+
+def restored(old: Stored, new: Stored) -> Object:
+    """Return the current object with the test's changes undone."""
+    if old.resource.plural == "nodes":  # the rest belongs to the kubelet and the pod network
+        wanted = old.obj.get("spec") or {}
+        taints = [each for each in wanted.get("taints") or () if each["key"] not in NODE_STATES]
+        spec = _with(new.obj.get("spec") or {}, wanted, ("unschedulable",))
+        spec = _with(spec, {"taints": taints} if taints else {}, ("taints",))
+        metadata = _with(new.metadata, old.metadata, ("labels", "finalizers"))
+        return {**new.obj, "metadata": metadata, "spec": spec}
+    if controller_of(old) is not None:
+        return {**new.obj, "metadata": _with(new.metadata, old.metadata, ("labels", "finalizers"))}
+    metadata = _with(new.metadata, old.metadata, METADATA)
+    annotations = _with(
+        metadata.get("annotations") or {}, new.metadata.get("annotations") or {}, COUNTERS
+    )
+    if annotations:
+        metadata["annotations"] = annotations
+    return _with({**old.obj, "metadata": metadata}, new.obj, ("status",))
+
+
+def recreated(old: Stored) -> Object:
+    """Return the manifest of an object that was deleted; its owners may be gone as well."""
+    fields = ("name", "namespace", "labels", "annotations", "finalizers")
+    return _with({**old.obj, "metadata": _with({}, old.metadata, fields)}, {}, ("status",))
+
+
+def _with(target: Object, source: Object, fields: tuple[str, ...]) -> Object:
+    """Return a copy of ``target`` in which ``fields`` are as in ``source``, or absent."""
+    kept = {name: value for name, value in target.items() if name not in fields}
+    return kept | {name: source[name] for name in fields if name in source}
+
+
+def is_built_in(finalizer: str) -> bool:
+    """Whether a finalizer is one that the cluster's own controllers remove."""
+    domain, slash, _ = finalizer.partition("/")
+    if not slash and finalizer in ("kubernetes", "orphan", "foregroundDeletion"):
+        return True
+    return domain in ("kubernetes.io", "batch.kubernetes.io", "service.kubernetes.io") or (
+        finalizer == "customresourcecleanup.apiextensions.k8s.io"
+    )
