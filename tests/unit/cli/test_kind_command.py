@@ -304,6 +304,7 @@ def archive(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """An archive of myapp:latest, for an ordinary user without Docker or subordinate IDs."""
     monkeypatch.setattr("podwire.emulator.cli.kind.images.can_be_real", lambda: True)
     monkeypatch.setattr("podwire.emulator.host.oci.store.has_other_users", lambda: False)
+    monkeypatch.setattr("podwire.emulator.host.oci.store.container_root", int)
     monkeypatch.setattr("podwire.emulator.host.oci.engines.engines", list)
     return save_docker(tmp_path / "a.tar", "myapp:latest", image((pack((entry("a"),)),), {}))
 
