@@ -305,6 +305,8 @@ class ImageStore:
         """Unpack the last of some layers; returns the name of its directory, and its origin."""
         name, part = diff_ids[-1], self._new()
         part.mkdir(mode=0o755)
+        if self._id_offset:
+            os.chown(part, self._id_offset, self._id_offset)
         try:
             below = [self.layer(each) for each in lower]
             depends = unpack(
