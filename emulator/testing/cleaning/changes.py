@@ -63,6 +63,13 @@ def controller_of(stored: Stored) -> Object | None:
     return next((each for each in owners if each.get("controller")), None)
 
 
+def is_gatekeeper(stored: Stored) -> bool:
+    """Whether the object can make the API server reject or delay requests for others."""
+    if stored.resource.plural == "apiservices":  # those without a Service follow their definitions
+        return bool((stored.obj.get("spec") or {}).get("service"))
+    return stored.resource.group == "admissionregistration.k8s.io"
+
+
 def is_terminating(stored: Stored) -> bool:
     """Whether the object's deletion has begun."""
     return bool(stored.metadata.get("deletionTimestamp"))

@@ -23,8 +23,6 @@ if TYPE_CHECKING:
     from podwire.emulator.testing.cleaning.inventory import Inventory, Stored
     from podwire.emulator.testing.cluster import Cluster
 
-# Groups whose objects can reject or delay requests for others.
-GATEKEEPERS: Final = ("admissionregistration.k8s.io", "apiregistration.k8s.io")
 WORKLOADS: Final = ("deployments", "daemonsets", "statefulsets")
 # Kinds that create other objects, and kinds that contain them.
 OWNERS: Final = (*WORKLOADS, "replicasets", "cronjobs", "jobs")
@@ -131,7 +129,7 @@ class _Cleanup:
             return {key for key in keys if self._stored(key).resource.plural in plurals}
 
         added = {*found.added}
-        if gatekeepers := {key for key in added if self._now[key].resource.group in GATEKEEPERS}:
+        if gatekeepers := {key for key in added if changes.is_gatekeeper(self._now[key])}:
             await self._for_each(self._remove, gatekeepers)
             return
         # Workloads come last, so that their new pods get the original configuration.
@@ -152,7 +150,7 @@ class _Cleanup:
     def _has_new_owner(self, key: str) -> bool:
         old, new = self._before[key], self._now[key]
         owners = new.metadata.get("ownerReferences")
-        return owners != changes.restored(old, new)["metadata"].get("ownerReferences")
+        return bool(owners != changes.restored(old, new)["metadata"].get("ownerReferences"))
 
     async def _for_each(self, work: Callable[[str], Awaitable[None]], keys: set[str]) -> None:
         async def attempt(key: str) -> None:

@@ -88,6 +88,7 @@ RESTORED = (
 REMOVED = (
     ("namespace/new", ""),
     ("crd/sites.example.org", ""),
+    ("apiservice/v1.example.org", ""),
     ("lease/leader", "default"),
     ("pod/held", "kube-system"),
     ("globalnetworkset/mine", ""),
@@ -124,6 +125,7 @@ async def test_all_changes_are_undone(podwire_cluster: Cluster) -> None:
     await cluster.apply(CHANGES)
     tolerations = (await cluster.get("pod/held", namespace="kube-system"))["spec"]["tolerations"]
     assert {each["tolerationSeconds"] for each in tolerations} == {77}
+    await cluster.wait("apiservice/v1.example.org", "create")
     await snapshot.restore(cluster.name)
 
     assert await contents(cluster) == before
