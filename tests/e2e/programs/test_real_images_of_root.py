@@ -92,7 +92,7 @@ def shell(cluster: UserPodwire, script: str) -> list[str]:
 
 def test_the_container_uses_its_files_volumes_and_streams(cluster: UserPodwire) -> None:
     script = (
-        "id -u; echo real | busybox tee -a /scratch/a /kept/a /etc/hosts /etc/passwd > /dev/stdout; "
+        "id -u; echo real | busybox tee -a /scratch/a /kept/a /etc/hosts /etc/passwd >/dev/stdout; "
         "cat /secret/key /scratch/a /kept/a"
     )
     assert shell(cluster, script) == ["0", "real", "hidden", *("built-in", "real") * 2]
