@@ -177,7 +177,7 @@ def test_an_aiohttp_application_restarts_and_a_failed_restart_is_logged() -> Non
         async with cluster.serve(app, name="app", port=80):
             async with cluster.crash("pod/app"):
                 await cluster.wait("pod/app", "condition=Ready=False")
-            await until(lambda: len(events) == 2)
+            await until(lambda: len(events) >= 3)
             await cluster.wait("pod/app", timeout=60)
             assert events == ["startup"] * 3
             assert "RuntimeError: no database" in await cluster.logs("app", previous=True)
@@ -212,7 +212,6 @@ def test_a_frozen_handler_sends_nothing_and_poweroff_resets_nothing() -> None:
     simulate(check)
 
 
-@pytest.mark.parametrize("run", ["real"], indirect=True)
 def test_replicas_of_a_wsgi_application_and_their_logs(run: Run) -> None:
     closed: list[str | None] = []
 
