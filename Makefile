@@ -62,6 +62,7 @@ test: setup
 # Four times the random examples: before a release, and after changes to the lower layers.
 thorough: setup
 	@$(STEPS) test HYPOTHESIS_PROFILE=whole
+	$(PYTEST) --timeout 0 examples/testing/search/test_*.py
 
 suite: setup
 	@$(STEPS) --jobs 1 suite-parallel suite-serial
