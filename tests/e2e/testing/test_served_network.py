@@ -217,7 +217,7 @@ def read(url: str) -> str:
         return str(response.read().decode())
 
 
-def test_threads_use_the_pod(run: Callable[[Check], None]) -> None:
+def test_threads_use_the_pod_and_its_faults(run: Callable[[Check], None]) -> None:
     def blocking() -> str:
         with socket.create_connection(("a", 80)) as sock:
             assert sock.getpeername() == (socket.gethostbyname("a"), 80)
@@ -231,8 +231,13 @@ def test_threads_use_the_pod(run: Callable[[Check], None]) -> None:
         return read("http://a/")
 
     async def check(cluster: Cluster) -> None:
-        async with pod(cluster, "a"), pod(cluster, "b") as (inside, address):
+        async with pod(cluster, "a") as (_, a), pod(cluster, "b") as (inside, address):
             assert await inside(lambda: asyncio.to_thread(blocking)) == address
+            async with cluster.cut("a", "b"):
+                with pytest.raises(TimeoutError):
+                    await inside(lambda: asyncio.wait_for(asyncio.open_connection(a, 80), 0.2))
+                with pytest.raises(TimeoutError):
+                    await inside(lambda: asyncio.to_thread(socket.create_connection, (a, 80), 0.2))
 
     run(check)
 
@@ -249,15 +254,3 @@ async def test_url_serves_blocking_clients(running: Cluster) -> None:
         with pytest.raises(http.client.BadStatusLine, match=r"asyncio\.to_thread"):
             read(url)
         assert await asyncio.to_thread(read, url)
-
-
-def test_faults_apply_to_outgoing_connections(run: Callable[[Check], None]) -> None:
-    async def check(cluster: Cluster) -> None:
-        async with pod(cluster, "a") as (_, a), pod(cluster, "b") as (inside, _):
-            async with cluster.cut("a", "b"):
-                with pytest.raises(TimeoutError):
-                    await inside(lambda: asyncio.wait_for(asyncio.open_connection(a, 80), 0.2))
-                with pytest.raises(TimeoutError):
-                    await inside(lambda: asyncio.to_thread(socket.create_connection, (a, 80), 0.2))
-
-    run(check)
