@@ -81,6 +81,11 @@ class PodWorker:
         self.make_host_container: Callable[..., Container] | None = None
 
     @property
+    def fault(self) -> str:
+        """The injected fault of its containers: CRASH, HANG or ""."""
+        return self._fault
+
+    @property
     def has_real_programs(self) -> bool:
         """Whether host processes may run in the pod's own network."""
         ns = None if self.sandbox is None or self.pod.host_network else self.sandbox.ns

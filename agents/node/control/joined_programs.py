@@ -74,7 +74,11 @@ class JoinedPrograms:
         """
         pod, keeps = call.param("pod", str), call.param("keeps", str, "")
         kubelet = self._kubelet()
-        worker = kubelet.find(*pod.split("/", 1)) if kubelet and keeps else None
+        worker = kubelet.find(*pod.split("/", 1)) if kubelet and pod else None
+        if worker is not None and worker.fault and not keeps:
+            text = f"pod {pod} has an injected {worker.fault} fault; run 'podwire heal' first"
+            writer.write(frame({"error": text}))
+            return
         if keeps and (worker is None or worker.pod.uid != keeps or worker.record.terminating):
             writer.write(frame({"missing": True}))
             return
@@ -94,7 +98,7 @@ class JoinedPrograms:
             return
         answer = {"hostname": place.hostname, "files": place.files, "keeps": bool(keeps)}
         self._send(writer, answer, (self._host_namespaces.user_namespace, host_ns.network))
-        serving = reader.read() if worker is None else Keeper(worker, writer).serve(reader)
+        serving = Keeper(worker, writer).serve(reader) if worker and keeps else reader.read()
         if await _is_gone_first(host_ns, serving):
             writer.write(frame({"gone": f"pod {pod}" if pod else self._config.name}))
         elif pod and call.param("owns", bool, False) and kubelet is not None:

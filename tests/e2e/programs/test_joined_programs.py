@@ -268,6 +268,19 @@ def test_a_command_is_a_pod_as_long_as_it_runs(cluster: UserPodwire) -> None:
 
 
 @one_user
+def test_a_crash_of_the_pod_kills_a_joined_program(cluster: UserPodwire) -> None:
+    with cluster.joined("other", "sh", "-c", "echo started; exec sleep 600") as process:
+        assert process.stdout is not None
+        assert process.stdout.readline() == "started\n"
+        cluster.podwire("crash", "pod/other")
+        try:
+            assert process.wait(60) == 128 + signal.SIGKILL
+            assert "injected crash fault" in cluster.join("other", "true", check=False).err
+        finally:
+            cluster.podwire("heal")
+
+
+@one_user
 def test_the_doctor_finds_all_that_this_needs(cluster: UserPodwire) -> None:
     said = cluster.run([cluster.python, "-m", "podwire", "doctor"]).out
     assert "ok  user namespaces" in said
