@@ -47,15 +47,23 @@ test_with_a_single_mark.pytestmark = pytest.mark.skip
 USER = """
 import pytest
 
+import podwire
+
 
 @pytest.mark.podwire(nodes=1, dns=False)
 def test_real(podwire_cluster):
-    pytest.fail("on purpose")
+    with podwire.SyncCluster(cluster=podwire_cluster) as cluster, cluster.mtu("node-0", 1400):
+        pytest.fail("on purpose")
+
+
+@pytest.fixture
+async def node(podwire_cluster):
+    yield await podwire_cluster.get("node/node-0")
 
 
 @pytest.mark.podwire(nodes=1, dns=False, time="virtual")
-async def test_virtual(podwire_cluster):
-    assert podwire_cluster.name
+async def test_virtual(node):
+    assert node["kind"] == "Node"
 """
 
 
