@@ -65,6 +65,7 @@ nav:
       - Integration tests: testing.md
       - Your code in virtual time: virtual-time.md
       - Serving Python code: serving.md
+      - fault-search.md
       - kind.md
       - commands.md
       - networks.md

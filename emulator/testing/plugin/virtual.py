@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import functools
 import inspect
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 import pytest
 
@@ -22,6 +23,8 @@ if TYPE_CHECKING:
 
     from podwire.emulator.testing.cluster import Cluster
     from podwire.emulator.testing.plugin.marker import Settings
+
+DNS_START_S: Final = 1.0
 
 
 class VirtualTest:
@@ -95,6 +98,7 @@ class VirtualTest:
                 return
             simulation.run(self.cluster.__aenter__())
             try:
+                simulation.run(_until_dns(self.cluster))
                 yield simulation
             finally:
                 simulation.run(self.cluster.__aexit__(None, None, None))
@@ -132,6 +136,14 @@ class VirtualTest:
             except (Exception, pytest.fail.Exception):
                 self.sections = await reporter.describe()
                 raise
+
+
+async def _until_dns(cluster: Cluster) -> None:
+    """Let cluster DNS start in step 1, so that a search does not repeat this in each run."""
+    with contextlib.suppress(TimeoutError):  # a test that needs DNS waits longer, and reports it
+        async with asyncio.timeout(DNS_START_S):
+            if cluster.has_dns:
+                await cluster._until_dns()
 
 
 def _async_function(test: Any) -> Any:

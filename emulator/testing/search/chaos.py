@@ -12,7 +12,7 @@ from podwire.emulator.base.rng import seeded_rng
 from podwire.emulator.base.single_error import single_error
 from podwire.emulator.testing.schedule import read_timetable
 from podwire.emulator.testing.search.core.drawing import KINDS, draw_steps, read_kinds
-from podwire.emulator.testing.search.core.steps import SECOND, STOPS, entry_line, in_order
+from podwire.emulator.testing.search.core.steps import SECOND, entry_line, in_order
 from podwire.emulator.testing.search.record import Chaos
 from podwire.emulator.testing.search.recovery import Recovery
 from podwire.emulator.testing.search.targets import find_targets
@@ -65,7 +65,6 @@ async def chaos(
         chosen = next(each for each in (seed, plan.seed, default) if each is not None)
         record = Chaos(chosen if plan.lengths_s is None else plan.seed or 0)
         kinds = wanted or [*filter(targets.allows, KINDS)]
-        kinds = [kind for kind in kinds if kind != "reset" or hasattr(cluster, kind)]
         steps = _steps(plan, f"{record.seed}/{chosen}", targets, kinds)
         recovery = Recovery(cluster)
         await recovery.begin()
@@ -156,7 +155,8 @@ class _Injection:
                 active[group.create_task(self._inject(step, earlier), name="chaos.fault")] = step
 
     def _precedes(self, earlier: Step, later: Step) -> bool:
-        has_ended = earlier.for_us > 0 and earlier.ends_us <= later.at_us
+        ends = earlier.for_us > 0 or earlier.fault == "reset"
+        has_ended = ends and earlier.ends_us <= later.at_us
         shares_a_name = not earlier.names.isdisjoint(later.names)
         return (has_ended and shares_a_name) or self._targets.conflict(earlier, later)
 
@@ -174,9 +174,7 @@ class _Injection:
                 await method(*entry.places, **entry.options)
                 return
             async with method(*entry.places, **entry.options):
-                if step.fault in STOPS:
-                    self._recovery.note(step.fault, step.places[0])
-                await self._wait(entry.lasts_s)
+                await asyncio.gather(self._recovery.note(step), self._wait(entry.lasts_s))
         except (PodwireError, OSError) as error:
             if isinstance(error, UsageError) and self._cluster._chaos.replay is None:
                 # The test has deleted the target, or has given it a fault itself.

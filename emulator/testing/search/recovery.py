@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.kube.client.resource import PODS, SERVICES
 from podwire.emulator.net.faults import DNS
+from podwire.emulator.testing.search.core.steps import STOPS, Step
 from podwire.emulator.testing.search.targets import is_live, key_of, stable_name
 from podwire.emulator.testing.watching import time_limit, until, until_served
 
@@ -17,6 +21,8 @@ if TYPE_CHECKING:
 
 # Longer than the kubelet's longest back-off.
 WITHIN_S: Final = 330.0
+LIST_WITHIN_S: Final = 1.0
+PROBES: Final = ("readinessProbe", "livenessProbe")
 DNS_WORKLOAD: Final = "kube-system/deployment/coredns"
 
 
@@ -43,20 +49,31 @@ class Recovery:
 
     async def begin(self) -> None:
         """Note which pods are ready."""
-        self._pods = [*filter(is_live, (await self._cluster._api.client.list(PODS)).items)]
+        await self._list()
         self._ready = {key_of(pod) for pod in self._pods if _is_ready(pod)}
 
-    def note(self, fault: str, name: str) -> None:
-        """Note that a pod, program or machine is about to stop."""
+    async def note(self, step: Step) -> None:
+        """Note a fault that has just been injected."""
+        kills = step.fault in ("crash", "poweroff") and DNS not in step.names
+        if kills and self._killed:
+            # Pods have restarted since they were listed.  The API server may have a fault too.
+            with contextlib.suppress(PodwireError, OSError):
+                async with asyncio.timeout(LIST_WITHIN_S):
+                    await self._list()
         cluster = self._cluster
-        node = cluster._machines.node_name(name) if name in cluster.nodes else None
+        nodes = {cluster._machines.node_name(each) for each in step.names & {*cluster.nodes}}
+        names = step.names | ({DNS_WORKLOAD} if DNS in step.names else set())
         for pod in self._pods:
             own = stable_name(pod, (*cluster.nodes, *cluster.clients))
-            is_named = name in (own, f"pod/{own}") or (name, own) == (DNS, DNS_WORKLOAD)
-            if (is_named or pod["spec"]["nodeName"] == node) and key_of(pod) in self._ready:
+            is_hit = not names.isdisjoint((own, f"pod/{own}")) or pod["spec"]["nodeName"] in nodes
+            is_probed = any(key in each for each in pod["spec"]["containers"] for key in PROBES)
+            if is_hit and key_of(pod) in self._ready and (step.fault in STOPS or is_probed):
                 self._affected.add(key_of(pod))
-                if fault != "hang" and name != DNS:
+                if kills and not dict(step.options).get("one"):
                     self._killed[key_of(pod)] = _containers(pod)
+
+    async def _list(self) -> None:
+        self._pods = [*filter(is_live, (await self._cluster._api.client.list(PODS)).items)]
 
     async def wait(self) -> None:
         """Return when the affected pods are ready, and their Services forward to them."""

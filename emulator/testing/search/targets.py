@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.testing.cluster_faults import ClusterFaults
 
-SYSTEM_NAMESPACES: Final = ("kube-system", "kube-flannel", "calico-system", "local-path-storage")
+SYSTEM_PREFIX: Final = "kube-"
 
 
 def key_of(obj: Object) -> tuple[str, str]:
@@ -61,7 +61,7 @@ async def find_targets(
         return stable_name(pod, (*cluster.nodes, *cluster.clients))
 
     clients = cluster._chaos.client_pods
-    own = [pod for pod in everything if key_of(pod)[0] not in SYSTEM_NAMESPACES]
+    own = [pod for pod in everything if not key_of(pod)[0].startswith(SYSTEM_PREFIX)]
     # The test's clients must survive: they are not part of the application.
     spared = {node_of(pod) for pod in everything if key_of(pod) in clients}
     load = Counter(map(node_of, own))

@@ -104,7 +104,7 @@ def draw_steps(
     if length_s is None:
         now_s = uniform() * 0.01
     else:
-        now_s = uniform() * length_s * _pick(uniform, (1, 1, 0.3, 0.1))
+        now_s = uniform() * length_s * _pick(uniform, (1, 0.5, 0.2, 0.05))
     while True:
         if length_s is None:
             span_s, longest_s = max(0.03, now_s / 2), min(max(2, now_s), 20)

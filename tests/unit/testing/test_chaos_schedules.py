@@ -1,0 +1,100 @@
+"""Drawing, shrinking and storing the schedules of ``chaos()``."""
+
+from __future__ import annotations
+
+import itertools
+import random
+from typing import TYPE_CHECKING
+
+import pytest
+
+from podwire import UsageError
+from podwire.emulator.testing.schedule import read_timetable
+from podwire.emulator.testing.search.core.drawing import KINDS, Targets, draw_steps
+from podwire.emulator.testing.search.core.shrinking import shrink
+from podwire.emulator.testing.search.core.steps import MS, SECOND, Step
+from podwire.emulator.testing.search.minimizing import minimize
+from podwire.emulator.testing.search.replay_file import Replay, read_replay
+from podwire.emulator.testing.search.snapshots import DirectorySnapshot
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+    from pathlib import Path
+
+TARGETS = Targets(
+    pods=("a", "b", "no", "other/deployment/web"),
+    nodes=("node-0", "node-1"),
+    peers=("node-0", "node-1", "node-2"),
+    programs=("a", "b"),
+    machines=("node-0",),
+    has_dns=True,
+    hosts=frozenset({("a", "node-0")}),
+)
+
+
+def drawn(seed: int, until_s: float, length_s: float | None = None) -> tuple[Step, ...]:
+    steps = draw_steps(random.Random(seed).random, TARGETS, [*KINDS], length_s)
+    return tuple(itertools.takewhile(lambda step: step.at_us < until_s * SECOND, steps))
+
+
+@pytest.mark.parametrize("length_s", [0.05, 600])
+def test_faults_hit_short_blocks_and_go_on_through_long_ones(length_s: float) -> None:
+    for seed, known_s in itertools.product(range(20), (None, length_s)):
+        steps = drawn(seed, length_s, known_s)
+        assert steps
+        assert steps[-1].at_us / SECOND > length_s - 200
+
+
+def test_faults_overlap_but_never_stop_one_program_twice() -> None:
+    steps = drawn(1, 3000)
+    overlapping = [(a, b) for a, b in itertools.combinations(steps, 2) if b.at_us < a.ends_us]
+    assert overlapping
+    assert not any(TARGETS.conflict(a, b) for a, b in overlapping)
+    assert {step.fault for step in steps} == {"cut", "impair", "crash", "poweroff", "hang", "reset"}
+
+
+def test_a_replay_file_keeps_its_run_and_is_a_schedule(tmp_path: Path) -> None:
+    steps = tuple(step._replace(block=step.at_us > 99 * SECOND) for step in drawn(2, 300))
+    replay = Replay(steps, "test_a.py::test_b[it's\n# x]", 7, 3, 600)
+    (file := tmp_path / "replay.yaml").write_text(replay.text())
+    assert read_replay(str(file)) == replay
+    assert len(read_timetable(file)) == len(steps)
+
+
+@pytest.mark.parametrize("text", ["", "# seed: x\n[]", "a: 1", "- {melt: a}"])
+def test_a_bad_replay_file_is_rejected(tmp_path: Path, text: str) -> None:
+    (file := tmp_path / "replay.yaml").write_text(text)
+    with pytest.raises(UsageError):
+        read_replay(str(file))
+
+
+def test_shrinking_keeps_only_what_the_failure_needs() -> None:
+    def first_failing(candidates: Iterable[tuple[Step, ...]]) -> tuple[Step, ...] | None:
+        for steps in candidates:
+            links = [each for each in steps if "x" in each.names and each.for_us > 1500 * MS]
+            if links and any(each.places == ("y",) and each.at_us > 2900 * MS for each in steps):
+                return steps
+        return None
+
+    needed = (
+        Step(1234 * MS, 17 * SECOND, "impair", ("a,x", "b"), (("loss", 30),)),
+        Step(3456 * MS, 4300 * MS, "hang", ("y",)),
+    )
+    assert shrink((*drawn(3, 60), *needed), first_failing, minimize) == (
+        Step(0, 2 * SECOND, "cut", ("x", "b")),
+        Step(3 * SECOND, 10 * MS, "hang", ("y",)),
+    )
+
+
+def test_a_snapshot_restores_files_and_their_descriptors(tmp_path: Path) -> None:
+    (tmp_path / "folder").mkdir()
+    with (log := tmp_path / "folder/log").open("wb", buffering=0) as file:
+        file.write(b"start ")
+        snapshot = DirectorySnapshot(tmp_path)
+        snapshot.release()
+        for word in (b"first", b"2nd"):
+            snapshot.restore()
+            file.write(word)
+            assert [*tmp_path.rglob("*")] == [log.parent, log]
+            assert log.read_bytes() == b"start " + word
+            log.rename(tmp_path / "rotated")
