@@ -78,10 +78,11 @@ def add_section(
     summary = "" if test is None else test.summary
     if not summary and not plan.measured_s:
         return
-    if test is None:
-        text = _section(item, plan, None, None)
-    else:
-        text = _section(item, plan, test.settings.seed, test.limit_s)
+    run = (None, None) if test is None else (test.settings.seed, test.limit_s)
+    try:
+        text = _section(item, plan, *run)
+    except OSError as error:
+        text = f"{schedule_text(plan.injected)}\nThe replay file could not be written: {error}"
     title = "podwire: fault search" if summary else "podwire: faults of chaos()"
     text = f"{summary}\n\n{text}".lstrip()
     if hasattr(report.longrepr, "addsection"):  # --show-capture does not hide these
@@ -99,7 +100,10 @@ def _section(
     if path is None:
         cluster_seed = None if cluster_seed == plan.seed else cluster_seed
         path = _save(item, Replay(steps, item.nodeid, plan.seed, cluster_seed, limit_s).text())
-    command = shlex.join(["pytest", item.config.cwd_relative_nodeid(item.nodeid), OPTION, path])
+    # pytest 6 has no ``path``.
+    module = getattr(item, "path", None) or vars(item)["fspath"]
+    file = os.path.relpath(module, item.config.invocation_params.dir)
+    command = shlex.join(["pytest", f"{file}::{item.nodeid.partition('::')[2]}", OPTION, path])
     hidden = len(steps) - MAX_SHOWN_FAULTS
     shown = f"# {hidden} earlier faults are only in the file\n" if hidden > 0 else ""
     shown += f"{schedule_text(steps[-MAX_SHOWN_FAULTS:])}\n" if steps else ""
