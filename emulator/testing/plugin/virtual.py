@@ -98,7 +98,8 @@ class VirtualTest:
                 return
             simulation.run(self.cluster.__aenter__())
             try:
-                simulation.run(_until_dns(self.cluster))
+                if "explore" in self.settings.options:
+                    simulation.run(_until_dns(self.cluster))
                 yield simulation
             finally:
                 simulation.run(self.cluster.__aexit__(None, None, None))

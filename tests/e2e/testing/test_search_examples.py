@@ -1,0 +1,27 @@
+"""The search finds the planted bugs of examples/testing/search, and passes their corrections."""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING
+
+import pytest
+
+from tests.e2e.testing.test_pytest_plugin import run_pytest
+from tests.support.paths import ROOT
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+pytestmark = pytest.mark.e2e
+
+
+@pytest.mark.parametrize("name", ["leases", "payments", "storefront"])
+def test_a_planted_bug_is_found_and_shrunk(tmp_path: Path, name: str) -> None:
+    folder = ROOT / "examples/testing/search"
+    files = {each: (folder / each).read_text() for each in (f"{name}.py", f"test_{name}.py")}
+    code, out = run_pytest(tmp_path, files, "--runxfail", "--podwire-explore=4")
+    assert code == 1, out
+    assert "1 failed, 1 passed" in out
+    assert re.search(r"Shrunk to [12] fault", out), out
+    assert re.search(r"\[fixed\]: 4 runs with [1-9]\d* faults passed", out), out
