@@ -146,6 +146,7 @@ def _prepare(test: VirtualTest, others: list[DirectorySnapshot]) -> Callable[[Ru
             failure, text = failure_of(error), "".join(traceback.format_exception(error))
         plan = test.plan
         virtual_s = simulation.loop.time() - began_at
-        return Outcome(failure, is_skipped, text, (*plan.injected,), (*plan.measured_s,), virtual_s)
+        recorded = ((*plan.injected,), (*plan.measured_s,), virtual_s, (*sorted(plan.hosts),))
+        return Outcome(failure, is_skipped, text, *recorded)
 
     return attempt

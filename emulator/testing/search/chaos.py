@@ -58,6 +58,7 @@ async def chaos(
     plan.is_active = True
     try:
         targets, plan.spared_node = await find_targets(cluster, names, wanted)
+        plan.hosts |= {each for each in targets.hosts if each[0] in targets.programs}
         for kind in wanted or ():
             if not targets.allows(kind):
                 raise UsageError(f"chaos: the fault {kind!r} {_NEEDS.get(kind, _NEEDS[''])}")

@@ -95,7 +95,7 @@ class _Shrinker:
         if steps is None:
             return Result(found, self._run, self._outcome, replays=False)
         if steps:
-            steps = in_order(shrink(steps, self._first_failing, minimize))
+            steps = in_order(shrink(steps, self._first_failing, minimize, self._outcome.hosts))
         runs = counted(len(self._tried), "run")
         if not steps:
             found += " With this seed, the test fails without any fault."

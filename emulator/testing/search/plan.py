@@ -23,6 +23,8 @@ class ChaosPlan:
 
     injected: list[Step] = dataclasses.field(default_factory=list[Any])
     measured_s: list[float] = dataclasses.field(default_factory=list[float])
+    # Pairs of a target and the node that runs it.
+    hosts: set[tuple[str, str]] = dataclasses.field(default_factory=set[tuple[str, str]])
     is_active: bool = False
     # During a block, a node that keeps running, for the pods of new sessions.
     spared_node: str = ""

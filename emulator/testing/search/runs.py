@@ -45,6 +45,7 @@ class Outcome(NamedTuple):
     injected: tuple[Step, ...]
     lengths_s: tuple[float, ...]
     virtual_s: float
+    hosts: tuple[tuple[str, str], ...]
 
 
 class NeverEndsError(PodwireError):

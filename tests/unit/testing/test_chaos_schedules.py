@@ -72,15 +72,18 @@ def test_shrinking_keeps_only_what_the_failure_needs() -> None:
     def first_failing(candidates: Iterable[tuple[Step, ...]]) -> tuple[Step, ...] | None:
         for steps in candidates:
             links = [each for each in steps if "x" in each.names and each.for_us > 1500 * MS]
-            if links and any(each.places == ("y",) and each.at_us > 2900 * MS for each in steps):
+            if links and any(
+                each.names & {"y", "node-9"} and each.at_us > 2900 * MS for each in steps
+            ):
                 return steps
         return None
 
     needed = (
         Step(1234 * MS, 17 * SECOND, "impair", ("a,x", "b"), (("loss", 30),)),
-        Step(3456 * MS, 4300 * MS, "hang", ("y",)),
+        Step(3456 * MS, 4300 * MS, "hang", ("node-9",)),
     )
-    assert shrink((*drawn(3, 60), *needed), first_failing, minimize) == (
+    hosts = [("a", "node-9"), ("y", "node-9")]
+    assert shrink((*drawn(3, 60), *needed), first_failing, minimize, hosts) == (
         Step(0, 2 * SECOND, "cut", ("x", "b")),
         Step(3 * SECOND, 10 * MS, "hang", ("y",)),
     )

@@ -12,6 +12,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Sequence
 
     Schedule = tuple[Step, ...]
+    # Pairs of a pod and its node.
+    Hosts = Sequence[tuple[str, str]]
     # Returns the faults that began in the first candidate that fails like the original, or None.
     FirstFailing = Callable[[Iterable[Schedule]], Schedule | None]
     # Returns a small number up to the given one, which is accepted, that the function accepts.
@@ -27,7 +29,9 @@ SWEEP_FAULTS: Final = 4
 ROUNDS: Final = 2
 
 
-def shrink(steps: Schedule, first_failing: FirstFailing, minimize: Minimize) -> Schedule:
+def shrink(
+    steps: Schedule, first_failing: FirstFailing, minimize: Minimize, hosts: Hosts = ()
+) -> Schedule:
     """Return the simplest schedule that was found to fail like ``steps``."""
     if first_failing([()]) is not None:
         return ()
@@ -37,7 +41,7 @@ def shrink(steps: Schedule, first_failing: FirstFailing, minimize: Minimize) -> 
             steps = fewer
         index = 0
         while index < len(steps):
-            steps = _simplify(steps, index, first_failing, minimize)
+            steps = _simplify(steps, index, first_failing, minimize, hosts)
             index += 1
         if steps == before:
             break
@@ -69,7 +73,7 @@ def _with_fewer(steps: Schedule) -> Iterator[Schedule]:
 
 
 def _simplify(
-    steps: Schedule, index: int, first_failing: FirstFailing, minimize: Minimize
+    steps: Schedule, index: int, first_failing: FirstFailing, minimize: Minimize, hosts: Hosts
 ) -> Schedule:
     """Simplify one fault."""
 
@@ -88,6 +92,7 @@ def _simplify(
 
     step = steps[index]
     step = first(_simpler_kinds(step))
+    step = first(_on_pods(step, hosts))
     step = first(_simpler_sides(step))
     step = first(step._replace(at_us=at_us) for at_us in _rounder_starts(step.at_us))
     if step.for_us:
@@ -112,6 +117,12 @@ def _simpler_kinds(step: Step) -> Iterator[Step]:
         yield step._replace(fault="cut", options=())
     elif step.fault == "poweroff":
         yield step._replace(fault="crash")
+
+
+def _on_pods(step: Step, hosts: Hosts) -> Iterator[Step]:
+    """A pod's fault is simpler than its node's, and does not depend on the scheduler."""
+    if step.fault in ("crash", "hang"):
+        yield from (step._replace(places=(pod,)) for pod, node in hosts if (node,) == step.places)
 
 
 def _simpler_sides(step: Step) -> Iterator[Step]:
