@@ -69,6 +69,7 @@ if TYPE_CHECKING:
         StreamHandler,
         WsgiApp,
     )
+    from podwire.emulator.testing.serving.sync_process import SyncProcess
     from podwire.emulator.testing.sync import Response, SyncCluster
 
 __all__ = [
@@ -118,6 +119,7 @@ __all__ = [
     "StreamHandler",
     "Subject",
     "SyncCluster",
+    "SyncProcess",
     "Target",
     "Timetable",
     "Topology",
@@ -152,6 +154,7 @@ _SOURCES = {
     "emulator.testing.schedule": "Timetable",
     "emulator.testing.serving.instance": "current_pod",
     "emulator.testing.serving.programs": "AsgiApp Message Program StreamHandler WsgiApp",
+    "emulator.testing.serving.sync_process": "SyncProcess",
     "emulator.testing.search.record": "Chaos",
     "emulator.testing.sync": "Response SyncCluster",
 }
