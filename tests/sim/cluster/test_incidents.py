@@ -50,7 +50,8 @@ async def test_each_incident_has_its_symptom_evidence_and_remedy(podwire_cluster
         ("dns-race", "etcd", 100, "unknown node 'etcd'"),
         ("dns-race", "", 100, "unknown node ''"),
         ("dns-race", None, 0, "more than 0"),
-        ("dns-race", None, "30", "must be a number"),
+        ("dns-race", None, "often", "must be a number"),
+        ("dns-race", None, "130%", "more than 0"),
         ("dns-race", None, float("nan"), "more than 0"),
     ):
         with pytest.raises(UsageError, match=message):
