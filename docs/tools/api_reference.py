@@ -60,6 +60,7 @@ RESULTS: Final = (
     *get_args(events.Event),
     podwire.AsyncioNetwork,
     podwire.Chaos,
+    podwire.SyncProcess,
 )
 ERRORS: Final = (PodwireError, UsageError, ApiError, podwire.NotSimulatedError)
 # The type aliases that appear in signatures, by module.
