@@ -53,8 +53,9 @@ class Arguments(NamedTuple):
 
 
 def parse(words: Sequence[str], options: Mapping[str, Option], *, mixed: bool = True) -> Arguments:
-    """Parse the words after the command; without ``mixed``, options end at the first operand.
+    """Parse the words after the command.
 
+    Without ``mixed``, options end at the first operand unless ``--`` follows.
     Raises UsageError in kubectl's words.
     """
     letters = {option.letter: name for name, option in options.items() if option.letter}
@@ -66,10 +67,10 @@ def parse(words: Sequence[str], options: Mapping[str, Option], *, mixed: bool = 
             return found._replace(rest=left)
         if len(word) < 2 or not word.startswith("-"):
             found.words.append(word)
-            if not mixed:
+            if not mixed and "--" not in left:
                 # The command that a pod runs: its options are its own.
-                while left and left[0] != "--":
-                    found.words.append(left.pop(0))
+                found.words.extend(left)
+                break
             continue
         if word.startswith("--"):
             name, equals, value = word[2:].partition("=")

@@ -81,7 +81,7 @@ OUTPUT: Final = Option("o")
 class Verb(NamedTuple):
     """A command: its options, what runs it, and its usage line.
 
-    Without ``mixed``, options end at the first operand.
+    Without ``mixed``, options end at the first operand unless ``--`` follows.
     """
 
     run: Callable[[Session], Coroutine[Any, Any, int]]

@@ -43,6 +43,9 @@ def test_the_command_of_exec_keeps_its_options() -> None:
     assert args.words == ["web", "ls", "-l"]
     args = parse(["web", "--", "ls", "-l"], OPTIONS, mixed=False)
     assert (args.words, args.rest) == (["web"], ["ls", "-l"])
+    args = parse(["web", "-i", "-n", "shop", "--", "cat", "-t"], OPTIONS, mixed=False)
+    assert (args.words, args.rest) == (["web"], ["cat", "-t"])
+    assert args.options == {"stdin": ["true"], "namespace": ["shop"]}
 
 
 @pytest.mark.parametrize(
