@@ -14,6 +14,16 @@ if TYPE_CHECKING:
 METADATA: Final = ("labels", "annotations", "finalizers", "ownerReferences")
 # Annotations in which controllers count rollouts.
 COUNTERS: Final = ("deployment.kubernetes.io/revision", "deprecated.daemonset.template.generation")
+# Prefixes of the annotations that the cluster maintains on nodes and on objects with a controller.
+MAINTAINED: Final = (
+    "podwire.dev/",
+    "flannel.alpha.coreos.com/",
+    "projectcalico.org/IPv",
+    "cni.projectcalico.org/",
+    "volumes.kubernetes.io/",
+    "node.alpha.kubernetes.io/",
+    "deployment.kubernetes.io/",
+)
 # The namespaces of the leases that kubelets and the control plane renew.
 SYSTEM_LEASES: Final = ("kube-node-lease", "kube-system")
 # Taints that reflect a node's health, which a fault of an earlier test may have left.
@@ -99,10 +109,9 @@ def restored(old: Stored, new: Stored) -> Object:
         taints = [each for each in wanted.get("taints") or () if each["key"] not in NODE_STATES]
         spec = _with(new.obj.get("spec") or {}, wanted, ("unschedulable",))
         spec = _with(spec, {"taints": taints} if taints else {}, ("taints",))
-        metadata = _with(new.metadata, old.metadata, ("labels", "finalizers"))
-        return {**new.obj, "metadata": metadata, "spec": spec}
+        return {**new.obj, "metadata": _restored_metadata(old, new), "spec": spec}
     if controller_of(old) is not None:
-        return {**new.obj, "metadata": _with(new.metadata, old.metadata, ("labels", "finalizers"))}
+        return {**new.obj, "metadata": _restored_metadata(old, new)}
     metadata = _with(new.metadata, old.metadata, METADATA)
     annotations = _with(
         metadata.get("annotations") or {}, new.metadata.get("annotations") or {}, COUNTERS
@@ -110,6 +119,19 @@ def restored(old: Stored, new: Stored) -> Object:
     if annotations:
         metadata["annotations"] = annotations
     return _with({**old.obj, "metadata": metadata}, new.obj, ("status",))
+
+
+def _restored_metadata(old: Stored, new: Stored) -> Object:
+    """Undo the test's changes to the metadata of an object that the cluster also writes."""
+    before, now = (each.metadata.get("annotations") or {} for each in (old, new))
+    # An annotation that overwrites a maintained value is the user's.
+    of_users = tuple(
+        key for key in before | now if not key.startswith(MAINTAINED) or key.endswith("-overwrite")
+    )
+    metadata = _with(new.metadata, old.metadata, ("labels", "finalizers"))
+    if (annotations := _with(now, before, of_users)) != now:
+        metadata["annotations"] = annotations
+    return metadata
 
 
 def recreated(old: Stored) -> Object:

@@ -122,6 +122,9 @@ async def test_all_changes_are_undone(podwire_cluster: Cluster) -> None:
     for name in ("namespace/old", "configmap/replaced"):
         await cluster.delete(name)
     await cluster.delete("service/kube-dns", namespace="kube-system")
+    await cluster.exec("node-0", "kubectl", "annotate", "node", "node-0", "mine=yes")
+    annotations = (await cluster.get("node/node-0"))["metadata"]["annotations"]
+    assert annotations.pop("mine") == "yes"
     await cluster.apply(CHANGES)
     tolerations = (await cluster.get("pod/held", namespace="kube-system"))["spec"]["tolerations"]
     assert {each["tolerationSeconds"] for each in tolerations} == {77}
@@ -129,6 +132,7 @@ async def test_all_changes_are_undone(podwire_cluster: Cluster) -> None:
     await snapshot.restore(cluster.name)
 
     assert await contents(cluster) == before
+    assert (await cluster.get("node/node-0"))["metadata"]["annotations"] == annotations
     assert (await cluster.get("configmap/adopted"))["metadata"]["uid"] == kept
     await cluster.wait("deployment/coredns", namespace="kube-system")
     for name, namespace in REMOVED:
