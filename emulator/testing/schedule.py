@@ -167,8 +167,6 @@ def _entry(fields: Mapping[str, Any], where: str) -> Entry:
         raise UsageError(f"{where}.{fault}: expected {wanted}")
     if fault == "reset" and lasts_s is not None:
         raise UsageError(f"{where}: reset has no field 'for': it happens once")
-    if fault == "cut" and rest.keys() - OPTIONS["cut"] == {"loss"}:  # as in 'podwire cut --loss'
-        fault = "impair"
     for name in TIMES:
         if name in rest:
             rest[name] = _seconds(rest[name], f"{where}.{name}")
@@ -176,6 +174,10 @@ def _entry(fields: Mapping[str, Any], where: str) -> Entry:
     try:
         _check_fields(fault, rest)
         options = {name: parse_setting(name, value) for name, value in rest.items()}
+        if fault == "cut" and "loss" in options:  # as in 'podwire cut --loss'
+            if options["loss"] == 0:
+                raise UsageError("cut: loss must be more than 0%; omit it to drop all packets")
+            fault = "impair"
         _check_options(fault, places, options)
     except UsageError as error:
         raise UsageError(f"{where}: {error}") from None
@@ -185,7 +187,9 @@ def _entry(fields: Mapping[str, Any], where: str) -> Entry:
 def _seconds(value: object, where: str) -> float:
     seconds = parse_duration_s(str(value))
     if seconds is None:
-        raise UsageError(f"{where}: {value!r} is not a duration, such as 5s or 100ms")
+        # YAML may have changed the spelling of a number: 010 is 8.
+        what = "a number without a unit" if type(value) in (int, float) else repr(value)
+        raise UsageError(f"{where}: {what} is not a duration, such as 5s or 100ms")
     if seconds < 0:
         raise UsageError(f"{where}: {value!r} must not be negative")
     if seconds > MAX_DURATION_S:
@@ -200,6 +204,7 @@ def _suggest(name: object, known: Iterable[str]) -> str:
 
 def _check_fields(fault: str, options: Mapping[str, Any]) -> None:
     known = ("at", *(() if fault == "reset" else ("for",)), *OPTIONS.get(fault, ()))
+    known += ("loss",) if fault == "cut" else ()
     for name in options:
         if name not in known:
             raise UsageError(
