@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.base.eras import ERAS
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cli.editor import edit_text, has_terminal
-from podwire.emulator.cli.in_pod import POD_HELP, names_pod, run_kubectl
+from podwire.emulator.cli.in_pod import POD_HELP, add_namespace_option, names_pod, run_kubectl
 from podwire.emulator.cli.running_cluster import add_name_option, node_socket, run_async
 from podwire.emulator.host.control.node import NodeClient
 
@@ -33,6 +33,7 @@ INTERRUPT: Final[ExecInput] = {"signal": "INT"}
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_name_option(parser)
+    add_namespace_option(parser)
     parser.add_argument(
         "--style",
         choices=tuple(ERAS),
@@ -49,7 +50,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    if names_pod(args.node):
+    if args.namespace or names_pod(args.node):
         if args.style:
             raise UsageError("--style applies only to nodes and clients")
         return run_kubectl(args, args.node, "exec", *["-i"] * args.stdin, "--", *args.argv)

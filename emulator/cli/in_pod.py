@@ -3,10 +3,23 @@
 from __future__ import annotations
 
 import argparse
+import contextlib
+import sys
 
 from podwire.emulator.cli.running_cluster import fetch_status, run_async
 
+HINT_TIMEOUT_S = 2.0
 POD_HELP = "a pod, as pod/NAME, KIND/NAME (such as deployment/web) or a label selector"
+
+
+def add_namespace_option(parser: argparse.ArgumentParser) -> None:
+    """Add ``--namespace``, with which a bare name means a pod too."""
+    parser.add_argument(
+        "-n",
+        "--namespace",
+        default="",
+        help="namespace of a pod whose name does not start with NAMESPACE/ (default: default)",
+    )
 
 
 def names_pod(name: str) -> bool:
@@ -17,19 +30,37 @@ def names_pod(name: str) -> bool:
 def run_kubectl(args: argparse.Namespace, name: str, verb: str, *words: str) -> int:
     """Run a kubectl subcommand on the pod that a name means; raises UsageError without one."""
     # Commands on nodes need none of this, and are to start quickly.
+    import asyncio
+
+    from podwire.emulator.base.errors import PodwireError
     from podwire.emulator.cli import kubectl
     from podwire.emulator.cluster.client.pod_names import locate_pod
     from podwire.emulator.cluster.client.status import check_api_server
+    from podwire.emulator.host.control.node_messages import HOST_PROGRAM
     from podwire.emulator.kube.client.config import KubeConfig
+    from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
+    from podwire.emulator.kube.client.resource import PODS
     from podwire.emulator.kube.client.rest import RestClient
 
     async def locate() -> tuple[str, str]:
         status = await fetch_status(args)
         check_api_server(status)
         async with RestClient(KubeConfig.from_file(status["kubeconfig"])) as client:
-            return await locate_pod(client, name, "default")
+            return await locate_pod(client, name, args.namespace or "default")
+
+    async def runs_host_program(namespace: str, pod: str) -> bool:
+        config = KubeConfig.from_file((await fetch_status(args))["kubeconfig"])
+        async with asyncio.timeout(HINT_TIMEOUT_S), RestClient(config) as client:
+            found = await client.get(PODS, namespace, pod)
+        return HOST_PROGRAM in (found["metadata"].get("annotations") or {})
 
     namespace, pod = run_async(locate())
     at = words.index("--") if "--" in words else len(words)
     argv = [verb, "--namespace", namespace, *words[:at], pod, *words[at:]]
-    return kubectl.run(argparse.Namespace(name=args.name, builtin=True, argv=argv))
+    code = kubectl.run(argparse.Namespace(name=args.name, builtin=True, argv=argv))
+    if code and verb == "exec":
+        with contextlib.suppress(ApiError, ApiUnreachableError, PodwireError, OSError):
+            if run_async(runs_host_program(namespace, pod)):
+                hint = f"podwire join -n {namespace} {pod} -- COMMAND"
+                print(f"pod {pod} runs a host program; use '{hint}'", file=sys.stderr)
+    return code

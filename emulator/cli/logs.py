@@ -7,7 +7,7 @@ import time
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cli.in_pod import POD_HELP, names_pod, run_kubectl
+from podwire.emulator.cli.in_pod import POD_HELP, add_namespace_option, names_pod, run_kubectl
 from podwire.emulator.cli.log_lines import LogLines
 from podwire.emulator.cli.running_cluster import add_name_option
 from podwire.emulator.cluster.client.status import directory_of
@@ -31,10 +31,13 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "-f", "--follow", action="store_true", help="keep printing new lines until Ctrl-C"
     )
     add_name_option(parser)
+    add_namespace_option(parser)
 
 
 def run(args: argparse.Namespace) -> int:
-    if args.component is not None and names_pod(args.component):
+    if args.namespace and args.component is None:
+        raise UsageError("--namespace applies only to a pod: name one, such as pod/web")
+    if args.component is not None and (args.namespace or names_pod(args.component)):
         return run_kubectl(args, args.component, "logs", *["--follow"] * args.follow)
     folder = directory_of(args.name) / "logs"
     known = sorted(file.stem for file in folder.glob("*.log"))
@@ -49,7 +52,10 @@ def run(args: argparse.Namespace) -> int:
             "each one logs to its terminal or container"
         )
     if args.component is not None and args.component not in known:
-        raise UsageError(f"unknown component {args.component!r} (available: {', '.join(known)})")
+        raise UsageError(
+            f"unknown component {args.component!r} (available: {', '.join(known)}); "
+            f"for a pod, use pod/{args.component}"
+        )
     logs = LogLines(folder, component=args.component)
     while True:
         found = False

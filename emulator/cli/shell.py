@@ -15,7 +15,7 @@ from podwire.emulator.base.eras import ERAS
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cli.editor import edit_text
 from podwire.emulator.cli.exec import run_on_node
-from podwire.emulator.cli.in_pod import POD_HELP, names_pod, run_kubectl
+from podwire.emulator.cli.in_pod import POD_HELP, add_namespace_option, names_pod, run_kubectl
 from podwire.emulator.cli.running_cluster import add_name_option, node_socket, run_async
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.userland.shell.context import END_OF_INPUT, INTERRUPT
@@ -36,6 +36,7 @@ WITHDRAWAL: Final = signal.SIGUSR1
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_name_option(parser)
+    add_namespace_option(parser)
     parser.add_argument(
         "--style",
         choices=tuple(ERAS),
@@ -54,7 +55,7 @@ def run(args: argparse.Namespace) -> int:
 
     A prompt is shown only on a terminal.
     """
-    if names_pod(args.node):
+    if args.namespace or names_pod(args.node):
         if args.style:
             raise UsageError("--style applies only to nodes and clients")
         has_terminal = sys.stdin is not None and sys.stdin.isatty()
