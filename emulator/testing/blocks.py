@@ -130,6 +130,7 @@ def fault(
 
     @functools.wraps(method)
     def made(*args: P.args, **options: P.kwargs) -> AbstractAsyncContextManager[T]:
+        check_switches(one_way=options.get("one_way"), one=options.get("one"))
         words = [repr(each) for each in args[1:]]
         words += [f"{name}={value!r}" for name, value in options.items()]
         note = f"(active fault: {method.__name__}({', '.join(words)}))"
@@ -145,3 +146,10 @@ def reject_plain_with(what: str) -> Any:
         raise TypeError(what)
 
     return reject
+
+
+def check_switches(**switches: object) -> None:
+    """Raise UsageError for a string such as "false", which Python would take as true."""
+    for name, value in switches.items():
+        if isinstance(value, str) and value.lower() not in ("", "true", "yes", "on", "1"):
+            raise UsageError(f"{name}: expected True or False, got the string {value!r}")

@@ -13,7 +13,13 @@ from podwire.emulator.cluster.diagnosis.settling import settled_findings
 from podwire.emulator.cluster.faults.injector import check_impairment, ineffective_setting
 from podwire.emulator.cluster.faults.units import impairment_of, parse_setting
 from podwire.emulator.net.faults import CRASH, HANG, POWEROFF, SLOW, Impairment
-from podwire.emulator.testing.blocks import block, check_text, fault, python_remedies
+from podwire.emulator.testing.blocks import (
+    block,
+    check_switches,
+    check_text,
+    fault,
+    python_remedies,
+)
 from podwire.emulator.testing.cluster_objects import ClusterObjects
 from podwire.emulator.testing.journal import cluster_time
 from podwire.emulator.testing.observed import Trace
@@ -54,6 +60,7 @@ class ClusterFaults(ClusterObjects):
         A failure is not an error: check ``Trace.delivered``.  Raises ``UsageError`` for a name that
         matches nothing, and ``PodwireError`` if the source's node does not respond.
         """
+        check_switches(udp=udp, insecure=insecure)
         api = self._api.client
         for name in (source, target):
             check_text("trace", name, "pass one name")
@@ -67,6 +74,7 @@ class ClusterFaults(ClusterObjects):
         Each running pod of ``namespace`` probes its Services and pods.  With ``nodes=True``, the
         nodes and clients ping each other instead.  Raises ``UsageError`` if no pod is running.
         """
+        check_switches(nodes=nodes)
         api, machines = self._api.client, self._machines
         status = await machines.status()
         with python_remedies():

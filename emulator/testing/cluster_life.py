@@ -15,7 +15,7 @@ from podwire.emulator.cluster.spec.image_settings import read_image_settings
 from podwire.emulator.cluster.spec.timings import read_timings
 from podwire.emulator.cluster.spec.zones import read_zones
 from podwire.emulator.testing.backends.processes import Processes
-from podwire.emulator.testing.blocks import reject_plain_with
+from podwire.emulator.testing.blocks import check_switches, reject_plain_with
 from podwire.emulator.testing.connection import Connection
 from podwire.emulator.testing.journal import Journal
 from podwire.emulator.testing.search.plan import ChaosPlan
@@ -76,6 +76,7 @@ class ClusterLife:
         images: Mapping[str, Any] | None = None,
         time: Literal["real", "virtual"] = "real",
     ) -> None:
+        check_switches(dns=dns, rbac=rbac, system_pods=system_pods)
         self.name = name or f"test-{secrets.token_hex(4)}"
         self._machines: Machines
         if time == "virtual":

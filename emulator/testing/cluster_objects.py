@@ -9,7 +9,7 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.client.pod_names import locate_pod
 from podwire.emulator.kube.client.resource import NODES, SERVICES
 from podwire.emulator.testing.advice import advised, state_of_pods
-from podwire.emulator.testing.blocks import check_text
+from podwire.emulator.testing.blocks import check_switches, check_text
 from podwire.emulator.testing.cluster_life import ClusterLife
 from podwire.emulator.testing.objects import read_manifest
 from podwire.emulator.testing.waiting import (
@@ -182,6 +182,7 @@ class ClusterObjects(ClusterLife):
 
         Raises ``ApiError`` if the pod does not exist, and ``PodwireError`` if there is no such log.
         """
+        check_switches(previous=previous)
         client = self._api.client
         async with advised(self._api, namespace):
             namespace, pod = await locate_pod(client, pod, namespace)

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 import aiohttp
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cluster.client.pod_names import locate_pod
 from podwire.emulator.cluster.client.program_pods import (
     LABEL,
     program_pod,
@@ -20,6 +21,7 @@ from podwire.emulator.net.aio.stack_http import StackConnector
 from podwire.emulator.testing.advice import advised
 from podwire.emulator.testing.blocks import block
 from podwire.emulator.testing.cluster_objects import TIMEOUT_S, ClusterObjects
+from podwire.emulator.testing.serving.chosen_network import ChosenNetwork
 from podwire.emulator.testing.serving.dialing.hooks import intercepting
 from podwire.emulator.testing.serving.host_access import Forwarder
 from podwire.emulator.testing.serving.programs import check_program
@@ -145,20 +147,34 @@ class ClusterPrograms(ClusterObjects):
         """Return the network of ``pod`` in ``namespace``, for opening sockets inside that pod.
 
         The result has asyncio's functions, such as ``open_connection``, ``create_server`` and
-        ``create_datagram_endpoint``.  They raise ``ApiError`` if the pod does not exist.
+        ``create_datagram_endpoint``.  They raise ``ApiError`` if the pod does not exist.  A
+        workload, Service or selector is accepted as for ``exec``; each socket then chooses a pod.
         """
-        return self._machines.network(self._api.client, namespace, pod)
+        return self._network(pod, namespace, [])
+
+    def _network(self, name: str, namespace: str, chosen: list[tuple[str, str]]) -> AsyncioNetwork:
+        """Return the network of the pod that a name means, and add that pod to ``chosen``."""
+        client = self._api.client
+        if not any(each in name for each in "/=!("):
+            chosen.append((namespace, name))
+            return self._machines.network(client, namespace, name)
+
+        async def choose() -> AsyncioNetwork:
+            if (found := await locate_pod(client, name, namespace)) not in chosen:
+                chosen.append(found)
+            return self._machines.network(client, *found)
+
+        return ChosenNetwork(choose)
 
     def httpx_transport(self, pod: str, *, namespace: str = "default") -> httpx.AsyncHTTPTransport:
         """Return a transport for ``httpx.AsyncClient`` that sends requests from inside a pod.
 
-        ``pod`` must already exist in ``namespace``.  Raises ``ImportError`` if httpx is not
-        installed.
+        ``pod`` is named as for ``network``, and must already exist in ``namespace``.  Raises
+        ``ImportError`` if httpx is not installed.
         """
         from podwire.emulator.testing.serving.httpx_client import pod_transport
 
-        self._chaos.client_pods.append((namespace, pod))
-        return pod_transport(self.network(pod, namespace=namespace))
+        return pod_transport(self._network(pod, namespace, self._chaos.client_pods))
 
     async def kr8s(self) -> Any:
         """Return a ``kr8s.asyncio.Api`` that is connected to this cluster.

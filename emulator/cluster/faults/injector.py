@@ -363,6 +363,8 @@ class Injector:
         pods = await resolver.pods_of(target)
         if not pods:
             raise UnknownTargetError(f"{kind}: {name} has no pods", name)
+        if all(pod.get("status", {}).get("phase") in ("Succeeded", "Failed") for pod in pods):
+            raise UnknownTargetError(f"{kind}: {name} has finished; no container runs", name)
         if kind == POWEROFF:
             hosts = {self._by_host_name(pod["spec"].get("nodeName") or "") for pod in pods} - {""}
             raise UsageError(
@@ -444,7 +446,10 @@ class Injector:
                     meant.update(self._at_link(Target(MACHINE, name)))
                 if not meant:
                     names = available(dict.fromkeys([*known, *map(str, targets)]))
-                    raise UsageError(f"heal: unknown name {name!r} (available: {names})")
+                    hint = ""
+                    if any(each.pods and each.pods.kind == POD for each in processes):
+                        hint = "; a fault that was injected with --one has the name of its pod"
+                    raise UsageError(f"heal: unknown name {name!r} (available: {names}){hint}")
                 found |= meant
             return found
 

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 
+import httpx
 import pytest
 
 import podwire
@@ -249,3 +250,39 @@ async def test_names_in_a_schedule_are_checked(podwire_cluster):
             pass
     async with cluster.schedule([{"at": "1h", "crash": "ticker"}]):
         await start(cluster)
+
+
+@virtual
+async def test_sockets_open_in_a_pod_of_a_workload(podwire_cluster):
+    await podwire_cluster.apply(WEB)
+    await podwire_cluster.wait("deployment/web")
+    for name in ("deployment/web", "service/web", "app=web"):
+        _, writer = await podwire_cluster.network(name).open_connection("127.0.0.1", 80)
+        writer.close()
+        transport = podwire_cluster.httpx_transport(name)
+        async with httpx.AsyncClient(transport=transport) as http:
+            assert (await http.get("http://127.0.0.1/")).status_code == 200
+    with pytest.raises(podwire.UsageError, match="not found"):
+        await podwire_cluster.network("deployment/none").getaddrinfo("web")
+
+
+@virtual
+async def test_strings_are_not_read_as_true(podwire_cluster):
+    for name in ("dns", "rbac", "system_pods"):
+        with pytest.raises(podwire.UsageError, match=f"{name}: expected True or False"):
+            podwire.Cluster(**{name: "false"})
+    with pytest.raises(podwire.UsageError, match="one_way: expected True or False"):
+        podwire_cluster.cut("node-0", one_way="no")
+
+
+@virtual
+async def test_a_finished_pod_cannot_crash(podwire_cluster):
+    container = {"name": "main", "image": "busybox", "command": ["true"]}
+    spec = {"containers": [container], "restartPolicy": "Never"}
+    await podwire_cluster.apply(
+        {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "done"}, "spec": spec}
+    )
+    await podwire_cluster.wait("pod/done", "jsonpath={.status.phase}=Succeeded")
+    with pytest.raises(podwire.UsageError, match="has finished"):
+        async with podwire_cluster.crash("done"):
+            pass

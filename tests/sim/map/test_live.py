@@ -148,6 +148,12 @@ def test_flows_have_the_rates_and_drops_of_real_packets():
                     assert flow(frame, "icmp")["drops_per_s"] > 1
                     command = frame["faults"][0]["action"]["command"]
                     assert command == "podwire heal node-0 node-1"
+                for fault, state in ((cluster.hang, "hangs"), (cluster.crash, "has crashed")):
+                    async with fault("w1"):
+                        await asyncio.sleep(3)
+                        (shown,) = frame["faults"]
+                        assert shown["text"] == f"pod/w1 {state}"
+                        assert shown["action"]["command"] == "podwire heal pod/w1"
 
     podwire.run(main, time="virtual")
 
