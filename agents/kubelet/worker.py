@@ -77,6 +77,8 @@ class PodWorker:
         self._stopper = Stopper(node, self.containers, self._tasks, self._event)
         # The injected fault of its containers: CRASH, HANG or "".
         self._fault = ""
+        # With hostNetwork: the processes of ``podwire join`` that have a program in this pod.
+        self.joiners: list[int] = []
         # Set while the keeper of the pod's host program offers to start it.
         self.make_host_container: Callable[..., Container] | None = None
 
@@ -103,8 +105,8 @@ class PodWorker:
 
     def _apply_fault(self) -> None:
         host_namespaces = self._node.config.host_namespaces
-        if self.has_real_programs and self.sandbox is not None and host_namespaces is not None:
-            host_namespaces().apply_fault(self.sandbox.ns, self._fault)
+        if (self.has_real_programs or self.joiners) and self.sandbox and host_namespaces:
+            host_namespaces().apply_fault(self.sandbox.ns, self._fault, self.joiners)
         if self._fault != CRASH:
             for container in self.containers.values():
                 container.set_frozen(self._fault == HANG)
@@ -118,6 +120,13 @@ class PodWorker:
         """Return when the containers that have crashed are gone."""
         if self._fault == CRASH and self._tasks:
             await asyncio.wait(self._tasks.values())
+
+    def end_restarts(self, name: str) -> None:
+        """Do not start a container again: nothing is left that could run its program."""
+        if self.pod.restart_policy != "Always":
+            self.record.container(name).is_final = True
+            self._status.due.set()
+            self._resync()
 
     def set_program_ready(self, name: str, *, is_ready: bool) -> None:
         """Take the readiness of a container whose program runs outside the node."""

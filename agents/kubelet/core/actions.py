@@ -114,6 +114,8 @@ def _should_start(pod: PodSpec, state: ContainerRecord) -> bool:
         return False
     if state.ended is None or state.is_outdated:
         return True
+    if state.is_final:
+        return False
     match pod.restart_policy:
         case "Always":
             return True

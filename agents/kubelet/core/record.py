@@ -76,6 +76,8 @@ class ContainerRecord:
     is_outdated: bool = False
     # Its program runs outside the node, and has not been reported as ready.
     awaits_program: bool = False
+    # Its host program has exited for good, whatever the restart policy is.
+    is_final: bool = False
 
     @property
     def is_running(self) -> bool:

@@ -51,7 +51,8 @@ def pod_phase(pod: PodSpec, record: PodRecord) -> str:
         return "Running"
     if all(each.exit_code == 0 for each in stopped):
         return "Succeeded"
-    if pod.restart_policy == "Never" or record.terminating:
+    is_final = all(record.container(each.name).is_final for each in pod.containers)
+    if pod.restart_policy == "Never" or record.terminating or is_final:
         return "Failed"
     return "Running"
 

@@ -58,6 +58,7 @@ class Keeper:
             with contextlib.suppress(asyncio.IncompleteReadError, ConnectionError):
                 while (size := int.from_bytes(await reader.readexactly(4))) <= MAX_FRAME_BYTES:
                     self._handle(msgpack.unpackb(await reader.readexactly(size)))
+            self.worker.end_restarts(self.worker.pod.containers[0].name)
         finally:
             self._is_connected = False
             if self.worker.make_host_container == self._make:
@@ -106,7 +107,10 @@ class HostContainer(Container):
                 self.beside(self._report_ready(), "container.ready")
         elif "exit" in message:
             self._mounts = 0
-            self._keeper.send(ended=self._is_killed or self.stop.is_set())
+            is_ended = self._is_killed or self.stop.is_set()
+            self._keeper.send(ended=is_ended)
+            if not is_ended:
+                self._keeper.worker.end_restarts(self.spec.name)
             if not self._exit.done():
                 self._exit.set_result(message["exit"])
 

@@ -7,8 +7,10 @@ backs the emulated one, and keeps the connection open until it exits.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import os
 import socket
+import struct
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.agents.kubelet.core.resolv_conf import resolv_conf
@@ -22,9 +24,10 @@ from podwire.emulator.host.linux.trials import read_machine
 from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
+    from collections.abc import Awaitable, Callable, Generator
 
     from podwire.agents.kubelet.daemon import Kubelet
+    from podwire.agents.kubelet.worker import PodWorker
     from podwire.agents.node.config import NodeConfig
     from podwire.emulator.host.linux.host_namespaces import HostNamespace, HostNamespaces
     from podwire.emulator.host.sockets.control import Call
@@ -36,6 +39,8 @@ SANDBOX_POLLS: Final = 500
 POLL_S: Final = 0.02
 RESOLV_CONF: Final = "/etc/resolv.conf"
 HOSTS: Final = "/etc/hosts"
+# The process, user and group of a socket's peer.
+CREDENTIALS: Final = struct.Struct("iII")
 
 
 class Place(NamedTuple):
@@ -99,7 +104,9 @@ class JoinedPrograms:
         answer = {"hostname": place.hostname, "files": place.files, "keeps": bool(keeps)}
         self._send(writer, answer, (self._host_namespaces.user_namespace, host_ns.network))
         serving = Keeper(worker, writer).serve(reader) if worker and keeps else reader.read()
-        if await _is_gone_first(host_ns, serving):
+        with _joined(worker, writer):
+            is_gone = await _is_gone_first(host_ns, serving)
+        if is_gone:
             writer.write(frame({"gone": f"pod {pod}" if pod else self._config.name}))
         elif pod and call.param("owns", bool, False) and kubelet is not None:
             await kubelet.delete_pod(*pod.split("/", 1))
@@ -146,6 +153,22 @@ class JoinedPrograms:
             except OSError:
                 continue  # the node has no separate one
         return Place(self._kernel.root, name, files)
+
+
+@contextlib.contextmanager
+def _joined(worker: PodWorker | None, writer: asyncio.StreamWriter) -> Generator[None]:
+    """Let the faults of a pod with hostNetwork tell its programs from the node's others."""
+    if worker is None or not worker.pod.host_network:
+        yield
+        return
+    peer = writer.get_extra_info("socket")
+    credentials = peer.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, CREDENTIALS.size)
+    pid = CREDENTIALS.unpack(credentials)[0]
+    worker.joiners.append(pid)
+    try:
+        yield
+    finally:
+        worker.joiners.remove(pid)
 
 
 async def _is_gone_first(host_ns: HostNamespace, serving: Awaitable[object]) -> bool:

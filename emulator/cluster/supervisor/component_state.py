@@ -41,6 +41,8 @@ class ComponentState:
     node: dict[str, Any] | None = None
     # The process is not restarted until its fault is healed.
     injected: ProcessFault | None = None
+    # The real programs that were frozen before that fault, and that healing it does not resume.
+    frozen: frozenset[int] = frozenset()
     # The task that suspends a slow process.
     slowing: asyncio.Task[None] | None = None
 

@@ -424,7 +424,7 @@ class Supervisor:
         self.cancel_restart(state.component)
         self.topology.update()
         if state.pid:
-            await begin_fault(fault, state.pid, self.plan.socket(state.component))
+            state.frozen = await begin_fault(fault, state.pid, self.plan.socket(state.component))
         if self._listener is not None and (state.component, fault) == ("controlplane", "crash"):
             with contextlib.suppress(OSError):
                 self._listener.shutdown(socket.SHUT_RDWR)
@@ -448,7 +448,7 @@ class Supervisor:
             return
         self._log.info("%s is healed", state.component)
         if state.injected.keeps_state and state.pid:
-            resume(state.pid)
+            resume(state.pid, state.frozen)
             state.injected = None
             self.topology.update()
         else:

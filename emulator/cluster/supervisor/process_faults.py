@@ -18,7 +18,7 @@ from podwire.emulator.host.linux import freezer
 from podwire.emulator.net.faults import CRASH, HANG
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterable
+    from collections.abc import Awaitable, Callable, Collection, Iterable
     from pathlib import Path
 
     from podwire.emulator.cluster.spec.plan import NodePlan
@@ -27,14 +27,18 @@ if TYPE_CHECKING:
 RESPONSE_TIMEOUT_S: Final = 1.0
 
 
-async def begin_fault(kind: str, pid: int, control_socket: Path) -> None:
-    """Let a process fail.  ``control_socket`` is a node's; other components have none."""
+async def begin_fault(kind: str, pid: int, control_socket: Path) -> frozenset[int]:
+    """Let a process fail.  ``control_socket`` is a node's; other components have none.
+
+    Returns the programs that were frozen already.  Only the node knows when they may continue.
+    """
     if kind == CRASH:
         # A node's kernel resets its connections before it dies.
         await _call(control_socket, NodeClient.crash)
     # The node stops first, so that it neither sees its programs die nor sends their last packets.
     freezer.stop_process(pid)
     with freezer.networks_of(pid) as networks:
+        frozen = freezer.stopped_in(networks)
         if kind == HANG:
             freezer.freeze(networks)
         else:
@@ -42,12 +46,13 @@ async def begin_fault(kind: str, pid: int, control_socket: Path) -> None:
     if kind == CRASH:
         with contextlib.suppress(ProcessLookupError):
             os.kill(pid, signal.SIGKILL)
+    return frozen
 
 
-def resume(pid: int) -> None:
-    """Continue a process that hangs, and its real programs."""
+def resume(pid: int, frozen: Collection[int] = ()) -> None:
+    """Continue a process that hangs, and its real programs except for the ``frozen`` ones."""
     with freezer.networks_of(pid) as networks:
-        freezer.thaw(networks)
+        freezer.thaw(networks, keep=frozen)
     os.kill(pid, signal.SIGCONT)
 
 

@@ -37,9 +37,25 @@ def freeze(namespaces: Collection[int], kind: str = "net") -> list[int]:
     return [*stopped]
 
 
-def thaw(namespaces: Collection[int], kind: str = "net") -> None:
+def thaw(namespaces: Collection[int], kind: str = "net", keep: Collection[int] = ()) -> None:
     """Continue the processes, children first, so that a shell does not see a stopped job."""
-    _signal(reversed(_members(namespaces, kind)), signal.SIGCONT)
+    members = reversed(_members(namespaces, kind))
+    _signal((pid for pid in members if pid not in keep), signal.SIGCONT)
+
+
+def stopped_in(networks: Collection[int]) -> frozenset[int]:
+    """Return the processes in network namespaces that are stopped."""
+    return frozenset(filter(is_stopped, _members(networks, "net")))
+
+
+def mounts_below(parents: Collection[int], network: int) -> set[int]:
+    """Return the mount namespaces of the descendants that are in a network namespace."""
+    found = set()
+    for pid in with_descendants([*parents]):
+        with contextlib.suppress(OSError):  # it has exited
+            if os.stat(f"/proc/{pid}/ns/net").st_ino == network:
+                found.add(os.stat(f"/proc/{pid}/ns/mnt").st_ino)
+    return found
 
 
 def kill(namespaces: Collection[int], kind: str = "net") -> None:

@@ -17,7 +17,7 @@ from podwire.emulator.net.faults import CRASH, HANG
 
 if TYPE_CHECKING:
     import logging
-    from collections.abc import Sequence
+    from collections.abc import Collection, Sequence
 
     from podwire.emulator.host.linux.core.interface import Interface
     from podwire.emulator.net.stack.kernel import Kernel
@@ -151,16 +151,21 @@ class HostNamespaces:
             raise RunnerError(0, "the runner of real programs has exited")
         self._runner.notify("kill", pid=pid, signal=number)
 
-    def apply_fault(self, ns: NetNs, kind: str) -> None:
-        """Kill (CRASH), freeze (HANG) or thaw all processes in a pod, however they were started."""
+    def apply_fault(self, ns: NetNs, kind: str, parents: Collection[int] = ()) -> None:
+        """Kill (CRASH), freeze (HANG) or thaw all processes in a pod, however they were started.
+
+        With ``parents``, the network is shared, and only the programs that they started are meant.
+        """
         if (host_ns := self._host_namespaces.get(ns.name)) is not None:
-            networks = (os.fstat(host_ns.network).st_ino,)
+            network = os.fstat(host_ns.network).st_ino
+            found = freezer.mounts_below(parents, network) if parents else {network}
+            of_kind = "mnt" if parents else "net"
             if kind == CRASH:
-                freezer.kill(networks)
+                freezer.kill(found, of_kind)
             elif kind == HANG:
-                freezer.freeze(networks)
+                freezer.freeze(found, of_kind)
             else:
-                freezer.thaw(networks)
+                freezer.thaw(found, of_kind)
 
     def _exit_of(self, pid: int) -> asyncio.Future[int]:
         return self._exits.setdefault(pid, asyncio.get_running_loop().create_future())

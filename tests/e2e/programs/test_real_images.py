@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from podwire.emulator.host.linux import freezer
 from podwire.emulator.host.linux.runner import MAX_PROCESSES
 from tests.support.cluster.joined_programs import UserPodwire, skip_without_namespaces, users
 from tests.support.harness import wait_for
@@ -240,6 +241,29 @@ def test_exec_has_streams_codes_and_errors(cluster: UserPodwire) -> None:
     done = cluster.kubectl("exec", "polite", "--", "nothing", check=False)
     assert done.code == 127
     assert "nothing: No such file or directory" in done.err
+
+
+def test_a_hung_container_stays_frozen_until_its_own_fault_is_healed(cluster: UserPodwire) -> None:
+    mark = f"frozen-{cluster.name}"
+    apply(cluster, pod("icy", "shop:dev", "sh", "-c", "sleep 999; true", mark, nodeName="node-1"))
+    cluster.kubectl("wait", "--for=condition=Ready", "pod/icy", "--timeout=60s")
+
+    def stopped() -> set[bool]:
+        found = set()
+        for process in Path("/proc").glob("[0-9]*"):
+            with contextlib.suppress(OSError):
+                if mark.encode() in (process / "cmdline").read_bytes():
+                    found.add(freezer.is_stopped(int(process.name)))
+        return found
+
+    cluster.podwire("hang", "icy")
+    assert stopped() == {True}
+    cluster.podwire("hang", "node-1")
+    cluster.podwire("heal", "node-1")
+    assert stopped() == {True}
+    cluster.podwire("heal", "icy")
+    assert stopped() == {False}
+    cluster.kubectl("delete", "pod", "icy", "--grace-period=1")
 
 
 def test_exec_has_a_real_terminal(cluster: UserPodwire) -> None:

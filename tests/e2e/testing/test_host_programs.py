@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import os
+import signal
 import sys
 from asyncio.subprocess import DEVNULL, PIPE
 from pathlib import Path
@@ -12,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire import Cluster, SyncCluster, UsageError
+from podwire import Cluster, PodwireError, SyncCluster, UsageError
 from tests.support.cluster.joined_programs import skip_without_namespaces
 
 if TYPE_CHECKING:
@@ -76,6 +77,8 @@ async def test_a_client_has_the_in_cluster_configuration(
         assert json.loads(output) == ["APIVersions", "default", None, ["cache"]]
         assert await running.logs("once") == output.decode()
         await running.wait("pod/once", "condition=Ready=False")
+        with pytest.raises(PodwireError, match=r"it has failed.*3"):
+            await running.wait("pod/once")
         await running.wait("service/once", "delete")
     assert (tmp_path / ".kube/config").exists()
 
@@ -121,6 +124,11 @@ async def test_faults_stop_all_processes_and_the_program_returns(
             async with running.hang(target):
                 assert state_of(file) == "T"
             assert state_of(file) not in ("T", "")
+        async with running.hang("db"):
+            async with running.hang("node-1"):
+                pass
+            assert state_of(file) == "T"
+        assert state_of(file) not in ("T", "")
         faults = [running.crash("pod/db"), running.poweroff("node-1"), running.crash("node-1")]
         for count, fault in enumerate(faults, 1):
             await eventually(lambda: running.logs("db"))
@@ -149,6 +157,48 @@ async def test_a_block_that_ends_during_a_hang_leaves_nothing(
     async with running.hang("node-1"):
         await program.__aexit__(None, None, None)
         assert not state_of(file)
+
+
+async def podwire(cluster: Cluster, verb: str, *words: str) -> asyncio.subprocess.Process:
+    argv = [sys.executable, "-m", "podwire", verb, "--name", cluster.name, *words]
+    return await asyncio.create_subprocess_exec(*argv, stdin=PIPE, stdout=PIPE, stderr=PIPE)
+
+
+async def test_a_killed_program_fails_its_pod(running: Cluster) -> None:
+    async with running.run(["sleep", "999"], name="killed") as process:
+        command = await podwire(running, "exec", "pod/killed", "--", "hostname")
+        assert b"podwire join" in (await command.communicate())[1]
+        process.kill()
+        await running.wait("pod/killed", "jsonpath={.status.phase}=Failed")
+
+
+async def test_a_pod_with_the_host_network_has_input_and_faults(
+    running: Cluster, tmp_path: Path
+) -> None:
+    container = {"name": "main", "image": "busybox", "command": ["sleep", "999"]}
+    spec = {"containers": [container], "hostNetwork": True, "nodeName": "node-0"}
+    await running.apply(
+        {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "shared"}, "spec": spec}
+    )
+    await running.wait("pod/shared")
+    command = await podwire(running, "exec", "-i", "-n", "default", "shared", "--", "cat")
+    assert await command.communicate(b"input\n") == (b"input\n", b"")
+    inside, beside = tmp_path / "inside", tmp_path / "beside"
+    joined = [
+        await podwire(running, "join", place, "--", "sh", "-c", WRITER, str(file))
+        for place, file in (("shared", inside), ("node-0", beside))
+    ]
+    await eventually(lambda: state_of(inside) and state_of(beside))
+    async with running.hang("shared"):
+        assert state_of(inside) == "T" != state_of(beside)
+    assert state_of(inside) not in ("T", "")
+    async with running.crash("shared"):
+        assert not state_of(inside)
+        assert await joined[0].wait() == 137
+    assert state_of(beside)
+    os.kill(int(await asyncio.to_thread(Path(f"{beside}.pid").read_text)), signal.SIGKILL)
+    joined[1].terminate()
+    await asyncio.gather(*(each.communicate() for each in joined))
 
 
 WAITING_SERVER = """
