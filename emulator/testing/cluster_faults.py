@@ -6,7 +6,7 @@ import contextlib
 import warnings
 from typing import TYPE_CHECKING
 
-from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cluster.client.pod_names import locate_pod
 from podwire.emulator.cluster.diagnosis.matrix import trace_matrix
 from podwire.emulator.cluster.diagnosis.settling import settled_findings
@@ -222,6 +222,9 @@ class ClusterFaults(ClusterObjects):
         one: bool = False,
     ) -> AsyncGenerator[None]:
         check_text(kind, name, "pass one name")
+        if "," in name and not set(name) & set("=!("):  # label selectors have commas too
+            advice = "use one block for each, or a Service, a workload or a label selector"
+            raise UsageError(f"{kind} takes one name, got {name!r}: {advice}")
         injector = await self._injector()
         faults = await injector.plan_process(name, kind, delay_s, namespace=namespace, one=one)
         async with self._during(injector, faults):

@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import functools
 import logging
+import re
 from collections import deque
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Final, TypeVar
@@ -15,6 +16,7 @@ from podwire.emulator.cluster.client.status import machines_of
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.kube.client.resource import NAMESPACES
 from podwire.emulator.testing.journal import Journal, cluster_time
+from podwire.emulator.testing.report.cleanup import lasting_findings
 from podwire.emulator.testing.report.containers import not_ready
 from podwire.emulator.testing.report.drops import dropped, versions
 from podwire.emulator.testing.report.observing import Observation, observe
@@ -34,6 +36,8 @@ MAX_LINES: Final = 10
 MAX_LINE_LENGTH: Final = 400
 # Of each component, with --podwire-logs.
 MAX_LOG_LINES: Final = 200
+# Without this, a system container was only stopped by a fault, and its log is a start-up banner.
+_TROUBLE: Final = re.compile(r"(?i)error|fail|fatal|panic|warn|exit code (?!137|255|0)")
 
 
 async def begin(cluster: Cluster, *, shared: bool = False, logs: bool = False) -> None:
@@ -120,7 +124,7 @@ def _first(lines: list[str]) -> list[str]:
 def _causes(observations: list[Observation], start: float) -> Iterator[str]:
     shown: set[str] = set()
     for seen in observations:
-        findings = [each for each in seen.findings if each.cause not in shown]
+        findings = [each for each in lasting_findings(seen) if each.cause not in shown]
         shown |= {each.cause for each in findings}
         if findings and len(observations) > 1:
             yield f"At {offset(seen.at, start)}, {seen.occasion or 'after the test'}:"
@@ -145,6 +149,10 @@ def _pods(observations: list[Observation]) -> list[str]:
 def _container_logs(observations: list[Observation]) -> Iterator[str]:
     containers = {name: runs for seen in observations for name, runs in seen.logs.items() if runs}
     for name, runs in containers.items():
+        if name.startswith("kube-system/") and not _TROUBLE.search(
+            " ".join([*runs, *runs.values()])
+        ):
+            continue
         for run, text in runs.items():
             yield f"{name} ({run}):"
             yield from (f"  {line}" for line in text.splitlines()[-MAX_LINES:] or ["(no output)"])

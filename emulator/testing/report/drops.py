@@ -148,6 +148,10 @@ class _Past:
             return detail
         if flow["reason"] == "no_socket":
             return "nothing listens on the port"
+        if flow["reason"] == "netfilter_reject" and re.search(
+            "has no endpoints|no-endpoint", detail
+        ):
+            return "the Service has no ready endpoints"
         network = self._evidence.network
         patterns = networks.find(network).policy_drops if network else {}
         for direction in _DIRECTIONS:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import math
+import re
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.cluster.diagnosis.core.services.objects import label
@@ -22,6 +24,8 @@ STARTUP_S: Final = 5.0
 NOTABLE: Final = frozenset(("NodeNotReady", "TaintManagerEviction", "Preempted", "SandboxChanged"))
 
 Entry = tuple[float, str]
+# The faults that kill containers.
+_KILLING: Final = re.compile("fault: .*(crashed|no power)")
 
 
 def offset(at: float, start: float) -> str:
@@ -40,13 +44,25 @@ def timeline(
     """Return the lines in order; ``pods`` may have several versions of each pod."""
     own = [*faults]
 
-    others = sorted({*_events(events, start, revision), *_exits(pods, start)})
+    # The API truncates times to seconds.  Within a second, a container's runs give the order.
+    ranks = {
+        each: math.inf if "BackOff" in each[1] else -1 for each in _events(events, start, revision)
+    }
+    for entry, rank in _exits(pods, start):
+        ranks[entry] = min(rank, ranks.get(entry, rank))
+    others = sorted(ranks, key=lambda each: (each[0], ranks[each], each[1]))
     omitted += max(0, len(own) - MAX_FAULTS) + max(0, len(others) - MAX_EVENTS)
     kept = own[-MAX_FAULTS:]
+    latest: dict[str, float] = {}
     for at, text in others[-MAX_EVENTS:]:
-        # The API truncates times to seconds, which would put an effect before its fault.
+        # An effect must follow its fault, and the earlier entries about its object.
         causes = [t for t, _ in own if at <= t < at + 1] or [at]
-        kept.append((max(causes) if " restarted " in text else min(causes), text))
+        when = max(causes) if " restarted " in text else min(causes)
+        if " exited with code " in text:
+            when = next((t for t, fault in own if t in causes and _KILLING.match(fault)), when)
+        about = text.partition(":")[0]
+        latest[about] = max(when, latest.get(about, when))
+        kept.append((latest[about], text))
     lines = [f"{offset(at, start):>8}  {text}" for at, text in sorted(kept, key=lambda e: e[0])]
     return [f"({omitted} earlier entries omitted)", *lines] if omitted else lines
 
@@ -59,6 +75,8 @@ def _events(events: Iterable[Object], start: float, revision: int) -> Iterator[E
         if last < int(start) or int(event["metadata"]["resourceVersion"]) <= revision:
             continue
         first, about = parse_time(event.get("firstTimestamp")) or last, event["involvedObject"]
+        if f'pods "{about.get("name")}" not found' in event.get("message", ""):
+            continue  # the kubelet has not yet learned that the pod was deleted
         is_starting = about.get("namespace") == "kube-system" and last < start + STARTUP_S
         if is_starting and event.get("reason") == "Unhealthy" and not revision:
             continue
@@ -69,16 +87,22 @@ def _events(events: Iterable[Object], start: float, revision: int) -> Iterator[E
         yield first if first >= int(start) else last, text
 
 
-def _exits(pods: Iterable[Object], start: float) -> Iterator[Entry]:
+def _exits(pods: Iterable[Object], start: float) -> Iterator[tuple[Entry, int]]:
+    """Yield exits and restarts, each with its position in the life of its container."""
     for pod in pods:
         for each in () if pod["metadata"].get("deletionTimestamp") else statuses(pod):
             where = f"pod/{label(pod)}: container {each['name']}"
+            count = each.get("restartCount") or 0
             for state in ("state", "lastState"):
                 ended = exit_of(each, state, start)
                 if ended and (ended["exitCode"] or state == "lastState"):
                     text = f"{where} exited with code {ended['exitCode']}"
-                    yield parse_time(ended["finishedAt"]), text
+                    is_last = state == "state" or "waiting" in (each.get("state") or {})
+                    yield (
+                        (parse_time(ended["finishedAt"]), text),
+                        2 * count + (1 if is_last else -1),
+                    )
             running = (each.get("state") or {}).get("running") or {}
             at = parse_time(running.get("startedAt"))
-            if each.get("restartCount") and at >= int(start):
-                yield at, f"{where} restarted (restart {each['restartCount']})"
+            if count and at >= int(start):
+                yield (at, f"{where} restarted (restart {count})"), 2 * count

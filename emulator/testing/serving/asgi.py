@@ -4,19 +4,25 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import logging
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import unquote
 
 from aiohttp import WSCloseCode, WSMsgType, web
 
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.testing.serving.instance import is_dead
+from podwire.emulator.testing.serving.programs import SHUTDOWN_S
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Iterable
+    from collections.abc import AsyncGenerator, Coroutine, Iterable
 
     from podwire.emulator.testing.serving.programs import AsgiApp, Message
 
+LOG: Final = logging.getLogger("podwire")
 VERSION: Final = {"version": "3.0", "spec_version": "2.4"}
+# As in uvicorn: send() does not raise after a disconnect, which only receive() reports.
+HTTP_VERSION: Final = {"version": "3.0", "spec_version": "2.3"}
 READ_BYTES: Final = 64 * 1024
 LIFESPAN_TASK: Final = "asgi.lifespan"
 # What an application without lifespan support raises when it takes the event for a request.
@@ -24,20 +30,47 @@ UNSUPPORTED: Final = (AssertionError, KeyError, NotImplementedError)
 
 
 def asgi_application(app: AsgiApp) -> web.Application:
-    """Requests, WebSockets and the lifespan of ``app``."""
+    """Requests, WebSockets and the lifespan of ``app``.
+
+    Each call of ``app`` is a separate task, which outlives its response and its connection.  The
+    server must cancel the handler when the client disconnects.
+    """
+    calls: set[asyncio.Task[Any]] = set()
     state: dict[str, Any] = {}
 
     async def with_state(scope: Message, receive: Any, send: Any) -> None:
         scope["state"] = dict(state)
         await app(scope, receive, send)
 
+    def start(call: Coroutine[Any, Any, Any]) -> asyncio.Task[Any]:
+        task = asyncio.create_task(call, name="asgi.call")
+        calls.add(task)
+        task.add_done_callback(calls.discard)
+        return task
+
     async def handle(request: web.Request) -> web.StreamResponse:
-        upgrade = request.headers.get("Upgrade", "").lower()
-        return await (_websocket if upgrade == "websocket" else _http)(with_state, request)
+        if request.headers.get("Upgrade", "").lower() == "websocket":
+            socket: web.StreamResponse = await asyncio.shield(
+                start(_websocket(with_state, request))
+            )
+            return socket
+        exchange = _Exchange(request)
+        start(exchange.run(with_state))
+        return await exchange.response()
+
+    async def finish_calls(_: web.Application) -> AsyncGenerator[None]:
+        yield
+        if calls:
+            await asyncio.wait(calls, timeout=SHUTDOWN_S)
+        for task in calls:
+            task.cancel()
+        if calls:
+            await asyncio.wait(calls, timeout=SHUTDOWN_S)
 
     found = web.Application()
     found.router.add_route("*", "/{path:.*}", handle)
     found.cleanup_ctx.append(lambda _: _lifespan(app, state))
+    found.cleanup_ctx.append(finish_calls)
     return found
 
 
@@ -83,7 +116,7 @@ def _scope(request: web.Request, kind: str) -> Message:
     raw, _, query = request.raw_path.partition("?")
     return {
         "type": kind,
-        "asgi": VERSION,
+        "asgi": HTTP_VERSION if kind == "http" else VERSION,
         "http_version": f"{request.version.major}.{request.version.minor}",
         "method": request.method,
         "scheme": request.scheme if kind == "http" else request.scheme.replace("http", "ws"),
@@ -101,40 +134,77 @@ def _headers(pairs: Iterable[tuple[bytes, bytes]]) -> list[tuple[str, str]]:
     return [(name.decode("latin-1"), value.decode("latin-1")) for name, value in pairs]
 
 
-async def _http(app: AsgiApp, request: web.Request) -> web.StreamResponse:
-    response: web.StreamResponse | None = None
-    is_complete = asyncio.Event()
+def _log_failure() -> None:
+    if not is_dead():
+        LOG.exception("Exception in the ASGI application")
 
-    async def receive() -> Message:
-        data = await request.content.read(READ_BYTES)
-        if data or not request.content.at_eof():
-            return {"type": "http.request", "body": data, "more_body": not request.content.at_eof()}
-        if receive_state["ended"]:
-            await is_complete.wait()
-            return {"type": "http.disconnect"}
-        receive_state["ended"] = True
-        return {"type": "http.request", "body": b"", "more_body": False}
 
-    receive_state = {"ended": False}
-
-    async def send(message: Message) -> None:
-        nonlocal response
-        if message["type"] == "http.response.start":
-            response = web.StreamResponse(status=message["status"])
-            for name, value in _headers(message.get("headers") or ()):
-                response.headers.add(name, value)
-            await response.prepare(request)
-        elif message["type"] == "http.response.body" and response is not None:
-            if message.get("body"):
-                await response.write(message["body"])
-            if not message.get("more_body"):
-                await response.write_eof()
-                is_complete.set()
-
-    await app(_scope(request, "http"), receive, send)
-    if response is None:
-        raise PodwireError("the ASGI application sent no response")
+def _server_error() -> web.Response:
+    response = web.Response(status=500, text="Internal Server Error")
+    response.force_close()
     return response
+
+
+class _Exchange:
+    """One HTTP request and its response."""
+
+    def __init__(self, request: web.Request) -> None:
+        self._request = request
+        self._scope = _scope(request, "http")
+        self._response: web.StreamResponse | None = None
+        self._has_read_body = False
+        # The response is complete, the client has disconnected, or the application has returned.
+        self._ended = asyncio.Event()
+
+    async def response(self) -> web.StreamResponse:
+        """Wait until the connection is free for the next request."""
+        try:
+            await self._ended.wait()
+        finally:
+            self._ended.set()
+        return _server_error() if self._response is None else self._response
+
+    async def run(self, app: AsgiApp) -> None:
+        """Call the application; its failure closes the connection."""
+        has_failed = True
+        try:
+            await app(self._scope, self._receive, self._send)
+            has_failed = not self._ended.is_set()
+            if has_failed:
+                LOG.error("The ASGI application returned without a complete response")
+        except Exception:
+            _log_failure()
+        finally:
+            self._ended.set()
+            if has_failed and self._response is not None and self._request.transport is not None:
+                self._request.transport.close()
+
+    async def _receive(self) -> Message:
+        if not self._has_read_body and not self._ended.is_set():
+            content = self._request.content
+            with contextlib.suppress(OSError):
+                data = await content.read(READ_BYTES)
+                self._has_read_body = content.at_eof()
+                return {"type": "http.request", "body": data, "more_body": not content.at_eof()}
+        await self._ended.wait()
+        return {"type": "http.disconnect"}
+
+    async def _send(self, message: Message) -> None:
+        if self._ended.is_set():
+            return
+        try:
+            if message["type"] == "http.response.start":
+                headers = _headers(message.get("headers") or ())
+                self._response = web.StreamResponse(status=message["status"], headers=headers)
+                await self._response.prepare(self._request)
+            elif message["type"] == "http.response.body" and self._response is not None:
+                if message.get("body") and self._request.method != "HEAD":
+                    await self._response.write(message["body"])
+                if not message.get("more_body"):
+                    await self._response.write_eof()
+                    self._ended.set()
+        except OSError:  # the client has disconnected
+            self._ended.set()
 
 
 async def _websocket(app: AsgiApp, request: web.Request) -> web.StreamResponse:
@@ -175,6 +245,14 @@ async def _websocket(app: AsgiApp, request: web.Request) -> web.StreamResponse:
             else:
                 await socket.send_str(message["text"])
 
-    with contextlib.suppress(ConnectionResetError):
+    try:
         await app(scope, receive, send)
+    except ConnectionResetError:
+        pass
+    except Exception:
+        _log_failure()
+        if socket is None:
+            return _server_error()
+        if request.transport is not None:
+            request.transport.close()
     return refused if socket is None else socket

@@ -95,5 +95,7 @@ class _Stream(httpcore.AsyncNetworkStream):
     def get_extra_info(self, info: str) -> Any:
         names = {"client_addr": "sockname", "server_addr": "peername", "ssl_object": "ssl_object"}
         if info == "is_readable":
-            return self._reader.at_eof()
+            # The pool discards an idle connection that was closed or reset.
+            has_failed = self._reader.exception() is not None
+            return self._reader.at_eof() or has_failed or self._writer.is_closing()
         return self._writer.get_extra_info(names.get(info, info))

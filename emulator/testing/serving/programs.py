@@ -59,13 +59,14 @@ def _check_application(program: object) -> None:
 async def started(program: Program) -> AsyncGenerator[Callable[[], asyncio.Protocol]]:
     """Run a program's startup and shutdown hooks around a block, which gets its protocol."""
     application: Any = program
+    is_asgi = False
     if _is_factory(application):
         application = application()
         if inspect.isawaitable(application):
             application = await application
         _check_application(application)
     if not isinstance(application, web.Application):
-        if len(_parameters(application) or ()) == 3:
+        if is_asgi := len(_parameters(application) or ()) == 3:
             from podwire.emulator.testing.serving.asgi import asgi_application
 
             application = asgi_application(application)
@@ -76,7 +77,8 @@ async def started(program: Program) -> AsyncGenerator[Callable[[], asyncio.Proto
         else:
             yield functools.partial(_stream_protocol, application)
             return
-    runner = web.AppRunner(application, handler_cancellation=True, shutdown_timeout=SHUTDOWN_S)
+    # A disconnect never cancels the application's code; the ASGI adapter reports it as an event.
+    runner = web.AppRunner(application, handler_cancellation=is_asgi, shutdown_timeout=SHUTDOWN_S)
     parts = _applications(application)
     with _reopened(parts):
         await runner.setup()

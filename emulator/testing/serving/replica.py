@@ -95,6 +95,7 @@ class Replica:
         self._program = program
         self._namespace, self._pod = pod
         self._network = network
+        self._address = ""
         self._port, self._tls = listening
         self._outside = outside_pods()
         self._follower = ContainerFollower(*node, *pod, self._on_state)
@@ -106,6 +107,7 @@ class Replica:
 
     async def start(self) -> None:
         """Return when the program listens; raise the error of its startup."""
+        self._address = (await self._network.getaddrinfo(self._pod))[0]  # from its /etc/hosts
         self._following = asyncio.create_task(
             self._follow(), name="served.follow", context=self._outside.copy()
         )
@@ -156,7 +158,9 @@ class Replica:
         elif run is not None:
             run.instance.resume()
         elif not self._is_closing:
-            instance = Instance(self._namespace, self._pod, self._network, log=self._log)
+            instance = Instance(
+                self._namespace, self._pod, self._network, log=self._log, address=self._address
+            )
             run = self._outside.copy().run(_Run, instance, self._program)
             self._runs.append(run)
             self._serving = asyncio.create_task(

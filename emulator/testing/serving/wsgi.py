@@ -8,6 +8,7 @@ the response is a separate call.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import contextvars
 import io
 import sys
@@ -21,7 +22,7 @@ from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.testing.serving.instance import is_dead
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator
+    from collections.abc import Awaitable, Callable, Iterable, Iterator
 
     from podwire.emulator.testing.serving.programs import WsgiApp
 
@@ -36,9 +37,15 @@ def wsgi_application(app: WsgiApp) -> web.Application:
     threads = asyncio.Semaphore(MAX_THREADS)
 
     async def handle(request: web.Request) -> web.StreamResponse:
-        call = _Call(app, _environ(request, await request.read()))
+        try:
+            call = _Call(app, _environ(request, await request.read()))
+        except OSError:  # the client has disconnected
+            return web.Response(status=400)
         async with threads:
-            return await _respond(call, request)
+            try:
+                return await _respond(call, request)
+            except TimeoutError as error:  # aiohttp would respond with 504, and log nothing
+                raise PodwireError("the WSGI application raised TimeoutError") from error
 
     found = web.Application(client_max_size=MAX_BODY_BYTES)
     found.router.add_route("*", "/{path:.*}", handle)
@@ -85,6 +92,14 @@ class _Call:
             close()
 
 
+async def _is_sent(sending: Awaitable[object]) -> bool:
+    """Return False if the client has disconnected, which is not the application's error."""
+    with contextlib.suppress(OSError):
+        await sending
+        return True
+    return False
+
+
 async def _respond(call: _Call, request: web.Request) -> web.StreamResponse:
     # One thread and one context for all steps: frameworks keep a request's state in either.
     loop, context = asyncio.get_running_loop(), contextvars.copy_context()
@@ -93,9 +108,10 @@ async def _respond(call: _Call, request: web.Request) -> web.StreamResponse:
         data = await loop.run_in_executor(thread, context.run, call.read)
         code, _, reason = call.status.partition(" ")
         response = web.StreamResponse(status=int(code), reason=reason or None, headers=call.headers)
-        await response.prepare(request)
-        while data and request.method != "HEAD":
-            await response.write(data)
+        is_connected = await _is_sent(response.prepare(request))
+        while is_connected and data and request.method != "HEAD":
+            if not await _is_sent(response.write(data)):
+                break
             data = await loop.run_in_executor(thread, context.run, call.read)
         return response
     finally:

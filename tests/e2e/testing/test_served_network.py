@@ -5,7 +5,9 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import http.client
+import importlib
 import multiprocessing
+import multiprocessing.pool
 import socket
 import ssl
 import subprocess
@@ -18,6 +20,7 @@ import aiohttp
 import anyio
 import httpx
 import pytest
+import requests
 from aiohttp import web
 
 import podwire
@@ -26,6 +29,7 @@ from podwire.emulator.base.errors import UsageError
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator
+    from pathlib import Path
 
     Check = Callable[[Cluster], Awaitable[None]]
     Inside = Callable[[Callable[[], Awaitable[Any]]], Awaitable[Any]]
@@ -254,3 +258,150 @@ async def test_url_serves_blocking_clients(running: Cluster) -> None:
         with pytest.raises(http.client.BadStatusLine, match=r"asyncio\.to_thread"):
             read(url)
         assert await asyncio.to_thread(read, url)
+
+
+def in_virtual_time(check: Check, **options: Any) -> None:
+    async def main() -> None:
+        async with Cluster(nodes=1, time="virtual", **options) as cluster:
+            await check(cluster)
+
+    podwire.run(main, time="virtual", seed=1)
+
+
+@pytest.mark.parametrize("kind", ["aiohttp", "asgi"])
+def test_a_handler_outlives_its_client(kind: str, caplog: pytest.LogCaptureFixture) -> None:
+    events = []
+
+    async def pay(_: web.Request) -> web.Response:
+        await asyncio.sleep(1)
+        events.append("paid")
+        return web.Response()
+
+    async def asgi(scope: Any, receive: Any, send: Any) -> None:
+        assert scope["type"] == "http"
+        await receive()
+        assert await receive() == {"type": "http.disconnect"}
+        await asyncio.sleep(1)
+        await send({"type": "http.response.start", "status": 200})
+        await send({"type": "http.response.body", "body": b"paid"})
+        events.append("paid")
+
+    async def check(cluster: Cluster) -> None:
+        app = web.Application()
+        app.router.add_get("/", pay)
+        async with (
+            cluster.serve(asgi if kind == "asgi" else app, name="a", port=80),
+            cluster.session(timeout=aiohttp.ClientTimeout(0.4)) as session,
+        ):
+            with pytest.raises(TimeoutError):
+                await session.get("http://a/")
+            await asyncio.sleep(2)
+            assert events == ["paid"]
+
+    in_virtual_time(check)
+    assert not [each for each in caplog.records if each.exc_info]
+
+
+def test_background_work_and_resets_do_not_affect_the_next_request() -> None:
+    async def asgi(scope: Any, _: Any, send: Any) -> None:
+        assert scope["type"] == "http"
+        await send({"type": "http.response.start", "status": 200})
+        await send({"type": "http.response.body", "body": b"%d" % scope["client"][1]})
+        await asyncio.sleep(30)
+
+    async def check(cluster: Cluster) -> None:
+        async with (
+            cluster.serve(asgi, name="a", port=80),
+            cluster.session(pod="client"),
+            httpx.AsyncClient(transport=cluster.httpx_transport("client"), timeout=1) as client,
+        ):
+            port = (await client.get("http://a/")).text
+            assert (await client.get("http://a/")).text == port
+            await cluster.reset("client", "a")
+            await asyncio.sleep(1)
+            assert (await client.get("http://a/")).text != port
+            with pytest.raises(UsageError, match="crash takes one name"):
+                async with cluster.crash("a,client"):
+                    pass
+
+    in_virtual_time(check)
+
+
+def test_shared_blocking_clients_use_the_calling_pod(
+    run: Callable[[Check], None],
+) -> None:
+    session, client = requests.Session(), httpx.Client(trust_env=False)
+    session.trust_env = False
+
+    def addresses() -> set[object]:
+        assert socket.gethostname() == socket.getfqdn() == podwire.current_pod()
+        own = socket.gethostbyname(socket.gethostname())
+        return {own, session.get("http://a/").text, client.get("http://a/").text}
+
+    async def check(cluster: Cluster) -> None:
+        async with (
+            pod(cluster, "a") as (in_a, a),
+            pod(cluster, "b") as (in_b, b),
+        ):
+            with session, client:
+                for inside, address in [(in_a, a), (in_b, b), (in_a, a)]:
+                    assert await inside(lambda: asyncio.to_thread(addresses)) == {address}
+
+    run(check)
+
+
+def test_policies_and_captures_apply_to_outgoing_connections() -> None:
+    async def check(cluster: Cluster) -> None:
+        async with pod(cluster, "a") as (_, a), pod(cluster, "b") as (inside, b):
+            async with cluster.capture("b") as packets:
+                assert await inside(lambda: asyncio.to_thread(read, f"http://{a}/")) == b
+            assert any(each.outbound and b"GET / HTTP" in each.data for each in packets)
+            await cluster.apply(
+                {
+                    "apiVersion": "networking.k8s.io/v1",
+                    "kind": "NetworkPolicy",
+                    "metadata": {"name": "no-egress"},
+                    "spec": {
+                        "podSelector": {"matchLabels": {"app": "b"}},
+                        "policyTypes": ["Egress"],
+                    },
+                }
+            )
+            await asyncio.sleep(5)
+            with pytest.raises(TimeoutError):
+                await inside(lambda: asyncio.wait_for(asyncio.open_connection(a, 80), 3))
+            with pytest.raises(TimeoutError):
+                await inside(lambda: asyncio.to_thread(socket.create_connection, (a, 80), 3))
+
+    in_virtual_time(check, network="calico")
+
+
+def test_a_native_client_is_rejected_if_imported_late(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "psycopg2.py").write_text(
+        "def _connect(): return 'host'\nconnect = lambda: _connect()"
+    )
+    monkeypatch.syspath_prepend(tmp_path)
+    monkeypatch.setitem(sys.modules, "psycopg2", None)  # so that the stand-in is removed afterwards
+    del sys.modules["psycopg2"]
+
+    async def connect() -> Any:
+        return importlib.import_module("psycopg2").connect()
+
+    async def check(cluster: Cluster) -> None:
+        finders = [*sys.meta_path]
+        async with pod(cluster, "a") as (inside, _):
+            with pytest.raises(UsageError, match="psycopg2, whose C code"):
+                await inside(connect)
+            assert await connect() == "host"
+        assert sys.meta_path == finders
+
+    in_virtual_time(check)
+
+
+async def test_a_thread_pool_of_the_test_works_for_the_calling_pod(running: Cluster) -> None:
+    with multiprocessing.pool.ThreadPool(1) as pool:
+        async with pod(running, "a") as (inside, _):
+            assert await inside(lambda: asyncio.to_thread(pool.apply, podwire.current_pod)) == "a"
+            assert pool.apply(podwire.current_pod) is None

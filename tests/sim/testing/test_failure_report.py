@@ -153,3 +153,37 @@ def test_a_shared_cluster_forgets_earlier_tests() -> None:
         await begin(cluster, shared=True)
 
     assert [*report_of(test, network="calico")] == ["logs"]
+
+
+def test_the_cleanup_of_served_pods_is_not_a_cause() -> None:
+    async def test(cluster: podwire.Cluster) -> None:
+        unused = {"podSelector": {"matchLabels": {"tier": "none"}}}
+        await cluster.apply([POLICY, {**POLICY, "metadata": {"name": "unused"}, "spec": unused}])
+        spec = {"selector": {"app": "prices"}, "ports": [{"port": 80}]}
+        meta = {"name": "prices"}
+        await cluster.apply({"apiVersion": "v1", "kind": "Service", "metadata": meta, "spec": spec})
+        await request_prices(cluster)
+
+    causes = report_of(test, network="calico")["causes"]
+    assert "unused selects no pod" in causes
+    assert "prices" not in causes
+
+
+def test_an_exit_follows_its_fault() -> None:
+    async def test(cluster: podwire.Cluster) -> None:
+        async with (
+            cluster.serve(prices, name="prices", port=80),
+            cluster.session(pod="shop") as http,
+        ):
+            await cluster.reset("prices")
+            await asyncio.sleep(0.01)
+            async with cluster.crash("prices"):
+                await asyncio.sleep(3)
+                with pytest.raises(aiohttp.ClientConnectorError):
+                    await http.get("http://prices/")
+            await cluster.wait("pod/prices")
+
+    found = report_of(test)
+    steps = ["reset:", "fault:", "exited with code 137", "healed:", "restarted"]
+    assert sorted(steps, key=found[TIMELINE].index) == steps
+    assert "the Service has no ready endpoints" in found["dropped packets"]

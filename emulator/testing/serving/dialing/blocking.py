@@ -21,7 +21,7 @@ from podwire.emulator.net.aio.relay import Relays
 from podwire.emulator.net.sim.loop import SimLoop
 from podwire.emulator.testing.serving.dialing import endpoints
 from podwire.emulator.testing.serving.dialing.errors import LOG, rejected
-from podwire.emulator.testing.serving.dialing.pod import check_alive, known_addresses, resolve
+from podwire.emulator.testing.serving.dialing.pod import check_alive, local_addresses, resolve
 from podwire.emulator.testing.serving.dialing.virtual_bridge import VirtualBridge
 from podwire.emulator.testing.serving.instance import outside_pods
 from podwire.emulator.testing.simulation.membership import THREAD
@@ -63,7 +63,8 @@ def inode(sock: socket.socket) -> int:
 def lookup(instance: Instance, host: str) -> list[str]:
     """Return the addresses of a name in the pod."""
     what = f"a blocking lookup of {host!r}"
-    return known_addresses(host) or _wait(instance, what, lambda: resolve(instance, host), None)
+    known = local_addresses(instance, host)
+    return known or _wait(instance, what, lambda: resolve(instance, host), None)
 
 
 def connect(instance: Instance, sock: socket.socket, host: str, port: int) -> None:

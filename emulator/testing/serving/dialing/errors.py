@@ -39,7 +39,8 @@ def crossed(owner: Instance | None, user: Instance | None) -> UsageError:
     """Log and return the error for a connection that is used outside the place that opened it."""
     text = (
         f"{owner_name(user)} cannot send on a connection that {owner_name(owner)} opened: "
-        f"create a separate client in each application's start-up hook or lifespan, or {RUN}"
+        f"create the client in a start-up hook, in the lifespan, or in a factory that you pass "
+        f"to serve(), or {RUN}"
     )
     LOG.error("%s", text)
     return UsageError(text)

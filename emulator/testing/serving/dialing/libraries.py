@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 import contextlib
+import contextvars
 import functools
-import importlib
 import multiprocessing.process
-import sys
 import weakref
 from typing import TYPE_CHECKING, Any, Final
 
 import aiohttp
 
 from podwire.emulator.testing.serving.dialing.errors import rejected, rejected_subprocess
+from podwire.emulator.testing.serving.dialing.socket_hooks import is_foreign
 from podwire.emulator.testing.serving.instance import CURRENT
 
 if TYPE_CHECKING:
@@ -29,6 +29,9 @@ NATIVE_CLIENTS: Final = (
     ("grpc.aio._channel", "Channel", "__init__"),
     ("psycopg", "Connection", "connect"),
     ("psycopg", "AsyncConnection", "connect"),
+    # psycopg.connect is bound during the import, and calls this, whose module varies.
+    ("psycopg.connection", "BaseConnection", "_connect_gen"),
+    ("psycopg._connection_base", "BaseConnection", "_connect_gen"),
     ("psycopg2", "", "_connect"),
 )
 
@@ -39,21 +42,66 @@ _CACHE_OWNERS: Final[weakref.WeakKeyDictionary[aiohttp.TCPConnector, object]] = 
 
 
 def hook_libraries(patches: Patches) -> None:
-    """Route aiohttp's lookups through the pod, and reject the imported native clients."""
+    """Route aiohttp's lookups through the pod, keep pools within pods, and reject native clients."""
     patches.wrap(aiohttp.AsyncResolver, "resolve", _resolve)
     if hasattr(aiohttp.TCPConnector, "_resolve_host"):
         patches.wrap(aiohttp.TCPConnector, "_resolve_host", _resolve_host)
     patches.wrap(multiprocessing.process.BaseProcess, "start", _start_process)
-    for module, class_name, functions in NATIVE_CLIENTS:
-        library = module.partition(".")[0]
-        if library not in sys.modules:
-            continue
-        for name in functions.split():
-            # Other versions of the library may lack it.
-            with contextlib.suppress(ImportError, AttributeError):
-                found = importlib.import_module(module)
-                owner = getattr(found, class_name) if class_name else found
-                patches.wrap(owner, name, functools.partial(_reject, library))
+    hooks: list[tuple[str, str, str, Callable[..., Any]]] = [
+        ("urllib3.connectionpool", "", "is_connection_dropped", _is_dropped),
+        ("httpcore._backends.sync", "SyncStream", "get_extra_info", _stream_info),
+        ("redis.connection", "AbstractConnection", "connect", _connect_redis),
+        ("multiprocessing.pool", "Pool", "apply_async _map_async imap imap_unordered", _pool_job),
+        *(
+            (*each, functools.partial(_reject, each[0].partition(".")[0]))
+            for each in NATIVE_CLIENTS
+        ),
+    ]
+
+    def hook_module(imported: str, module: Any) -> None:
+        for module_name, class_name, functions, hook in hooks:
+            for name in functions.split() if module_name == imported else ():
+                # Other versions of the library may lack it.
+                with contextlib.suppress(AttributeError):
+                    patches.wrap(getattr(module, class_name) if class_name else module, name, hook)
+
+    patches.when_imported(dict.fromkeys(each[0] for each in hooks), hook_module)
+
+
+def _is_dropped(original: Original, connection: Any) -> Any:
+    """Make a shared pool of requests or urllib3 replace the connection of another pod."""
+    return is_foreign(getattr(connection, "sock", None)) or original(connection)
+
+
+def _stream_info(original: Original, stream: Any, info: str) -> Any:
+    """Make a shared ``httpx.Client`` replace the connection of another pod."""
+    if info == "is_readable" and is_foreign(original(stream, "socket")):
+        return True
+    return original(stream, info)
+
+
+def _connect_redis(original: Original, connection: Any, *args: Any, **options: Any) -> Any:
+    """Make a shared ``redis.Redis`` replace the connection of another pod."""
+    if is_foreign(getattr(connection, "_sock", None)):
+        connection.disconnect()
+    return original(connection, *args, **options)
+
+
+def _pool_job(original: Original, pool: Any, /, func: Original, *args: Any, **options: Any) -> Any:
+    """The workers of a multiprocessing pool may have started outside the pod."""
+    if (instance := CURRENT.get()) is None:
+        return original(pool, func, *args, **options)
+    from multiprocessing.pool import ThreadPool
+
+    if not isinstance(pool, ThreadPool):
+        raise rejected_subprocess(instance)
+
+    def job(*args: Any, **options: Any) -> Any:
+        context = contextvars.Context()
+        context.run(CURRENT.set, instance)
+        return context.run(func, *args, **options)
+
+    return original(pool, job, *args, **options)
 
 
 def _resolve(original: Original, resolver: Any, *args: Any, **options: Any) -> Any:

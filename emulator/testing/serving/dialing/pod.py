@@ -48,7 +48,15 @@ def check_alive(instance: Instance) -> None:
 
 async def resolve(instance: Instance, host: str) -> list[str]:
     """Return the addresses of a name, as the pod's resolver finds them."""
-    return known_addresses(host) or await in_kernel(instance, instance.network.getaddrinfo, host)
+    known = local_addresses(instance, host)
+    return known or await in_kernel(instance, instance.network.getaddrinfo, host)
+
+
+def local_addresses(instance: Instance, host: str) -> list[str]:
+    """Return ``known_addresses``, or the pod's address for its host name."""
+    return (
+        [instance.address] if host == instance.pod and instance.address else known_addresses(host)
+    )
 
 
 def host_text(host: str | bytes | None) -> str:

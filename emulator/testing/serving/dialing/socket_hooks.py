@@ -33,6 +33,8 @@ def hook_sockets(patches: Patches) -> None:
     patches.wrap(socket, "getaddrinfo", _getaddrinfo)
     patches.wrap(socket, "gethostbyname", _gethostbyname)
     patches.wrap(socket, "gethostbyname_ex", _gethostbyname_ex)
+    patches.wrap(socket, "gethostname", _gethostname)
+    patches.wrap(socket, "gethostbyaddr", _gethostbyaddr)
     patches.wrap(socket.socket, "connect", _connect)
     patches.wrap(socket.socket, "connect_ex", _connect_ex)
     patches.wrap(socket.socket, "_real_close", _close)
@@ -70,6 +72,19 @@ def _gethostbyname_ex(original: Original, host: str) -> Any:
     if (instance := CURRENT.get()) is None:
         return original(host)
     return host, [], blocking.lookup(instance, host_text(host))
+
+
+def _gethostname(original: Original) -> Any:
+    return original() if (instance := CURRENT.get()) is None else instance.pod
+
+
+def _gethostbyaddr(original: Original, host: str) -> Any:
+    """Answer for the pod's own entries in /etc/hosts; the audit hook rejects other lookups."""
+    if (instance := CURRENT.get()) is not None:
+        for name, address in ((instance.pod, instance.address), ("localhost", "127.0.0.1")):
+            if host in (name, address):
+                return name, [], [address]
+    return original(host)
 
 
 def _dialing_pod(sock: socket.socket, address: Any) -> Instance | None:
@@ -152,13 +167,23 @@ def _address(name: str, original: Original, sock: socket.socket) -> Any:
 
 
 def _send(original: Original, sock: socket.socket, *args: Any, **options: Any) -> Any:
-    user = CURRENT.get()
-    if (user is not None or BRIDGES) and is_internet(sock):
-        bridge = BRIDGES.get(inode(sock))
-        owner = None if bridge is None else bridge.instance
-        if owner is not user and (owner is not None or _reaches_host(sock)):
-            raise crossed(owner, user)
+    if is_foreign(sock):
+        raise crossed(_owner(sock), CURRENT.get())
     return original(sock, *args, **options)
+
+
+def is_foreign(sock: object) -> bool:
+    """Whether the calling code may not send on a socket: another pod or the test connected it."""
+    user = CURRENT.get()
+    if (user is None and not BRIDGES) or not isinstance(sock, socket.socket):
+        return False
+    owner = _owner(sock)
+    return owner is not user and (owner is not None or (is_internet(sock) and _reaches_host(sock)))
+
+
+def _owner(sock: socket.socket) -> Instance | None:
+    bridge = BRIDGES.get(inode(sock))
+    return None if bridge is None else bridge.instance
 
 
 def _reaches_host(sock: socket.socket) -> bool:

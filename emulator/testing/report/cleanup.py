@@ -1,0 +1,42 @@
+"""Leaves out the causes that only the test's cleanup created (pure)."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from podwire.emulator.cluster.client.following import OUTSIDE_PROGRAM
+from podwire.emulator.cluster.diagnosis.core import causes
+from podwire.emulator.kube.apimachinery.objects import dig
+from podwire.emulator.kube.client.meta import key_of
+
+if TYPE_CHECKING:
+    from podwire.emulator.cluster.diagnosis.core.finding import Finding
+    from podwire.emulator.kube.apimachinery.objects import Object
+    from podwire.emulator.testing.report.observing import Observation
+
+
+def lasting_findings(seen: Observation) -> list[Finding]:
+    """Return the findings, except those that did not apply while deleted pods still existed.
+
+    For policies, every pod counts.  Otherwise only served pods do: a test may have failed because
+    it deleted the last pod of a Service.
+    """
+    existing = seen.evidence.all("Pod")
+    versions = (each.object for each in seen.changes.get("Pod", ()))
+    deleted = {key_of(pod): pod for pod in versions if not pod["metadata"].get("deletionTimestamp")}
+    for pod in existing:
+        deleted.pop(key_of(pod), None)
+    if not deleted or not seen.findings:
+        return seen.findings
+
+    def diagnose(pods: list[Object]) -> set[tuple[str, object]]:
+        objects = {**seen.evidence.objects, "Pod": [*existing, *pods]}
+        found = causes.diagnose(replace(seen.evidence, objects=objects))
+        return {(each.kind, each.subject) for each in found}
+
+    pods, now = [*deleted.values()], diagnose([])
+    served = [each for each in pods if dig(each, "metadata", "annotations", OUTSIDE_PROGRAM)]
+    false = {each for each in now - diagnose(pods) if each[0].startswith("policy-")}
+    false |= {each for each in now - diagnose(served) if each[0].startswith("selector-")}
+    return [each for each in seen.findings if (each.kind, each.subject) not in false]
