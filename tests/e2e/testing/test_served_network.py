@@ -405,3 +405,37 @@ async def test_a_thread_pool_of_the_test_works_for_the_calling_pod(running: Clus
         async with pod(running, "a") as (inside, _):
             assert await inside(lambda: asyncio.to_thread(pool.apply, podwire.current_pod)) == "a"
             assert pool.apply(podwire.current_pod) is None
+
+
+def test_asgi_bodies_failures_and_websocket_disconnects() -> None:
+    events = []
+
+    async def asgi(scope: Any, receive: Any, send: Any) -> None:
+        assert scope["type"] != "lifespan"
+        body, message = b"", await receive()
+        if scope["type"] == "websocket":
+            await send({"type": "websocket.accept"})
+            await send({"type": "websocket.send", "text": "hello"})
+            events.append((await receive())["type"])
+            return
+        if scope["path"] == "/fail":
+            raise TimeoutError("no database")
+        while message["more_body"]:
+            body, message = body + message["body"], await receive()
+        await send({"type": "http.response.start", "status": 200})
+        await send({"type": "http.response.body", "body": body + message["body"]})
+
+    async def check(cluster: Cluster) -> None:
+        async with cluster.serve(asgi, name="a", port=80), cluster.session() as session:
+            assert await (await session.post("http://a/", data=bytes(200_000))).read() == bytes(
+                200_000
+            )
+            assert (await session.get("http://a/fail")).status == 500
+            async with session.ws_connect("http://a/") as websocket:
+                assert await websocket.receive_str() == "hello"
+                await cluster.reset("a")
+                await asyncio.sleep(1)
+                assert events == ["websocket.disconnect"]
+            assert "TimeoutError: no database" in await cluster.logs("a")
+
+    in_virtual_time(check)

@@ -42,7 +42,7 @@ _CACHE_OWNERS: Final[weakref.WeakKeyDictionary[aiohttp.TCPConnector, object]] = 
 
 
 def hook_libraries(patches: Patches) -> None:
-    """Route aiohttp's lookups through the pod, keep pools within pods, and reject native clients."""
+    """Keep the lookups and pools of libraries within the pod, and reject native clients."""
     patches.wrap(aiohttp.AsyncResolver, "resolve", _resolve)
     if hasattr(aiohttp.TCPConnector, "_resolve_host"):
         patches.wrap(aiohttp.TCPConnector, "_resolve_host", _resolve_host)
