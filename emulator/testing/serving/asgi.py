@@ -184,8 +184,9 @@ class _Exchange:
             content = self._request.content
             with contextlib.suppress(OSError):
                 data = await content.read(READ_BYTES)
-                self._has_read_body = content.at_eof()
-                return {"type": "http.request", "body": data, "more_body": not content.at_eof()}
+                # Programs written for earlier releases expect an empty last message.
+                self._has_read_body = not data
+                return {"type": "http.request", "body": data, "more_body": bool(data)}
         await self._ended.wait()
         return {"type": "http.disconnect"}
 
