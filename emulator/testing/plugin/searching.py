@@ -33,6 +33,7 @@ MAX_WORKERS: Final = 32
 # What most runs would import.  Workers inherit these modules, and their runs do too.
 PRELOADED: Final = (
     "dns.rdtypes.IN.A",
+    "podwire.agents.node.control.tcp_ends",
     "podwire.emulator.net.stack.ip.redirects",
     "podwire.emulator.testing.search.chaos",
     "podwire.emulator.userland.dns.queries",
