@@ -5,6 +5,9 @@
 The test has three nodes, two served applications and 60 virtual seconds.  The earlier release runs
 it with a hand-written schedule.  A run's cost is the processor time that RUNS (30) more runs add to
 a pytest session, so neither side pays for starting pytest and importing Podwire.
+
+The search is measured twice: with ``chaos()``, which also stops and restarts the applications, and
+with the earlier release's schedule, so that both sides have the same faults.
 """
 
 from __future__ import annotations
@@ -24,6 +27,8 @@ if TYPE_CHECKING:
 RELEASE: Final = "db2d9a8f"
 DEFAULT_RUNS: Final = 30
 FEW: Final = 2
+RANDOM: Final = "chaos()"
+WRITTEN: Final = "schedule(SCHEDULE)"
 TEST: Final = """
 import asyncio, contextlib
 import aiohttp, pytest
@@ -62,13 +67,13 @@ async def test_it(podwire_cluster, number):
 """
 
 
-def session_s(version: Tree, runs: int, *, explores: bool) -> float:
+def session_s(version: Tree, runs: int, faults: str, *, explores: bool) -> float:
     """Return the processor time of a pytest session with that many runs."""
     marks = (
         f"@pytest.mark.podwire(time='virtual'{f', explore={runs}' if explores else ''})\n"
         f"@pytest.mark.parametrize('number', range({1 if explores else runs}))"
     )
-    text = TEST.format(marks=marks, faults="chaos()" if explores else "schedule(SCHEDULE)")
+    text = TEST.format(marks=marks, faults=faults)
     env = {**version.tools().env, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
     with tempfile.TemporaryDirectory(prefix="pw-bench-") as folder:
         Path(folder, "test_it.py").write_text(text)
@@ -81,21 +86,28 @@ def session_s(version: Tree, runs: int, *, explores: bool) -> float:
     return sum(after[2:4]) - sum(before[2:4])
 
 
-def run_s(commit: str, runs: int) -> float:
+def run_s(version: Tree, runs: int, faults: str, *, explores: bool) -> float:
     """Return the processor time of one more run."""
-    with tree(commit) as version:
-        # The first session writes the bytecode.
-        _, few, many = (session_s(version, n, explores=not commit) for n in (1, FEW, FEW + runs))
+    few, many = (session_s(version, n, faults, explores=explores) for n in (FEW, FEW + runs))
     return (many - few) / runs
 
 
 def main() -> None:
-    """Print both costs and their ratio."""
+    """Print the costs and their ratios."""
     runs = int(sys.argv[1]) if len(sys.argv) > 1 else DEFAULT_RUNS
-    ours, theirs = run_s("", runs), run_s(RELEASE, runs)
-    print(f"one explored run                     {ours:.3f} s")
-    print(f"{RELEASE} with a hand-written schedule {theirs:.3f} s")
-    print(f"ratio                                {ours / theirs:.2f}")
+    with tree() as ours, tree(RELEASE) as release:
+        # These sessions write the bytecode.
+        session_s(ours, 1, RANDOM, explores=True)
+        session_s(release, 1, WRITTEN, explores=False)
+        random_s = run_s(ours, runs, RANDOM, explores=True)
+        release_s = run_s(release, runs, WRITTEN, explores=False)
+        written_s = run_s(ours, runs, WRITTEN, explores=True)
+    for name, cost_s in (
+        (f"{RELEASE} with a hand-written schedule", release_s),
+        ("one explored run with that schedule", written_s),
+        ("one explored run with chaos()", random_s),
+    ):
+        print(f"{name:40}{cost_s:.3f} s  {cost_s / release_s:.2f} x")
 
 
 if __name__ == "__main__":
