@@ -89,6 +89,18 @@ def test_shrinking_keeps_only_what_the_failure_needs() -> None:
     )
 
 
+@pytest.mark.parametrize(
+    "step",
+    [
+        Step(0, 10 * MS, "impair", ("a", "b"), (("loss", 30),)),
+        Step(0, 10 * MS, "cut", ("a", "b"), (("one_way", True),)),
+        Step(0, 10 * MS, "poweroff", ("node-0",)),
+    ],
+)
+def test_shrinking_introduces_no_kind_of_fault_that_the_test_may_exclude(step: Step) -> None:
+    assert shrink((step,), lambda each: next(filter(None, each), None), minimize) == (step,)
+
+
 def test_a_snapshot_restores_files_and_their_descriptors(tmp_path: Path) -> None:
     (tmp_path / "folder").mkdir()
     with (log := tmp_path / "folder/log").open("wb", buffering=0) as file:

@@ -9,7 +9,7 @@ from podwire.emulator.testing.search.core.drawing import DELAYS_MS
 from podwire.emulator.testing.search.core.steps import MS, SECOND, Step, duration_text, in_order
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator, Sequence
+    from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 
     Schedule = tuple[Step, ...]
     # Pairs of a pod and its node.
@@ -35,13 +35,15 @@ def shrink(
     """Return the simplest schedule that was found to fail like ``steps``."""
     if first_failing([()]) is not None:
         return ()
+    # Only the kinds that were drawn for a block are known to be allowed in it.
+    allowed = {_kind(step) for step in steps}
     for _ in range(ROUNDS):
         before = steps
         while (fewer := first_failing(_with_fewer(steps))) is not None:
             steps = fewer
         index = 0
         while index < len(steps):
-            steps = _simplify(steps, index, first_failing, minimize, hosts)
+            steps = _simplify(steps, index, first_failing, minimize, hosts, allowed)
             index += 1
         if steps == before:
             break
@@ -73,7 +75,12 @@ def _with_fewer(steps: Schedule) -> Iterator[Schedule]:
 
 
 def _simplify(
-    steps: Schedule, index: int, first_failing: FirstFailing, minimize: Minimize, hosts: Hosts
+    steps: Schedule,
+    index: int,
+    first_failing: FirstFailing,
+    minimize: Minimize,
+    hosts: Hosts,
+    allowed: Collection[object],
 ) -> Schedule:
     """Simplify one fault."""
 
@@ -91,7 +98,7 @@ def _simplify(
         return next((each for each in options if first_failing([having(each)]) is not None), step)
 
     step = steps[index]
-    step = first(_simpler_kinds(step))
+    step = first(each for each in _simpler_kinds(step) if _kind(each) in allowed)
     step = first(_on_pods(step, hosts))
     step = first(_simpler_sides(step))
     step = first(step._replace(at_us=at_us) for at_us in _rounder_starts(step.at_us))
@@ -106,6 +113,10 @@ def _simplify(
         smaller = delays[: delays.index(step.options)]
         step = simplest([step._replace(options=each) for each in smaller])
     return having(step)
+
+
+def _kind(step: Step) -> tuple[object, ...]:
+    return step.block, step.fault, *(name for name, _ in step.options)
 
 
 def _simpler_kinds(step: Step) -> Iterator[Step]:
