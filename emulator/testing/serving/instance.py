@@ -9,13 +9,15 @@ from __future__ import annotations
 import asyncio
 import contextvars
 import enum
+import weakref
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.testing.serving import freezer
 
 if TYPE_CHECKING:
     from collections.abc import Callable
+    from concurrent.futures import ThreadPoolExecutor
 
     from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork
 
@@ -27,6 +29,10 @@ class State(enum.Enum):
     FROZEN = "frozen"
     # Killed or shut down.  Its sockets are closed, and it must not open new ones.
     DEAD = "dead"
+
+
+class Killed(asyncio.CancelledError):
+    """Ends a thread of a killed instance, so that it releases its locks."""
 
 
 @dataclass(eq=False)
@@ -44,6 +50,14 @@ class Instance:
     sockets: dict[object, Callable[[], None]] = field(default_factory=dict, repr=False)
     # Appends text to the container's log; any thread may call it.
     log: Callable[[str], None] = field(default=lambda text: None, repr=False)
+    # Whether it is dead, and its tasks and threads are being ended or have ended.
+    is_unwinding: bool = False
+    # Its private copy of each thread pool that it has used.
+    pools: weakref.WeakKeyDictionary[ThreadPoolExecutor, ThreadPoolExecutor] = field(
+        default_factory=weakref.WeakKeyDictionary, repr=False
+    )
+    # What anyio stores for each event loop, such as its thread limiter and its workers.
+    anyio_state: dict[Any, Any] = field(default_factory=dict, repr=False)
 
     def context(self) -> contextvars.Context:
         """Return a copy of the current context in which code belongs to this instance."""

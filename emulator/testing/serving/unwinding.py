@@ -1,4 +1,4 @@
-"""Disposes of the tasks and timers of a killed instance.
+"""Disposes of the tasks, timers and threads of a killed instance.
 
 A killed process just disappears.  Served code shares its objects with the test and with its next
 instance, so its tasks must be cancelled to release their locks.  This happens as late as possible,
@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.testing.serving import freezer
 from podwire.emulator.testing.serving.instance import CURRENT
+from podwire.emulator.testing.serving.threads import end_threads
 
 if TYPE_CHECKING:
     from collections.abc import Collection
@@ -35,6 +36,7 @@ async def unwind(instance: Instance, spare: Collection[str] = ()) -> None:
     cancelled: dict[asyncio.Task[Any], None] = {}
     left: list[asyncio.Task[Any]] = []
     try:
+        end_threads(instance)
         _drop_callbacks(instance)
         for attempt in range(MAX_CANCELLATIONS + 1):
             tasks = freezer.tasks(loop, CURRENT, instance)

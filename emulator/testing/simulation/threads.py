@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.cpython.interrupts import request_exit
 from podwire.emulator.net.sim.loop import StalledError
+from podwire.emulator.testing.serving.instance import CURRENT, Killed, State
 from podwire.emulator.testing.simulation.membership import THREAD, member_of
 
 if TYPE_CHECKING:
@@ -24,6 +25,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from types import FrameType
 
+    from podwire.emulator.testing.serving.instance import Instance
     from podwire.emulator.testing.simulation.simulation import Simulation
 
 # For how long, in real time, a thread may keep the clock from advancing.
@@ -36,6 +38,8 @@ MAX_BUSY_ITERATIONS: Final = 64
 DEFAULT_POOL_THREADS: Final = 32
 # How long the blocked event loop waits for a thread outside the simulation, in each attempt.
 POLL_S: Final = 0.002
+# How often a thread of a killed instance is interrupted; one that ignores it is abandoned.
+MAX_KILLS: Final = 50
 _RESOLUTION_S: Final = 1e-9
 _acquire: Final = _thread.LockType.acquire
 
@@ -49,11 +53,19 @@ class Worker:
         self.deadline = math.inf
         # The virtual and the real time at which its current call of a thread pool first waited.
         self.call_began: tuple[float, float] | None = None
+        # The served program whose code it runs.
+        self.owner = CURRENT.get()
+        self.kills = 0
         self.has_ended = False
         self.is_released = False
         self.resumed, self.paused = _thread.allocate_lock(), _thread.allocate_lock()
         _acquire(self.resumed)
         _acquire(self.paused)
+
+    @property
+    def is_stopped(self) -> bool:
+        """Whether its program is frozen or dead."""
+        return self.owner is not None and self.owner.state is not State.RUNNING
 
     def frame(self) -> FrameType | None:
         """Return the innermost frame of the thread."""
@@ -129,8 +141,11 @@ class Threads:
         if not worker.is_released:
             self._note_call(worker, deadline)
             worker.can_continue, worker.deadline = condition, deadline
+            worker.owner = CURRENT.get()
             worker.paused.release()
             _acquire(worker.resumed)
+            if worker.is_stopped and not worker.is_released:
+                raise Killed
         if worker.is_released:
             THREAD.leave()
             if worker.call_began is not None:
@@ -185,13 +200,22 @@ class Threads:
         """Give each thread that can continue one turn; return whether there was one."""
         has_run = False
         for worker in list(self._workers.values()):
-            if self.is_past(worker.deadline) or worker.can_continue():
+            if not worker.is_stopped and (self.is_past(worker.deadline) or worker.can_continue()):
                 self._resume(worker)
                 has_run = True
         return has_run
 
+    def end(self, owner: Instance) -> None:
+        """Raise ``Killed`` where the threads of a dead instance wait, until they have left it."""
+        with member_of(None):
+            for worker in list(self._workers.values()):
+                while worker.owner is owner and not worker.has_ended and worker.kills < MAX_KILLS:
+                    worker.kills += 1
+                    self._resume(worker)
+
     def _next_deadline(self) -> float:
-        return min((each.deadline for each in self._workers.values()), default=math.inf)
+        running = (each for each in self._workers.values() if not each.is_stopped)
+        return min((each.deadline for each in running), default=math.inf)
 
     def _resume(self, worker: Worker) -> None:
         worker.resumed.release()
@@ -213,6 +237,7 @@ class Threads:
             began = worker.call_began
             if (
                 began is not None
+                and not worker.is_stopped
                 and self._loop.time() > began[0] + ENDLESS_AFTER_S
                 and time.monotonic() > began[1] + STUCK_AFTER_S
             ):
