@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Final, cast
 
 from podwire.emulator.net.aio.relay import Relays
 from podwire.emulator.net.aio.remote_network import has_unread_requests
+from podwire.emulator.testing.serving.dialing.guard import ENTRANCES
 from podwire.emulator.testing.serving.instance import CURRENT, outside_pods
 
 if TYPE_CHECKING:
@@ -52,6 +53,7 @@ class Forwarder:
         self._closed: concurrent.futures.Future[None] = concurrent.futures.Future()
         listener = outside_pods().run(socket.create_server, ("127.0.0.1", 0))
         self.port: int = listener.getsockname()[1]
+        ENTRANCES.append(("127.0.0.1", self.port))
         self._thread = threading.Thread(
             target=contextvars.Context().run,
             args=(asyncio.run, self._serve(listener)),
@@ -62,6 +64,7 @@ class Forwarder:
 
     def close(self) -> None:
         """Close the port and its connections."""
+        ENTRANCES.remove(("127.0.0.1", self.port))
         self._closed.set_result(None)
         self._thread.join()
 

@@ -197,8 +197,6 @@ def test_what_would_reach_the_host_is_rejected(run: Callable[[Check], None]) -> 
                 lambda: udp.sendto(b"?", address),
                 lambda: udp.bind(("127.0.0.1", 0)),
                 lambda: pooled.sendall(b"?"),
-                lambda: subprocess.run([sys.executable, "-c", ""], check=False),
-                multiprocessing.get_context("spawn").Process().start,
             ]
             for call in calls:
                 with pytest.raises(UsageError, match=r"run\(\)"), contextlib.suppress(OSError):
@@ -213,6 +211,26 @@ def test_what_would_reach_the_host_is_rejected(run: Callable[[Check], None]) -> 
                 await inside(lambda: attempts(listener, pooled))
 
     run(check)
+
+
+async def test_subprocesses_and_host_urls_keep_working(caplog: pytest.LogCaptureFixture) -> None:
+    async def start_processes() -> tuple[int, int]:
+        command = (sys.executable, "-S", "-c", "raise SystemExit(3)")
+        process = await asyncio.create_subprocess_exec(*command)
+        return await process.wait(), await asyncio.to_thread(subprocess.call, command)
+
+    async def get(url: str) -> str:
+        async with aiohttp.ClientSession() as session:
+            return await fetch(session, url)
+
+    async with Cluster(nodes=1) as cluster, pod(cluster, "a") as (inside, address):
+        assert await inside(start_processes) == (3, 3)
+        url = await cluster.url("a")
+        assert await inside(lambda: get(url)) == await get(url) != address
+
+    (warning,) = [each for each in caplog.messages if "subprocess" in each]
+    assert "default/a" in warning
+    assert "run()" in warning
 
 
 def read(url: str) -> str:

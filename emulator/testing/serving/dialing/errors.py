@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import weakref
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
@@ -12,6 +13,7 @@ if TYPE_CHECKING:
 
 LOG: Final = logging.getLogger("podwire")
 RUN: Final = "start the program with run(), which puts a whole process into a pod"
+_WARNED: Final[weakref.WeakSet[Instance]] = weakref.WeakSet()
 
 
 def owner_name(instance: Instance | None) -> str:
@@ -30,9 +32,16 @@ def rejected(instance: Instance, what: str, alternative: str = "use asyncio") ->
     return UsageError(text)
 
 
-def rejected_subprocess(instance: Instance) -> UsageError:
-    """Log and return the error for starting a process."""
-    return rejected(instance, "a subprocess, which would use the host's network", "")
+def warn_of_subprocess(instance: Instance) -> None:
+    """Log, once for each instance, that a process that it starts is not in its pod."""
+    if instance not in _WARNED:
+        _WARNED.add(instance)
+        LOG.warning(
+            "served code in %s uses a subprocess, which runs on the host: the pod's network and "
+            "faults are not emulated for it; %s",
+            owner_name(instance),
+            RUN,
+        )
 
 
 def crossed(owner: Instance | None, user: Instance | None) -> UsageError:

@@ -8,11 +8,12 @@ from __future__ import annotations
 
 import functools
 import inspect
+import os
 import socket
 import sys
 from typing import Any, Final
 
-from podwire.emulator.testing.serving.dialing.errors import rejected, rejected_subprocess
+from podwire.emulator.testing.serving.dialing.errors import rejected, warn_of_subprocess
 from podwire.emulator.testing.serving.dialing.pod import host_text, known_addresses
 from podwire.emulator.testing.serving.instance import CURRENT
 
@@ -24,13 +25,13 @@ EVENTS: Final = frozenset(SOCKET_EVENTS | LOOKUP_EVENTS | REVERSE_EVENTS | PROCE
 # These modules run local tools such as ldconfig and uname, often while a library is imported.
 LOCAL_TOOL_USERS: Final = frozenset({"ctypes.util", "platform", "uuid"})
 
-# The host addresses of the API servers, one entry for each ``serve`` block.
-API_SERVERS: Final[list[tuple[str, int]]] = []
+# The API server of each ``serve`` block, and the port of each ``url()``.
+ENTRANCES: Final[list[tuple[str, int]]] = []
 
 
-def is_api_server(address: Any) -> bool:
-    """Whether this is the address in a cluster's kubeconfig, which stays reachable from pods."""
-    return isinstance(address, tuple) and address[:2] in API_SERVERS
+def is_entrance(address: Any) -> bool:
+    """Whether a ``Cluster`` handed out this host address, which stays reachable from pods."""
+    return isinstance(address, tuple) and address[:2] in ENTRANCES
 
 
 def is_internet(sock: Any) -> bool:
@@ -42,6 +43,7 @@ def is_internet(sock: Any) -> bool:
 def install_guard() -> None:
     """Add the audit hook.  Python cannot remove it, but it affects only served code."""
     sys.addaudithook(_audit)
+    os.register_at_fork(after_in_child=lambda: CURRENT.set(None))
 
 
 def _audit(event: str, args: tuple[Any, ...]) -> None:
@@ -49,7 +51,7 @@ def _audit(event: str, args: tuple[Any, ...]) -> None:
         return
     if event in SOCKET_EVENTS:
         sock, address = args
-        if is_internet(sock) and address is not None and not is_api_server(address):
+        if is_internet(sock) and address is not None and not is_entrance(address):
             raise rejected(instance, f"{event}() for {address!r} on a plain socket")
     elif event in LOOKUP_EVENTS:
         if not known_addresses(host_text(args[0])):
@@ -57,7 +59,7 @@ def _audit(event: str, args: tuple[Any, ...]) -> None:
     elif event in REVERSE_EVENTS:
         raise rejected(instance, f"a reverse name lookup of {args[0]!r}", "")
     elif not _runs_local_tool():
-        raise rejected_subprocess(instance)
+        warn_of_subprocess(instance)
 
 
 def _runs_local_tool() -> bool:

@@ -9,7 +9,7 @@ from collections import Counter
 from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
-from podwire.emulator.testing.serving.dialing.guard import API_SERVERS, install_guard
+from podwire.emulator.testing.serving.dialing.guard import ENTRANCES, install_guard
 from podwire.emulator.testing.serving.dialing.libraries import hook_libraries
 from podwire.emulator.testing.serving.dialing.loop_hooks import hook_loop
 from podwire.emulator.testing.serving.dialing.patches import Patches
@@ -34,11 +34,11 @@ def intercepting(api_server: str) -> Generator[None]:
     address = (url.hostname or "", url.port or 0)
     install_guard()
     with _shared(None, _hook_process), _shared(loop, lambda patches: hook_loop(patches, loop)):
-        API_SERVERS.append(address)
+        ENTRANCES.append(address)
         try:
             yield
         finally:
-            API_SERVERS.remove(address)
+            ENTRANCES.remove(address)
 
 
 def _hook_process(patches: Patches) -> None:

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import aiohttp
 
-from podwire.emulator.testing.serving.dialing.errors import rejected, rejected_subprocess
+from podwire.emulator.testing.serving.dialing.errors import rejected, warn_of_subprocess
 from podwire.emulator.testing.serving.dialing.socket_hooks import is_foreign
 from podwire.emulator.testing.serving.instance import CURRENT
 
@@ -94,7 +94,8 @@ def _pool_job(original: Original, pool: Any, /, func: Original, *args: Any, **op
     from multiprocessing.pool import ThreadPool
 
     if not isinstance(pool, ThreadPool):
-        raise rejected_subprocess(instance)
+        warn_of_subprocess(instance)
+        return original(pool, func, *args, **options)
 
     def job(*args: Any, **options: Any) -> Any:
         context = contextvars.Context()
@@ -122,7 +123,7 @@ def _resolve_host(original: Original, connector: Any, *args: Any, **options: Any
 def _start_process(original: Original, process: Any) -> None:
     """The start methods other than fork raise no audit event."""
     if (instance := CURRENT.get()) is not None:
-        raise rejected_subprocess(instance)
+        warn_of_subprocess(instance)
     original(process)
 
 

@@ -8,8 +8,8 @@ import socket
 from typing import TYPE_CHECKING, Any
 
 from podwire.emulator.testing.serving.dialing import endpoints
-from podwire.emulator.testing.serving.dialing.errors import rejected, rejected_subprocess
-from podwire.emulator.testing.serving.dialing.guard import is_api_server, is_internet
+from podwire.emulator.testing.serving.dialing.errors import rejected
+from podwire.emulator.testing.serving.dialing.guard import is_entrance, is_internet
 from podwire.emulator.testing.serving.dialing.pod import (
     address_infos,
     host_text,
@@ -78,7 +78,7 @@ async def _getnameinfo(instance: Instance, _: Original, sockaddr: Any, flags: in
 async def _sock_connect(
     instance: Instance, original: Original, sock: socket.socket, address: Any
 ) -> None:
-    if not is_internet(sock) or is_api_server(address):
+    if not is_internet(sock) or is_entrance(address):
         await _on_host(original(sock, address))
     elif sock.type != socket.SOCK_STREAM:
         raise rejected(instance, "a plain UDP socket", "use loop.create_datagram_endpoint")
@@ -99,7 +99,7 @@ async def _create_connection(
     if sock is not None and sock in RAW:
         transport = RAW.pop(sock).transport
         sock.close()
-    elif is_api_server((host, port) if sock is None else sock.getpeername()):
+    elif is_entrance((host, port) if sock is None else sock.getpeername()):
         return await _on_host(original(protocol_factory, host, port, **options))
     elif sock is not None:
         # A socket that was connected on the host is rejected when served code sends on it.
@@ -148,10 +148,6 @@ async def _create_datagram_endpoint(
     return await endpoints.open_datagram(instance, protocol_factory, local_addr, remote_addr)
 
 
-async def _subprocess(instance: Instance, *_: Any, **__: Any) -> None:
-    raise rejected_subprocess(instance)
-
-
 _IN_PODS: dict[str, Original] = {
     "getaddrinfo": _getaddrinfo,
     "getnameinfo": _getnameinfo,
@@ -159,6 +155,4 @@ _IN_PODS: dict[str, Original] = {
     "create_connection": _create_connection,
     "create_server": _create_server,
     "create_datagram_endpoint": _create_datagram_endpoint,
-    "subprocess_exec": _subprocess,
-    "subprocess_shell": _subprocess,
 }

@@ -12,7 +12,7 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.testing.serving.dialing import blocking
 from podwire.emulator.testing.serving.dialing.blocking import BRIDGES, inode
 from podwire.emulator.testing.serving.dialing.errors import crossed
-from podwire.emulator.testing.serving.dialing.guard import is_api_server, is_internet
+from podwire.emulator.testing.serving.dialing.guard import is_entrance, is_internet
 from podwire.emulator.testing.serving.dialing.pod import address_infos, host_text, lookup_name
 from podwire.emulator.testing.serving.dialing.raw import RAW
 from podwire.emulator.testing.serving.instance import CURRENT
@@ -91,7 +91,7 @@ def _dialing_pod(sock: socket.socket, address: Any) -> Instance | None:
     instance = CURRENT.get()
     if instance is None or not is_internet(sock) or sock.type != socket.SOCK_STREAM:
         return None
-    return None if is_api_server(address) else instance
+    return None if is_entrance(address) else instance
 
 
 def _connect(original: Original, sock: socket.socket, address: Any) -> None:
@@ -188,6 +188,6 @@ def _owner(sock: socket.socket) -> Instance | None:
 
 def _reaches_host(sock: socket.socket) -> bool:
     try:
-        return not is_api_server(sock.getpeername())
+        return not is_entrance(sock.getpeername())
     except OSError:  # not connected: sending fails, or the audit hook sees its address
         return False
