@@ -56,6 +56,8 @@ class Instance:
     pools: weakref.WeakKeyDictionary[ThreadPoolExecutor, ThreadPoolExecutor] = field(
         default_factory=weakref.WeakKeyDictionary, repr=False
     )
+    # What it has passed to ``loop.set_default_executor``.
+    default_executor: ThreadPoolExecutor | None = field(default=None, repr=False)
     # What anyio stores for each event loop, such as its thread limiter and its workers.
     anyio_state: dict[Any, Any] = field(default_factory=dict, repr=False)
 

@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Any
 from podwire.emulator.testing.serving.instance import CURRENT, Killed, outside_pods
 from podwire.emulator.testing.serving.pausing import pause_if_stopped, pausing
 from podwire.emulator.testing.simulation.membership import THREAD
+from podwire.emulator.testing.simulation.simulation import ThreadedLoop
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator
@@ -39,6 +40,9 @@ def threads_in_pods() -> Generator[None]:
             _replace(threading.Thread, "start", _start)
             _replace(ThreadPoolExecutor, "submit", _submit)
             _replace(ThreadPoolExecutor, "shutdown", _shutdown)
+            for loop in (asyncio.BaseEventLoop, ThreadedLoop):
+                _replace(loop, "set_default_executor", _set_default_executor)
+                _replace(loop, "run_in_executor", _run_in_executor)
             _separate_anyio()
         _blocks += 1
     try:
@@ -130,6 +134,23 @@ def _submit(
 
 def _shutdown(shutdown: Callable[..., None], pool: Any, /, *args: Any, **options: Any) -> None:
     shutdown(_own(pool), *args, **options)
+
+
+def _set_default_executor(choose: Callable[..., None], loop: object, executor: object) -> None:
+    instance = CURRENT.get()
+    if instance and loop is instance.loop and isinstance(executor, ThreadPoolExecutor):
+        instance.default_executor = executor
+    else:
+        choose(loop, executor)
+
+
+def _run_in_executor(
+    run: Callable[..., Any], loop: object, executor: object, func: object, *args: Any
+) -> Any:
+    instance = CURRENT.get()
+    if instance and loop is instance.loop and executor is None:
+        executor = instance.default_executor
+    return run(loop, executor, func, *args)
 
 
 def end_threads(instance: Instance) -> None:

@@ -28,7 +28,7 @@ _REDIRECTS: Final = SharedRedirects(
 )
 
 
-class _ThreadedLoop(SimLoop):
+class ThreadedLoop(SimLoop):
     """A simulated loop that also runs functions in threads."""
 
     threads: Threads
@@ -55,7 +55,7 @@ class Simulation:
     """
 
     def __init__(self, seed: int) -> None:
-        self.loop = _ThreadedLoop()
+        self.loop = ThreadedLoop()
         self.world = World(self.loop, seed)
         self.threads = self.loop.threads = Threads(self)
         self.loop.before_waiting(self._before_waiting)

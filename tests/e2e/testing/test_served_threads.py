@@ -94,3 +94,22 @@ def test_a_thread_freezes_and_dies_with_its_pod(mode: Any, call: Any) -> None:
             assert task.done()
 
     podwire.run(main, time=mode)
+
+
+def test_a_pod_chooses_only_its_own_default_executor(mode: Any) -> None:
+    async def thread_name(prefix: str = "") -> str:
+        if prefix:
+            asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(1, prefix))
+        return (await asyncio.to_thread(threading.current_thread)).name
+
+    async def main() -> None:
+        instance = Instance("default", "a", ANY)
+        with threads_in_pods():
+            assert "own" in await asyncio.create_task(
+                thread_name("own"), context=instance.context()
+            )
+            assert "own" not in await thread_name()
+            instance.kill()
+            await unwind(instance)
+
+    podwire.run(main, time=mode)
