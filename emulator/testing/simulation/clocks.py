@@ -7,6 +7,7 @@ import functools
 import gc
 import sys
 import time
+import uuid
 from types import BuiltinFunctionType
 from typing import TYPE_CHECKING, Any, Final
 
@@ -129,6 +130,10 @@ def install(redirects: Redirects) -> None:
     for position, name in enumerate(("asctime", "strftime")):
         redirects.function(time, name, functools.partial(_from_tuple, position))
     redirects.function(time, "sleep", _sleep)
+    # Without the system's generator, ``uuid1`` reads ``time``, and never goes back in it.
+    for name in ("_generate_time_safe", "_last_timestamp"):
+        redirects.callback(setattr, uuid, name, getattr(uuid, name, None))
+        setattr(uuid, name, None)
     cls = _DATETIME
     redirects.method(cls, "now", _now)
     redirects.method(cls, "utcnow", _utcnow)

@@ -56,6 +56,7 @@ def test_all_clocks_are_virtual_and_restored_after_a_failure() -> None:
         assert datetime.now(UTC) == datetime(2026, 1, 2, tzinfo=UTC)
         assert Order().placed == datetime.today() == datetime.fromtimestamp(time.time())
         assert date.today() == datetime.now().date()
+        assert (uuid.uuid1().time - 0x01B21DD213814000) // 10**7 == EPOCH_S + DAY_S
         assert time.gmtime()[:3] == (2026, 1, 2)
         assert time.strftime("%c") == time.asctime() == time.ctime() == time.ctime(time.time())
         time.sleep(5)  # noqa: ASYNC251
