@@ -193,7 +193,8 @@ class ClusterFaults(ClusterObjects):
             injector = await self._injector()
             link = await injector.plan_reset(near, far, namespace)
             count = await injector.reset(link)
-        self._journal.add(f"reset: {count} connections of {link.link}")
+        noun = "connection" if count == 1 else "connections"
+        self._journal.add(f"reset: {count} {noun} of {link.link}")
         return count
 
     async def _injector(self) -> Injector:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import importlib.util
 import os
 import shutil
@@ -108,12 +109,22 @@ def _explore(test: VirtualTest, count: int) -> Result:
     workers = Workers(parallel, folder, lambda: _prepare(test, snapshots))
     try:
         limit_s = test.settings.options.get("time_limit")
-        return explore(workers, test.settings.seed, count, limit_s, _minimize)
+        progress = functools.partial(_show_progress, test.item.config)
+        return explore(workers, test.settings.seed, count, limit_s, _minimize, progress)
     finally:
         workers.close()
         shutil.rmtree(folder, ignore_errors=True)
         for snapshot in snapshots:
             snapshot.restore()
+
+
+def _show_progress(config: pytest.Config, text: str) -> None:
+    """With ``-v``, write to the terminal immediately, in case the search is interrupted."""
+    terminal = config.pluginmanager.get_plugin("terminalreporter")
+    capture = config.pluginmanager.get_plugin("capturemanager")
+    if terminal is not None and config.getoption("verbose") > 0:
+        with capture.global_and_fixture_disabled() if capture else contextlib.nullcontext():
+            terminal.write(f"\n{text}\n", flush=True)
 
 
 def _minimize(last: int, accepts: Callable[[int], bool]) -> int:

@@ -14,7 +14,7 @@ from podwire.emulator.testing.search.runs import Outcome, Run
 from podwire.emulator.testing.search.workers import Died
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Callable, Iterable
 
     from podwire.emulator.testing.search.core.shrinking import Minimize, Schedule
     from podwire.emulator.testing.search.workers import Workers
@@ -27,6 +27,7 @@ LIMIT_MARGIN_S: Final = 600
 REAL_FACTOR: Final = 100
 REAL_MARGIN_S: Final = 120
 MAX_SHRINK_RUNS: Final = 300
+PROGRESS_EVERY_S: Final = 10
 
 
 class Result(NamedTuple):
@@ -44,7 +45,12 @@ def counted(count: int, noun: str) -> str:
 
 
 def explore(
-    workers: Workers[Run, Outcome], seed: int, count: int, limit_s: int | None, minimize: Minimize
+    workers: Workers[Run, Outcome],
+    seed: int,
+    count: int,
+    limit_s: int | None,
+    minimize: Minimize,
+    progress: Callable[[str], None],
 ) -> Result:
     """Search with ``count`` seeds, of which ``seed`` is the first."""
     began_at = time.monotonic()
@@ -60,6 +66,7 @@ def explore(
         for number in range(count)
     )
     faults = skipped = 0
+    reported_at = began_at
     results = workers.results(Run(each, None, limit_s, first.lengths_s) for each in seeds)
     for number, (run, outcome) in enumerate(results, 1):
         where = f"Run {number} of {count} (seed {run.seed})"
@@ -68,7 +75,11 @@ def explore(
         if outcome.failure:
             results.close()
             found = f"{where} failed with {counted(len(outcome.injected), 'fault')}."
+            progress(f"{found} Shrinking; the error is:\n{outcome.traceback.rstrip()}")
             return _Shrinker(workers, run, outcome).result(found, minimize)
+        if time.monotonic() > reported_at + PROGRESS_EVERY_S:
+            reported_at = time.monotonic()
+            progress(f"{number} of {count} runs passed.")
         faults += len(outcome.injected)
         skipped += outcome.is_skipped
     summary = f"{counted(count - skipped, 'run')} with {counted(faults, 'fault')} passed"

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.agents.node.core.fault_state import matches
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.faults.injector import SERVERS, is_program
+from podwire.emulator.cluster.faults.targets import available
 from podwire.emulator.kube.client.resource import PODS, SERVICES
 from podwire.emulator.net.faults import CRASH, DNS, MACHINE, Impairment
 from podwire.emulator.testing.search.core.drawing import Targets
@@ -125,7 +126,12 @@ async def _named(
                 continue
             link = await injector.plan_link(name, None, Impairment(loss=100))
         except UsageError as error:
-            raise UsageError(f"chaos: targets: {str(error).partition(': ')[2] or error}") from None
+            text = str(error).partition(": ")[2] or str(error)
+            if text.startswith("unknown name"):
+                own = {stable_name(pod, cluster.nodes) for pod in everything}
+                others = sorted(each for each in own if not each.startswith(SYSTEM_PREFIX))
+                text = text.replace("(available: ", f"(available: {available([*others, DNS])}, ")
+            raise UsageError(f"chaos: targets: {text}") from None
         for target in link.near:
             if target.kind == MACHINE:
                 machines.add(target.name)

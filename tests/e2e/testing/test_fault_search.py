@@ -62,10 +62,11 @@ TESTS = """
 
 
 def test_a_search_reports_each_kind_of_result_and_its_failure_replays(tmp_path: Path) -> None:
-    code, out = run_pytest(tmp_path, {"test_it.py": TESTS}, "-Werror")
+    code, out = run_pytest(tmp_path, {"test_it.py": TESTS}, "-Werror", "-vv")
     assert code == 1, out
     assert "4 failed, 1 passed, 1 skipped, 2 errors" in out
     assert re.search(r"test_passes: 5 runs with \d+ faults passed", out)
+    assert "Shrinking; the error is:\nTraceback" in out
     assert out.count("Shrunk to 1 fault") == 2
     assert out.count("- {at: 0s, for: 2s, cut: [node-") + out.count("for: 1s, cut: [node-") == 2
     assert re.search(r"the test waits at \S+test_it.py:\d+ in test_never_ends", out)
