@@ -31,10 +31,6 @@ class FaultStore(Protocol):
     def connector(self) -> Connector:
         """The transport for ``receivers``."""
 
-    @property
-    def may_have_older_receivers(self) -> bool:
-        """Whether an earlier release can have started the receivers."""
-
     def receivers(self) -> Sequence[str]:
         """Return the control addresses that serve ``set_faults``."""
 

@@ -583,8 +583,7 @@ class Injector:
 
     async def _change(self, change: Callable[[Faults], Faults]) -> None:
         # Nodes of earlier releases reject every message; their stored faults must stay unchanged.
-        if self._store.may_have_older_receivers:
-            await broadcast(self._store, {}, silent=self._silent())
+        await broadcast(self._store, {}, silent=self._silent())
         self._store.change(change)
         await distribute(self._store, self._silent())
 

@@ -35,11 +35,6 @@ class FileStore(NamedTuple):
         """See ``FaultStore``."""
         return UNIX_SOCKETS
 
-    @property
-    def may_have_older_receivers(self) -> bool:
-        """See ``FaultStore``."""
-        return True
-
     def receivers(self) -> Sequence[str]:
         """See ``FaultStore``."""
         paths = socket_directory(self.directory / RUN).glob(f"*{CONTROL_SUFFIX}")
@@ -73,8 +68,6 @@ class FileStore(NamedTuple):
 
 class MemoryStore:
     """The faults of a cluster in virtual time."""
-
-    may_have_older_receivers: Final = False
 
     def __init__(self, connector: Connector) -> None:
         self.connector = connector

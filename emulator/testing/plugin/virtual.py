@@ -99,7 +99,7 @@ class VirtualTest:
             simulation.run(self.cluster.__aenter__())
             try:
                 if "explore" in self.settings.options:
-                    simulation.run(_prepare_runs(self.cluster))
+                    simulation.run(_until_dns(self.cluster))
                 yield simulation
             finally:
                 simulation.run(self.cluster.__aexit__(None, None, None))
@@ -139,9 +139,8 @@ class VirtualTest:
                 raise
 
 
-async def _prepare_runs(cluster: Cluster) -> None:
-    """Discover the API and let cluster DNS start in step 1, instead of in each run of a search."""
-    await cluster._api.kind("pods")
+async def _until_dns(cluster: Cluster) -> None:
+    """Let cluster DNS start in step 1, so that a search does not repeat this in each run."""
     with contextlib.suppress(TimeoutError):  # a test that needs DNS waits longer, and reports it
         async with asyncio.timeout(DNS_START_S):
             if cluster.has_dns:

@@ -132,7 +132,7 @@ OBJECTS = {
 }
 
 
-def injector(store: FileStore | None = None) -> Injector:
+def injector() -> Injector:
     async def list_objects(resource: Resource) -> list[dict[str, Any]]:
         return OBJECTS.get(resource.plural, [])
 
@@ -140,7 +140,7 @@ def injector(store: FileStore | None = None) -> Injector:
     for node, zone in zip(nodes, "aba", strict=True):
         node["zone"] = f"zone-{zone}"
     status = {"nodes": nodes, "controlplane": {"name": "controlplane"}, "etcd": {"name": "etcd"}}
-    return Injector(status, store or MemoryStore(InProcess()), None, list_objects)
+    return Injector(status, MemoryStore(InProcess()), None, list_objects)
 
 
 @pytest.mark.parametrize(
@@ -282,30 +282,14 @@ async def test_a_message_that_waited_for_a_suspended_node_is_applied() -> None:
 
 
 async def test_nothing_is_stored_for_nodes_of_an_earlier_release(
-    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async def reject(*args: Any, **options: Any) -> None:
         raise UsageError("restart it")
 
     for module in ("agents.node.fault_store", "emulator.cluster.faults.injector"):
         monkeypatch.setattr(f"podwire.{module}.broadcast", reject)
-    cluster = injector(FileStore(tmp_path))
+    cluster = injector()
     with pytest.raises(UsageError, match="restart it"):
         await cluster.add([await cluster.plan_link("node-0", "node-1", CUT)])
     assert cluster.faults() == ()
-
-
-async def test_a_link_fault_in_virtual_time_takes_one_broadcast(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    messages: list[Any] = []
-
-    async def record(store: Any, message: Any, **options: Any) -> list[Any]:
-        messages.append(message)
-        return []
-
-    for module in ("agents.node.fault_store", "emulator.cluster.faults.injector"):
-        monkeypatch.setattr(f"podwire.{module}.broadcast", record)
-    cluster = injector()
-    await cluster.add([await cluster.plan_link("node-0", "node-1", CUT)])
-    assert len(messages) == 1
