@@ -25,3 +25,12 @@ def test_a_planted_bug_is_found_and_shrunk(tmp_path: Path, name: str) -> None:
     assert "1 failed, 1 passed" in out
     assert re.search(r"Shrunk to [12] fault", out), out
     assert re.search(r"\[fixed\]: 4 runs with [1-9]\d* faults passed", out), out
+
+
+def test_a_real_etcd_keeps_its_writes_under_chaos(tmp_path: Path) -> None:
+    source = (ROOT / "examples/testing/search/test_etcd.py").read_text()
+    code, out = run_pytest(tmp_path, {"test_etcd.py": source}, "-rsP")
+    if "etcd is not installed" in out:
+        pytest.skip("etcd is not installed")
+    assert code == 0, out
+    assert re.search(r"^- \{at: ", out, re.MULTILINE), out
