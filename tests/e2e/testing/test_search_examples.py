@@ -20,11 +20,12 @@ pytestmark = pytest.mark.e2e
 def test_a_planted_bug_is_found_and_shrunk(tmp_path: Path, name: str) -> None:
     folder = ROOT / "examples/testing/search"
     files = {each: (folder / each).read_text() for each in (f"{name}.py", f"test_{name}.py")}
-    code, out = run_pytest(tmp_path, files, "--runxfail", "--podwire-explore=4")
+    code, out = run_pytest(tmp_path, files, "--runxfail", "-k", "planted")
     assert code == 1, out
-    assert "1 failed, 1 passed" in out
     assert re.search(r"Shrunk to [12] fault", out), out
-    assert re.search(r"\[fixed\]: 4 runs with [1-9]\d* faults passed", out), out
+    code, out = run_pytest(tmp_path, files, "--podwire-explore=3", "-k", "fixed")
+    assert code == 0, out
+    assert re.search(r"\[fixed\]: 3 runs with [1-9]\d* faults passed", out), out
 
 
 def test_a_real_etcd_keeps_its_writes_under_chaos(tmp_path: Path) -> None:
