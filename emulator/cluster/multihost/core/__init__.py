@@ -1,0 +1,1 @@
+"""The values and decisions of a cluster on many machines, without I/O."""

@@ -1,0 +1,1 @@
+"""The component that carries traffic for the addresses of other machines."""

@@ -1,0 +1,1 @@
+"""The mutually authenticated TLS connection between two machines."""
