@@ -76,6 +76,13 @@ class SupervisorMethod(StrEnum):
     SET_FAULTS = auto()
 
 
+class GatewayMethod(StrEnum):
+    """Methods that the gateway of a machine serves."""
+
+    LINKS = auto()
+    SYNC = auto()
+
+
 class ServerMethod(StrEnum):
     """Methods that the embedded etcd and a separately started control plane serve."""
 

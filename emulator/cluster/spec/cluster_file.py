@@ -19,6 +19,7 @@ from podwire.emulator.cluster.spec.balancer_pool import read_pool
 from podwire.emulator.cluster.spec.clients import client_addresses, read_client_count
 from podwire.emulator.cluster.spec.default_networks import (
     FIRST_NODE_OFFSET,
+    SPANNING_NODES,
     default_node_network,
     with_default_pod_cidr,
 )
@@ -64,6 +65,8 @@ _NAME: Final = re.compile(r"[a-z0-9]([-a-z0-9]*[a-z0-9])?")
 _NODE_NAME: Final = re.compile(r"[a-z0-9]([-a-z0-9.]*[a-z0-9])?")
 # The other processes of a cluster; their logs and sockets have these names.
 ROLES: Final = ("supervisor", "etcd", "controlplane")
+# Those that each machine of a cluster with ``--listen`` has in addition.
+SPANNING_ROLES: Final = ("gateway",)
 _ETCD_ENDPOINT: Final = re.compile(r"(https?://)?[^\s/,]+:[0-9]{1,5}/?")
 
 # What Kubernetes calls a node: its host name, or its address as CoreOS' scripts have it.
@@ -146,6 +149,8 @@ class ClusterSpec:
     system_pods: bool = False
     # Containers whose image is unavailable run a stand-in.
     has_stand_ins: bool = False
+    # Other machines can join; ``nodes`` are this machine's, and there may be none.
+    spans_machines: bool = False
 
     @property
     def machines(self) -> tuple[NodeSpec, ...]:
@@ -158,7 +163,8 @@ class ClusterSpec:
 
     def components(self) -> tuple[str, ...]:
         """The names of all its processes."""
-        return (*ROLES, *(node.name for node in self.machines))
+        roles = (*ROLES, *SPANNING_ROLES) if self.spans_machines else ROLES
+        return (*roles, *(node.name for node in self.machines))
 
 
 def load_spec(
@@ -181,6 +187,7 @@ def load_spec(
     timings: Mapping[str, Any] | None = None,
     images: Mapping[str, Any] | None = None,
     changed_nodes: Sequence[Mapping[str, Any]] = (),
+    spans_machines: bool = False,
 ) -> ClusterSpec:
     """Parse the text of a cluster file (None: an empty one); the other arguments override fields.
 
@@ -200,10 +207,11 @@ def load_spec(
     check_cluster_name(cluster_name)
     listed = top.get("nodes", DEFAULT_NODE_COUNT)
     asked = listed if nodes is None else nodes
-    network_spec = _network(top.get("network", {}), network, pod_cidr, asked)
+    size = SPANNING_NODES if spans_machines else asked
+    network_spec = _network(top.get("network", {}), network, pod_cidr, size)
     service_cidr = top.prefix("serviceCIDR", "10.3.0.0/16")
     node_net = Fields(top.get("nodeNetwork", {}), "nodeNetwork")
-    node_network = node_net.prefix("cidr", default_node_network(asked))
+    node_network = node_net.prefix("cidr", default_node_network(size))
     gateway = node_net.ip("gateway", node_network.network + 1)
     node_net.refuse_unknown()
     control_plane = Fields(top.get("controlPlane", {}), "controlPlane")
@@ -234,14 +242,18 @@ def load_spec(
     behaviors = find_era(era or era_in_file)
     proxy_mode = read_mode(Fields(top.get("kubeProxy", {}), "kubeProxy"), behaviors)
     zone_spec = read_zones(top, zones)
-    node_specs = _nodes(list(changed_nodes) or asked, node_network, gateway, zone_spec)
+    has_none = spans_machines and asked in (0, []) and asked is not False
+    asked_specs = () if has_none else _nodes(asked, node_network, gateway, zone_spec)
+    node_specs = asked_specs
+    if changed_nodes:
+        node_specs = _nodes(list(changed_nodes), node_network, gateway, zone_spec)
     machines = [gateway, control_plane_ip, etcd_ip, *(node.ip for node in node_specs)]
     pool = read_pool(top, node_network, machines, by_default=behaviors.has_default_balancer_pool)
     addons = read_addons(Fields(top.get("addons", {}), "addons"))
     client_specs: tuple[NodeSpec, ...] = ()
     if client_count := read_client_count(top, clients):
         # Clients keep their addresses when nodes of the file are removed.
-        every_node = (*node_specs, *_nodes(asked, node_network, gateway, zone_spec))
+        every_node = (*node_specs, *asked_specs)
         taken = {*machines, *(ip for node in every_node for ip in (node.ip, node.gateway))}
         client_specs = tuple(
             NodeSpec(f"client-{at}", ip, node_network, gateway, has_kubelet=False, is_client=True)
@@ -280,6 +292,7 @@ def load_spec(
         client_specs,
         system_pods or system_pods_in_file,
         image_settings.has_stand_ins,
+        spans_machines,
     )
     _check_conflicts(spec)
     return spec
@@ -494,7 +507,7 @@ def _check_conflicts(spec: ClusterSpec) -> None:
     }
     addresses |= {client.ip: f"the address of {client.name}" for client in spec.clients}
     clients = {client.name for client in spec.clients}
-    if not any(node.has_kubelet for node in spec.nodes):
+    if not (spec.spans_machines or any(node.has_kubelet for node in spec.nodes)):
         raise UsageError("nodes: a cluster needs at least 1 node with a kubelet")
     for index, node in enumerate(spec.nodes):
         if node.name in names:
@@ -502,6 +515,8 @@ def _check_conflicts(spec: ClusterSpec) -> None:
                 f"nodes[{index}].name: {node.name!r} is already the name of "
                 f"nodes[{names[node.name]}]"
             )
+        if spec.spans_machines and node.name in SPANNING_ROLES:
+            raise UsageError(f"nodes[{index}].name: {node.name!r} is the name of another process")
         if node.name in clients:
             raise UsageError(f"nodes[{index}].name: {node.name!r} is already the name of a client")
         names[node.name] = index

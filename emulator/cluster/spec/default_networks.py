@@ -20,10 +20,15 @@ LARGE_NODE_NETWORK: Final = "172.17.0.0/21"
 USUAL_NODES: Final = 255
 # The ranges that are tried for more; the usual ones cannot grow, as the Service range is next.
 LARGE_POD_CIDRS: Final = ("10.128.0.0/15", "10.128.0.0/14", "10.128.0.0/13", "10.128.0.0/12")
+# A cluster that spans machines cannot know its size; its default ranges fit this many nodes.
+SPANNING_NODES: Final = 2000
+SPANNING_NODE_NETWORK: Final = "172.17.0.0/20"
 
 
 def default_node_network(nodes: object) -> str:
     """The network for ``nodes`` of a cluster file; a list may specify addresses."""
+    if isinstance(nodes, int) and nodes >= SPANNING_NODES:
+        return SPANNING_NODE_NETWORK
     room = Prefix.parse(DEFAULT_NODE_NETWORK).size - 1 - FIRST_NODE_OFFSET
     return LARGE_NODE_NETWORK if isinstance(nodes, int) and nodes > room else DEFAULT_NODE_NETWORK
 

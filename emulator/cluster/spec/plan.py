@@ -23,6 +23,7 @@ from podwire.emulator.net.addr import format_ip, parse_ip
 if TYPE_CHECKING:
     from pathlib import Path
 
+    from podwire.emulator.cluster.multihost.core.roster import Roster
     from podwire.emulator.cluster.spec.cluster_file import ClusterSpec, NodeSpec
     from podwire.emulator.net.topology import Topology
 
@@ -41,6 +42,10 @@ SHARED_PORTS_PER_CLUSTER: Final = 1024
 SHARED_CLUSTERS: Final = 22
 # Nodes by which a running cluster may grow; the kubelets' certificate names their addresses.
 MAX_ADDED: Final = 64
+# Of the 64,770 addresses for nodes in a loopback range, a cluster on many machines gives this many
+# to the nodes that machines join with; each machine has MAX_ADDED of the rest.
+MAX_JOINED: Final = 32_000
+MAX_MACHINES: Final = 500
 # A cluster claims its loopback range by binding this UDP port of the range's first
 # address.  Where all share 127.0.0.1, it binds the last port of its range, which no process uses.
 CLAIM_PORT: Final = 8470
@@ -59,12 +64,29 @@ class NodePlan:
     vxlan_port: int
     carrier_port: int
     kubelet_port: int
+    # The real machine that runs it, in a cluster with ``--listen``.
+    machine: str = ""
 
     @property
     def address(self) -> NodeAddress:
         """What other nodes need to send packets to this one."""
         spec = self.spec
         return NodeAddress(spec.name, spec.ip, self.host, self.vxlan_port, self.carrier_port)
+
+
+@dataclass(frozen=True, slots=True)
+class Membership:
+    """This machine's place in a cluster that spans machines."""
+
+    name: str
+    # The host and port at which it accepts links; None if it accepts none.
+    listen: tuple[str, int] | None
+    # The host and port of the first machine; None on that machine.
+    first: tuple[str, int] | None = None
+
+    @property
+    def is_first(self) -> bool:
+        return self.first is None
 
 
 @dataclass(frozen=True)
@@ -82,15 +104,32 @@ class ClusterPlan:
     etcd_port: int
     api_host: str
     api_port: int
-    # The processes of ``spec.machines``: nodes and clients.
+    # The processes of ``spec.machines``: the nodes and clients that this machine runs.
     nodes: tuple[NodePlan, ...]
     # Its processes are killed when it stops, and its files are discarded.
     is_disposable: bool = False
+    # These three are set in a cluster with ``--listen``; see ``multihost/plans.py``.
+    member: Membership | None = None
+    roster: Roster | None = None
+    # The nodes and clients of the other machines.
+    remote: tuple[NodePlan, ...] = ()
+
+    @functools.cached_property
+    def all_nodes(self) -> tuple[NodePlan, ...]:
+        """The nodes and clients of all machines, in the same order on each."""
+        if not self.remote:
+            return self.nodes
+        return tuple(sorted((*self.nodes, *self.remote), key=lambda node: parse_ip(node.host)))
+
+    @property
+    def runs_servers(self) -> bool:
+        """True if this machine runs the control plane, and etcd unless that is external."""
+        return self.member is None or self.member.is_first
 
     @functools.cached_property
     def topology(self) -> Topology:
         """The emulated network of these processes; the nodes of a zygote share this value."""
-        return default_topology(self.spec, [node.spec for node in self.nodes])
+        return default_topology(self.spec, [node.spec for node in self.all_nodes])
 
     @property
     def embedded_etcd(self) -> bool:
@@ -173,9 +212,23 @@ def _node_offset(index: int) -> int:
     return (1 + index // 254 << 8) + 1 + index % 254
 
 
+def node_host(loopback_range: int, index: int) -> str:
+    """The real address of a cluster's node number ``index``."""
+    return format_ip(parse_ip(f"127.{loopback_range}.0.0") + _node_offset(index))
+
+
+def spare_hosts(loopback_range: int, slot: int) -> list[str]:
+    """The real addresses that are reserved for nodes added to the machine with this slot."""
+    start = MAX_JOINED + slot * MAX_ADDED
+    return [node_host(loopback_range, index) for index in range(start, start + MAX_ADDED)]
+
+
 def free_hosts(plan: ClusterPlan, count: int) -> list[str]:
     """The next real addresses for nodes that are added while the cluster runs."""
     taken = {node.host for node in plan.nodes}
+    if plan.member is not None and plan.roster is not None:
+        spare = spare_hosts(plan.loopback_range, plan.roster.by_name[plan.member.name].slot)
+        return [host for host in spare if host not in taken][:count]
     base = parse_ip(f"127.{plan.loopback_range}.0.0")
     numbers = range(len(plan.nodes) + count)
     hosts = (format_ip(base + _node_offset(index)) for index in numbers)

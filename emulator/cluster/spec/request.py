@@ -47,6 +47,12 @@ class Request(NamedTuple):
     timings: Mapping[str, Any] | None = None
     images: Mapping[str, Any] | None = None
 
+    # In a cluster that spans machines: this machine's name, the HOST:PORT at which it accepts
+    # links, and that of the first machine unless it is this one.
+    machine: str | None = None
+    listen: str | None = None
+    first: str | None = None
+
     def spec(self) -> ClusterSpec:
         """The cluster that is asked for; raises UsageError."""
         return load_spec(
@@ -68,6 +74,7 @@ class Request(NamedTuple):
             timings=self.timings,
             images=self.images,
             changed_nodes=self.changed_nodes,
+            spans_machines=self.machine is not None,
         )
 
 

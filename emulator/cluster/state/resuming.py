@@ -37,6 +37,7 @@ FIELDS: Final = {
     "timings": "timings",
     "addons": "addons",
     "system_pods": "systemPods",
+    "spans_machines": "--listen",
 }
 IGNORED: Final = frozenset(
     {

@@ -28,6 +28,10 @@ class RosterNode:
     host: str
     zone: str = ""
     is_client: bool = False
+    has_kubelet: bool = True
+    # Its prefix length and default gateway, if they are not those of the node network.
+    length: int = 0
+    gateway: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,6 +45,8 @@ class Member:
     # The SHA-256 hash of its only valid certificate, in hexadecimal.
     fingerprint: str
     release: str
+    # Selects the loopback addresses that are reserved for nodes added to it later.
+    slot: int = 0
 
 
 @dataclass(frozen=True)

@@ -1,0 +1,1 @@
+"""podwire machines: one cluster on many machines."""

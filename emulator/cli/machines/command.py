@@ -1,0 +1,31 @@
+"""podwire machines: list the machines of a cluster, join it, show its token, remove a machine."""
+
+from __future__ import annotations
+
+import argparse
+import importlib
+from typing import TYPE_CHECKING, Final, cast
+
+from podwire.emulator.cli.running_cluster import add_name_option
+
+if TYPE_CHECKING:
+    from podwire.emulator.cli.main import Subcommand
+
+# Each action is a module of this package.
+ACTIONS: Final[dict[str, str]] = {}
+
+
+def _module(name: str) -> Subcommand:
+    return cast("Subcommand", importlib.import_module(f"{__package__}.{name}"))
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    add_name_option(parser)
+    actions = parser.add_subparsers(dest="action", metavar="ACTION", required=True)
+    for name, text in ACTIONS.items():
+        description = f"{text[0].upper()}{text[1:]}."
+        _module(name).add_arguments(actions.add_parser(name, help=text, description=description))
+
+
+def run(args: argparse.Namespace) -> int:
+    return _module(args.action).run(args)

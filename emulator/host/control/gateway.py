@@ -1,0 +1,23 @@
+"""The typed client of a gateway's control methods."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from podwire.emulator.base.control_methods import GatewayMethod
+from podwire.emulator.host.control.client import TypedClient
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator
+
+
+class GatewayClient(TypedClient):
+    """A connection to a machine's gateway, with one method for each ``GatewayMethod``."""
+
+    def links(self) -> AsyncGenerator[list[Any], None]:
+        """Yield a ``LinkStatus`` for each other machine, once a second and after changes."""
+        return self._stream(GatewayMethod.LINKS)
+
+    async def sync(self, revision: int) -> None:
+        """Return when the gateway has applied the roster of this revision, or a later one."""
+        await self._call(GatewayMethod.SYNC, revision=revision)
