@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from podwire.emulator.base.eras import Era
     from podwire.emulator.kube.client.config import KubeConfig
     from podwire.emulator.net.addr import Prefix
+    from podwire.emulator.net.aio.stack_servers import Via
     from podwire.emulator.net.topology import Machine, Topology
 
 
@@ -29,7 +30,7 @@ class Relay:
 
     ``ip:port`` is its emulated address, ``host:host_port`` its real one, ``name`` that of its
     component. ``socket`` is the path of a unix socket where it serves the same without TLS, if
-    there is one.
+    there is one.  With ``via``, connections go to that proxy instead of the real address.
     """
 
     ip: int
@@ -38,6 +39,7 @@ class Relay:
     host_port: int
     name: str = ""
     socket: str = ""
+    via: Via | None = None
 
 
 @dataclass(frozen=True, slots=True)

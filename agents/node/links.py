@@ -167,8 +167,8 @@ class Links:
 def server_network(config: NodeConfig, network: StackNetwork, links: Links) -> ServerNetwork:
     """The network for clients of the API server and etcd."""
     servers = [
-        Server(relay.host, relay.host_port, format_ip(relay.ip), relay.port, relay.socket)
-        for relay in config.relays
+        Server(each.host, each.host_port, format_ip(each.ip), each.port, each.socket, each.via)
+        for each in config.relays
     ]
     return ServerNetwork(
         network,

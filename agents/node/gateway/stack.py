@@ -93,8 +93,9 @@ class GatewayStack:
         await self._name_server.start(self._gateway)
         connect = asyncio.get_running_loop().create_connection
         for target in self._targets:
-            dial = functools.partial(connect, host=target.host, port=target.host_port)
-            serve = self._relays.factory(dial, f"relay to {target.host}:{target.host_port}")
+            host, port = (target.host, target.host_port) if target.via is None else target.via[:2]
+            dial = functools.partial(connect, host=host, port=port)
+            serve = self._relays.factory(dial, f"relay to {host}:{port}")
             if target.ip == self._node_ip:
                 server = await node.create_server(serve, "0.0.0.0", target.port)
             else:

@@ -16,6 +16,18 @@ if TYPE_CHECKING:
     P = TypeVar("P", bound=asyncio.BaseProtocol)
 
 
+class Via(NamedTuple):
+    """A proxy that takes the connections for a server.
+
+    If it ends TLS itself, clients use ``tls`` and verify its certificate for ``name``.
+    """
+
+    host: str
+    port: int
+    tls: ssl_module.SSLContext | None = None
+    name: str = ""
+
+
 class Server(NamedTuple):
     """A server's real address, and the emulated one where the gateway passes connections on.
 
@@ -27,6 +39,7 @@ class Server(NamedTuple):
     ip: str
     port: int
     socket: str = ""
+    via: Via | None = None
 
 
 class ServerNetwork:
@@ -67,6 +80,10 @@ class ServerNetwork:
         if ssl is not None and server_hostname is None:
             server_hostname = host
         server = self._servers.get((host, port))
+        if server is not None and (via := server.via) is not None:
+            host, port = via.host, via.port
+            if ssl is not None and via.tls is not None:
+                ssl, server_hostname = via.tls, via.name
         if server is not None and self._is_emulated(server.ip):
             return await self._network.create_connection(
                 factory, server.ip, server.port, ssl=ssl, server_hostname=server_hostname
