@@ -135,6 +135,8 @@ def check_api_server(status: ClusterStatus, *, writes: bool = False) -> None:
     What is only read comes without etcd, too.
     """
     for name in ("controlplane", "etcd") if writes else ("controlplane",):
+        if lost := status[name].get("lost"):
+            raise PodwireError(f"the API server is unavailable: {lost}")
         if fault := status[name].get("fault"):
             raise PodwireError(ProcessFault(fault, name).with_remedy())
 
@@ -142,6 +144,8 @@ def check_api_server(status: ClusterStatus, *, writes: bool = False) -> None:
 async def check_node(node: ComponentStatus, transport: Connector = UNIX_SOCKETS) -> None:
     """Raise PodwireError if a node does not answer, with the reason."""
     name = node["name"]
+    if lost := node.get("lost"):
+        raise PodwireError(f"{name} is unreachable: {lost}")
     if node.get("fault"):
         raise PodwireError(ProcessFault(node["fault"], name).with_remedy())
     if not node["ready"]:
@@ -153,11 +157,12 @@ async def check_node(node: ComponentStatus, transport: Connector = UNIX_SOCKETS)
         ):
             await client.netns()
     except TimeoutError:
-        pid = node["pid"]
+        pid = node.get("remote_pid") or node["pid"]
+        process = f"{pid} on machine {node['machine']}" if "remote_pid" in node else pid
         raise PodwireError(
-            f"{name} has not responded for {HANGING_AFTER_S:.0f} s: its process {pid} is stopped "
-            f"or stuck; 'podwire logs {name}' shows its last activity, 'kill -CONT {pid}' resumes "
-            f"a stopped process, and after 'kill -KILL {pid}' the cluster restarts the node"
+            f"{name} has not responded for {HANGING_AFTER_S:.0f} s: its process {process} is "
+            f"stopped or stuck; 'podwire logs {name}' shows its last activity, 'kill -CONT {pid}' "
+            f"resumes a stopped process, and after 'kill -KILL {pid}' the cluster restarts the node"
         ) from None
 
 

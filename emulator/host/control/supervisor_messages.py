@@ -29,6 +29,13 @@ class ComponentStatus(TypedDict, total=False):
     # The length of its pauses: ``podwire slow``.
     pause_s: float
 
+    # Only in a cluster on many machines: the machine that runs it.  If that is another one, ``pid``
+    # is 0, and ``remote_pid`` is its process there.
+    machine: str
+    remote_pid: int
+    # Only while that machine is lost: "machine c has not responded for 12 s".
+    lost: str
+
     # etcd, and the values of etcdctl's flags, if they are needed.
     endpoints: list[str]
     user: str
@@ -60,6 +67,28 @@ class SupervisorStatus(TypedDict):
     pid: int
 
 
+class MachineStatus(TypedDict):
+    """A real machine of a cluster on many machines, as seen from the one that was asked."""
+
+    name: str
+    # The HOST:PORT at which it may accept links; "" if it accepts none.
+    address: str
+    release: str
+    # The number of its nodes, and of those that are ready.
+    nodes: int
+    nodes_ready: int
+    # The control socket of its supervisor.
+    control: str
+    # "local", "direct", "relayed" (through the first machine), or "down".
+    route: str
+    silent_s: float
+    round_trip_s: float | None
+    # Datagrams for it that the gateway dropped, by reason.
+    drops: dict[str, int]
+    # "machine c has not responded for 12 s", or "".
+    lost: str
+
+
 class ClusterStatus(TypedDict):
     """A cluster and its components."""
 
@@ -80,6 +109,9 @@ class ClusterStatus(TypedDict):
     controlplane: ComponentStatus
     nodes: list[ComponentStatus]
     clients: NotRequired[list[ComponentStatus]]
+    # Only in a cluster on many machines: this machine's name, and all machines, from the first.
+    machine: NotRequired[str]
+    machines: NotRequired[list[MachineStatus]]
     # ``Topology.to_json()``, and its links.
     topology: NotRequired[dict[str, Any]]
     links: NotRequired[list[dict[str, Any]]]
