@@ -74,6 +74,11 @@ class SupervisorMethod(StrEnum):
     FAIL = auto()
     HEAL = auto()
     SET_FAULTS = auto()
+    ROSTER = auto()
+    ENROLL = auto()
+    REMOVE_MACHINE = auto()
+    AWAIT_NODE = auto()
+    RETIRE_NODES = auto()
 
 
 class GatewayMethod(StrEnum):

@@ -38,6 +38,7 @@ _MODULES: Final = {
     **{name: f"faults.{name}" for name in ("cut", "impair", "incident", "reset", "heal")},
     **dict.fromkeys(("crash", "poweroff", "hang", "slow"), "faults.fail"),
     **{name: f"components.{name}" for name in ("etcd", "controlplane", "node")},
+    "machines": "machines.command",
 }
 
 # Subcommands that run a command, which follows "--".
@@ -84,6 +85,7 @@ SUBCOMMANDS: Final = {
     "reset": "reset the established TCP connections of pods or nodes",
     "heal": "undo the faults of cut, impair, crash, poweroff, hang, slow and incident",
     "nodes": "add nodes to a running cluster, or remove them",
+    "machines": "list the machines of a cluster, join it from another machine, or remove one",
     "doctor": "check that the host meets Podwire's requirements",
     "images": "list, load, pull and remove the images that pods can run",
     "logs": "print the logs of a cluster's components",

@@ -15,7 +15,7 @@ from podwire.emulator.base.files.textfile import read_text_file
 from podwire.emulator.cli.kind import kubeconfig
 from podwire.emulator.cli.kind.images import KIND_IMAGES, can_be_real, release_layers
 from podwire.emulator.cli.kind.ownership import kind_clusters
-from podwire.emulator.cli.lifecycle import up
+from podwire.emulator.cli.lifecycle import running, up
 from podwire.emulator.cli.lifecycle.down import end_cluster
 from podwire.emulator.cluster.spec.kind_config import decoding
 from podwire.emulator.cluster.spec.kind_config.translation import ONE_VERSION, Translation
@@ -49,7 +49,9 @@ def create(args: argparse.Namespace, log: Callable[[str], None]) -> str:
     options = argparse.Namespace(ttl=None, with_parent=False)
     with contextlib.redirect_stdout(io.StringIO()):  # kind prints different messages
         # Not fresh: a cluster that was stored since the check above must not be wiped either.
-        code = up.run_cluster(request, spec, options, time.monotonic(), fresh=False, detach=True)
+        code = running.run_cluster(
+            request, spec, options, time.monotonic(), fresh=False, detach=True
+        )
     if code:
         raise PodwireError(f"failed to create cluster {spec.name!r} (exit code {code})")
     log(" ✓ 1 node is ready" if len(spec.nodes) == 1 else f" ✓ {len(spec.nodes)} nodes are ready")

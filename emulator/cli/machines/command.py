@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-import argparse
 import importlib
 from typing import TYPE_CHECKING, Final, cast
 
 from podwire.emulator.cli.running_cluster import add_name_option
 
 if TYPE_CHECKING:
+    import argparse
+
     from podwire.emulator.cli.main import Subcommand
 
 # Each action is a module of this package.

@@ -16,7 +16,7 @@ from podwire.agents.node.garbage import collect_by_need, collect_when_idle
 from podwire.agents.node.underlay_map import UnderlayEntry, expect
 from podwire.emulator.cluster.components.control_plane_process import kubeconfig
 from podwire.emulator.cluster.faults.stores import FileStore
-from podwire.emulator.cluster.spec.cluster_file import NodeSpec
+from podwire.emulator.cluster.spec.cluster_file import MAX_NODES, NodeSpec
 from podwire.emulator.cluster.spec.plan import CARRIER_PORT, KUBELET_PORT, NodePlan
 from podwire.emulator.cluster.spec.zones import ZONE_LABEL
 from podwire.emulator.cluster.state.credentials import ADMIN, KUBELET_CLIENT, NODE, Credentials
@@ -46,7 +46,7 @@ def components_of(plan: ClusterPlan, credentials: Credentials) -> dict[str, Comp
     """The components of a plan's nodes."""
     niceness = nodes_niceness(len(plan.nodes), os.cpu_count() or 1)
     configs = node_configs(plan, credentials)
-    expect(configs[0].nodes)
+    expect(configs[0].nodes if configs else ())
     _ = plan.topology.by_address  # computed before the fork, so that the nodes share it
     return {config.name: functools.partial(_run_node, config, niceness) for config in configs}
 
@@ -68,9 +68,16 @@ def node_after_changes(plan: ClusterPlan, changes: Mapping[str, Any], name: str)
 
     New nodes can have the real addresses of those that have left: it must not confuse them.
     """
-    stay = (node for node in plan.nodes if node.spec.name not in changes["left"])
-    joined = (_added(plan, fields) for fields in changes["joined"])
-    plan = replace(plan, nodes=(*stay, *joined))
+    if "roster" in changes:
+        from podwire.emulator.cluster.multihost.plans import read_roster, with_roster
+
+        roster = read_roster(plan.directory)
+        assert roster is not None
+        plan = with_roster(plan, roster)
+    else:
+        stay = (node for node in plan.nodes if node.spec.name not in changes["left"])
+        joined = (_added(plan, fields) for fields in changes["joined"])
+        plan = replace(plan, nodes=(*stay, *joined))
     node = next(node for node in plan.nodes if node.spec.name == name)
     return _later(plan, node, joins_later=node.spec.has_kubelet)
 
@@ -120,7 +127,7 @@ async def _run_node(config: NodeConfig, niceness: int, env: RoleEnv) -> None:
         with contextlib.suppress(OSError):
             os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))
     collect_by_need(in_large_cluster=env.gathers)
-    after_s = len(config.nodes) * START_OF_A_NODE_S if env.gathers else 0.0
+    after_s = min(len(config.nodes), MAX_NODES) * START_OF_A_NODE_S if env.gathers else 0.0
     collecting = asyncio.create_task(collect_when_idle(after_s=after_s), name="node.garbage")
     try:
         await run_node(config, env)
@@ -154,7 +161,7 @@ def nodes_of(plan: ClusterPlan, *, kubelets: bool = True) -> tuple[UnderlayEntry
             node.carrier_port,
             plan.spec.network.ports.bgp,
         )
-        for node in plan.nodes
+        for node in plan.all_nodes
         if node.spec.has_kubelet == kubelets
     )
 
@@ -218,6 +225,8 @@ def node_config(
             node_names(plan.directory, node.spec.name) if plan.spec.image_source == "kind" else None
         ),
         pulls_images=plan.spec.image_source == "registry",
+        # The nodes of other machines may be running already.
+        joins_later=node.spec.has_kubelet and bool(plan.remote),
         joins_last=node.spec.joins_last and plan.spec.dns,
         docker_bridge=None if bridge is None else (bridge.ip, bridge.length),
         fault_store=FileStore(plan.directory),

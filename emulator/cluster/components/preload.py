@@ -68,7 +68,7 @@ def warm_up(plan: ClusterPlan, profile_file: ProfileFile | None) -> dict[str, Co
     file = profile_file or ProfileFile(plan.spec.network.name)
     credentials = Credentials.read(plan.pki)
     client = _share_contexts(plan, credentials)
-    if client is not None:
+    if client is not None and plan.runs_servers:
         pair = credentials.apiserver
         warm_up_handshakes(client, pair.cert, pair.key, plan.api_host)
     if is_large:
@@ -94,7 +94,7 @@ def _optimize_memory(
     saves_memory, profile = len(plan.nodes) > FEW_NODES, file.profile
     if saves_memory and not move_code_together(profile):
         profile = replace(profile, is_current=False)
-    if not (plan.is_disposable or (profile.is_current and profile.with_pods)):
+    if plan.nodes and not (plan.is_disposable or (profile.is_current and profile.with_pods)):
         first = max(plan.nodes, key=lambda node: node.spec.takes_pods).spec.name
         with contextlib.suppress(OSError):  # no profile is recorded then
             recorder = ProfileRecorder(profile, file, run_pod=Container.run)

@@ -10,6 +10,7 @@ work that depends on addresses and credentials remains for each cluster.
 from __future__ import annotations
 
 import functools
+import importlib
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
@@ -17,6 +18,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.base.cpython.code_layout import FEW_NODES, intern_strings
 from podwire.emulator.base.cpython.profile_file import ProfileFile
 from podwire.emulator.base.imports import import_aiohttp
+from podwire.emulator.cluster.spec.cluster_file import SPANNING_ROLES
 from podwire.emulator.cluster.supervisor.process import run_component
 from podwire.emulator.cluster.supervisor.zygote import NODES
 
@@ -31,6 +33,9 @@ if TYPE_CHECKING:
 
     Component = Callable[[RoleEnv], Coroutine[Any, Any, None]]
 
+
+# Each has ``async def run(plan, env)``.
+_SPANNING_MODULES: Final = {"gateway": "podwire.emulator.cluster.multihost.gateway.component"}
 
 # The pod networks whose code this process has, or the one that it was forked from.
 _ready: Final[set[str]] = set()
@@ -56,6 +61,10 @@ class ComponentTable:
 
         The cluster's credentials must be there before the control plane is forked.
         """
+        if self._plan.member is not None:
+            roles = dict.fromkeys(self._plan.roles)
+            first = {self._plan.roles[0]: self._prepare_machine}
+            return {**roles, **first, NODES: self._prepare_nodes}
         if self._plan.is_disposable and self._plan.spec.network.name in _ready:
             return {"etcd": None, "controlplane": None, NODES: self._configure_nodes}
         steps = {"controlplane": self._prepare_control_plane, NODES: self._prepare_nodes}
@@ -76,6 +85,14 @@ class ComponentTable:
         """Import what both the control plane and nodes need."""
         if not self._plan.embedded_etcd:
             self._begin()
+        self._import_shared()
+
+    def _prepare_machine(self) -> None:
+        """Prepare for all components of a machine in a cluster with ``--listen``."""
+        self._begin()
+        self._import_shared()
+
+    def _import_shared(self) -> None:
         import_aiohttp()
         import podwire.agents.pod_network
         import podwire.emulator.cluster.components.control_plane_process
@@ -125,6 +142,9 @@ class ComponentTable:
             return node_after_changes(self._plan, child.changes, child.component)
         if child.component in self._nodes:
             return self._nodes[child.component]
+        if child.component in SPANNING_ROLES:
+            module = importlib.import_module(_SPANNING_MODULES[child.component])
+            return functools.partial(module.run, self._plan)
         if child.component == "etcd":
             from podwire.emulator.cluster.components import etcd
 

@@ -15,6 +15,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cluster.spec.cluster_file import SPANNING_ROLES
 from podwire.emulator.cluster.spec.default_topology import default_topology
 from podwire.emulator.cluster.state.sockets import CONTROL_SUFFIX, RUN
 from podwire.emulator.host.control.node_messages import NodeAddress
@@ -125,6 +126,14 @@ class ClusterPlan:
     def runs_servers(self) -> bool:
         """True if this machine runs the control plane, and etcd unless that is external."""
         return self.member is None or self.member.is_first
+
+    @property
+    def roles(self) -> tuple[str, ...]:
+        """This machine's components other than nodes, in the order in which they start."""
+        links = () if self.member is None else SPANNING_ROLES
+        if not self.runs_servers:
+            return links
+        return ("etcd", *links, "controlplane") if self.embedded_etcd else (*links, "controlplane")
 
     @functools.cached_property
     def topology(self) -> Topology:

@@ -101,6 +101,13 @@ def choose_start(
 
 def differences(stored: ClusterSpec, wanted: ClusterSpec) -> tuple[str, ...]:
     """The fields of the cluster file that differ."""
+    if stored.spans_machines and wanted.spans_machines:
+        # The roster has the nodes, with their zones.
+        stored = dataclasses.replace(
+            stored, nodes=wanted.nodes, emulates_control=wanted.emulates_control
+        )
+        if stored.zones.names != wanted.zones.names:
+            return ("zones",)
     return tuple(
         FIELDS[field.name]
         for field in dataclasses.fields(wanted)

@@ -10,6 +10,7 @@ from podwire.agents.networks import is_known
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.replace_file import replace_file
 from podwire.emulator.cluster.spec.request import RECORD, Record
+from podwire.emulator.cluster.state.contents import ROSTER
 from podwire.emulator.cluster.state.directory import DISPOSABLE, PKI
 from podwire.emulator.cluster.state.home import home
 from podwire.emulator.cluster.state.resuming import Start, Traces, choose_start, name_aside
@@ -59,7 +60,7 @@ def save_to_disk(directory: Path) -> None:
 
 def has_state(directory: Path) -> bool:
     """True if there is something to continue: the database, or credentials for an external one."""
-    if _names(directory / "etcd"):
+    if _names(directory / "etcd") or (directory / ROSTER).exists():
         return True
     record = read_record(directory)
     return record is not None and bool(record.request.etcd_endpoints)

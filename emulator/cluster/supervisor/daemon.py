@@ -21,7 +21,7 @@ import msgpack
 from podwire.agents.node.core.fault_state import FaultState
 from podwire.emulator.base.control_methods import SupervisorMethod
 from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.emulator.cluster.spec.cluster_file import ROLES
+from podwire.emulator.cluster.spec.cluster_file import SPANNING_ROLES
 from podwire.emulator.cluster.state.resuming import End
 from podwire.emulator.cluster.supervisor.component_state import RESTART_FIRST_S, ComponentState
 from podwire.emulator.cluster.supervisor.joining import SERVERS, Joining
@@ -95,8 +95,7 @@ class Supervisor:
         self._channel = channel
         self._log = log
         self._lifetime = lifetime or Lifetime()
-        names = ["etcd"] if plan.embedded_etcd else []
-        names += ["controlplane", *(node.spec.name for node in plan.nodes)]
+        names = [*plan.roles, *(node.spec.name for node in plan.nodes)]
         self.components = {name: ComponentState(name) for name in names}
         self.faults = FaultState()
         self._changed = asyncio.Event()
@@ -136,6 +135,11 @@ class Supervisor:
         loop = asyncio.get_running_loop()
         self._channel.setblocking(False)
         loop.add_reader(self._channel, self._read)
+        machines = None
+        if self.plan.member is not None:
+            from podwire.emulator.cluster.multihost.supervising import Machines
+
+            machines = Machines(self, self._log)
         server = ControlServer(
             {
                 SupervisorMethod.STATUS: self._serve_status,
@@ -148,11 +152,14 @@ class Supervisor:
                 SupervisorMethod.SET_FAULTS: self._set_faults,
                 SupervisorMethod.SET_FLOATING: self.topology.set_floating,
                 **Joining(self, self._log).handlers,
+                **({} if machines is None else machines.handlers),
             },
             self._log,
         )
         try:
             await server.listen(str(self.plan.socket("supervisor")))
+            if machines is not None:
+                machines.start()
             await self._start.run()
             if not self._stopping.is_set():
                 self._up = True
@@ -163,6 +170,8 @@ class Supervisor:
                 raise PodwireError(f"{self._failure}; the cluster is down")
         finally:
             on_down()
+            if machines is not None:
+                await machines.close()
             await self._stop_all()
             loop.remove_reader(self._channel)
             self._channel.close()
@@ -202,6 +211,8 @@ class Supervisor:
     def spawn(self, state: ComponentState) -> None:
         """Have the zygote start a component's process."""
         self._restarts.pop(state.component, None)
+        if state.is_leaving or self._stopping.is_set():
+            return
         state.ready = False
         self._to_fork.append(state)
         self.topology.update()
@@ -223,7 +234,7 @@ class Supervisor:
                 request["gathers"] = True
             if state.node is not None:
                 request["node"] = state.node
-            elif state.component not in ROLES:
+            elif state.component not in self.plan.roles and not self._start.includes(state):
                 request["changes"] = changes(self._first_plan, self.plan)
             self._channel.send(msgpack.packb(request))
 
@@ -339,7 +350,7 @@ class Supervisor:
                     with contextlib.suppress(ProcessLookupError):
                         os.kill(state.pid, signal.SIGKILL)
         nodes = [node.spec.name for node in self.plan.nodes]
-        for group in ([LAPTOP, *nodes], ["controlplane"], ["etcd"]):
+        for group in ([LAPTOP, *nodes], ["controlplane"], SPANNING_ROLES, ["etcd"]):
             await self.end_processes(
                 [self.components[name] for name in group if name in self.components]
             )

@@ -9,7 +9,7 @@ from podwire.emulator.base.control_methods import SupervisorMethod
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.spec.plan import MAX_ADDED, free_hosts, kubelet_hosts
 from podwire.emulator.cluster.supervisor.component_state import ComponentState
-from podwire.emulator.cluster.supervisor.laptop import LAPTOP, introduce_nodes, plan_laptop
+from podwire.emulator.cluster.supervisor.laptop import LAPTOP, introduce_to_laptop, plan_laptop
 from podwire.emulator.cluster.supervisor.membership import (
     add_node,
     delete_files,
@@ -21,7 +21,7 @@ from podwire.emulator.cluster.supervisor.membership import (
 from podwire.emulator.cluster.supervisor.process_faults import (
     forget_node,
     give_back,
-    introduce_node,
+    introduce_nodes,
 )
 
 if TYPE_CHECKING:
@@ -63,6 +63,8 @@ class Joining:
         """
         self._check_up()
         supervisor = self._supervisor
+        if call.param("machine", str, None) is not None:
+            raise UsageError("--machine: this cluster was started without --listen")
         wanted, ip = call.param("node", str), call.param("ip", str)
         following = [(str(name), "") for name in call.param("following", list, [])]
         self._check_additions([(wanted, ip), *following])
@@ -75,7 +77,7 @@ class Joining:
         if plan.spec.network.discovers_nodes:
             machines = filter(None, (*plan.nodes, supervisor.laptop))
             others = (each.spec.name for each in machines if not each.spec.has_kubelet)
-            await introduce_node(map(plan.socket, others), plan.nodes[-1])
+            await introduce_nodes(map(plan.socket, others), plan.nodes[-1:])
         await supervisor.until_started(state, SERVERS)
         return name
 
@@ -104,7 +106,7 @@ class Joining:
             state = supervisor.components[LAPTOP] = ComponentState(LAPTOP, node=fields)
             supervisor.spawn(state)
         await supervisor.until_started(supervisor.components[LAPTOP])
-        await introduce_nodes(supervisor.plan)
+        await introduce_to_laptop(supervisor.plan)
         return str(supervisor.plan.socket(LAPTOP))
 
     async def _remove_node(self, call: Call) -> str | None:

@@ -6,16 +6,20 @@ Its files persist like those of nodes.
 
 from __future__ import annotations
 
-from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.spec.cluster_file import NodeSpec
-from podwire.emulator.cluster.spec.plan import loopback_is_routable
+from podwire.emulator.cluster.spec.plan import (
+    CARRIER_PORT,
+    KUBELET_PORT,
+    NodePlan,
+    loopback_is_routable,
+)
 from podwire.emulator.host.control.node import NodeClient
 
 if TYPE_CHECKING:
-    from podwire.emulator.cluster.spec.plan import ClusterPlan, NodePlan
+    from podwire.emulator.cluster.spec.plan import ClusterPlan
 
 LAPTOP: Final = "laptop"
 # The last part of its real address 127.X.0.N; those of nodes begin at 127.X.1.1.
@@ -31,7 +35,7 @@ def plan_laptop(plan: ClusterPlan) -> NodePlan:
         )
     spec = plan.spec
     taken = {spec.gateway, spec.control_plane_ip, spec.etcd_ip}
-    taken |= {address for node in spec.machines for address in (node.ip, node.gateway)}
+    taken |= {address for node in plan.all_nodes for address in (node.spec.ip, node.spec.gateway)}
     network = spec.node_network
     free = [ip for ip in range(network.broadcast - 1, network.network, -1) if ip not in taken]
     pool = spec.balancer_pool
@@ -39,10 +43,14 @@ def plan_laptop(plan: ClusterPlan) -> NodePlan:
     if ip is None:
         raise UsageError(f"nodeNetwork.cidr: {network} has no address left for a laptop")
     laptop = NodeSpec(LAPTOP, ip, network, spec.gateway, has_kubelet=False, is_client=True)
-    return replace(plan.nodes[0], spec=laptop, host=f"127.{plan.loopback_range}.0.{HOST_OFFSET}")
+    host = f"127.{plan.loopback_range}.0.{HOST_OFFSET}"
+    machine = "" if plan.member is None else plan.member.name
+    return NodePlan(
+        laptop, host, False, spec.network.ports.vxlan, CARRIER_PORT, KUBELET_PORT, machine
+    )
 
 
-async def introduce_nodes(plan: ClusterPlan) -> None:
+async def introduce_to_laptop(plan: ClusterPlan) -> None:
     """Send the laptop the names and addresses of the cluster's nodes."""
     async with NodeClient(plan.socket(LAPTOP)) as client:
-        await client.know_nodes([node.address for node in plan.nodes])
+        await client.know_nodes([node.address for node in plan.all_nodes])

@@ -70,6 +70,10 @@ def prepare(spec: ClusterSpec, directory: ClusterDirectory, request: Request) ->
     UsageError.
     """
     with _report_unwritable(directory.path):
+        if request.listen is not None and request.first is None:
+            from podwire.emulator.cluster.multihost.first.opening import prepare_first
+
+            return prepare_first(spec, directory, request)
         last = read_record(directory.path)
         loopback_range = directory.claim_range(None if last is None else last.loopback_range)
         write_record(directory.path, Record(request, loopback_range))

@@ -106,6 +106,9 @@ def _store(plan: ClusterPlan) -> None:
 
 def changes(before: ClusterPlan, plan: ClusterPlan) -> dict[str, Any] | None:
     """Return the node changes since ``before``, the plan that the zygote knows; None if none."""
+    if plan.roster is not None:
+        # A roster does not fit into a message; the node reads the stored one.
+        return None if plan.roster is before.roster else {"roster": plan.roster.revision}
     if plan.nodes == before.nodes:
         return None
     known, now = ({node.spec.name: node for node in each.nodes} for each in (before, plan))

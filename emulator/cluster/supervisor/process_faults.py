@@ -71,10 +71,11 @@ async def reset_connections(control_sockets: Iterable[Path], ip: int, died_at: f
     )
 
 
-async def introduce_node(control_sockets: Iterable[Path], node: NodePlan) -> None:
-    """Report an added node to machines without a kubelet, which do not run the pod network."""
+async def introduce_nodes(control_sockets: Iterable[Path], nodes: Iterable[NodePlan]) -> None:
+    """Report added nodes to machines that do not learn of them from the pod network."""
+    addresses = [node.address for node in nodes]
     await asyncio.gather(
-        *(_call(path, lambda peer: peer.know_nodes([node.address])) for path in control_sockets)
+        *(_call(path, lambda peer: peer.know_nodes(addresses)) for path in control_sockets)
     )
 
 

@@ -11,7 +11,6 @@ import contextlib
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.cluster.spec.cluster_file import ROLES
 from podwire.emulator.host.control.node import NodeClient
 
 if TYPE_CHECKING:
@@ -63,6 +62,7 @@ class Start:
         """
         self._plan = plan
         self._components = components
+        self._planned = dict(components)
         self._on_step = on_step
         self._credentials = credentials
         self._spawn, self._until, self._wake = spawn, until, wake
@@ -86,6 +86,10 @@ class Start:
             self._limit = None
             reporting.cancel()
 
+    def includes(self, state: ComponentState) -> bool:
+        """True while the cluster starts, for a component that the zygote's plan has."""
+        return self._limit is not None and self._planned.get(state.component) is state
+
     def got_further(self, step: str) -> None:
         """Prolong the start, unless it is for a component that only crashes and is ready again."""
         if self._limit is None or self._limit.expired():
@@ -105,10 +109,10 @@ class Start:
         if not await self._until_ready(etcd):
             return
         begun: list[ComponentState] = []
-        for state in [state for name, state in self._components.items() if name != "etcd"]:
+        for state in [state for name, state in self._planned.items() if name != "etcd"]:
             if self.is_at_barrier and not await self._until_ready(begun, but=AT_ONCE):
                 return
-            state.waits_at_barrier = self.is_at_barrier and state.component not in ROLES
+            state.waits_at_barrier = self.is_at_barrier and state.component not in self._plan.roles
             self._spawn(state)
             begun.append(state)
         if await self._until_ready(begun) and self.is_at_barrier:
@@ -117,7 +121,9 @@ class Start:
             await self._until_ready(begun)
 
     async def _until_ready(self, states: Sequence[ComponentState], but: int = 0) -> bool:
-        return await self._until(lambda: sum(not state.ready for state in states) <= but)
+        return await self._until(
+            lambda: sum(not (state.ready or state.is_leaving) for state in states) <= but
+        )
 
     async def _introduce(self) -> None:
         """Release the startup barrier on each node; returns when they have their routes."""

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, Any, cast
 
 from podwire.emulator.base.control_methods import SupervisorMethod
 from podwire.emulator.host.control.client import TypedClient
 from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import AsyncGenerator, Mapping, Sequence
 
     from podwire.emulator.host.control.node_messages import FaultMessage, PodReport
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
@@ -49,12 +49,16 @@ class SupervisorClient(TypedClient):
 
     # Membership
 
-    async def add_node(self, node: str, ip: str, following: Sequence[str] = ()) -> str:
+    async def add_node(
+        self, node: str, ip: str, following: Sequence[str] = (), machine: str | None = None
+    ) -> str:
         """Start a node and return its name when it is ready; an empty name or address is chosen.
 
         ``following`` names the nodes to be added next: if one would be rejected, none is added.
         """
-        name = await self._call(SupervisorMethod.ADD_NODE, node=node, ip=ip, following=[*following])
+        name = await self._call(
+            SupervisorMethod.ADD_NODE, node=node, ip=ip, following=[*following], machine=machine
+        )
         return cast("str", name)
 
     async def remove_node(self, node: str, volumes: Sequence[str] = ()) -> str | None:
@@ -65,6 +69,32 @@ class SupervisorClient(TypedClient):
     async def laptop(self) -> str:
         """Start the laptop unless it is running, and return its control address."""
         return cast("str", await self._call(SupervisorMethod.LAPTOP))
+
+    # Machines; only the supervisors of a cluster with ``--listen`` serve these.
+
+    def roster(self) -> AsyncGenerator[dict[str, Any], None]:
+        """Yield ``Roster.to_json()``: the current roster, and the latest after each change."""
+        return self._stream(SupervisorMethod.ROSTER)
+
+    async def enroll(self, application: Mapping[str, Any], host: str) -> dict[str, Any]:
+        """Admit the machine that connected from ``host``; return its ``Welcome``."""
+        welcome = await self._call(SupervisorMethod.ENROLL, application={**application}, host=host)
+        return cast("dict[str, Any]", welcome)
+
+    async def remove_machine(self, machine: str, volumes: Mapping[str, Sequence[str]]) -> list[str]:
+        """Remove a machine with its nodes, except their ``volumes``; return warnings."""
+        warnings = await self._call(
+            SupervisorMethod.REMOVE_MACHINE, machine=machine, volumes={**volumes}
+        )
+        return cast("list[str]", warnings)
+
+    async def await_node(self, node: str) -> None:
+        """Wait until a node that was added to this supervisor's machine is ready."""
+        await self._call(SupervisorMethod.AWAIT_NODE, node=node)
+
+    async def retire_nodes(self, volumes: Mapping[str, Sequence[str]]) -> None:
+        """Stop these nodes of this supervisor's machine; delete their files except the volumes."""
+        await self._call(SupervisorMethod.RETIRE_NODES, volumes={**volumes})
 
     # Faults
 

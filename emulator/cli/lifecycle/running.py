@@ -1,0 +1,187 @@
+"""Opens a cluster's directory and runs the cluster, for ``up``, ``start`` and similar commands."""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+import os
+import signal
+import sys
+import threading
+import time
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final, NoReturn
+
+from podwire.emulator.base.imports import importing
+from podwire.emulator.base.interrupts import interrupts_deferred
+from podwire.emulator.base.open_files import check_limit
+from podwire.emulator.cli.lifecycle.detaching import INTERRUPTS, STDERR, give_up, run_detached
+from podwire.emulator.cli.lifecycle.next_steps import next_steps, warn_about_daemons
+from podwire.emulator.cli.lifecycle.progress import Progress
+from podwire.emulator.cli.log_lines import LogLines
+from podwire.emulator.cluster.spec.kind_origin import takeover_notice
+from podwire.emulator.cluster.state.directory import DISPOSABLE, ClusterDirectory
+from podwire.emulator.cluster.state.resuming import RetentionPolicy, Start
+from podwire.emulator.cluster.state.stored import (
+    has_state,
+    how_to_go_on,
+    open_directory,
+    read_record,
+    reject_existing,
+    with_changed_nodes,
+)
+from podwire.emulator.cluster.supervisor.capacity import find_capacity, shortage
+from podwire.emulator.cluster.supervisor.lifetime import Lifetime, parse_ttl
+from podwire.emulator.cluster.supervisor.watched_process import parent_process
+
+if TYPE_CHECKING:
+    import argparse
+    from pathlib import Path
+
+    from podwire.emulator.cluster.spec.cluster_file import ClusterSpec
+    from podwire.emulator.cluster.spec.request import Request
+    from podwire.emulator.host.control.supervisor_messages import ClusterStatus
+
+# How often new log lines are printed in the foreground, and how many each time: a person must be
+# able to follow them, even if a hundred nodes log at the same time.
+LOG_POLL_S: Final = 0.5
+MAX_LINES_PER_POLL: Final = 20
+
+
+def add_lifetime_options(parser: argparse.ArgumentParser) -> None:
+    """Add the options that end the cluster."""
+    parser.add_argument(
+        "--ttl",
+        metavar="TIME",
+        help="stop the cluster after it has run this long, such as 90s, 10m or 1h30m (default: "
+        "no limit)",
+    )
+    parser.add_argument(
+        "--with-parent",
+        action="store_true",
+        help="stop the cluster when the parent process of this command exits",
+    )
+
+
+def open_for(
+    directory: ClusterDirectory, request: Request, spec: ClusterSpec, *, fresh: bool
+) -> tuple[Start, str]:
+    """``open_directory``, with a notice if ``podwire kind`` loses the stored cluster."""
+    stored = read_record(directory.path) if not fresh and has_state(directory.path) else None
+    start, said = open_directory(directory, spec, fresh=fresh)
+    if stored is None:
+        return start, said
+    notice = takeover_notice(spec.name, stored.request, request, is_renamed=start is Start.ASIDE)
+    return start, f"{said}\n{notice}".strip()
+
+
+def run_cluster(
+    request: Request,
+    spec: ClusterSpec,
+    args: argparse.Namespace,
+    started_at: float,
+    *,
+    fresh: bool,
+    detach: bool,
+    only_new: bool = False,
+) -> int:
+    """Start the cluster ``spec``; ``args`` has the options of ``add_lifetime_options``.
+
+    ``request`` is what it was made from; ``started_at`` is when the command began.
+    """
+    # Clean up on these signals, too, until the supervisor installs its own handlers.
+    signal.signal(signal.SIGTERM, _exit_on_signal)
+    if signal.getsignal(signal.SIGHUP) != signal.SIG_IGN:  # as nohup sets it
+        signal.signal(signal.SIGHUP, _exit_on_signal)
+    parent = parent_process() if args.with_parent else None
+    lifetime = Lifetime(None if args.ttl is None else parse_ttl(args.ttl), parent)
+    check_limit(len(spec.machines))
+    count = len(spec.nodes)
+    lack = shortage(len(spec.machines), find_capacity(), spec.network.mesh_bytes(count))
+    for warning in filter(None, (spec.network.size_warning(count), lack)):
+        print(f"podwire: {warning}", file=sys.stderr, flush=True)
+    directory = ClusterDirectory(spec.name)
+    retention: RetentionPolicy | None = None
+    try:
+        # An aborted start leaves no lock and no directory.
+        with interrupts_deferred():
+            directory.lock()
+            if only_new:
+                reject_existing(directory.path)
+            start, said = open_for(directory, request, spec, fresh=fresh)
+            if start is Start.RESUMED:
+                request = with_changed_nodes(directory.path, request)
+                spec = request.spec()
+            retention = RetentionPolicy(
+                in_foreground=not detach,
+                is_resumed=start is Start.RESUMED,
+                is_disposable=fresh and args.with_parent,
+            )
+        if said:
+            # 'podwire start | head -1' has read enough, but wants the cluster.
+            with contextlib.suppress(BrokenPipeError):
+                print(said, flush=True)
+        with interrupts_deferred(), importing("podwire.emulator.cluster.supervisor.launch"):
+            from podwire.emulator.cluster.supervisor.launch import prepare, supervise
+
+        plan = prepare(spec, directory, request)
+        if retention.is_disposable:
+            plan = replace(plan, is_disposable=True)
+            (directory.path / DISPOSABLE).touch()
+        if detach:
+            signal.pthread_sigmask(signal.SIG_BLOCK, INTERRUPTS)
+    except BaseException:
+        if retention is not None:
+            give_up(directory, retention)
+        raise
+    progress = Progress()
+    if detach:
+        return run_detached(plan, directory, lifetime, retention, progress, started_at)
+
+    going_down = threading.Event()
+
+    def on_up(status: ClusterStatus) -> None:
+        progress.finish()
+        print(next_steps(plan, lifetime, time.monotonic() - started_at))
+        print("Press Ctrl-C to stop and remove the cluster.", flush=True)
+        # In a thread: a terminal that stops reading must not stop the cluster.
+        arguments = (plan.log("supervisor").parent, going_down)
+        threading.Thread(target=_show_logs, args=arguments, daemon=True, name="up.logs").start()
+        checked = (plan, status["nodes"])
+        threading.Thread(target=warn_about_daemons, args=checked, daemon=True).start()
+
+    try:
+        end = supervise(
+            plan,
+            directory,
+            on_progress=lambda step: progress.step(*step),
+            on_up=on_up,
+            on_down=going_down.set,
+            lifetime=lifetime,
+            retention=retention,
+            private_descriptors=lifetime.descriptors(),
+        )
+    finally:
+        progress.finish()
+    print(f"cluster {spec.name!r} is down" + (f": {end.reason}" if end.reason else ""))
+    if end.is_kept:
+        print(how_to_go_on(directory.path))
+    return 0
+
+
+def _show_logs(folder: Path, stop: threading.Event) -> None:
+    """Copy new log lines of all components to stderr until ``stop`` is set."""
+    logs = LogLines(folder, new_only=True)
+    while not stop.wait(LOG_POLL_S):
+        new = logs.read()
+        lines = list(itertools.islice(new, MAX_LINES_PER_POLL))
+        if more := sum(1 for _ in new):
+            lines.append(f"… {more} more lines, see 'podwire logs'")
+        text = "".join(f"{line}\n" for line in lines).encode()
+        # Not with sys.stderr: while a stopped terminal blocks the write, its lock would be held.
+        with contextlib.suppress(OSError):
+            os.write(STDERR, text)
+
+
+def _exit_on_signal(number: int, frame: object) -> NoReturn:
+    raise SystemExit(128 + number)

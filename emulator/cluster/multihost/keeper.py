@@ -1,0 +1,150 @@
+"""Keeps a supervisor's plan and processes in line with the roster, on every machine."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from typing import TYPE_CHECKING, Any, Final
+
+from podwire.emulator.base.control_methods import SupervisorMethod
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.cluster.multihost.plans import with_roster, write_roster
+from podwire.emulator.cluster.supervisor.component_state import ComponentState
+from podwire.emulator.cluster.supervisor.joining import SERVERS
+from podwire.emulator.cluster.supervisor.membership import delete_files
+from podwire.emulator.cluster.supervisor.process_faults import (
+    forget_node,
+    give_back,
+    introduce_nodes,
+)
+from podwire.emulator.host.control.gateway import GatewayClient
+
+if TYPE_CHECKING:
+    import logging
+    from collections.abc import AsyncGenerator, Collection, Sequence
+
+    from podwire.emulator.cluster.multihost.core.roster import Roster
+    from podwire.emulator.cluster.spec.plan import ClusterPlan, NodePlan
+    from podwire.emulator.cluster.supervisor.daemon import Supervisor
+    from podwire.emulator.host.sockets.control import Call, Handler
+
+# A gateway binds a few sockets for each new node.  One that is down reads the roster at its start.
+SYNC_TIMEOUT_S: Final = 10.0
+
+
+class RosterKeeper:
+    """Stores, applies and serves the roster."""
+
+    def __init__(self, supervisor: Supervisor, log: logging.Logger) -> None:
+        self._supervisor = supervisor
+        self._log = log
+        self._document = self.roster.to_json()
+        self._changed = asyncio.Condition()
+        self._applying = asyncio.Lock()
+        self.handlers: dict[str, Handler] = {
+            SupervisorMethod.ROSTER: self._serve_roster,
+            SupervisorMethod.AWAIT_NODE: self._await_node,
+            SupervisorMethod.RETIRE_NODES: self._retire_nodes,
+        }
+
+    @property
+    def roster(self) -> Roster:
+        assert self._supervisor.plan.roster is not None
+        return self._supervisor.plan.roster
+
+    async def apply(self, roster: Roster) -> None:
+        """Store a roster, and start and stop this machine's nodes accordingly.
+
+        Raises OSError, and changes nothing, if it cannot be stored.
+        """
+        supervisor = self._supervisor
+        async with self._applying:
+            if roster == self.roster:
+                return
+            before = supervisor.plan
+            await asyncio.to_thread(write_roster, before.directory, roster)
+            plan = with_roster(before, roster)
+            left = [node.spec.name for node in _missing(before.nodes, plan.nodes)]
+            await self._stop(left)
+            for name in left:
+                del supervisor.components[name]
+            added = [ComponentState(node.spec.name) for node in _missing(plan.nodes, before.nodes)]
+            supervisor.components.update({state.component: state for state in added})
+            supervisor.plan, self._document = plan, roster.to_json()
+            supervisor.topology.update()
+            async with self._changed:
+                self._changed.notify_all()
+            await self._sync_gateway()
+            await self._tell_nodes(before, plan)
+            for state in added:
+                self._log.info("%s joins", state.component)
+                plan.node_root(state.component).mkdir(parents=True, exist_ok=True)
+                supervisor.spawn(state)
+
+    async def _sync_gateway(self) -> None:
+        socket = self._supervisor.plan.socket("gateway")
+        with contextlib.suppress(PodwireError, OSError):
+            async with asyncio.timeout(SYNC_TIMEOUT_S), GatewayClient(socket) as gateway:
+                await gateway.sync(self.roster.revision)
+
+    async def _tell_nodes(self, before: ClusterPlan, plan: ClusterPlan) -> None:
+        """Report what nodes learn neither from etcd nor from their network's own protocol."""
+        if not plan.spec.network.discovers_nodes:
+            return
+        supervisor = self._supervisor
+        for node in _missing(before.all_nodes, plan.all_nodes):
+            await forget_node(supervisor.node_sockets(), node)
+        joined = _missing(plan.all_nodes, before.all_nodes)
+        if clients := [node for node in joined if not node.spec.has_kubelet]:
+            await introduce_nodes(supervisor.node_sockets(), clients)
+        local = filter(None, (*plan.nodes, supervisor.laptop))
+        outside = [plan.socket(each.spec.name) for each in local if not each.spec.has_kubelet]
+        await introduce_nodes(outside, [node for node in joined if node.spec.has_kubelet])
+
+    async def _stop(self, names: Collection[str]) -> None:
+        """Stop nodes for good, after they have handed over their part of the pod network."""
+        supervisor = self._supervisor
+        states = [supervisor.components[name] for name in names]
+        for state in states:
+            if state.is_leaving:
+                continue
+            state.is_leaving = True
+            state.end_slowness()
+            supervisor.cancel_restart(state.component)
+            supervisor.topology.update()
+            self._log.info("%s leaves", state.component)
+            # One after the other, so that none hands over to a node that is about to stop.
+            if state.pid and not state.fault:
+                await give_back(supervisor.plan.socket(state.component))
+            await supervisor.end_processes([state])
+
+    async def _serve_roster(self, call: Call) -> AsyncGenerator[dict[str, Any], None]:
+        sent = None
+        while True:
+            async with self._changed:
+                while self._document is sent:
+                    await self._changed.wait()
+            sent = self._document
+            yield sent
+
+    async def _await_node(self, call: Call) -> None:
+        """Wait until a node that the first machine has given to this one is ready."""
+        name, components = call.param("node", str), self._supervisor.components
+        async with self._changed:
+            await self._changed.wait_for(lambda: name in components)
+        await self._supervisor.until_started(components[name], SERVERS)
+
+    async def _retire_nodes(self, call: Call) -> None:
+        """Stop nodes that the first machine is about to remove, and delete their files."""
+        volumes, plan = call.param("volumes", dict), self._supervisor.plan
+        async with self._applying:
+            names = [n.spec.name for n in self._supervisor.plan.nodes if n.spec.name in volumes]
+            await self._stop(names)
+            for name in names:
+                await asyncio.to_thread(delete_files, plan.node_root(name), volumes[name])
+
+
+def _missing(nodes: Sequence[NodePlan], others: Sequence[NodePlan]) -> list[NodePlan]:
+    """Return the ``nodes`` that are not among the ``others`` with the same name and addresses."""
+    known = {node.address for node in others}
+    return [node for node in nodes if node.address not in known]
