@@ -27,7 +27,7 @@ from podwire.emulator.base.files.textfile import read_text_file
 from podwire.emulator.base.files.yamltext import load_yaml
 from podwire.emulator.base.go_duration import format_duration, parse_duration_s
 from podwire.emulator.base.single_error import single_error
-from podwire.emulator.cluster.faults.injector import (
+from podwire.emulator.cluster.faults.checks import (
     MAX_DELAY_S,
     SERVERS,
     check_impairment,

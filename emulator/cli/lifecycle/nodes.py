@@ -13,7 +13,7 @@ from podwire.emulator.cli.lifecycle.health import write_fault
 from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async
 from podwire.emulator.cluster.client.faults import failed_servers, injector_of
 from podwire.emulator.cluster.client.status import check_api_server, supervisor_of
-from podwire.emulator.cluster.faults.injector import host_of
+from podwire.emulator.cluster.faults.planner import host_of
 from podwire.emulator.cluster.supervisor.watched_process import is_suspended
 from podwire.emulator.net.addr import format_ip, parse_ip
 from podwire.emulator.net.faults import ProcessFault, machine, machine_links

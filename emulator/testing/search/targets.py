@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.agents.node.core.fault_state import matches
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cluster.faults.injector import SERVERS, is_program
+from podwire.emulator.cluster.faults.checks import SERVERS, is_program
 from podwire.emulator.cluster.faults.targets import available
 from podwire.emulator.kube.client.resource import PODS, SERVICES
 from podwire.emulator.net.faults import CRASH, DNS, MACHINE, Impairment

@@ -1,0 +1,106 @@
+"""Validates the settings of faults, independently of any cluster."""
+
+from __future__ import annotations
+
+import math
+from typing import Final
+
+from podwire.agents import networks
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cluster.faults.targets import (
+    available,
+)
+from podwire.emulator.cluster.faults.units import PERCENTAGES
+from podwire.emulator.net.faults import (
+    DNS,
+    INCIDENTS,
+    KUBE_PROXY,
+    KUBELET,
+    POWEROFF,
+    SLOW,
+    Impairment,
+)
+
+SERVERS: Final = ("controlplane", "etcd")
+# The smallest MTU that IPv4 allows, and the size of its largest packet.
+MIN_MTU: Final = 68
+MAX_MTU: Final = 65535
+MAX_PORT: Final = 65535
+# Longer than any client waits.
+MAX_DELAY_S: Final = 60.0
+
+
+def check_impairment(impairment: Impairment, prefix: str = "") -> None:
+    """Raise UsageError unless the settings are valid; ``prefix`` precedes their names."""
+    settings = impairment._asdict()
+    del settings["reason"]
+    for field, value in settings.items():
+        name = prefix + field.removesuffix("_s")
+        is_integer = field in ("port", "mtu")
+        if isinstance(value, bool) or not isinstance(value, int if is_integer else int | float):
+            raise UsageError(
+                f"{name} must be {'an integer' if is_integer else 'a number'}, got {value!r}"
+            )
+        if field in PERCENTAGES and not 0 <= value <= 100:
+            raise UsageError(f"{name} must be between 0 and 100 percent, got {value:g}")
+        if field == "port" and not 0 <= value <= MAX_PORT:
+            raise UsageError(f"{name} must be between 1 and {MAX_PORT}, got {value}")
+        if field == "mtu" and value and not MIN_MTU <= value <= MAX_MTU:
+            raise UsageError(f"{name} must be between {MIN_MTU} and {MAX_MTU} bytes, got {value}")
+        if value < 0:
+            raise UsageError(f"{name} must not be negative, got {value:g}")
+        if not math.isfinite(value):
+            raise UsageError(f"{name} must be finite, got {value:g}")
+    if not any(value for field, value in settings.items() if field != "port"):
+        names = ("loss", "delay", "jitter", "rate", "duplicate", "reorder", "corrupt")
+        listed = ", ".join(prefix + name for name in names)
+        raise UsageError(f"impair needs at least one of {listed} or {prefix}mtu")
+    if not any(value for field, value in settings.items() if field not in ("port", "reorder")):
+        raise UsageError(ineffective_setting(impairment, prefix))
+
+
+def ineffective_setting(impairment: Impairment, prefix: str = "") -> str:
+    """Return a warning about a setting that has no effect, or "".
+
+    netem rejects reordering without a delay, but release 0.2.0 documented it beside other settings.
+    """
+    if not impairment.reorder or impairment.delay_s or impairment.jitter_s:
+        return ""
+    return f"{prefix}reorder has no effect without {prefix}delay: reordered packets skip the delay"
+
+
+def is_program(name: str) -> bool:
+    """Return whether a name has the form of a program's, such as ``node-1/kube-proxy``."""
+    _, slash, daemon = name.partition("/")
+    if not slash:
+        return name in (DNS, KUBE_PROXY)
+    return daemon in (KUBELET, KUBE_PROXY) or any(
+        daemon in networks.find(network).units for network in networks.NAMES
+    )
+
+
+def check_process_fault(name: str, kind: str, delay_s: float) -> None:
+    """Raise UsageError for a fault of a machine or program that is invalid in any cluster."""
+    if isinstance(delay_s, bool) or not isinstance(delay_s, int | float):
+        raise UsageError(f"{kind}: the delay must be a number of seconds, got {delay_s!r}")
+    if kind == SLOW and not 0 < delay_s <= MAX_DELAY_S:
+        raise UsageError(
+            f"slow: the delay must be more than 0 s and at most 60 s, got {delay_s:g} s"
+        )
+    if kind == POWEROFF and is_program(name):
+        raise UsageError(
+            f"{kind} applies only to nodes, controlplane and etcd; use 'crash' or 'hang' for {name}"
+        )
+
+
+def check_incident(name: str, probability: float) -> None:
+    """Raise UsageError for an incident that is invalid in any cluster."""
+    if name not in INCIDENTS:
+        raise UsageError(f"incident: unknown name {name!r} (available: {available(INCIDENTS)})")
+    if type(probability) not in (int, float):
+        raise UsageError(f"incident: the probability must be a number, got {probability!r}")
+    if not 0 < probability <= 100:
+        raise UsageError(
+            "incident: the probability must be more than 0 and at most 100 percent, got "
+            f"{probability!r}"
+        )
