@@ -116,12 +116,13 @@ class Authority:
         *,
         groups: Iterable[str] = (),
         names: Iterable[str] = (),
+        is_peer: bool = False,
     ) -> CertificateFiles:
         """Return a certificate for a user (``groups`` are its O fields) or a server (``names``).
 
         ``names`` are DNS names and IP addresses.  An existing certificate of that file name is
         kept, unless it lacks one of the names, expires within a year or was signed by another CA.
-        An existing key is always kept.
+        An existing key is always kept.  A peer is both a client and a server.
         """
         names = list(names)
         pair = CertificateFiles(
@@ -131,19 +132,32 @@ class Authority:
         found = read_certificate(pair.cert)
         if found is not None and self._is_usable(found, key, names):
             return pair
+        made = self.certify(
+            key.public_key(), common_name, groups=groups, names=names, is_peer=is_peer
+        )
+        write_certificate(pair.cert, made)
+        return pair
+
+    def certify(
+        self,
+        key: ec.EllipticCurvePublicKey,
+        common_name: str,
+        *,
+        groups: Iterable[str] = (),
+        names: Iterable[str] = (),
+        is_peer: bool = False,
+    ) -> x509.Certificate:
+        """Return a new certificate for a public key, as ``issue`` does, but write nothing."""
         attributes = [x509.NameAttribute(NameOID.ORGANIZATION_NAME, group) for group in groups]
         attributes.append(x509.NameAttribute(NameOID.COMMON_NAME, common_name))
         alternatives = [general_name(name) for name in names]
-        purpose = (
-            ExtendedKeyUsageOID.SERVER_AUTH if alternatives else ExtendedKeyUsageOID.CLIENT_AUTH
-        )
+        server, client = ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH
+        purposes = [server, client] if is_peer else [server if alternatives else client]
         builder = (
-            new_certificate(
-                x509.Name(attributes), self._cert.subject, key.public_key(), self._now, self._rng
-            )
+            new_certificate(x509.Name(attributes), self._cert.subject, key, self._now, self._rng)
             .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
             .add_extension(_usage(sign_certs=False), critical=True)
-            .add_extension(x509.ExtendedKeyUsage([purpose]), critical=False)
+            .add_extension(x509.ExtendedKeyUsage(purposes), critical=False)
             .add_extension(
                 x509.AuthorityKeyIdentifier.from_issuer_public_key(self._key.public_key()),
                 critical=False,
@@ -153,8 +167,7 @@ class Authority:
             builder = builder.add_extension(
                 x509.SubjectAlternativeName(alternatives), critical=False
             )
-        write_certificate(pair.cert, self._sign(builder))
-        return pair
+        return self._sign(builder)
 
     def _is_usable(
         self, cert: x509.Certificate, key: ec.EllipticCurvePrivateKey, names: list[str]
