@@ -1,0 +1,16 @@
+{{- /* The settings that define the cluster.  With others, the first machine would start empty. */}}
+{{- $name := printf "%s-cluster" .Release.Name }}
+{{- $fixed := dict "network" .Values.network "clusterFile" .Values.clusterFile "etcd.endpoints" (join "," .Values.etcd.endpoints) }}
+{{- with (lookup "v1" "ConfigMap" .Release.Namespace $name).data }}
+{{- range $key, $stored := . }}
+{{- if and (hasKey $fixed $key) (ne $stored (get $fixed $key)) }}
+{{- fail (printf "%s cannot change in an existing cluster: pass the same value (or --reuse-values), or install another release" $key) }}
+{{- end }}
+{{- end }}
+{{- end }}
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ $name }}
+  labels: {{- include "podwire.labels" (list . "first") | nindent 4 }}
+data: {{- toYaml $fixed | nindent 2 }}
