@@ -13,7 +13,7 @@ unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: demo test thorough lint types contracts suite suite-parallel suite-serial coverage unit setup \
   torture conformance clients bench bench-quick compiled pure wheel clean wording docs docs-serve generate \
-  python-types dashboard-types screenshots
+  python-types dashboard-types screenshots test-chart
 
 setup: $(VENV)/.installed
 
@@ -148,6 +148,10 @@ conformance: setup
 clients: setup
 	$(BIN)/python -m tests.support.client_versions --all
 	PODWIRE_TEST_ALL_CLIENTS=1 $(BIN)/pytest -v tests/e2e/apiserver/test_client_versions.py
+
+# The Helm chart on a real Kubernetes of three nodes, in namespaces.  It needs root, micromamba and apt.
+test-chart: setup
+	PATH="$(abspath $(BIN)):$$PATH" tests/chart/run python -m pytest -x -v tests/chart/scenario.py
 
 # The table of docs/benchmarks.md.
 bench: setup
