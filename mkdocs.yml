@@ -61,6 +61,7 @@ nav:
       - routing.md
   - Guides:
       - Docker Compose: containers.md
+      - Many machines: machines.md
       - terminals.md
       - Integration tests: testing.md
       - Your code in virtual time: virtual-time.md
