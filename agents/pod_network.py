@@ -66,10 +66,13 @@ class Ports(NamedTuple):
 
     ``vxlan`` is the UDP port of VXLAN packets, which programs such as Wireshark can decode.
     ``bgp`` is the port at which routers on this host reach the node's BGP speaker; 0 for none.
+    ``udp`` are further ports at which nodes receive each other's datagrams on host sockets; a
+    cluster on many machines carries them, too.
     """
 
     vxlan: int = vxlan.PORT_LINUX
     bgp: int = 0
+    udp: tuple[int, ...] = ()
 
 
 class Traffic(NamedTuple):

@@ -38,6 +38,8 @@ MAX_AS_NUMBER: Final = (1 << 32) - 1
 SESSION_BYTES: Final = 24_000
 # Instead of BGP's port 179, which needs privileges; the cluster file may set 179.
 BGP_PORT: Final = 1790
+# For one hop (RFC 5881) and for several (RFC 5883).
+BFD_PORTS: Final = (3784, 4784)
 
 
 class BfdSettings(NamedTuple):
@@ -152,7 +154,8 @@ class Calico(Network):
     def ports(self) -> Ports:
         """VXLAN uses its IANA port with Calico, not the old default of Linux."""
         tunnels = self.vxlan_mode != "Never"
-        return Ports(vxlan.PORT_IANA if tunnels else vxlan.PORT_LINUX, self.bgp_port)
+        bfd = () if self.bfd is None else BFD_PORTS
+        return Ports(vxlan.PORT_IANA if tunnels else vxlan.PORT_LINUX, self.bgp_port, bfd)
 
     def node_status(self, host: str, control_socket: Path) -> dict[str, Any]:
         """The address of its BGP speaker and the path of BIRD's control socket."""

@@ -94,6 +94,10 @@ class NodeConfig:
     fault_store: FaultStore | None = None
     # The others of ``nodes`` and ``machines`` are forks of the same process, so of one version.
     has_local_peers: bool = True
+    # In a cluster on many machines: the beginning of the real addresses of all its nodes, also of
+    # later ones, and the directory in which the node lists its host ports for the gateway.
+    cluster_range: str = ""
+    port_lists: Path | None = None
     # It starts when others run, and not all of them are in the cluster file.
     joins_later: bool = False
     # How often the kubelet sends a heartbeat.
@@ -159,6 +163,12 @@ class NodeConfig:
         """Whether a real address is that of a node in the cluster file, and of nothing else."""
         others = (*self.nodes, *self.machines)
         return not self.shared_host and any(entry.underlay == host for entry in others)
+
+    def runs_same_release(self, host: str) -> bool:
+        """Whether the peer at a real address is known to accept unsegmented GSO packets."""
+        if self.cluster_range:
+            return host.startswith(self.cluster_range)
+        return self.is_node(host)
 
     @property
     def has_rbac(self) -> bool:

@@ -86,7 +86,7 @@ class ProcessPlatform:
             on_unknown_source=on_unknown_source,
             guard=self._env.guard,
             is_node=config.is_node,
-            is_local_peer=config.is_node if config.has_local_peers else None,
+            is_local_peer=config.runs_same_release if config.has_local_peers else None,
         )
 
     async def find_peers(

@@ -63,6 +63,10 @@ class Uplink:
             is_node=config.is_node,
             early=self._early_ports,
         )
+        if config.port_lists is not None:
+            from podwire.agents.node.gateway.port_list import PortList
+
+            self.node_ports.on_applied = PortList(config.port_lists, config.host, env.log).write
         self.host_ports = HostPorts(self.node_ports, self._early_ports)
 
     async def start(self) -> None:

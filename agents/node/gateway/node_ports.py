@@ -75,6 +75,8 @@ class NodePorts:
         # Ports that are open at another number.
         self._moved: dict[tuple[str, int], int] = {}
         self._relays = Relays(log)
+        # Called with the protocol and real port of each open socket, and whether it is guarded.
+        self.on_applied: Callable[[list[tuple[str, int, bool]]], None] | None = None
 
     def set_ports(
         self, ports: Iterable[tuple[str, int]], guarded: Iterable[tuple[str, int]] = ()
@@ -119,6 +121,13 @@ class NodePorts:
                         await self._changed.wait()
                 self._changed.clear()
                 await self._apply()
+                if self.on_applied is not None:
+                    self.on_applied(
+                        [
+                            (at[0], self.real_port(*at), at in self._guarded)
+                            for at in self._listeners
+                        ]
+                    )
                 if not self._changed.is_set():
                     self._settled.set()
         finally:

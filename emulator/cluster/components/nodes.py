@@ -21,6 +21,7 @@ from podwire.emulator.cluster.spec.plan import CARRIER_PORT, KUBELET_PORT, NodeP
 from podwire.emulator.cluster.spec.zones import ZONE_LABEL
 from podwire.emulator.cluster.state.credentials import ADMIN, KUBELET_CLIENT, NODE, Credentials
 from podwire.emulator.cluster.state.home import image_directory
+from podwire.emulator.cluster.state.sockets import PORT_LISTS
 from podwire.emulator.host.oci.node_images import node_names
 from podwire.emulator.net.addr import Prefix, format_ip, format_mac
 
@@ -232,6 +233,8 @@ def node_config(
         fault_store=FileStore(plan.directory),
         emulates_control=plan.spec.emulates_control,
         admin_kubeconfig=credentials.kubeconfig(ADMIN),
+        cluster_range=f"127.{plan.loopback_range}." if plan.member else "",
+        port_lists=plan.sockets / PORT_LISTS if plan.member else None,
     )
     return _with_users(config, plan, credentials) if plan.spec.rbac else config
 

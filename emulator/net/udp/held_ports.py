@@ -38,7 +38,7 @@ class HeldPorts:
         self._sockets: list[socket.socket] = []
         try:
             for port in ports:
-                self._sockets.append(_hold(port))
+                self._sockets.append(hold_port(port))
         except OSError:
             self.close()
             raise
@@ -73,7 +73,8 @@ def _is_guarded(host: str) -> bool:
     return sys.platform == "linux" and host.startswith("127.")
 
 
-def _hold(port: int) -> socket.socket:
+def hold_port(port: int) -> socket.socket:
+    """Return a wildcard socket that holds a port; raises OSError."""
     sock = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
     try:
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, TypedDict
+from typing import Any, NotRequired, TypedDict
 
 
 class Application(TypedDict):
@@ -43,3 +43,5 @@ class LinkStatus(TypedDict):
     round_trip_s: float | None
     # Dropped datagrams, by reason.
     drops: dict[str, int]
+    # Why a stand-in for one of its nodes or servers is missing here.
+    problem: NotRequired[str]

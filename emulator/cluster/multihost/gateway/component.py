@@ -1,0 +1,221 @@
+"""The gateway: the component that makes other machines' nodes and servers appear on this one."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import functools
+from typing import TYPE_CHECKING, Any, Final, cast
+
+from podwire.emulator.base.control_methods import GatewayMethod
+from podwire.emulator.base.errors import PeerError, UsageError
+from podwire.emulator.base.open_files import raise_limit
+from podwire.emulator.cluster.multihost.core.roster import Roster
+from podwire.emulator.cluster.multihost.gateway import stand_ins
+from podwire.emulator.cluster.multihost.gateway.core.directory import Directory
+from podwire.emulator.cluster.multihost.gateway.core.services import MACHINES
+from podwire.emulator.cluster.multihost.gateway.datagrams import Datagrams
+from podwire.emulator.cluster.multihost.gateway.host_ports import HostPortExchange
+from podwire.emulator.cluster.multihost.gateway.layout import layout_of, own_host
+from podwire.emulator.cluster.multihost.gateway.mesh import Mesh
+from podwire.emulator.cluster.multihost.gateway.streams import Streams
+from podwire.emulator.cluster.multihost.link.identity import Identity, read_token
+from podwire.emulator.cluster.multihost.link.listener import listen
+from podwire.emulator.cluster.state.sockets import GATEWAY_SOCKET, PORT_LISTS
+from podwire.emulator.host.control.supervisor import SupervisorClient
+from podwire.emulator.host.sockets.control import ControlServer
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine
+
+    from podwire.emulator.cluster.multihost.core.messages import Application, LinkStatus, Welcome
+    from podwire.emulator.cluster.multihost.gateway.core.services import Offer, Service
+    from podwire.emulator.cluster.multihost.link.link import Link
+    from podwire.emulator.cluster.spec.plan import ClusterPlan
+    from podwire.emulator.host.role import RoleEnv
+    from podwire.emulator.host.sockets.control import Call
+
+# How often the links are reported without a change, and missing stand-ins are tried again.
+TICK_S: Final = 1.0
+
+
+async def run(plan: ClusterPlan, env: RoleEnv) -> None:
+    """Run until cancelled; raises UsageError if this machine cannot be part of the cluster."""
+    raise_limit()
+    async with SupervisorClient(plan.socket("supervisor")) as supervisor:
+        rosters = supervisor.roster()
+        roster = Roster.from_json(await anext(rosters))
+        try:
+            async with contextlib.AsyncExitStack() as stack, asyncio.TaskGroup() as group:
+                gateway = Gateway(plan, env, roster, group, stack)
+                await gateway.start()
+                await gateway.follow(rosters)
+        except* UsageError as errors:
+            raise errors.exceptions[0] from None
+
+
+class Gateway:
+    """Assembles the parts, and serves the control socket."""
+
+    def __init__(
+        self,
+        plan: ClusterPlan,
+        env: RoleEnv,
+        roster: Roster,
+        group: asyncio.TaskGroup,
+        stack: contextlib.AsyncExitStack,
+    ) -> None:
+        """Tasks run in ``group``; ``stack`` closes the sockets."""
+        assert plan.member is not None
+        self._plan, self._member, self._env = plan, plan.member, env
+        self._group, self._stack = group, stack
+        self._layout = layout_of(plan)
+        self._identity = Identity.load(plan.pki)
+        self._directory = directory = Directory(self._member.name, self._layout, roster)
+        self._mesh = mesh = Mesh(self._identity, self._member.first, env, self._spawn)
+        mesh.on_link, mesh.on_change = self._attach, self._wake
+        self._datagrams = Datagrams(mesh, directory, env.guard, own_host(plan))
+        self._streams = Streams(mesh, directory, env, self._spawn, plan.socket("supervisor"))
+        self._fixed = stand_ins.StandIns(self._stand_in, env, stand_ins.available_files)
+        self._host_ports = stand_ins.StandIns(self._stand_in, env, self._room_for_host_ports)
+        lists = plan.sockets / PORT_LISTS
+        self._exchange = HostPortExchange(mesh, directory, lists, self._set_host_ports)
+        # Replaced by a new one after each change of the roster or the links.
+        self._changed = asyncio.Event()
+        for part in (self._datagrams, self._fixed, self._host_ports, mesh):
+            stack.callback(part.close)
+
+    def _spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+        return self._group.create_task(work, name="gateway")
+
+    async def start(self) -> None:
+        """Open the stand-ins and the sockets, and try once to reach the first machine."""
+        plan, mesh, roster = self._plan, self._mesh, self._directory.roster
+        (plan.sockets / MACHINES).mkdir(mode=0o700, exist_ok=True)
+        stand_ins.check_ports(self._layout, own_host(plan))
+        stand_ins.check_files(self._layout, self._remote_nodes())
+        mesh.apply(roster)
+        for machine in mesh.peers:
+            self._fixed.set(machine, self._directory.fixed_services(machine))
+        for problem in self._fixed.problems.values():
+            raise UsageError(problem)
+        await self._listen()
+        handlers = {GatewayMethod.LINKS: self._links, GatewayMethod.SYNC: self._sync}
+        control = ControlServer(cast("Any", handlers), self._env.log)
+        self._stack.push_async_callback(control.close)
+        await control.listen(str(plan.sockets / GATEWAY_SOCKET))
+        self._spawn(self._exchange.run())
+        self._spawn(self._retry_stand_ins())
+        self._spawn(
+            mesh.report_links() if mesh.is_first else mesh.keep_first(await mesh.dial_first())
+        )
+        self._env.ready(f"machine {mesh.name}")
+
+    async def _listen(self) -> None:
+        if self._member.listen is None:
+            return
+        (host, port), mesh = self._member.listen, self._mesh
+        try:
+            listener = await listen(
+                host,
+                port,
+                self._identity,
+                mesh.is_known,
+                mesh.accepted,
+                self._enroll if mesh.is_first else None,
+                functools.partial(read_token, self._plan.pki) if mesh.is_first else None,
+            )
+        except OSError as error:
+            raise UsageError(f"cannot listen on {host}:{port}: {error.strerror or error}") from None
+        self._stack.callback(listener.close)
+
+    # -- the roster --------------------------------------------------------------------------------
+
+    async def follow(self, rosters: AsyncIterator[dict[str, Any]]) -> None:
+        """Apply each roster; raises PeerError when there are no more."""
+        async for document in rosters:
+            roster = Roster.from_json(document)
+            changed = self._directory.apply(roster)
+            self._mesh.apply(roster)
+            for machine in changed:
+                self._fixed.set(machine, self._directory.fixed_services(machine))
+                self._set_host_ports(machine)
+            if changed and self._fixed.problems:
+                # An address or a name may have moved to a machine that was handled earlier.
+                self._fixed.retry()
+        raise PeerError("the supervisor no longer sends the roster")
+
+    def _remote_nodes(self) -> int:
+        members = self._directory.roster.members
+        return sum(len(each.nodes) for each in members if each.name != self._member.name)
+
+    def _stand_in(self, machine: str, service: Service, offer: Offer) -> Callable[[], None]:
+        half = self._streams if service.kind in ("tcp", "unix") else self._datagrams
+        return half.stand_in(machine, service, offer)
+
+    def _set_host_ports(self, machine: str) -> None:
+        self._host_ports.set(machine, self._directory.host_services(machine))
+
+    def _room_for_host_ports(self) -> int:
+        # Half of the rest stays free for machines that join later.
+        return min(stand_ins.MAX_HOST_PORTS, (stand_ins.available_files() - len(self._fixed)) // 2)
+
+    async def _retry_stand_ins(self) -> None:
+        while True:
+            await asyncio.sleep(TICK_S)
+            self._fixed.retry()
+            self._host_ports.retry()
+
+    async def _enroll(self, application: Application, host: str) -> Welcome:
+        if application["machine"] not in self._directory.roster.by_name:
+            stand_ins.check_files(self._layout, self._remote_nodes() + (application["nodes"] or 0))
+        try:
+            async with SupervisorClient(self._plan.socket("supervisor")) as supervisor:
+                welcome = cast("Welcome", await supervisor.enroll(application, host))
+        except PeerError as error:
+            raise OSError(str(error)) from None
+        # The applicant dials next, and must be known by then.
+        await self._until_applied(welcome["roster"]["revision"])
+        return welcome
+
+    # -- links -------------------------------------------------------------------------------------
+
+    def _attach(self, link: Link) -> None:
+        link.on_datagram = functools.partial(self._datagrams.receive, link)
+        link.on_stream = functools.partial(self._streams.connect, link)
+        link.on_note = functools.partial(self._take_note, link)
+        self._exchange.greet(link)
+
+    def _take_note(self, link: Link, note: dict[str, Any]) -> None:
+        if "ports" in note:
+            self._exchange.take(link, note)
+        elif link.peer == self._directory.roster.first.name:
+            self._mesh.take_report(note)
+        else:
+            raise ValueError("only the first machine reports links")
+
+    # -- the control socket ------------------------------------------------------------------------
+
+    def _wake(self) -> None:
+        self._changed.set()
+        self._changed = asyncio.Event()
+
+    async def _until_applied(self, revision: int) -> None:
+        while self._directory.roster.revision < revision:
+            await self._changed.wait()
+
+    async def _sync(self, call: Call) -> None:
+        await self._until_applied(call.param("revision", int))
+
+    async def _links(self, call: Call) -> AsyncGenerator[list[LinkStatus], None]:
+        while True:
+            changed = self._changed
+            statuses = self._mesh.status()
+            problems = {machine: text for (machine, _), text in self._fixed.problems.items()}
+            for status in statuses:
+                if status["machine"] in problems:
+                    status["problem"] = problems[status["machine"]]
+            yield statuses
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(TICK_S):
+                    await changed.wait()

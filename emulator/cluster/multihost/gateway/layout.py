@@ -1,0 +1,44 @@
+"""Derives the ports and sockets of nodes and servers from a plan and its pod network."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from podwire.emulator.cluster.multihost.core.roster import RosterNode
+from podwire.emulator.cluster.multihost.gateway.core.services import Layout, Offer, Service
+from podwire.emulator.cluster.spec.plan import CARRIER_PORT, KUBELET_PORT
+from podwire.emulator.cluster.state.sockets import CONTROL_SUFFIX, ETCD_SOCKET
+from podwire.emulator.cluster.supervisor.laptop import HOST_OFFSET, LAPTOP
+
+if TYPE_CHECKING:
+    from podwire.emulator.cluster.spec.plan import ClusterPlan
+
+
+def layout_of(plan: ClusterPlan) -> Layout:
+    """Return the layout, which is the same on all machines of a cluster."""
+    network = plan.spec.network
+    ports = network.ports
+    # The network's sockets are those that it reports beside a node's control socket.
+    stem = str(plan.socket("node").with_suffix(""))
+    reported = network.node_status(own_host(plan), plan.socket("node")).values()
+    paths = (str(each) for each in reported if isinstance(each, str | Path))
+    suffixes = [path.removeprefix(stem) for path in paths if path.startswith(f"{stem}.")]
+    servers = {
+        Service("tcp", plan.api_host, plan.api_port): Offer("the API server", is_guarded=False),
+        Service("unix", plan.api_socket.name): Offer("the API server"),
+        Service("tcp", plan.etcd_host, plan.etcd_port): Offer("etcd"),
+        Service("unix", ETCD_SOCKET): Offer("etcd"),
+    }
+    return Layout(
+        (ports.vxlan, CARRIER_PORT, *ports.udp),
+        (KUBELET_PORT, ports.bgp) if ports.bgp else (KUBELET_PORT,),
+        tuple(dict.fromkeys((CONTROL_SUFFIX, *suffixes))),
+        servers,
+        RosterNode(LAPTOP, "", f"127.{plan.loopback_range}.0.{HOST_OFFSET}"),
+    )
+
+
+def own_host(plan: ClusterPlan) -> str:
+    """Return the gateway's address in the cluster's loopback range."""
+    return f"127.{plan.loopback_range}.0.2"

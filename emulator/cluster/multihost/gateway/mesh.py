@@ -1,0 +1,303 @@
+"""The links of one gateway, and the choice of a link for each other machine.
+
+Every machine dials the first.  Two others link directly at their first packet if one can dial the
+other; until then, and otherwise, the first machine relays between them.  It also tells them which
+machines it has links to.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import time
+from collections import Counter
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any, Final
+
+from podwire.emulator.cluster.multihost.link.dialing import Rejected, dial, parse_address
+from podwire.emulator.host.sockets.peer_uid import is_loopback
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Coroutine
+
+    from podwire.emulator.cluster.multihost.core.messages import LinkStatus
+    from podwire.emulator.cluster.multihost.core.roster import Member, Roster
+    from podwire.emulator.cluster.multihost.link.identity import Identity
+    from podwire.emulator.cluster.multihost.link.link import Link
+    from podwire.emulator.host.role import RoleEnv
+
+# The back-off between attempts to dial the first machine, and another one.
+FIRST_RETRY_S: Final = 0.1
+MAX_RETRY_S: Final = 2.0
+DIRECT_RETRY_S: Final = 1.0
+MAX_DIRECT_RETRY_S: Final = 60.0
+# Of two machines, the one with the greater name waits this long, so that they rarely both dial.
+YIELD_S: Final = 0.1
+# How long a new stream waits for the first attempt at a direct link, which outlives the relay.
+DIRECT_WAIT_S: Final = 0.3
+# How often the first machine repeats its report, which includes round-trip times.
+REPORT_S: Final = 10.0
+
+
+@dataclass(eq=False)
+class Peer:
+    """Another machine."""
+
+    member: Member
+    # When it was last heard from, if there is no link.
+    heard_at: float = field(default_factory=time.monotonic)
+    # The open links, by whether this machine dialed them.  If both machines dial, both are kept.
+    links: dict[bool, Link] = field(default_factory=dict)
+    # The first machine's round-trip time to it; None if that has no link to it.
+    relay_trip_s: float | None = None
+    dialing: asyncio.Task[None] | None = None
+    retry_at: float = 0.0
+    retry_s: float = DIRECT_RETRY_S
+    was_dialed: asyncio.Event = field(default_factory=asyncio.Event)
+    drops: Counter[str] = field(default_factory=Counter)
+
+    @property
+    def link(self) -> Link | None:
+        return next(iter(self.links.values()), None)
+
+
+class Mesh:
+    """Keeps the links to the machines of a roster."""
+
+    def __init__(
+        self,
+        identity: Identity,
+        first_address: tuple[str, int] | None,
+        env: RoleEnv,
+        spawn: Callable[[Coroutine[Any, Any, None]], asyncio.Task[None]],
+    ) -> None:
+        """``first_address`` is None on the first machine; ``spawn`` starts a task."""
+        self._identity = identity
+        self._first_address = first_address
+        self._env = env
+        self._spawn = spawn
+        self.name = identity.name
+        self.is_first = first_address is None
+        self.peers: dict[str, Peer] = {}
+        # None on the first machine.
+        self.first: Peer | None = None
+        # Called with each new link, before its first frame.
+        self.on_link: Callable[[Link], None] = lambda link: None
+        self.on_change: Callable[[], None] = lambda: None
+        self._report_is_due = asyncio.Event()
+        # The first machine's last report, which can precede the roster that names a machine.
+        self._relay_trips: dict[str, float] = {}
+
+    def apply(self, roster: Roster) -> None:
+        """Follow the roster; the links of removed machines and replaced certificates are closed."""
+        for name, peer in [*self.peers.items()]:
+            member = roster.by_name.get(name)
+            if member is None or member.fingerprint != peer.member.fingerprint:
+                for link in [*peer.links.values()]:
+                    link.close("its certificate is no longer valid")
+            if member is None:
+                del self.peers[name]
+                continue
+            if (member.address, member.fingerprint) != (
+                peer.member.address,
+                peer.member.fingerprint,
+            ):
+                peer.retry_at, peer.retry_s = 0.0, DIRECT_RETRY_S
+            peer.member = member
+        for member in roster.members:
+            if member.name != self.name and member.name not in self.peers:
+                self.peers[member.name] = Peer(
+                    member, relay_trip_s=self._relay_trips.get(member.name)
+                )
+        self.first = self.peers.get(roster.first.name)
+        self._changed()
+
+    def is_known(self, name: str, fingerprint: str) -> bool:
+        """Return whether a certificate is the valid one of another machine."""
+        peer = self.peers.get(name)
+        return peer is not None and peer.member.fingerprint == fingerprint
+
+    def close(self) -> None:
+        for peer in self.peers.values():
+            for link in [*peer.links.values()]:
+                link.close("the gateway has stopped")
+
+    # -- routes ------------------------------------------------------------------------------------
+
+    def route(self, peer: Peer) -> Link | None:
+        """Return the link for traffic to a machine; None if it is lost."""
+        link = peer.link
+        if link is None and self.first is not None and peer is not self.first:
+            self.want_direct(peer)
+            # The relay is tried even if its report is not here yet.
+            return self.first.link
+        return link
+
+    async def stream_route(self, peer: Peer) -> Link | None:
+        """Like ``route``, but briefly wait for a direct link that has not been tried yet."""
+        if self.route(peer) is not peer.link and peer.relay_trip_s is not None:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(DIRECT_WAIT_S if peer.dialing else 0):
+                    await peer.was_dialed.wait()
+        return self.route(peer)
+
+    def want_direct(self, peer: Peer) -> None:
+        """Dial a machine, unless there is a link or an attempt has failed recently."""
+        if peer.links or peer.dialing or self._first_address is None or peer is self.first:
+            return
+        if peer.member.address and time.monotonic() >= peer.retry_at:
+            peer.dialing = self._spawn(self._dial_direct(peer))
+
+    async def _dial_direct(self, peer: Peer) -> None:
+        assert self._first_address is not None
+        name = peer.member.name
+        try:
+            address = parse_address(peer.member.address)
+            # A machine that joined through a tunnel is known by the tunnel's end.
+            if is_loopback(address[0]) and not is_loopback(self._first_address[0]):
+                return
+            await asyncio.sleep(YIELD_S if self.name > name else 0)
+            if not peer.links:
+                await dial(
+                    address,
+                    self._identity,
+                    lambda found, fingerprint: found == name and self.is_known(name, fingerprint),
+                    self._dialed,
+                )
+        except (OSError, Rejected) as error:
+            self._env.log.debug("no direct link to machine %s: %s", name, error)
+        finally:
+            peer.dialing = None
+            peer.was_dialed.set()
+            if not peer.links:
+                peer.retry_at = time.monotonic() + peer.retry_s
+                peer.retry_s = min(peer.retry_s * 2, MAX_DIRECT_RETRY_S)
+
+    # -- links -------------------------------------------------------------------------------------
+
+    async def dial_first(self) -> Link | None:
+        """Try once to link to the first machine; raises Rejected."""
+        assert self._first_address is not None
+        try:
+            return await dial(self._first_address, self._identity, self.is_known, self._dialed)
+        except OSError as error:
+            self._env.log.debug("cannot reach the first machine: %s", error)
+            return None
+
+    async def keep_first(self, link: Link | None) -> None:
+        """Dial the first machine again whenever its link has closed; raises Rejected."""
+        retry_s = FIRST_RETRY_S
+        while True:
+            if link is not None:
+                await link.wait_closed()
+                link, retry_s = None, FIRST_RETRY_S
+            await asyncio.sleep(retry_s * self._env.rng.uniform(0.5, 1))
+            retry_s = min(retry_s * 2, MAX_RETRY_S)
+            link = await self.dial_first()
+            if link is None:
+                # Without the first machine's reports, only a link shows that a machine is alive.
+                for peer in self.peers.values():
+                    self.want_direct(peer)
+
+    def accepted(self, link: Link) -> None:
+        """Add a link that another machine has dialed."""
+        self._add(link, is_dialed=False)
+
+    def _dialed(self, link: Link) -> None:
+        self._add(link, is_dialed=True)
+
+    def _add(self, link: Link, *, is_dialed: bool) -> None:
+        peer = self.peers[link.peer]
+        if (old := peer.links.get(is_dialed)) is not None:
+            old.close("it has dialed again")
+        elif not peer.links:
+            self._env.log_event("machine is linked", link.peer)
+        peer.links[is_dialed] = link
+        peer.retry_at, peer.retry_s = 0.0, DIRECT_RETRY_S
+        peer.was_dialed.set()
+        self.on_link(link)
+        self._spawn(self._forget_when_closed(peer, link, is_dialed))
+        self._changed()
+
+    async def _forget_when_closed(self, peer: Peer, link: Link, is_dialed: bool) -> None:
+        reason = await link.wait_closed()
+        peer.drops += link.drops
+        if peer.links.get(is_dialed) is not link:
+            return
+        del peer.links[is_dialed]
+        if peer.links:
+            return
+        peer.heard_at = time.monotonic() - link.silent_s
+        self._env.log_event("link is lost", f"machine {link.peer}: {reason}")
+        if peer is self.first:
+            self._relay_trips = {}
+            for other in self.peers.values():
+                if other.relay_trip_s is not None:
+                    other.relay_trip_s, other.heard_at = None, peer.heard_at
+                    other.retry_at, other.retry_s = 0.0, DIRECT_RETRY_S
+                    self.want_direct(other)
+        self._changed()
+
+    def _changed(self) -> None:
+        self._report_is_due.set()
+        self.on_change()
+
+    # -- reports -----------------------------------------------------------------------------------
+
+    def broadcast(self, note: dict[str, Any]) -> None:
+        """Send a note to each machine that has a link."""
+        for peer in self.peers.values():
+            if (link := peer.link) is not None and not link.is_closed:
+                link.send_note(note)
+
+    async def report_links(self) -> None:
+        """On the first machine: tell the others which machines it reaches."""
+        while True:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(REPORT_S):
+                    await self._report_is_due.wait()
+            self._report_is_due.clear()
+            now = time.monotonic()
+            trips = {
+                name: peer.link.round_trip_s or 0.0
+                for name, peer in self.peers.items()
+                if peer.link is not None
+            }
+            lost = {name: now - peer.heard_at for name, peer in self.peers.items() if not peer.link}
+            self.broadcast({"links": trips, "lost": lost})
+
+    def take_report(self, note: dict[str, Any]) -> None:
+        """Apply a note of ``report_links``; raises KeyError, TypeError or ValueError."""
+        now = time.monotonic()
+        self._relay_trips = {name: float(trip_s) for name, trip_s in dict(note["links"]).items()}
+        for name, trip_s in self._relay_trips.items():
+            if (peer := self.peers.get(name)) is not None:
+                if peer.relay_trip_s is None:
+                    peer.retry_at, peer.retry_s = 0.0, DIRECT_RETRY_S
+                peer.relay_trip_s = trip_s
+        for name, silent_s in dict(note["lost"]).items():
+            if (peer := self.peers.get(name)) is not None:
+                peer.relay_trip_s, peer.heard_at = None, now - float(silent_s)
+        self.on_change()
+
+    def status(self) -> list[LinkStatus]:
+        """Return the state of each other machine."""
+        return [self._status_of(peer) for peer in self.peers.values()]
+
+    def _status_of(self, peer: Peer) -> LinkStatus:
+        drops = sum((link.drops for link in peer.links.values()), peer.drops)
+        status: LinkStatus = {
+            "machine": peer.member.name,
+            "route": "down",
+            "silent_s": time.monotonic() - peer.heard_at,
+            "round_trip_s": None,
+            "drops": dict(drops),
+        }
+        relay = self.first.link if self.first is not None else None
+        if (link := peer.link) is not None:
+            status["route"], status["silent_s"] = "direct", link.silent_s
+            status["round_trip_s"] = link.round_trip_s
+        elif relay is not None and peer.relay_trip_s is not None:
+            status["route"], status["silent_s"] = "relayed", relay.silent_s
+            status["round_trip_s"] = (relay.round_trip_s or 0.0) + peer.relay_trip_s
+        return status

@@ -1,0 +1,175 @@
+"""Carries TCP and Unix connections between stand-ins, links and this machine's servers."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import errno
+import socket
+import struct
+from typing import TYPE_CHECKING, Any, Final
+
+from podwire.emulator.base.open_files import is_exhausted
+from podwire.emulator.cluster.multihost.gateway.core.services import Service, supervisor_of
+from podwire.emulator.cluster.multihost.gateway.senders import TTL
+from podwire.emulator.cluster.multihost.link.streams import splice
+from podwire.emulator.host.sockets.listener import UnixListener, listen_tcp
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Coroutine
+    from pathlib import Path
+
+    from podwire.emulator.cluster.multihost.gateway.core.directory import Directory
+    from podwire.emulator.cluster.multihost.gateway.core.services import Offer
+    from podwire.emulator.cluster.multihost.gateway.mesh import Mesh
+    from podwire.emulator.cluster.multihost.link.link import Link
+    from podwire.emulator.host.role import RoleEnv
+
+    Pair = tuple[asyncio.StreamReader, asyncio.StreamWriter]
+
+MAX_ACCEPTS_PER_TURN: Final = 64
+# How long a stand-in accepts nothing after the process has run out of files.
+PAUSE_S: Final = 1.0
+_PRIVATE: Final = 0o600
+_RESET_ON_CLOSE: Final = struct.pack("ii", 1, 0)
+
+
+class Streams:
+    """The TCP and Unix half of a gateway."""
+
+    def __init__(
+        self,
+        mesh: Mesh,
+        directory: Directory,
+        env: RoleEnv,
+        spawn: Callable[[Coroutine[Any, Any, None]], asyncio.Task[None]],
+        supervisor: Path,
+    ) -> None:
+        """``supervisor`` is the control socket of this machine's, beside all other sockets."""
+        self._mesh = mesh
+        self._directory = directory
+        self._env = env
+        self._spawn = spawn
+        self._supervisor = supervisor
+        self._loop = asyncio.get_running_loop()
+
+    # -- to other machines -------------------------------------------------------------------------
+
+    def stand_in(self, machine: str, service: Service, offer: Offer) -> Callable[[], None]:
+        """Listen, and return the function that stops it; raises OSError or UsageError."""
+        file = None
+        if service.kind == "unix":
+            file = UnixListener(str(self._supervisor.parent / service.address), _PRIVATE)
+            listener = file.socket
+        else:
+            guard = self._env.guard if offer.is_guarded else self._env.guard.for_all()
+            listener = listen_tcp(service.address, service.port, guard=guard, what=offer.what)
+            # BGP's TTL security accepts no other.
+            listener.setsockopt(socket.IPPROTO_IP, socket.IP_TTL, TTL)
+            listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self._watch(listener, machine, service)
+
+        def close() -> None:
+            self._loop.remove_reader(listener.fileno())
+            if file is not None:
+                file.unlink()
+            listener.close()
+
+        return close
+
+    def _watch(self, listener: socket.socket, machine: str, service: Service) -> None:
+        if listener.fileno() >= 0:
+            self._loop.add_reader(listener.fileno(), self._accept, listener, machine, service)
+
+    def _accept(self, listener: socket.socket, machine: str, service: Service) -> None:
+        for _ in range(MAX_ACCEPTS_PER_TURN):
+            try:
+                connection, client = listener.accept()
+            except ConnectionAbortedError:
+                continue
+            except OSError as error:
+                if is_exhausted(error):
+                    self._env.log_event("connections must wait", f"{error.strerror} (ulimit -n)")
+                    self._loop.remove_reader(listener.fileno())
+                    self._loop.call_later(PAUSE_S, self._watch, listener, machine, service)
+                return
+            source = client[0] if service.kind == "tcp" else ""
+            header = {"from": self._mesh.name, "to": machine, "service": service, "source": source}
+            self._spawn(self._forward(connection, header))
+
+    async def _forward(self, connection: socket.socket, header: dict[str, Any]) -> None:
+        try:
+            far = await self._open(header)
+        except BaseException as error:
+            _reset(connection)
+            if isinstance(error, OSError):
+                return
+            raise
+        try:
+            near = await asyncio.open_connection(sock=connection)
+        except OSError:
+            _reset(connection)
+            far[1].transport.abort()
+            return
+        await splice(near, far)
+
+    async def _open(self, header: dict[str, Any]) -> Pair:
+        peer = self._mesh.peers.get(header["to"])
+        link = None if peer is None else await self._mesh.stream_route(peer)
+        if link is None:
+            raise OSError(errno.EHOSTUNREACH, f"machine {header['to']} is lost")
+        return await link.open_stream(header)
+
+    # -- from other machines -----------------------------------------------------------------------
+
+    async def connect(self, link: Link, header: dict[str, Any]) -> Pair:
+        """Open the connection that another machine asks for, or relay the request.
+
+        Raises OSError, or KeyError or TypeError if the header is malformed.
+        """
+        mesh, origin, service = self._mesh, header["from"], Service(*header["service"])
+        if origin != link.peer:
+            if origin not in mesh.peers or link.peer != self._directory.roster.first.name:
+                raise _rejected(f"machine {link.peer} cannot connect for another machine")
+            mesh.want_direct(mesh.peers[origin])
+        if header["to"] != mesh.name and mesh.is_first:
+            return await self._open(header)
+        if header["to"] != mesh.name or service not in self._directory.offered:
+            raise _rejected(f"machine {mesh.name} has no node or server at {service}")
+        if service == supervisor_of(mesh.name):
+            return await asyncio.open_unix_connection(self._supervisor)
+        if service.kind == "unix":
+            return await asyncio.open_unix_connection(self._supervisor.parent / service.address)
+        if service.kind != "tcp":
+            raise _rejected(f"{service} accepts no connections")
+        source = header["source"]
+        return await self._dial(
+            service, source if self._directory.machine_of.get(source) == origin else None
+        )
+
+    async def _dial(self, service: Service, source: str | None) -> Pair:
+        sock = socket.socket(socket.AF_INET, socket.SOCK_STREAM)
+        try:
+            sock.setblocking(False)
+            sock.setsockopt(socket.IPPROTO_IP, socket.IP_TTL, TTL)
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            if source is not None:
+                sock.bind((source, 0))
+            await self._loop.sock_connect(sock, (service.address, service.port))
+            # While a server is down, another user can take its address.
+            if not self._env.guard.authorize_server(service.address, service.port).admitted:
+                raise _rejected(f"the server at {service} is not this cluster's")
+            return await asyncio.open_connection(sock=sock)
+        except BaseException:
+            sock.close()
+            raise
+
+
+def _rejected(text: str) -> OSError:
+    return ConnectionRefusedError(errno.ECONNREFUSED, text)
+
+
+def _reset(connection: socket.socket) -> None:
+    with contextlib.suppress(OSError):
+        connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET_ON_CLOSE)
+    connection.close()
