@@ -48,6 +48,8 @@ MAX_WATCH_BACKLOG: Final = 10_000
 BOOKMARK_PERIOD_S: Final = 60.0
 # Streams the emulated network's events; the user must be allowed to watch all nodes and pods.
 TOPOLOGY_PATH: Final = "/podwire/topology"
+# Upgrades to the connection of a machine's hub.
+HUB_PATH: Final = "/podwire/hub"
 # Streams the live map, with the same permissions.
 MAP_PATH: Final = "/podwire/map"
 # How often a watch without events checks whether its client is still connected.

@@ -262,7 +262,7 @@ async def serve_at(
             await aggregation.close()
             await nodes.close()
             cache.close_watches()
-            handler.heartbeats.close()
+            handler.close()
             await runner.cleanup()
             workers.close()
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import functools
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NoReturn
 
 from podwire.agents.apiserver.authentication.authenticator import ANONYMOUS, user_object
-from podwire.agents.apiserver.config import MAP_PATH, TOPOLOGY_PATH
+from podwire.agents.apiserver.config import HUB_PATH, MAP_PATH, TOPOLOGY_PATH
 from podwire.agents.apiserver.handlers import health, subresources
 from podwire.agents.apiserver.handlers.batches import serve_batch
 from podwire.agents.apiserver.handlers.computed import Computed
@@ -46,6 +46,7 @@ if TYPE_CHECKING:
     from podwire.agents.apiserver.authentication.tokens import ServiceAccountTokens
     from podwire.agents.apiserver.config import MapFrames, TopologyEvents, UserInfo
     from podwire.agents.apiserver.handlers.discovery import Discovery
+    from podwire.agents.apiserver.handlers.hubs import Hubs
     from podwire.agents.apiserver.handlers.rest import Rest
     from podwire.agents.apiserver.proxy.nodeproxy import NodeProxy
     from podwire.agents.apiserver.rbac.gate import Gate
@@ -111,9 +112,36 @@ class ApiServer:
             rest.objects,
             authenticator.user,
             self.handle,
+            self.authorize,
             counts=self._counts,
             has_rbac=gate is not None,
         )
+        self._hubs: Hubs | None = None
+
+    def close(self) -> None:
+        """Close the upgraded connections."""
+        self.heartbeats.close()
+        if self._hubs is not None:
+            self._hubs.close()
+
+    async def authorize(self, request: Request) -> UserInfo:
+        """Return the user as whom a request acts; raises StatusError 401 or 403."""
+        user = self._authenticator.user(request)
+        if self._gate is not None:
+            return await self._gate.admit(request, user)
+        if user is ANONYMOUS:
+            _require_public(request)
+        return user
+
+    async def _serve_hub(self, request: Request, user: UserInfo) -> NoReturn:
+        from podwire.agents.apiserver.handlers.hubs import Hubs
+        from podwire.agents.apiserver.rbac.core.defaults import MASTERS
+
+        if self._gate is not None and MASTERS not in user.groups:
+            raise StatusError(403, "Forbidden", f"{HUB_PATH} is only for the group {MASTERS}")
+        if self._hubs is None:
+            self._hubs = Hubs(self, self._rest.objects.cache, self._registry, self._log)
+        await self._hubs.serve(request)
 
     async def handle_http(self, http: web.BaseRequest) -> web.StreamResponse:
         """Serve a request of aiohttp's ``web.Server``."""
@@ -131,24 +159,26 @@ class ApiServer:
                 user = await self._gate.admit(request, user)
             if request.headers.get("Upgrade") == HEARTBEATS:
                 await self.heartbeats.serve(request)
+            if request.path == HUB_PATH:
+                await self._serve_hub(request, user)
             work = Measured(self._route(request, user), self._steps)
             try:
                 response = await work
             finally:
                 self._log_stall(request, work.longest_s)
         except StatusError as error:
-            response = self._failure(error)
+            response = self.failure(error)
         except UsageError as error:
-            response = self._failure(bad_request(str(error)))
+            response = self.failure(bad_request(str(error)))
         except RecursionError:
             text = (
                 "exceeded max depth: an object in the request or in its response is nested deeper"
             )
-            response = self._failure(bad_request(f"{text} than this server supports"))
+            response = self.failure(bad_request(f"{text} than this server supports"))
         except (ConnectionError, asyncio.CancelledError):
             raise
         except Exception as error:
-            response = self._failure(self._unexpected(request, error))
+            response = self.failure(self._unexpected(request, error))
         if not response.prepared:
             await indent(request, response, self._rest.objects.workers)
             response.headers.setdefault("Audit-Id", new_uid(self._rng))
@@ -170,7 +200,8 @@ class ApiServer:
             )
 
     @staticmethod
-    def _failure(error: StatusError) -> web.Response:
+    def failure(error: StatusError) -> web.Response:
+        """Return the response that reports an error."""
         headers = {}
         retry = (error.details or {}).get("retryAfterSeconds")
         if retry:

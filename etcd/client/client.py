@@ -174,6 +174,13 @@ class EtcdClient:
             await self._channel.call(_KV + "Txn", request, pb.TxnResponse, read=False)
         )
 
+    async def put_all_at(self, items: Iterable[tuple[bytes, bytes, int]]) -> guarded.Guarded:
+        """Write (key, value, revision) items if no key has changed since its revision."""
+        request = guarded.put_all_at(items)
+        return guarded.outcome(
+            await self._channel.call(_KV + "Txn", request, pb.TxnResponse, read=False)
+        )
+
     async def compact(self, revision: int) -> None:
         """Forget the history before a revision."""
         request = pb.CompactionRequest(revision=revision)

@@ -56,17 +56,25 @@ def put_at(key: bytes, value: bytes, revision: int, lease: int = 0) -> bytes:
 
 def put_new(items: Iterable[tuple[bytes, bytes]], lease: int = 0) -> bytes:
     """A TxnRequest: put keys of which none exists, all or none."""
+    return put_all_at(((key, value, 0) for key, value in items), lease)
+
+
+def put_all_at(items: Iterable[tuple[bytes, bytes, int]], lease: int = 0) -> bytes:
+    """A TxnRequest: put (key, value, revision) items if all keys are still at their revisions."""
     compares: list[bytes] = []
     puts: list[bytes] = []
-    for key, value in items:
+    for key, value, revision in items:
         named = _sized(key)
-        compares += (_TXN_COMPARE, _sized(_COMPARE_MOD + named + _COMPARE_REVISION + b"\0"))
+        compares += (
+            _TXN_COMPARE,
+            _sized(_COMPARE_MOD + named + _COMPARE_REVISION + varint(revision)),
+        )
         puts += (_TXN_SUCCESS, _sized(_put(named, value, lease)))
     return b"".join((*compares, *puts))
 
 
 def outcome(response: pb.TxnResponse) -> Guarded:
-    """What came of ``put_at`` or ``put_new``."""
+    """What came of one of these transactions."""
     revision = response.header.revision
     if response.succeeded:
         return Guarded(True, revision, None)

@@ -1,7 +1,8 @@
 """Serves the connections on which kubelets renew their Leases (``kube/client/heartbeats.py``).
 
 Each line is a PATCH of the Lease by the connection's user.  A patch that changes only the time is
-stored directly if neither RBAC, admission nor field management applies.
+stored directly if neither RBAC, admission nor field management applies.  The renewals that a hub
+sends for its machine are authorized one by one, and stored in one transaction.
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ import contextlib
 import re
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, Final, NoReturn
+from urllib.parse import quote
 
 import orjson
 from multidict import CIMultiDict
@@ -23,7 +25,7 @@ from podwire.emulator.kube.client.heartbeats import DONE, LEASES_OF_NODES, UPGRA
 from podwire.emulator.net.aio.taken_over import taken_over
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
+    from collections.abc import Awaitable, Callable, Sequence
 
     from aiohttp import web
 
@@ -31,11 +33,14 @@ if TYPE_CHECKING:
     from podwire.agents.apiserver.registry.objects import Objects
     from podwire.emulator.kube.apimachinery.objects import Object
 
-    Handle = Callable[[Request, UserInfo], Awaitable[web.StreamResponse]]
+    Handle = Callable[[Request, UserInfo | None], Awaitable[web.StreamResponse]]
 
 NAMESPACE: Final = "kube-node-lease"
 # A connection is closed after this idle time; the kubelet reconnects.
 MAX_SILENCE_S: Final = 300.0
+# Leases in one transaction; etcd allows 128 operations by default (--max-txn-ops).
+MAX_TOGETHER: Final = 100
+MERGE_PATCH: Final = "application/merge-patch+json"
 MICRO_TIME: Final = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{6}Z")
 _RENEWAL: Final = Labels("PATCH", LEASE.group, LEASE.version, LEASE.plural, "", "resource")
 
@@ -64,12 +69,14 @@ class Heartbeats:
         objects: Objects,
         user_of: Callable[[Request], UserInfo],
         handle: Handle,
+        authorize: Callable[[Request], Awaitable[UserInfo]],
         *,
         has_rbac: bool,
         counts: RequestCounts,
     ) -> None:
         """``handle`` serves a regular request, which is always needed with RBAC."""
         self._objects, self._user_of, self._handle = objects, user_of, handle
+        self._authorize = authorize
         self._has_rbac, self._counts = has_rbac, counts
         self._connections: set[asyncio.StreamWriter] = set()
 
@@ -95,6 +102,47 @@ class Heartbeats:
                     self._connections.remove(writer)
         raise AssertionError("unreachable: the request ends with its connection")
 
+    async def renew_all(self, renewals: Sequence[tuple[str, str, bytes]]) -> list[bool]:
+        """Apply (node, Authorization header, patch) items; return which of them succeeded."""
+        done: list[bool] = []
+        for begin in range(0, len(renewals), MAX_TOGETHER):
+            done += await self._renew_together(renewals[begin : begin + MAX_TOGETHER])
+        return done
+
+    async def _renew_together(self, renewals: Sequence[tuple[str, str, bytes]]) -> list[bool]:
+        clock = asyncio.get_running_loop().time
+        began_at = clock()
+        requests = [
+            Request.in_memory(
+                "PATCH",
+                LEASES_OF_NODES + quote(name, safe=""),
+                body=patch,
+                headers={"Authorization": token, "Content-Type": MERGE_PATCH},
+            )
+            for name, token, patch in renewals
+        ]
+        # By name, as a transaction writes a key once: the item's place, the new and the old Lease.
+        direct: dict[str, tuple[int, Object, Object]] = {}
+        stored: set[int] = set()
+        with contextlib.suppress(StatusError):
+            await self._objects.cache.fresh()
+            for place, (name, _, patch) in enumerate(renewals):
+                with contextlib.suppress(StatusError, orjson.JSONDecodeError):
+                    await self._authorize(requests[place])
+                    if (change := self._change(name, orjson.loads(patch))) is not None:
+                        direct.setdefault(name, (place, *change))
+            changes = [(new, old) for _, new, old in direct.values()]
+            if changes and await self._objects.writer.replace_all(LEASE, NAMESPACE, changes):
+                stored = {place for place, _, _ in direct.values()}
+        for _ in stored:
+            self._counts.add(_RENEWAL, 200, clock() - began_at)
+        others = [place for place in range(len(requests)) if place not in stored]
+        responses = await asyncio.gather(*(self._handle(requests[place], None) for place in others))
+        stored |= {
+            place for place, each in zip(others, responses, strict=True) if each.status == 200
+        }
+        return [place in stored for place in range(len(requests))]
+
     async def _renew(self, request: Request, name: str, patch: bytes) -> bool:
         user = self._user_of(request)  # the token may have expired
         if not self._has_rbac:
@@ -106,23 +154,28 @@ class Heartbeats:
                     return True
         headers = CIMultiDict(request.headers)
         del headers["Upgrade"]
-        headers["Content-Type"] = "application/merge-patch+json"
+        headers["Content-Type"] = MERGE_PATCH
         usual = Request.in_memory("PATCH", request.target.partition("?")[0], None, patch, headers)
         return (await self._handle(usual, user)).status == 200
 
     async def _store_directly(self, name: str, patch: Any) -> bool:
         """Store a renewal without validation; return False if it needs a regular PATCH."""
+        await self._objects.cache.fresh()
+        change = self._change(name, patch)
+        if change is None:
+            return False
+        return await self._objects.writer.replace(LEASE, NAMESPACE, *change) is not None
+
+    def _change(self, name: str, patch: Any) -> tuple[Object, Object] | None:
+        """The new and the old Lease, if the patch needs no validation."""
         objects = self._objects
-        await objects.cache.fresh()
         old = objects.peek(LEASE, NAMESPACE, name)
         if old is None or old["metadata"].get("managedFields"):
-            return False
+            return None
         if objects.has_admission(LEASE, NAMESPACE):
-            return False
+            return None
         new = renewed(old, patch)
-        if new is None or new == old:
-            return False
-        return await objects.writer.replace(LEASE, NAMESPACE, new, old) is not None
+        return None if new is None or new == old else (new, old)
 
 
 async def _line(reader: asyncio.StreamReader) -> bytes:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Protocol
 
 from podwire.agents.apiserver.config import (
     BOOKMARK_PERIOD_S,
@@ -26,11 +26,29 @@ if TYPE_CHECKING:
 
     from podwire.agents.apiserver.protocol.forms import Form
     from podwire.agents.apiserver.protocol.streaming import Write
-    from podwire.agents.apiserver.storage.cache import Cache
+    from podwire.agents.apiserver.storage.cache import Bucket
     from podwire.agents.apiserver.storage.entries import Entry, Event
     from podwire.agents.apiserver.storage.selection import Selection
+    from podwire.agents.apiserver.storage.watchers import Deliver
 
 INITIAL_END = "k8s.io/initial-events-end"
+
+
+class Source(Protocol):
+    """What a watch needs of the ``Cache``; a machine's hub has the same for its copy."""
+
+    is_closing: bool
+
+    @property
+    def revision(self) -> int: ...
+
+    async def fresh(self) -> None: ...
+
+    async def reach(self, revision: int) -> None: ...
+
+    def bucket(self, directory: str) -> Bucket: ...
+
+    def subscribe(self, bucket: Bucket, deliver: Deliver, selection: Selection) -> int: ...
 
 
 class Watcher:
@@ -111,7 +129,7 @@ def parse_revision(query: Any) -> int | None:
 
 async def serve(
     request: web.BaseRequest,
-    cache: Cache,
+    cache: Source,
     directory: str,
     options: WatchRequest,
     form: Form,
@@ -168,7 +186,7 @@ async def _pump(
     request: web.BaseRequest,
     write: Write,
     watcher: Watcher,
-    cache: Cache,
+    cache: Source,
     options: WatchRequest,
     form: Form,
 ) -> None:

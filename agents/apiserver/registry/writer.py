@@ -5,18 +5,19 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.agents.apiserver.storage.cache import object_key
+from podwire.agents.apiserver.storage.store import Stored
 from podwire.emulator.kube.apimachinery import status as errors
 from podwire.emulator.kube.apimachinery.convert import from_storage, to_storage
 from podwire.emulator.kube.apimachinery.objects import dump_json, name_of
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable
+    from collections.abc import Awaitable, Sequence
 
     from podwire.agents.apiserver.protocol.call import RequestInfo
     from podwire.agents.apiserver.registry.hooks import Hooks, HookTable
     from podwire.agents.apiserver.storage.entries import Entry
     from podwire.agents.apiserver.storage.lister import Lister
-    from podwire.agents.apiserver.storage.store import Store, Stored, Written
+    from podwire.agents.apiserver.storage.store import Store, Written
     from podwire.agents.apiserver.storage.worker_pool import WorkerPool
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.apimachinery.resources import ResourceType
@@ -107,6 +108,22 @@ class Writer:
         await hooks.after_update(old, stored)
         stored["metadata"]["resourceVersion"] = str(written.revision)
         return from_storage(resource, stored)
+
+    async def replace_all(
+        self, resource: ResourceType, namespace: str, changes: Sequence[tuple[Object, Object]]
+    ) -> bool:
+        """Store (new, old) pairs of a kind without hooks; none of them if one is out of date."""
+        items = []
+        for new, old in changes:
+            stored = to_storage(resource, new)
+            metadata = {k: v for k, v in stored["metadata"].items() if k != "resourceVersion"}
+            value = dump_json({**stored, "metadata": metadata})
+            revision = int(old["metadata"]["resourceVersion"])
+            items.append(Stored(_key(resource, namespace, name_of(old)), value, revision))
+        written = await self._store.replace_all(items)
+        if written.done:
+            self._cache.wrote(written.revision)
+        return written.done
 
     async def remove(self, resource: ResourceType, namespace: str, old: Object) -> bool:
         """Remove ``old``; return False if it is out of date."""

@@ -58,6 +58,12 @@ class EtcdStore:
         current = None if found is None else Stored(found.key, found.value, found.mod_revision)
         return Written(result.revision, current, result.done)
 
+    async def replace_all(self, items: Sequence[Stored]) -> Written:
+        """See Store."""
+        with _speaking:
+            result = await self._client.put_all_at(items)
+        return Written(result.revision, None, result.done)
+
     async def remove(self, key: bytes, revision: int) -> Written:
         """See Store."""
         with _speaking:

@@ -48,6 +48,9 @@ class Store(Protocol):
     async def replace(self, key: bytes, value: bytes, revision: int, ttl_s: int = 0) -> Written:
         """Write a key that must still be at ``revision``; without ``ttl_s`` it stays for ever."""
 
+    async def replace_all(self, items: Sequence[Stored]) -> Written:
+        """Write keys that must all still be at the given revisions, all or nothing."""
+
     async def remove(self, key: bytes, revision: int) -> Written:
         """Delete a key that must still be at ``revision``."""
 

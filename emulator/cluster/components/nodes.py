@@ -236,6 +236,10 @@ def node_config(
         cluster_range=f"127.{plan.loopback_range}." if plan.member else "",
         port_lists=plan.sockets / PORT_LISTS if plan.member else None,
     )
+    if plan.member is not None:
+        from podwire.emulator.cluster.multihost.hub.relays import through_hub
+
+        config = through_hub(plan, config)
     return _with_users(config, plan, credentials) if plan.spec.rbac else config
 
 

@@ -35,7 +35,10 @@ if TYPE_CHECKING:
 
 
 # Each has ``async def run(plan, env)``.
-_SPANNING_MODULES: Final = {"gateway": "podwire.emulator.cluster.multihost.gateway.component"}
+_SPANNING_MODULES: Final = {
+    "gateway": "podwire.emulator.cluster.multihost.gateway.component",
+    "hub": "podwire.emulator.cluster.multihost.hub.component",
+}
 
 # The pod networks whose code this process has, or the one that it was forked from.
 _ready: Final[set[str]] = set()

@@ -66,7 +66,7 @@ _NODE_NAME: Final = re.compile(r"[a-z0-9]([-a-z0-9.]*[a-z0-9])?")
 # The other processes of a cluster; their logs and sockets have these names.
 ROLES: Final = ("supervisor", "etcd", "controlplane")
 # Those that each machine of a cluster with ``--listen`` has in addition.
-SPANNING_ROLES: Final = ("gateway",)
+SPANNING_ROLES: Final = ("gateway", "hub")
 _ETCD_ENDPOINT: Final = re.compile(r"(https?://)?[^\s/,]+:[0-9]{1,5}/?")
 
 # What Kubernetes calls a node: its host name, or its address as CoreOS' scripts have it.

@@ -85,6 +85,15 @@ class MemoryStore:
             return Written(self.revision, current, False)
         return self._put(key, value)
 
+    async def replace_all(self, items: Sequence[Stored]) -> Written:
+        if any(key not in self.data or self.data[key].revision != at for key, _, at in items):
+            return Written(self.revision, None, False)
+        self.revision += 1
+        for key, value, _ in items:
+            self.data[key] = Stored(key, value, self.revision)
+            self._publish(Change(key, value, self.revision))
+        return Written(self.revision, None, True)
+
     async def remove(self, key: bytes, revision: int) -> Written:
         current = self.data.get(key)
         if current is None or current.revision != revision:

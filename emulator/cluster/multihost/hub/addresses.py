@@ -9,7 +9,6 @@ if TYPE_CHECKING:
 
     from podwire.emulator.cluster.spec.plan import ClusterPlan
 
-HUB: Final = "hub"
 # A node's daemons offer this protocol in the TLS handshake (ALPN).  Without it, the hub passes the
 # connection to the API server unchanged.
 ALPN: Final = "podwire-hub"

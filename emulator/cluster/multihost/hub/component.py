@@ -20,7 +20,9 @@ if TYPE_CHECKING:
 
 
 def _halves() -> dict[str, Half]:
-    return {}
+    from podwire.emulator.cluster.multihost.hub.api import daemon as api
+
+    return {"api": api.run}
 
 
 async def run(plan: ClusterPlan, env: RoleEnv) -> None:
