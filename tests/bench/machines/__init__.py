@@ -1,0 +1,1 @@
+"""Benchmarks of clusters on many machines."""
