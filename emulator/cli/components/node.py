@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import datetime
+import os
 import time
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
@@ -24,8 +25,10 @@ from podwire.emulator.net.addr import IP_MAX, format_ip, is_multicast, parse_ip
 
 if TYPE_CHECKING:
     import argparse
+    import logging
 
     from podwire.emulator.cluster.spec.plan import ClusterPlan, NodePlan
+    from podwire.emulator.cluster.state.pki import CertificateFiles
     from podwire.emulator.host.role import RoleEnv
 
 POLL_S: Final = 0.1
@@ -155,24 +158,42 @@ async def _join(plan: ClusterPlan, node: NodePlan, wait_s: float, env: RoleEnv) 
     """Run the node as soon as the control plane has written the credentials."""
     from podwire.agents.node.daemon import run_node
     from podwire.emulator.cluster.components.nodes import node_config, nodes_of
-    from podwire.emulator.cluster.state.authority import Authority
-    from podwire.emulator.cluster.state.credentials import Credentials, renewal_note
+    from podwire.emulator.cluster.state.credentials import Credentials
 
     await _wait_for_credentials(plan, wait_s, env)
     await check_network(plan)
+    pair = kubelet_certificate(plan, node, env.log)
+    config = node_config(plan, node, Credentials.read(plan.pki), nodes_of(plan))
+    config = replace(config, kubelet_cert=pair.cert, kubelet_key=pair.key, has_local_peers=False)
+    await run_node(config, env.guarded_as(is_open=plan.spec.is_open, option="podwire node --open"))
+
+
+def kubelet_certificate(plan: ClusterPlan, node: NodePlan, log: logging.Logger) -> CertificateFiles:
+    """Issue the node's certificate or, without the CA's key, find one; raises UsageError."""
+    from podwire.emulator.cluster.state.authority import Authority, find_issued
+    from podwire.emulator.cluster.state.credentials import renewal_note
+
+    now, name = datetime.datetime.now(datetime.UTC), f"kubelet-{node.spec.name}"
+    key = plan.pki / "ca.key"
+    if not os.path.exists(key):
+        found = find_issued(plan.pki, (name, "kubelet"), node.host, now)
+        if found is None:
+            raise UsageError(
+                f"{key} is missing, and no kubelet certificate there is valid for {node.host}; "
+                "copy the key from the control plane, or use `podwire machines join` instead"
+            )
+        return found
     try:
-        authority = Authority(plan.pki, datetime.datetime.now(datetime.UTC))
+        authority = Authority(plan.pki, now)
         # A new certificate, since the control plane does not know the address of this node.
-        pair = authority.issue(f"kubelet-{node.spec.name}", "system:node", names=[node.host])
+        pair = authority.issue(name, "system:node", names=[node.host])
     except OSError as error:
         raise UsageError(
             f"cannot write the kubelet's certificate to {plan.pki}: {error.strerror}"
         ) from None
     if authority.expired_at is not None:
-        env.log.warning("%s", renewal_note(authority.expired_at))
-    config = node_config(plan, node, Credentials.read(plan.pki), nodes_of(plan))
-    config = replace(config, kubelet_cert=pair.cert, kubelet_key=pair.key, has_local_peers=False)
-    await run_node(config, env.guarded_as(is_open=plan.spec.is_open, option="podwire node --open"))
+        log.warning("%s", renewal_note(authority.expired_at))
+    return pair
 
 
 async def check_network(plan: ClusterPlan) -> None:

@@ -64,22 +64,27 @@ class Authority:
         """Load ``ca.crt`` and ``ca.key``, or create or renew them.  ``now`` has a time zone.
 
         With ``rng``, keys and certificates are reproducible, which only virtual time may use.
-        Raises UsageError for a key that cannot be used.
+        Raises UsageError for a key that is missing or cannot be used: a CA is never replaced.
         """
         self.directory = directory
         self._now = now
         self._rng = rng
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         self.ca = CertificateFiles(directory / f"{file_name}.crt", directory / f"{file_name}.key")
+        # In this order, since another process that creates them writes the key first.
+        found = read_certificate(self.ca.cert)
         key = read_key(self.ca.key)
         if key is None and self.ca.key.exists():
             raise UsageError(
                 f"{self.ca.key}: not an EC key; remove {directory} to generate new credentials"
             )
+        if found is not None and (key is None or found.public_key() != key.public_key()):
+            problem = "is missing" if key is None else f"does not belong to {self.ca.cert.name}"
+            raise UsageError(
+                f"{self.ca.key} {problem}; restore it, or remove {directory} to generate new "
+                "credentials"
+            )
         self._key = key or make_key(self.ca.key, rng)
-        found = read_certificate(self.ca.cert)
-        if found is not None and found.public_key() != self._key.public_key():
-            found = None
         self.expired_at: datetime.datetime | None = None
         if found is not None and found.not_valid_after_utc < now:
             self.expired_at = found.not_valid_after_utc
@@ -130,7 +135,11 @@ class Authority:
         )
         key = read_key(pair.key) or make_key(pair.key, self._rng)
         found = read_certificate(pair.cert)
-        if found is not None and self._is_usable(found, key, names):
+        if (
+            found is not None
+            and is_valid_for(found, self._now, RENEW_BEFORE)
+            and _fits(found, key, names, self._cert)
+        ):
             return pair
         made = self.certify(
             key.public_key(), common_name, groups=groups, names=names, is_peer=is_peer
@@ -169,17 +178,35 @@ class Authority:
             )
         return self._sign(builder)
 
-    def _is_usable(
-        self, cert: x509.Certificate, key: ec.EllipticCurvePrivateKey, names: list[str]
-    ) -> bool:
-        """True if this CA signed the certificate, and it has this key and all of ``names``."""
-        if not is_valid_for(cert, self._now, RENEW_BEFORE) or cert.public_key() != key.public_key():
-            return False
-        try:
-            cert.verify_directly_issued_by(self._cert)
-        except (ValueError, TypeError, InvalidSignature):
-            return False
-        return has_names(cert, names)
+
+def find_issued(
+    directory: Path, file_names: Iterable[str], host: str, now: datetime.datetime
+) -> CertificateFiles | None:
+    """The first of these certificates with which a server at ``host`` can run; needs no CA key."""
+    ca = read_certificate(directory / "ca.crt")
+    for name in file_names:
+        pair = CertificateFiles(directory / f"{name}.crt", directory / f"{name}.key")
+        cert, key = read_certificate(pair.cert), read_key(pair.key)
+        if (
+            ca
+            and cert
+            and key
+            and _fits(cert, key, [host], ca)
+            and is_valid_for(cert, now, datetime.timedelta())
+        ):
+            return pair
+    return None
+
+
+def _fits(
+    cert: x509.Certificate, key: ec.EllipticCurvePrivateKey, names: list[str], ca: x509.Certificate
+) -> bool:
+    """True if ``ca`` signed the certificate, and it has this key and all of ``names``."""
+    try:
+        cert.verify_directly_issued_by(ca)
+    except (ValueError, TypeError, InvalidSignature):
+        return False
+    return cert.public_key() == key.public_key() and has_names(cert, names)
 
 
 def _usage(*, sign_certs: bool) -> x509.KeyUsage:

@@ -85,8 +85,8 @@ def sign_application(pki: Path, application: Application, kubelet_hosts: Iterabl
 def install_files(pki: Path, files: Mapping[str, bytes]) -> None:
     """Write the files of a welcome; raises UsageError, and writes none, if one is invalid."""
     for name, data in files.items():
-        is_plain = isinstance(name, str) and re.fullmatch(r"\w[\w.-]{0,99}", name, re.ASCII)
-        if not is_plain or not isinstance(data, bytes):
+        is_plain = re.fullmatch(r"\w[\w.-]{0,99}", str(name), re.ASCII)
+        if not is_plain or (type(name), type(data)) != (str, bytes):
             raise UsageError(f"the first machine sent an invalid file {name!r}")
     pki.mkdir(mode=0o700, parents=True, exist_ok=True)
     for name, data in files.items():
