@@ -5,6 +5,7 @@ from __future__ import annotations
 import importlib
 from typing import TYPE_CHECKING, Final, cast
 
+from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cli.running_cluster import add_name_option
 
 if TYPE_CHECKING:
@@ -13,7 +14,10 @@ if TYPE_CHECKING:
     from podwire.emulator.cli.main import Subcommand
 
 # Each action is a module of this package.
-ACTIONS: Final[dict[str, str]] = {}
+ACTIONS: Final[dict[str, str]] = {
+    "token": "print the token with which machines join",
+    "remove": "drain and delete a machine's nodes, and reject its certificate from now on",
+}
 
 
 def _module(name: str) -> Subcommand:
@@ -22,11 +26,19 @@ def _module(name: str) -> Subcommand:
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_name_option(parser)
-    actions = parser.add_subparsers(dest="action", metavar="ACTION", required=True)
+    parser.add_argument(
+        "-o",
+        "--output",
+        choices=("table", "json"),
+        help="format of the list of machines, which is printed without an action (default: table)",
+    )
+    actions = parser.add_subparsers(dest="action", metavar="ACTION")
     for name, text in ACTIONS.items():
         description = f"{text[0].upper()}{text[1:]}."
         _module(name).add_arguments(actions.add_parser(name, help=text, description=description))
 
 
 def run(args: argparse.Namespace) -> int:
-    return _module(args.action).run(args)
+    if args.action is not None and args.output is not None:
+        raise UsageError(f"--output applies to the list of machines, not to '{args.action}'")
+    return _module(args.action or "listing").run(args)

@@ -29,10 +29,11 @@ class NodeVolume(NamedTuple):
     needs_node: bool
 
 
-async def mark_volumes(client: RestClient, node: str, root: Path) -> list[NodeVolume]:
+async def mark_volumes(client: RestClient, node: str, root: Path | None) -> list[NodeVolume]:
     """Find the volumes of the Kubernetes node whose files are in ``root``.
 
     Those that need the node are annotated, so that the controller marks them when it is gone.
+    Without ``root`` the node is on another machine, and any volume may have files there.
     """
     volumes = (await client.list(PERSISTENTVOLUMES)).items
     if not volumes:
@@ -46,7 +47,7 @@ async def mark_volumes(client: RestClient, node: str, root: Path) -> list[NodeVo
     found = []
     for volume in volumes:
         path = normalize(directory_of(volume))
-        has_files = _has_files(root, path)
+        has_files = root is not None and _has_files(root, path)
         fits_another = any(volume_fits_node(volume, other) for other in nodes.values())
         needs_node = not fits_another and (has_files or volume_fits_node(volume, leaving))
         if needs_node:
@@ -56,7 +57,7 @@ async def mark_volumes(client: RestClient, node: str, root: Path) -> list[NodeVo
             except ApiError as error:
                 if not error.is_not_found:
                     raise
-        if has_files or needs_node:
+        if has_files or needs_node or root is None:
             found.append(NodeVolume(name_of(volume), path, needs_node))
     return found
 
@@ -65,10 +66,12 @@ def _has_files(root: Path, path: str) -> bool:
     return os.path.lexists(f"{root}{path}")
 
 
-def describe_volume(volume: NodeVolume, node: str, root: Path) -> str:
+def describe_volume(volume: NodeVolume, node: str, root: Path | None) -> str:
     """What the removal of ``node`` means for a volume."""
     files = "it has no files"
-    if _has_files(root, volume.path):
+    if root is None:
+        files = f"its files are kept on that node's machine, in nodes/{node}{volume.path}"
+    elif _has_files(root, volume.path):
         files = f"its files are kept in {root}{volume.path}"
     effect = "is unusable without" if volume.needs_node else "does not have the same files without"
     return (

@@ -118,7 +118,8 @@ def _shared_text(text: str | None) -> str | None:
         return None
     from podwire.emulator.base.files.yamltext import load_yaml
 
-    document = next((each for each in load_yaml(text, repeated_keys=True) if each is not None), {})
+    documents = load_yaml(text, repeated_keys=True)
+    document: dict[str, Any] = next((each for each in documents if each is not None), {})
     document.pop("nodes", None)
     if "ip" in (etcd := document.pop("etcd", None) or {}):
         document["etcd"] = {"ip": etcd["ip"]}

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, cast
 import pytest
 
 from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.emulator.cli.lifecycle import health, nodes
+from podwire.emulator.cli.lifecycle import draining, health, nodes
 from podwire.emulator.cluster.faults.stores import FileStore
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.net.faults import (
@@ -43,9 +43,9 @@ class Api:
 async def test_a_budget_that_forbids_evictions_is_named_once(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(nodes, "POLL_S", 0)
+    monkeypatch.setattr(draining, "POLL_S", 0)
     api = Api()
-    await nodes._evict(cast("Any", api), POD)
+    await draining._evict(cast("Any", api), POD)
     assert api.attempts == 3
     said = capsys.readouterr()
     assert said.out == "evicting pod shop/web-1\n"
@@ -89,8 +89,8 @@ def test_only_a_hung_or_partitioned_node_blocks_a_drain(
 ) -> None:
     FileStore(tmp_path).change(lambda _: (cut,) if cut else ())
     status = status_of(tmp_path, node("a", fault), node("b"))
-    assert bool(nodes._why_unreachable(status, "a")) == is_unreachable
-    assert nodes._is_dead(status, "a") == (fault in ("crash", "poweroff"))
+    assert bool(draining._why_unreachable(status, "a")) == is_unreachable
+    assert draining._is_dead(status, "a") == (fault in ("crash", "poweroff"))
 
 
 @pytest.mark.parametrize("action", ["add", "remove"])
@@ -146,5 +146,5 @@ async def test_adding_nodes_names_a_full_disk_and_what_remains(
     monkeypatch.setattr(nodes, "supervisor_of", lambda _: supervisor)
     monkeypatch.setattr(health, "_etcd_faults", etcd_faults)
     with pytest.raises(PodwireError, match=message):
-        await nodes._add(argparse.Namespace(nodes=wanted, ip=""))
+        await nodes._add(argparse.Namespace(nodes=wanted, ip="", machine=None))
     assert supervisor.names[1:] == added

@@ -106,10 +106,10 @@ class Admission:
         nodes = tuple(node for node in roster.first.nodes if not node.is_client)
         others = with_member(roster, replace(first, nodes=nodes))
         before = {node.name: node.host for node in roster.first.nodes}
-        fresh = self._next_hosts(roster, len(self.spec.clients))
+        fresh = iter(self._next_hosts(roster, len(self.spec.clients)))
         clients = [
-            self._entry(client, before.get(client.name, host))
-            for client, host in zip(self.spec.clients, fresh, strict=True)
+            self._entry(client, before.get(client.name) or next(fresh))
+            for client in self.spec.clients
         ]
         taken = {key for node in _nodes(others) for key in (node.name, node.ip)}
         for client in clients:

@@ -1,0 +1,237 @@
+"""The Kubernetes side of removing nodes: eviction, volumes and the Node objects."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import sys
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.cli.lifecycle.health import write_fault
+from podwire.emulator.cluster.client.faults import injector_of
+from podwire.emulator.cluster.client.node_volumes import NodeVolume, describe_volume, mark_volumes
+from podwire.emulator.cluster.client.status import check_api_server, supervisor_of
+from podwire.emulator.cluster.faults.planner import host_of
+from podwire.emulator.cluster.supervisor.watched_process import is_suspended
+from podwire.emulator.kube.client.config import KubeConfig
+from podwire.emulator.kube.client.errors import ApiError
+from podwire.emulator.kube.client.resource import NODES, PODS
+from podwire.emulator.kube.client.rest import RestClient
+from podwire.emulator.net.faults import ProcessFault, machine, machine_links
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator, Sequence
+
+    from podwire.emulator.host.control.supervisor import SupervisorClient
+    from podwire.emulator.host.control.supervisor_messages import ClusterStatus
+    from podwire.emulator.kube.apimachinery.objects import Object
+
+# Evicted pods have their own grace period, 30 s by default.
+DRAIN_TIMEOUT_S: Final = 120.0
+POLL_S: Final = 0.2
+# How often a command that waits checks for a new fault; a large cluster's status is costly.
+FAULT_POLL_S: Final = 1.0
+
+
+class Removal:
+    """For each node, call ``drain``, have the supervisor remove it, and call ``finish``."""
+
+    def __init__(
+        self,
+        status: ClusterStatus,
+        client: RestClient,
+        supervisor: SupervisorClient,
+        *,
+        force: bool,
+    ) -> None:
+        self.supervisor = supervisor
+        self._status = status
+        self._client = client
+        self._force = force
+        self._nodes = {node["name"]: node for node in status["nodes"]}
+        self._unconfirmed: dict[str, list[Object]] = {}
+        self._volumes: dict[str, list[NodeVolume]] = {}
+
+    @classmethod
+    @contextlib.asynccontextmanager
+    async def begin(
+        cls, status: ClusterStatus, names: Sequence[str], *, force: bool
+    ) -> AsyncIterator[Removal]:
+        """Connect; raises PodwireError, and changes nothing, if a node cannot be drained."""
+        check_api_server(status, writes=True)
+        config = KubeConfig.from_file(status["kubeconfig"])
+        async with RestClient(config) as client, supervisor_of(status) as supervisor:
+            removal = cls(status, client, supervisor, force=force)
+            drained = [] if force else [name for name in names if removal._node_name(name)]
+            if drained and (fault := await write_fault(status)):
+                raise PodwireError(f"{fault}; no node was removed")
+            for name in drained:
+                fault = _why_unreachable(status, name)
+                if fault and await _pods(client, removal._node_name(name)):
+                    raise PodwireError(f"{_cannot_drain(name, fault)}; no node was removed")
+            yield removal
+
+    def _node_name(self, name: str) -> str:
+        """Kubernetes may call a node by its address, or not know it."""
+        return self._nodes[name].get("node_name", name)
+
+    def _root(self, name: str) -> Path | None:
+        """The node's files; None if they are on another machine."""
+        is_local = self._nodes[name].get("machine") == self._status.get("machine")
+        return Path(self._status["directory"], "nodes", name) if is_local else None
+
+    async def cordon(self, name: str) -> None:
+        """Keep a node from getting the pods that are evicted from others."""
+        if node := self._node_name(name):
+            await _cordon(self._client, node)
+
+    async def drain(self, name: str) -> list[str]:
+        """Evict a node's pods; return the paths of the volumes whose files must stay."""
+        if not (node := self._node_name(name)):
+            return []
+        if not self._force:
+            self._unconfirmed[name] = await _drain(self._client, self.supervisor, name, node)
+        self._volumes[name] = await mark_volumes(self._client, node, self._root(name))
+        return [volume.path for volume in self._volumes[name]]
+
+    async def finish(self, name: str) -> None:
+        """Delete the objects of a node that has stopped."""
+        root = self._root(name)
+        for volume in self._volumes.pop(name, ()):
+            if root is not None or volume.needs_node:
+                print(f"warning: {describe_volume(volume, name, root)}", file=sys.stderr)
+        for pod in self._unconfirmed.pop(name, ()):
+            await _delete_stopped(self._client, pod)
+        try:
+            if node := self._node_name(name):
+                await self._client.delete(NODES, "", node)
+        except ApiError as error:
+            if not error.is_not_found:
+                raise
+        print(f"{name} left")
+
+
+def _is_dead(status: ClusterStatus, name: str) -> bool:
+    """Whether a node has crashed, is powered off or is lost: its pods will never run again."""
+    return any(
+        node.get("lost") or (node["fault"] and not ProcessFault(node["fault"]).keeps_state)
+        for node in status["nodes"]
+        if node["name"] == name
+    )
+
+
+def _why_unreachable(status: ClusterStatus, name: str) -> str:
+    """Why a node whose pods may still run cannot report to the API server; "" if it can."""
+    node = next((each for each in status["nodes"] if each["name"] == name), None)
+    if node is None or _is_dead(status, name):
+        return ""
+    if node["fault"]:
+        return ProcessFault(node["fault"], name).with_remedy()
+    # 'podwire slow' suspends a process too, but resumes it.
+    if (pid := node["pid"]) and not node["pause_s"] and is_suspended(pid):
+        return f"its process is suspended; 'kill -CONT {pid}' resumes it"
+    node_end, server = machine(name), machine(host_of(status, "controlplane"))
+    for link in machine_links(injector_of(status).faults()) if server != node_end else ():
+        is_crossed = link.affects(node_end, server) or link.affects(server, node_end)
+        if is_crossed and link.impairment.loss == 100:
+            return f"{link}; 'podwire heal {link.near[0]}' restores it"
+    return ""
+
+
+def _cannot_drain(name: str, fault: str) -> str:
+    return (
+        f"{name} cannot confirm the eviction of its pods: {fault}, or use --force to remove the "
+        "node with its pods"
+    )
+
+
+async def _cordon(client: RestClient, node: str) -> bool:
+    """Return False if the node never registered, or 'kubectl delete node' came first."""
+    try:
+        await client.patch(NODES, "", node, {"spec": {"unschedulable": True}})
+    except ApiError as error:
+        if not error.is_not_found:
+            raise
+        return False
+    return True
+
+
+async def _drain(
+    client: RestClient, supervisor: SupervisorClient, name: str, node: str
+) -> list[Object]:
+    """Cordon the Kubernetes node ``node`` and evict its pods, as ``kubectl drain`` does.
+
+    Returns the evicted pods that remain because the node is dead and cannot confirm their end.
+    """
+    if not await _cordon(client, node):
+        return []
+    pods = await _pods(client, node)
+    remains = f"{name} remains in the cluster, cordoned"
+    clock = asyncio.get_running_loop().time
+    try:
+        async with asyncio.timeout(DRAIN_TIMEOUT_S):
+            for pod in pods:
+                await _evict(client, pod)
+            uids = {pod["metadata"]["uid"] for pod in pods}
+            check_at = clock()
+            while left := [p for p in await _pods(client, node) if p["metadata"]["uid"] in uids]:
+                if clock() >= check_at:
+                    check_at = clock() + FAULT_POLL_S
+                    status = await supervisor.status()
+                    if _is_dead(status, name):
+                        return left
+                    if fault := _why_unreachable(status, name):
+                        raise PodwireError(f"{_cannot_drain(name, fault)}; {remains}")
+                await asyncio.sleep(POLL_S)
+    except TimeoutError:
+        raise PodwireError(
+            f"{name}: its pods were not evicted within {DRAIN_TIMEOUT_S:.0f} s; use --force to "
+            f"remove the node with its pods; {remains}"
+        ) from None
+    return []
+
+
+async def _delete_stopped(client: RestClient, pod: Object) -> None:
+    """Finish the deletion of a pod whose node has stopped, so that a StatefulSet replaces it."""
+    meta = pod["metadata"]
+    try:
+        await client.delete(
+            PODS, meta["namespace"], meta["name"], grace_period_s=0, uid=meta["uid"]
+        )
+    except ApiError as error:
+        if error.status not in (404, 409):  # gone, or already replaced
+            raise
+
+
+async def _pods(client: RestClient, node: str) -> list[Object]:
+    """The pods that a drain evicts."""
+    pods = (await client.list(PODS, field_selector=f"spec.nodeName={node}")).items
+    return [pod for pod in pods if not _is_of_daemon_set(pod)]
+
+
+def _is_of_daemon_set(pod: Object) -> bool:
+    owners = pod["metadata"].get("ownerReferences") or ()
+    return any(owner["kind"] == "DaemonSet" for owner in owners)
+
+
+async def _evict(client: RestClient, pod: Object) -> None:
+    """Ask again while a disruption budget forbids it."""
+    meta = {"name": pod["metadata"]["name"], "namespace": pod["metadata"]["namespace"]}
+    print(f"evicting pod {meta['namespace']}/{meta['name']}", flush=True)
+    reported = False
+    while True:
+        try:
+            eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": meta}
+            await client.create(PODS, eviction, subresource="eviction")
+        except ApiError as error:
+            if error.status == 429:
+                if not reported:
+                    reported = True
+                    print(f"waiting: {error} (--force does not wait)", file=sys.stderr)
+                await asyncio.sleep(POLL_S)
+                continue
+            if not error.is_not_found:
+                raise
+        return

@@ -1,0 +1,48 @@
+"""podwire machines token: print or replace the token with which machines join."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cli.machines.common import repeat_name_option
+from podwire.emulator.cluster.spec.cluster_file import check_cluster_name
+from podwire.emulator.cluster.state.contents import PKI
+from podwire.emulator.cluster.state.home import cluster_directory
+from podwire.emulator.cluster.state.stored import read_record
+
+if TYPE_CHECKING:
+    import argparse
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    repeat_name_option(parser)
+    parser.add_argument(
+        "--new",
+        action="store_true",
+        help="replace the token; machines that have joined stay in the cluster",
+    )
+
+
+def run(args: argparse.Namespace) -> int:
+    from podwire.emulator.cluster.multihost.link.identity import new_token, read_token
+
+    check_cluster_name(args.name)
+    directory = cluster_directory(args.name)
+    record = read_record(directory)
+    if record is None or record.request.machine is None:
+        raise UsageError(
+            f"there is no cluster {args.name!r} that other machines can join; start one with "
+            "'podwire up --listen HOST'"
+        )
+    if record.request.first is not None:
+        raise UsageError(
+            f"only the first machine has the token; run this command on {record.request.first}"
+        )
+    try:
+        print(new_token(directory / PKI) if args.new else read_token(directory / PKI))
+    except BrokenPipeError:
+        raise
+    except OSError as error:
+        raise UsageError(f"{error.filename or directory}: {error.strerror}") from None
+    return 0
