@@ -28,8 +28,6 @@ CONTROL_SUFFIX: Final = ".sock"
 LONGEST_SUFFIX: Final = len(".bird.ctl")
 # The control socket of a cluster's etcd; with the usual suffix it would be taken for a node's.
 ETCD_SOCKET: Final = "etcd.ctl"
-# The control socket of the gateway, in a cluster with ``--listen``.
-GATEWAY_SOCKET: Final = "gateway.ctl"
 # The directory in which nodes list their host ports for the gateway.
 PORT_LISTS: Final = "ports"
 # The longest name of a node in bytes, that of a DNS label.

@@ -21,7 +21,7 @@ from podwire.emulator.cluster.multihost.gateway.mesh import Mesh
 from podwire.emulator.cluster.multihost.gateway.streams import Streams
 from podwire.emulator.cluster.multihost.link.identity import Identity, read_token
 from podwire.emulator.cluster.multihost.link.listener import listen
-from podwire.emulator.cluster.state.sockets import GATEWAY_SOCKET, PORT_LISTS
+from podwire.emulator.cluster.state.sockets import PORT_LISTS
 from podwire.emulator.host.control.supervisor import SupervisorClient
 from podwire.emulator.host.sockets.control import ControlServer
 
@@ -103,7 +103,7 @@ class Gateway:
         handlers = {GatewayMethod.LINKS: self._links, GatewayMethod.SYNC: self._sync}
         control = ControlServer(cast("Any", handlers), self._env.log)
         self._stack.push_async_callback(control.close)
-        await control.listen(str(plan.sockets / GATEWAY_SOCKET))
+        await control.listen(str(plan.socket("gateway")))
         self._spawn(self._exchange.run())
         self._spawn(self._retry_stand_ins())
         self._spawn(
