@@ -1,12 +1,13 @@
-"""Reports readiness to the health check of a container that runs a single component.
+"""Reports readiness to the health check of a container that runs a component or a machine.
 
-The component listens on the Unix socket ``$PODWIRE_HEALTH``, if set, and responds once it is ready.
+The process listens on the Unix socket ``$PODWIRE_HEALTH``, if set, and responds once it is ready.
 ``podwire/healthcheck.py`` is the client.
 """
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import dataclasses
 import functools
 import os
@@ -16,7 +17,7 @@ from podwire.emulator.host.sockets.listener import UnixListener
 from podwire.healthcheck import FIRST_RESPONSE, LATER_RESPONSE, VARIABLE
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Coroutine
+    from collections.abc import AsyncIterator, Callable, Coroutine
 
     from podwire.emulator.host.role import RoleEnv
 
@@ -30,25 +31,44 @@ def answering_health_checks(role: Role) -> Role:
 
 
 async def _run(role: Role, path: str, env: RoleEnv) -> None:
+    async with health_server(path) as is_ready:
+
+        def ready(info: str) -> None:
+            is_ready.set()
+            env.on_ready(info)
+
+        await role(dataclasses.replace(env, on_ready=ready))
+
+
+@contextlib.asynccontextmanager
+async def health_server(path: str, later: bytes = LATER_RESPONSE) -> AsyncIterator[asyncio.Event]:
+    """Respond to health checks while the event is set; all but the first one get ``later``."""
     is_ready = asyncio.Event()
     answers = 0
 
-    def ready(info: str) -> None:
-        is_ready.set()
-        env.on_ready(info)
-
     async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         nonlocal answers
-        await is_ready.wait()
-        if not reader.at_eof():  # else the check has given up
-            answers += 1
-            writer.write(FIRST_RESPONSE if answers == 1 else LATER_RESPONSE)
-        writer.close()
+        # A check sends nothing, so the read ends when it gives up.
+        waits = [asyncio.ensure_future(each) for each in (is_ready.wait(), _until_closed(reader))]
+        try:
+            await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
+            if is_ready.is_set() and not reader.at_eof():
+                answers += 1
+                writer.write(FIRST_RESPONSE if answers == 1 else later)
+        finally:
+            for wait in waits:
+                wait.cancel()
+            writer.close()
 
     listener = UnixListener(path, 0o600)
     server = await asyncio.start_unix_server(answer, sock=listener.socket)
     try:
-        await role(dataclasses.replace(env, on_ready=ready))
+        yield is_ready
     finally:
         listener.unlink()
         server.close()
+
+
+async def _until_closed(reader: asyncio.StreamReader) -> None:
+    with contextlib.suppress(OSError):
+        await reader.read(1)
