@@ -33,7 +33,7 @@ class Progress:
             return
         text = f"{ready}/{nodes} nodes ready" + (f", waiting for {waiting}" if waiting else "")
         if self._has_bar:
-            filled = BAR_WIDTH * ready // nodes
+            filled = BAR_WIDTH * ready // max(nodes, 1)
             # What is wider than the terminal is cut: the next one clears a single line only.
             _write(f"{CLEAR_LINE}\x1b[?7l{'█' * filled:░<{BAR_WIDTH}} {text}\x1b[?7h")
         elif nodes > FEW_NODES and self._clock() >= self._line_at:

@@ -39,6 +39,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from podwire.emulator.cluster.spec.cluster_file import ClusterSpec
+    from podwire.emulator.cluster.spec.plan import ClusterPlan
     from podwire.emulator.cluster.spec.request import Request
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
 
@@ -75,6 +76,25 @@ def open_for(
     return start, f"{said}\n{notice}".strip()
 
 
+def begin(args: argparse.Namespace) -> Lifetime:
+    """Handle the signals that end a start, and read the options of ``add_lifetime_options``."""
+    # Clean up on these signals, too, until the supervisor installs its own handlers.
+    signal.signal(signal.SIGTERM, _exit_on_signal)
+    if signal.getsignal(signal.SIGHUP) != signal.SIG_IGN:  # as nohup sets it
+        signal.signal(signal.SIGHUP, _exit_on_signal)
+    parent = parent_process() if args.with_parent else None
+    return Lifetime(None if args.ttl is None else parse_ttl(args.ttl), parent)
+
+
+def check_size(spec: ClusterSpec) -> None:
+    """Warn, or raise UsageError, if this host is too small for its nodes."""
+    check_limit(len(spec.machines))
+    count = len(spec.nodes)
+    lack = shortage(len(spec.machines), find_capacity(), spec.network.mesh_bytes(count))
+    for warning in filter(None, (spec.network.size_warning(count), lack)):
+        print(f"podwire: {warning}", file=sys.stderr, flush=True)
+
+
 def run_cluster(
     request: Request,
     spec: ClusterSpec,
@@ -89,17 +109,8 @@ def run_cluster(
 
     ``request`` is what it was made from; ``started_at`` is when the command began.
     """
-    # Clean up on these signals, too, until the supervisor installs its own handlers.
-    signal.signal(signal.SIGTERM, _exit_on_signal)
-    if signal.getsignal(signal.SIGHUP) != signal.SIG_IGN:  # as nohup sets it
-        signal.signal(signal.SIGHUP, _exit_on_signal)
-    parent = parent_process() if args.with_parent else None
-    lifetime = Lifetime(None if args.ttl is None else parse_ttl(args.ttl), parent)
-    check_limit(len(spec.machines))
-    count = len(spec.nodes)
-    lack = shortage(len(spec.machines), find_capacity(), spec.network.mesh_bytes(count))
-    for warning in filter(None, (spec.network.size_warning(count), lack)):
-        print(f"podwire: {warning}", file=sys.stderr, flush=True)
+    lifetime = begin(args)
+    check_size(spec)
     directory = ClusterDirectory(spec.name)
     retention: RetentionPolicy | None = None
     try:
@@ -122,7 +133,7 @@ def run_cluster(
             with contextlib.suppress(BrokenPipeError):
                 print(said, flush=True)
         with interrupts_deferred(), importing("podwire.emulator.cluster.supervisor.launch"):
-            from podwire.emulator.cluster.supervisor.launch import prepare, supervise
+            from podwire.emulator.cluster.supervisor.launch import prepare
 
         plan = prepare(spec, directory, request)
         if retention.is_disposable:
@@ -134,8 +145,21 @@ def run_cluster(
         if retention is not None:
             give_up(directory, retention)
         raise
+    return run_plan(plan, directory, lifetime, retention, started_at)
+
+
+def run_plan(
+    plan: ClusterPlan,
+    directory: ClusterDirectory,
+    lifetime: Lifetime,
+    retention: RetentionPolicy,
+    started_at: float,
+) -> int:
+    """Run the processes of a prepared directory; to detach, INTERRUPTS must be blocked."""
+    from podwire.emulator.cluster.supervisor.launch import supervise
+
     progress = Progress()
-    if detach:
+    if not retention.in_foreground:
         return run_detached(plan, directory, lifetime, retention, progress, started_at)
 
     going_down = threading.Event()
@@ -143,7 +167,8 @@ def run_cluster(
     def on_up(status: ClusterStatus) -> None:
         progress.finish()
         print(next_steps(plan, lifetime, time.monotonic() - started_at))
-        print("Press Ctrl-C to stop and remove the cluster.", flush=True)
+        what = "the cluster" if plan.runs_servers else "this machine's part of the cluster"
+        print(f"Press Ctrl-C to stop and remove {what}.", flush=True)
         # In a thread: a terminal that stops reading must not stop the cluster.
         arguments = (plan.log("supervisor").parent, going_down)
         threading.Thread(target=_show_logs, args=arguments, daemon=True, name="up.logs").start()
@@ -163,7 +188,8 @@ def run_cluster(
         )
     finally:
         progress.finish()
-    print(f"cluster {spec.name!r} is down" + (f": {end.reason}" if end.reason else ""))
+    where = "" if plan.runs_servers else " on this machine"
+    print(f"cluster {plan.spec.name!r} is down{where}" + (f": {end.reason}" if end.reason else ""))
     if end.is_kept:
         print(how_to_go_on(directory.path))
     return 0

@@ -107,14 +107,14 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument(
         "--images",
-        type=_fields,
+        type=parse_fields,
         metavar="FIELD=VALUE,...",
         help="override fields of the cluster file's images, such as source=local, or "
         "unknown=stand-in to replace unavailable images with idle stand-ins",
     )
     parser.add_argument(
         "--timings",
-        type=_fields,
+        type=parse_fields,
         metavar="FIELD=VALUE,...",
         help="override fields of the cluster file's timings, such as notReadyAfter=2s",
     )
@@ -150,7 +150,7 @@ def _zones(text: str) -> int | dict[str, Any]:
         raise argparse.ArgumentTypeError(f"expected N or N:DELAY, got {text!r}") from None
 
 
-def _fields(text: str) -> dict[str, Any]:
+def parse_fields(text: str) -> dict[str, Any]:
     """Parse ``FIELD=VALUE,...``, or a JSON object, whose values can also be lists."""
     try:
         if text.startswith("{"):

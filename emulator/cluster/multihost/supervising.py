@@ -3,14 +3,21 @@
 from __future__ import annotations
 
 import asyncio
+import os
 from typing import TYPE_CHECKING
 
+from podwire import healthcheck
 from podwire.emulator.cluster.multihost.first.deciding import Deciding
+from podwire.emulator.cluster.multihost.first.ending import end_members
 from podwire.emulator.cluster.multihost.keeper import RosterKeeper
+from podwire.emulator.cluster.multihost.member.following import Following
+from podwire.emulator.cluster.state.resuming import End
+from podwire.emulator.host.sockets.health import health_server
 
 if TYPE_CHECKING:
     import logging
 
+    from podwire.emulator.cluster.state.resuming import RetentionPolicy
     from podwire.emulator.cluster.supervisor.daemon import Supervisor
     from podwire.emulator.host.sockets.control import Handler
 
@@ -23,24 +30,56 @@ class Machines:
         self._log = log
         keeper = RosterKeeper(supervisor, log)
         # Each has ``handlers`` and ``run``.
-        self._parts = [Deciding(supervisor, keeper, log)] if supervisor.plan.runs_servers else []
+        self._parts: list[Deciding | Following] = []
+        self._following: Following | None = None
+        if supervisor.plan.runs_servers:
+            self._parts.append(Deciding(supervisor, keeper, log))
+        else:
+            self._following = Following(supervisor, keeper, log)
+            self._parts.append(self._following)
+        self._is_ready = asyncio.Event()
         self._tasks: list[asyncio.Task[None]] = []
         self.handlers: dict[str, Handler] = {**keeper.handlers}
         for part in self._parts:
             self.handlers |= part.handlers
 
     def start(self) -> None:
-        for part in self._parts:
-            task = asyncio.create_task(part.run(), name=f"machines.{type(part).__name__}")
+        jobs = {type(part).__name__: part.run() for part in self._parts}
+        if path := os.environ.get(healthcheck.VARIABLE):
+            jobs["health"] = self._answer_health_checks(path)
+        for name, job in jobs.items():
+            task = asyncio.create_task(job, name=f"machines.{name}")
             task.add_done_callback(self._ended)
             self._tasks.append(task)
+
+    async def until_joined(self) -> None:
+        """Return when this machine's nodes may start."""
+        if self._following is not None:
+            await self._following.until_current()
+
+    def report_ready(self) -> None:
+        """Begin to pass health checks."""
+        self._is_ready.set()
+
+    async def _answer_health_checks(self, path: str) -> None:
+        # Always the first response, after which the check exits without a pause, as probes must.
+        async with health_server(path, healthcheck.FIRST_RESPONSE) as is_healthy:
+            await self._is_ready.wait()
+            is_healthy.set()
+            await asyncio.Event().wait()
 
     def _ended(self, task: asyncio.Task[None]) -> None:
         if not task.cancelled() and (error := task.exception()) is not None:
             self._log.error("%s failed", task.get_name(), exc_info=error)
             self._supervisor.fail(f"{type(error).__name__}: {error}")
 
-    async def close(self) -> None:
+    async def close(self, retention: RetentionPolicy | None) -> None:
+        """Stop the tasks; if the files will be deleted, notify the other machines first."""
+        supervisor = self._supervisor
+        end = supervisor.end or End.FAILURE
+        if retention is not None and not retention.keeps(end, was_up=supervisor.was_up):
+            following = self._following
+            await (end_members(supervisor.plan) if following is None else following.leave())
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)

@@ -124,19 +124,19 @@ class Credentials:
             authority = basis.put_into(directory, now)
         authority.issue("apiserver", "kube-apiserver", names=dict.fromkeys(api_names))
         authority.issue("kubelet", NODE, names=dict.fromkeys(kubelet_hosts))
-        admin = CertificateFiles(directory / "admin.crt", directory / "admin.key")
         tokens = make_tokens(directory / "tokens.csv", _GROUPS, rng)
         made = cls(directory, tokens, authority.expired_at)
+        made.write_kubeconfigs(cluster, server)
+        return made
+
+    def write_kubeconfigs(self, cluster: str, server: str) -> None:
+        """Write the kubeconfigs of the administrator and of nodes."""
+        admin = CertificateFiles(self.directory / "admin.crt", self.directory / "admin.key")
         for user, client in ((ADMIN, admin), (NODE, None)):
             text = render_kubeconfig(
-                cluster=cluster,
-                server=server,
-                ca=made.ca,
-                client=client,
-                token=made.token(user),
+                cluster=cluster, server=server, ca=self.ca, client=client, token=self.token(user)
             )
-            replace_file(made.kubeconfig(user), text.encode())
-        return made
+            replace_file(self.kubeconfig(user), text.encode())
 
     @classmethod
     def read(cls, directory: Path) -> Credentials:

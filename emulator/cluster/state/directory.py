@@ -27,7 +27,11 @@ from podwire.emulator.cluster.state.contents import (
     remove_contents,
 )
 from podwire.emulator.cluster.state.home import cluster_directory, home
-from podwire.emulator.cluster.state.loopback_ranges import claim_free_range, share_range
+from podwire.emulator.cluster.state.loopback_ranges import (
+    claim_free_range,
+    claim_given_range,
+    share_range,
+)
 from podwire.emulator.cluster.state.sockets import (
     CONTROL_SUFFIX,
     RUN,
@@ -414,6 +418,10 @@ class ClusterDirectory:
         """
         loopback_range, self._claim = claim_free_range(self.name, last)
         return loopback_range
+
+    def claim_shared_range(self, loopback_range: int) -> None:
+        """Claim the range that the cluster has on its other machines; raises UsageError."""
+        self._claim = claim_given_range(self.name, loopback_range)
 
     def share_range(self, loopback_range: int) -> None:
         """Share a loopback range with the other components; raises UsageError if it is taken."""

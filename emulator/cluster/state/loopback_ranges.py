@@ -55,6 +55,17 @@ def claim_free_range(name: str, last: int | None = None) -> tuple[int, socket.so
     raise UsageError(f"all {count} loopback ranges are in use; take a cluster down first")
 
 
+def claim_given_range(name: str, loopback_range: int) -> socket.socket:
+    """Claim the range that all machines of a cluster share; raises UsageError if it is taken."""
+    if (claim := _claim_again(loopback_range)) is None:
+        _check_port()
+        raise UsageError(
+            f"{describe_range(loopback_range)}, the loopback range that all machines of cluster "
+            f"{name!r} share, is in use by another cluster on this host; stop that one first"
+        )
+    return claim
+
+
 def _claim_again(loopback_range: int) -> socket.socket | None:
     """Claim a cluster's previous range, which its old processes hold until all have exited."""
     deadline = time.monotonic() + ENDING_S

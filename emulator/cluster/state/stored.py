@@ -134,9 +134,7 @@ def open_directory(
         return start, said
     said = ""
     if start is Start.ASIDE:
-        # Next to the directories are files such as .NAME.lock.
-        aside = name_aside(name, (entry.strip(".").partition(".")[0] for entry in _names(home())))
-        directory.move_to(aside)
+        aside = move_aside(directory)
         said = (
             f"The stored cluster {name!r} differs in {' and '.join(found)}: the new one starts "
             "empty.\n"
@@ -146,6 +144,15 @@ def open_directory(
         )
     directory.make(wanted.components())
     return start, said
+
+
+def move_aside(directory: ClusterDirectory) -> str:
+    """Rename the stored cluster in a locked directory; returns its new name."""
+    # Next to the directories are files such as .NAME.lock.
+    taken = (entry.strip(".").partition(".")[0] for entry in _names(home()))
+    aside = name_aside(directory.name, taken)
+    directory.move_to(aside)
+    return aside
 
 
 def with_changed_nodes(directory: Path, request: Request) -> Request:

@@ -50,6 +50,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from podwire.emulator.cluster.spec.plan import ClusterPlan, NodePlan
+    from podwire.emulator.cluster.state.resuming import RetentionPolicy
     from podwire.emulator.cluster.supervisor.starting import Step
     from podwire.emulator.host.control.node_messages import PodReport
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
@@ -113,6 +114,7 @@ class Supervisor:
         # Why it stops; the first reason counts, unless the user takes it down later.
         self.end: End | None = None
         self._failure: str | None = None
+        self._rejection: str | None = None
         self._crash_loop: str | None = None
         # What the zygote could not do for any component.
         self._broken: PodwireError | None = None
@@ -125,12 +127,15 @@ class Supervisor:
         self.topology = LiveTopology(self._observe)
 
     async def run(
-        self, on_up: Callable[[], None], on_down: Callable[[], None] = lambda: None
+        self,
+        on_up: Callable[[], None],
+        on_down: Callable[[], None] = lambda: None,
+        retention: RetentionPolicy | None = None,
     ) -> None:
         """Start all components, call ``on_up``, wait for ``stop``, call ``on_down``, and stop them.
 
         Raises UsageError with a component's error if the cluster cannot start, PodwireError if it
-        failed later.
+        failed later.  ``retention`` tells whether other machines must learn of the end.
         """
         loop = asyncio.get_running_loop()
         self._channel.setblocking(False)
@@ -160,18 +165,22 @@ class Supervisor:
             await server.listen(str(self.plan.socket("supervisor")))
             if machines is not None:
                 machines.start()
-            await self._start.run()
+            await self._start.run(None if machines is None else machines.until_joined)
             if not self._stopping.is_set():
                 self._up = True
                 self._lifetime.begin()
                 on_up()
+                if machines is not None:
+                    machines.report_ready()
             await self._stopping.wait()
+            if self._rejection is not None:
+                raise UsageError(self._rejection)
             if self._failure is not None:
                 raise PodwireError(f"{self._failure}; the cluster is down")
         finally:
             on_down()
             if machines is not None:
-                await machines.close()
+                await machines.close(retention)
             await self._stop_all()
             loop.remove_reader(self._channel)
             self._channel.close()
@@ -194,6 +203,12 @@ class Supervisor:
         self._failure = failure
         self._log.error("%s", failure)
         self.stop(End.FAILURE)
+
+    def reject(self, reason: str) -> None:
+        """Stop a machine that the cluster no longer accepts; ``run`` raises a UsageError."""
+        if not self._stopping.is_set():
+            self._rejection = reason
+            self.fail(reason)
 
     async def _until(self, is_met: Callable[[], bool]) -> bool:
         """Wait for a step of the start; False if the cluster stops.  Raises what makes it fail."""

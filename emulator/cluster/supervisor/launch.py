@@ -74,6 +74,10 @@ def prepare(spec: ClusterSpec, directory: ClusterDirectory, request: Request) ->
             from podwire.emulator.cluster.multihost.first.opening import prepare_first
 
             return prepare_first(spec, directory, request)
+        if request.first is not None:
+            from podwire.emulator.cluster.multihost.member.enrolling import resume
+
+            return resume(directory, request)
         last = read_record(directory.path)
         loopback_range = directory.claim_range(None if last is None else last.loopback_range)
         write_record(directory.path, Record(request, loopback_range))
@@ -130,16 +134,22 @@ def write_credentials(
     with _report_unwritable(plan.directory):
         last = Credentials(plan.pki, {}).kubeconfig(ADMIN)
         previous = last.read_bytes() if last.exists() else b""
-        credentials = Credentials.make(
-            plan.pki,
-            cluster=spec.name,
-            server=plan.server,
-            api_names=api_server_names(addresses=(plan.api_host, *emulated, *sorted(published))),
-            kubelet_hosts=kubelet_hosts(plan),
-            now=now or datetime.datetime.now(datetime.UTC),
-            basis=_basis_for(plan),
-            rng=rng,
-        )
+        if plan.runs_servers:
+            credentials = Credentials.make(
+                plan.pki,
+                cluster=spec.name,
+                server=plan.server,
+                api_names=api_server_names(
+                    addresses=(plan.api_host, *emulated, *sorted(published))
+                ),
+                kubelet_hosts=kubelet_hosts(plan),
+                now=now or datetime.datetime.now(datetime.UTC),
+                basis=_basis_for(plan),
+                rng=rng,
+            )
+        else:
+            credentials = Credentials.read(plan.pki)  # as the first machine issued them
+            credentials.write_kubeconfigs(spec.name, plan.server)
         update_kubeconfig(plan.kubeconfig, credentials.kubeconfig(ADMIN).read_bytes(), previous)
     return credentials
 
@@ -187,15 +197,16 @@ def supervise(
         if not plan.embedded_etcd:
             asyncio.run(_check_etcd(plan.etcd_endpoints, plan.spec.etcd_access))
         # The API server's: while that starts again, its clients wait instead of being refused.
-        with contextlib.suppress(OSError):  # the API server tries again and reports the error
-            listener = listen_tcp(plan.api_host, plan.api_port, guard=FOR_ALL)
+        if plan.runs_servers:
+            with contextlib.suppress(OSError):  # the API server tries again and reports the error
+                listener = listen_tcp(plan.api_host, plan.api_port, guard=FOR_ALL)
         components = ComponentTable(plan, listener)
         inherited = directory.lock_for_processes()
         try:
             channel, zygote = start_zygote(components.run_child, close, components.preparations())
         finally:
             os.close(inherited)
-        if AUTHORITY not in sys.modules:
+        if plan.runs_servers and AUTHORITY not in sys.modules:
             # In a separate process, since the supervisor needs no certificate library later.
             credentials = Helper(functools.partial(write_credentials, plan))
 
@@ -218,6 +229,7 @@ def supervise(
             abort_descriptor,
             ended,
             listener,
+            retention,
         )
         return Ended(asyncio.run(supervising), is_kept)
     except UsageError:
@@ -258,6 +270,7 @@ async def _supervise(
     abort_descriptor: int | None,
     on_end: Callable[[End, bool], None],
     listener: socket.socket | None,
+    retention: RetentionPolicy,
 ) -> str | None:
     # After the fork, so that the zygote already imports on another CPU.
     from podwire.emulator.cluster.supervisor.daemon import Supervisor
@@ -277,6 +290,9 @@ async def _supervise(
     loop.set_exception_handler(AcceptFailures(log))
     for number in (signal.SIGINT, signal.SIGTERM):
         loop.add_signal_handler(number, supervisor.stop, End.SIGNAL)
+    if plan.member is not None and not plan.is_disposable:
+        # An engine that restarts a machine must not delete the cluster.
+        loop.add_signal_handler(signal.SIGTERM, supervisor.stop, End.STOP)
     if signal.getsignal(signal.SIGHUP) != signal.SIG_IGN:  # as nohup sets it
         loop.add_signal_handler(signal.SIGHUP, supervisor.stop, End.HANGUP)
 
@@ -307,7 +323,7 @@ async def _supervise(
     if abort_descriptor is not None:
         loop.add_reader(abort_descriptor, supervisor.stop, End.GIVEN_UP)
     try:
-        await supervisor.run(up, on_down)
+        await supervisor.run(up, on_down, retention)
     finally:
         on_end(supervisor.end or End.FAILURE, supervisor.was_up)
     return end_reason

@@ -11,6 +11,7 @@ import contextlib
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.cluster.spec.cluster_file import SPANNING_ROLES
 from podwire.emulator.host.control.node import NodeClient
 
 if TYPE_CHECKING:
@@ -68,18 +69,22 @@ class Start:
         self._spawn, self._until, self._wake = spawn, until, wake
         self._limit: asyncio.Timeout | None = None
         self._steps: set[str] = set()
+        self._is_joining = False
         waits_for_others = any(node.spec.joins_last for node in plan.nodes)
         # Nodes that are forked now wait at the startup barrier.
         self.is_at_barrier = (
             len(plan.nodes) > AT_ONCE and plan.spec.network.can_gather and not waits_for_others
         )
 
-    async def run(self) -> None:
-        """Return when all components are ready, or the cluster stops; PodwireError if it stalls."""
+    async def run(self, joined: Callable[[], Awaitable[None]] | None = None) -> None:
+        """Return when all components are ready, or the cluster stops; PodwireError if it stalls.
+
+        In a cluster on many machines, nodes start when ``joined`` has returned.
+        """
         reporting = asyncio.create_task(self._keep_reporting(), name="start.progress")
         try:
             async with asyncio.timeout(START_TIMEOUT_S) as self._limit:
-                await self._start_all()
+                await self._start_all(joined)
         except TimeoutError:
             raise PodwireError(self._stalled()) from None
         finally:
@@ -99,7 +104,7 @@ class Start:
             self._limit.reschedule(asyncio.get_running_loop().time() + START_TIMEOUT_S)
         self._report()
 
-    async def _start_all(self) -> None:
+    async def _start_all(self, joined: Callable[[], Awaitable[None]] | None) -> None:
         # etcd first: all others need it immediately, and it is ready in milliseconds.
         etcd = [state for name, state in self._components.items() if name == "etcd"]
         for state in etcd:
@@ -108,17 +113,38 @@ class Start:
             await self._credentials()
         if not await self._until_ready(etcd):
             return
-        begun: list[ComponentState] = []
-        for state in [state for name, state in self._planned.items() if name != "etcd"]:
+        begun = [self._planned[name] for name in self._plan.roles if name != "etcd"]
+        for state in begun:
+            self._spawn(state)
+        if joined is not None and not await self._until_joined(joined):
+            return
+        for state in [each for name, each in self._planned.items() if name not in self._plan.roles]:
             if self.is_at_barrier and not await self._until_ready(begun, but=AT_ONCE):
                 return
-            state.waits_at_barrier = self.is_at_barrier and state.component not in self._plan.roles
+            state.waits_at_barrier = self.is_at_barrier
             self._spawn(state)
             begun.append(state)
         if await self._until_ready(begun) and self.is_at_barrier:
             self.is_at_barrier = False
             await self._introduce()
             await self._until_ready(begun)
+
+    async def _until_joined(self, joined: Callable[[], Awaitable[None]]) -> bool:
+        """Wait until nodes can reach the servers and the other machines."""
+        if not await self._until_ready([self._planned[name] for name in SPANNING_ROLES]):
+            return False
+        self._is_joining = True
+        task = asyncio.ensure_future(joined())
+        task.add_done_callback(lambda _: self._wake())
+        try:
+            if not await self._until(task.done):
+                return False
+        finally:
+            task.cancel()
+        task.result()
+        self._is_joining = False
+        self.got_further("joined")
+        return True
 
     async def _until_ready(self, states: Sequence[ComponentState], but: int = 0) -> bool:
         return await self._until(
@@ -166,6 +192,8 @@ class Start:
 
     def _pending(self) -> list[str]:
         """The components that are not ready, servers first."""
+        if self._is_joining and not self._plan.runs_servers:
+            return ["the first machine"]
         return [name for name, state in self._components.items() if not state.ready]
 
     def _alone(self) -> list[str]:

@@ -1,0 +1,165 @@
+"""podwire machines join: run nodes of another machine's cluster on this one."""
+
+from __future__ import annotations
+
+import os
+import signal
+import socket
+import sys
+import time
+from typing import TYPE_CHECKING, Any, NoReturn
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.files.textfile import read_text_file
+from podwire.emulator.base.interrupts import interrupts_deferred
+from podwire.emulator.base.open_files import check_limit
+from podwire.emulator.cluster.multihost.core.admission import check_machine_name
+from podwire.emulator.cluster.spec.cluster_file import MAX_NODES
+from podwire.emulator.cluster.spec.fields import Fields
+from podwire.emulator.cluster.spec.image_settings import read_image_settings
+from podwire.emulator.cluster.spec.plan import loopback_is_routable
+
+if TYPE_CHECKING:
+    import argparse
+
+    from podwire.emulator.cluster.multihost.member.enrolling import Applicant
+    from podwire.emulator.cluster.multihost.member.welcome import Offer
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
+        "address", metavar="HOST[:PORT]", help="the first machine's address (default port: 6444)"
+    )
+    parser.add_argument(
+        "--nodes",
+        type=int,
+        metavar="N",
+        help="number of nodes on this machine, possibly 0 (default: as many as it had, or 3)",
+    )
+    parser.add_argument(
+        "--machine", metavar="NAME", help="name of this machine (default: the host name)"
+    )
+    parser.add_argument(
+        "--token-file",
+        metavar="FILE",
+        help="read the join token from this file (default: the variable PODWIRE_TOKEN)",
+    )
+    parser.add_argument(
+        "--images",
+        type=_images,
+        default={},
+        metavar="SOURCE",
+        help="let pods on this machine run real images: local or registry; or the fields source "
+        "and hostPaths as for 'podwire up --images' (default: only built-in images)",
+    )
+    parser.add_argument(
+        "-d",
+        "--detach",
+        action="store_true",
+        help="run in the background, and return when this machine's nodes are ready",
+    )
+    parser.set_defaults(ttl=None, with_parent=False)
+
+
+def _images(text: str) -> dict[str, Any]:
+    from podwire.emulator.cli.lifecycle.up import parse_fields
+
+    return parse_fields(text) if "=" in text or text.startswith("{") else {"source": text}
+
+
+def run(args: argparse.Namespace) -> int:
+    # The first process of a container ignores the signals that it does not handle.
+    signal.signal(signal.SIGTERM, _exit_immediately)
+    from podwire.emulator.cli.lifecycle import running
+    from podwire.emulator.cli.lifecycle.detaching import INTERRUPTS, give_up
+    from podwire.emulator.cluster.multihost.member import enrolling
+    from podwire.emulator.cluster.state.directory import ClusterDirectory
+    from podwire.emulator.cluster.state.resuming import RetentionPolicy
+
+    applicant = _applicant(args)
+    offer = enrolling.inquire(applicant)
+    started_at = time.monotonic()
+    _check_offer(args, offer)
+    lifetime = running.begin(args)
+    directory = ClusterDirectory(offer.cluster)
+    retention: RetentionPolicy | None = None
+    try:
+        with interrupts_deferred():
+            is_resumed, notice = enrolling.open_directory(directory, applicant, offer)
+            retention = RetentionPolicy(in_foreground=not args.detach, is_resumed=is_resumed)
+        if notice:
+            print(notice, flush=True)
+        try:
+            plan = enrolling.apply(directory, applicant, offer)
+        except OSError as error:
+            raise UsageError(f"{directory.path}: cannot be written ({error.strerror})") from None
+        running.check_size(plan.spec)
+        if args.detach:
+            signal.pthread_sigmask(signal.SIG_BLOCK, INTERRUPTS)
+    except BaseException:
+        if retention is None:
+            enrolling.release_directory(directory)
+        else:
+            give_up(directory, retention)
+        raise
+    return running.run_plan(plan, directory, lifetime, retention, started_at)
+
+
+def _exit_immediately(number: int, frame: object) -> NoReturn:
+    """Nothing has changed yet, and an orderly exit would wait for a name lookup."""
+    os._exit(128 + number)
+
+
+def _applicant(args: argparse.Namespace) -> Applicant:
+    """Validate the options before anything is sent."""
+    from podwire.emulator.cluster.multihost.link.dialing import format_address, parse_address
+    from podwire.emulator.cluster.multihost.member.enrolling import Applicant
+
+    if not loopback_is_routable():
+        raise UsageError(
+            "joining requires a separate loopback address for each node, which this host does not "
+            "provide"
+        )
+    first = parse_address(args.address)
+    if not first[1]:
+        raise UsageError(f"invalid address {args.address!r}: the port cannot be 0")
+    if args.nodes is not None and not 0 <= args.nodes <= MAX_NODES:
+        raise UsageError(f"--nodes: must be between 0 and {MAX_NODES}, got {args.nodes}")
+    check_limit(args.nodes or 0)
+    machine = socket.gethostname().lower() if args.machine is None else args.machine
+    check_machine_name(machine)
+    read_image_settings(Fields(args.images, "--images"))
+
+    def on_waiting(reason: str) -> None:
+        where = format_address(first)
+        print(f"waiting for the first machine at {where}: {reason}", file=sys.stderr, flush=True)
+
+    return Applicant(first, _token(args.token_file), machine, args.nodes, args.images, on_waiting)
+
+
+def _token(file: str | None) -> str:
+    from podwire.emulator.cluster.multihost.first.opening import TOKEN_VARIABLE
+    from podwire.emulator.cluster.multihost.link.identity import check_token
+
+    # The cluster's processes, and the programs that they start, do not inherit it.
+    text = os.environ.pop(TOKEN_VARIABLE, "")
+    if file is not None:
+        text = read_text_file(file)
+    elif not text:
+        raise UsageError(
+            f"no token: set {TOKEN_VARIABLE} or use --token-file; 'podwire machines token' prints "
+            "it on the first machine"
+        )
+    return check_token(text)
+
+
+def _check_offer(args: argparse.Namespace, offer: Offer) -> None:
+    """Raise UsageError if this machine cannot run the cluster, as without its pod network."""
+    if args.name not in ("podwire", offer.cluster):
+        raise UsageError(f"--name: the cluster at {args.address} is called {offer.cluster!r}")
+    offer.request._replace(machine="").spec()
+    if offer.has_real_images and "source" not in args.images and args.nodes != 0:
+        print(
+            "podwire: the cluster uses real images, which this machine runs only with --images",
+            file=sys.stderr,
+        )

@@ -1,0 +1,31 @@
+"""Ends the other machines when the first one deletes the cluster."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.host.control.supervisor import SupervisorClient
+
+if TYPE_CHECKING:
+    from podwire.emulator.cluster.spec.plan import ClusterPlan
+
+# How long a machine may take to stop its nodes.  A lost one fails immediately.
+END_TIMEOUT_S: Final = 10.0
+
+
+async def end_members(plan: ClusterPlan) -> None:
+    """Take down each member that can be reached, and wait until its processes have exited."""
+    assert plan.roster is not None
+    await asyncio.gather(*(_end(plan, member.name) for member in plan.roster.members[1:]))
+
+
+async def _end(plan: ClusterPlan, machine: str) -> None:
+    socket = plan.socket(f"machines/{machine}")
+    with contextlib.suppress(PodwireError, OSError):
+        async with asyncio.timeout(END_TIMEOUT_S), SupervisorClient(socket) as member:
+            await member.down()
+            async for _ in member.roster():
+                """The stream ends with the machine's gateway, which stops after its nodes."""
