@@ -15,6 +15,7 @@ if TYPE_CHECKING:
 
 # Each action is a module of this package.
 ACTIONS: Final[dict[str, str]] = {
+    "join": "add this machine to a cluster that was started with --listen",
     "token": "print the token with which machines join",
     "remove": "drain and delete a machine's nodes, and reject its certificate from now on",
 }
