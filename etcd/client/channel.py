@@ -92,7 +92,7 @@ def _consume_exception(task: asyncio.Task[ClientConnection]) -> None:
         task.exception()
 
 
-def _split(endpoint: str) -> tuple[str, int, bool]:
+def split_endpoint(endpoint: str) -> tuple[str, int, bool]:
     """Return (host, port, https) of ``host:port`` or an http(s) URL."""
     scheme, _, rest = endpoint.rpartition("://")
     host, _, port = rest.rstrip("/").rpartition(":")
@@ -117,7 +117,7 @@ class Channel:
     ) -> None:
         if not endpoints:
             raise UsageError("etcd: no endpoint given")
-        self._endpoints = [_split(endpoint) for endpoint in endpoints]
+        self._endpoints = [split_endpoint(endpoint) for endpoint in endpoints]
         self._ssl = client_tls(access) if ssl is None else ssl
         self.rng = rng
         self._timeout_s = timeout_s
@@ -145,7 +145,7 @@ class Channel:
 
     # Connections ---------------------------------------------------------------------------
 
-    async def _connect(self) -> ClientConnection:
+    async def connect(self) -> ClientConnection:
         """Return the open connection; if there is none, dial once for all callers."""
         if self._closed:
             raise NotSentError(Code.CANCELLED, "the etcd client is closed")
@@ -238,7 +238,7 @@ class Channel:
 
     async def _authenticate(self) -> str:
         request = pb.AuthenticateRequest(name=self._access.user, password=self._access.password)
-        connection = await self._connect()
+        connection = await self.connect()
         path, message = "/etcdserverpb.Auth/Authenticate", request.SerializeToString()
         data = await _exchange(connection, path, (), message)
         return pb.AuthenticateResponse.FromString(data).token
@@ -290,7 +290,7 @@ class Channel:
                     connection = None
                     try:
                         metadata = await self._metadata()
-                        connection = await self._connect()
+                        connection = await self.connect()
                         return await _exchange(connection, path, metadata, message)
                     except EtcdError as error:
                         last = error
@@ -323,8 +323,16 @@ class Channel:
         metadata = token = await self._metadata()
         if leader:
             metadata = (*metadata, (b"hasleader", b"true"))
-        connection = await self._connect()
+        connection = await self.connect()
         stream = await connection.open(path, metadata)
+        stream.token = token
+        return stream
+
+    async def open_for(self, path: str, metadata: tuple[Header, ...]) -> ClientStream:
+        """Begin another client's call, with this channel's token unless it has credentials."""
+        has_credentials = any(name in (b"token", b"authorization") for name, _ in metadata)
+        token = () if has_credentials else await self._metadata()
+        stream = await (await self.connect()).open(path, (*token, *metadata))
         stream.token = token
         return stream
 

@@ -13,6 +13,8 @@ from podwire.etcd.core.http2 import connection as h2
 from podwire.etcd.core.http2.frames import ErrorCode
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from podwire.etcd.core.http2.hpack import Header
 
 # A response may be as large as the whole store: etcd doesn't limit what it sends.
@@ -182,6 +184,7 @@ class ClientConnection(asyncio.Protocol):
         self._received_data = False
         # No new calls: the connection is lost or draining, or the server sent GOAWAY.
         self.closed = False
+        self.on_lost: Callable[[], None] | None = None
         self._stream_waiters: deque[asyncio.Future[None]] = deque()
 
     # Transport -----------------------------------------------------------------------------
@@ -207,6 +210,8 @@ class ClientConnection(asyncio.Protocol):
             stream.end(lost)
         self._streams.clear()
         self._wake_stream_waiter()
+        if self.on_lost is not None:
+            self.on_lost()
 
     def data_received(self, data: bytes) -> None:
         self._received_data = True
@@ -377,6 +382,10 @@ class ClientConnection(asyncio.Protocol):
     def send(self, stream_id: int, data: bytes, last: bool) -> None:
         self._h2.send_data(stream_id, data, end_stream=last)
         self._schedule_write()
+
+    def queued_bytes(self, stream_id: int) -> int:
+        """The bytes of a call that wait for the server to read."""
+        return self._h2.queued_bytes(stream_id)
 
     def acknowledge(self, stream_id: int, flow_bytes: int) -> None:
         self._h2.acknowledge(stream_id, flow_bytes)
