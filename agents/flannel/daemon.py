@@ -287,6 +287,7 @@ class _Flanneld:
                 )
                 return made
             self._log.info("another node leased the subnet first, retrying")
+            leaser.lost_race()
         raise PodwireError(
             "Error registering network: failed to acquire lease:"
             " Max retries reached trying to acquire a subnet"

@@ -6,7 +6,8 @@ new list (flannel, pkg/subnet/etcd/local_manager.go).
 
 Deviations, each on purpose:
 - if another node is faster, it retries up to ``RACE_RETRIES`` times; flannel checks for an error
-  that its own registry never returns, and exits instead;
+  that its own registry never returns, and exits instead.  Each retry chooses among more subnets,
+  so that thousands of nodes can start together;
 - a reservation (a key without an etcd lease) stays one when its node reuses it; flannel gives it a
   24 h lease;
 - reusing and renewing a lease are conditional on the key's revision, while flannel writes without a
@@ -32,6 +33,8 @@ if TYPE_CHECKING:
 RACE_RETRIES: Final = 10
 # flannel chooses one of the first 100 free subnets.
 MAX_CANDIDATES: Final = 100
+# The factor by which that number grows after each lost race.
+WIDENING: Final = 8
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,6 +76,11 @@ class SubnetLeaser:
         self._public_ip = public_ip
         self._previous = previous
         self._rng = rng
+        self._candidates = MAX_CANDIDATES
+
+    def lost_race(self) -> None:
+        """Record that another node has leased the proposed subnet first."""
+        self._candidates *= WIDENING
 
     def propose(self, leases: Sequence[Lease]) -> Decision:
         """Decide from the current leases in etcd; ExhaustedError if no subnet is free."""
@@ -128,7 +136,7 @@ class SubnetLeaser:
             if any(candidate.overlaps(other) for other in others):
                 continue
             free.append(candidate)
-            if len(free) == MAX_CANDIDATES:
+            if len(free) == self._candidates:
                 break
         if not free:
             raise ExhaustedError(

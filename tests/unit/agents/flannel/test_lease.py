@@ -17,7 +17,7 @@ from podwire.agents.flannel.core.lease import (
     parse_value,
     parse_vxlan_data,
 )
-from podwire.agents.flannel.core.leaser import Create, Reuse, SubnetLeaser
+from podwire.agents.flannel.core.leaser import RACE_RETRIES, Create, Reuse, SubnetLeaser
 from podwire.agents.flannel.core.subnetenv import SubnetEnv, docker_options, parse_previous_subnet
 from podwire.agents.flannel.core.view import ChangeKind, LeaseView
 from podwire.emulator.base.eras import ERAS
@@ -203,3 +203,22 @@ def test_docker_options_of_the_tutorial() -> None:
     assert docker_options(env, individual=False, key="X") == (
         'X=" --bip=10.2.59.1/24 --ip-masq=false --mtu=1450"\n'
     )
+
+
+def test_many_more_than_100_nodes_that_start_together_get_subnets() -> None:
+    config = parse_network_config(b'{"Network":"10.0.0.0/13"}')
+    rng = random.Random(1)
+    waiting = {ip: SubnetLeaser(config, ip, previous=None, rng=rng) for ip in range(1, 1101)}
+    leases: dict[Prefix, Lease] = {}
+    for _ in range(RACE_RETRIES):
+        # The worst case: all have read the same list.
+        listed = list(leases.values())
+        for ip, node in list(waiting.items()):
+            action = node.propose(listed).action
+            assert isinstance(action, Create)
+            if action.subnet in leases:
+                node.lost_race()
+            else:
+                leases[action.subnet] = Lease(action.subnet, LeaseAttrs(ip))
+                del waiting[ip]
+    assert not waiting
