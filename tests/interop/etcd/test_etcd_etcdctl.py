@@ -11,6 +11,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from podwire.etcd.client import EtcdClient, Get
+from tests.support.etcd.etcd_hub import etcd_hub
 from tests.support.etcd.etcd_servers import (
     NO_REAL_ETCD,
     memory_etcd,
@@ -207,3 +209,22 @@ async def test_elect_proclaims_a_leader() -> None:
         key, value = await _lines(candidate, 2)
         assert key.startswith("top/")
         assert value == "me"
+
+
+@pytest.mark.skipif(real_etcd_binary() is None, reason=NO_REAL_ETCD)
+async def test_the_hub_follows_the_changes_of_a_real_etcd(tmp_path: Path) -> None:
+    async with (
+        real_etcd(tmp_path) as endpoint,
+        etcd_hub(endpoint) as hub,
+        EtcdClient([hub]) as node,
+        EtcdClient([endpoint]) as direct,
+        node.watch(b"a", prefix=True) as shared,
+        _running(hub, "watch", "--prefix", "a", "--rev=2") as forwarded,
+    ):
+        reads = [Get(b"a", prefix=True), Get(b"a1")]
+        for change in ("put a1 x", "put a2 x", "put a1 y", "del a2", "put a3 x"):
+            await etcdctl(hub, change)
+            verb, key = change.split()[:2]
+            assert await node.txn(success=reads) == await direct.txn(success=reads)
+            assert [event.kv.key for event in (await anext(shared)).events] == [key.encode()]
+            assert (await _lines(forwarded, 3))[:2] == [{"put": "PUT", "del": "DELETE"}[verb], key]
