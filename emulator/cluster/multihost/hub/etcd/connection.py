@@ -109,7 +109,7 @@ class Connection:
         """Serve until the client leaves; ``data`` was read already.  Raises OSError."""
         loop = asyncio.get_running_loop()
         try:
-            while data and not self.http.failed:
+            while data:
                 for event in self.http.receive_data(data, now=loop.time()):
                     self._on_event(event)
                 self._flush()

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 # Marks a forwarded call, which the first machine's hub then forwards too.
 _FORWARDED: Final = b"podwire-forwarded"
 _CREDENTIALS: Final = (b"token", b"authorization")
-_METADATA: Final = (*_CREDENTIALS, b"hasleader", b"client-api-version")
+_METADATA: Final[tuple[bytes, ...]] = (*_CREDENTIALS, b"hasleader", b"client-api-version")
 
 
 class Forwarder:
