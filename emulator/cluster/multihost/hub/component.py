@@ -21,8 +21,9 @@ if TYPE_CHECKING:
 
 def _halves() -> dict[str, Half]:
     from podwire.emulator.cluster.multihost.hub.api import daemon as api
+    from podwire.emulator.cluster.multihost.hub.etcd import server as etcd
 
-    return {"api": api.run}
+    return {"api": api.run, "etcd": etcd.run}
 
 
 async def run(plan: ClusterPlan, env: RoleEnv) -> None:

@@ -7,11 +7,18 @@ import ssl
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from podwire.emulator.cluster.multihost.hub.addresses import ALPN, api_address, api_socket
+from podwire.agents.node.config import Relay
+from podwire.emulator.cluster.multihost.hub.addresses import (
+    ALPN,
+    api_address,
+    api_socket,
+    etcd_address,
+)
 from podwire.emulator.net.aio.stack_servers import Via
+from podwire.etcd.core.access import NO_ACCESS
 
 if TYPE_CHECKING:
-    from podwire.agents.node.config import NodeConfig, Relay
+    from podwire.agents.node.config import NodeConfig
     from podwire.emulator.cluster.spec.plan import ClusterPlan
 
 
@@ -25,7 +32,15 @@ def through_hub(plan: ClusterPlan, config: NodeConfig) -> NodeConfig:
             return replace(relay, socket=str(api_socket(plan)), via=via)
         return relay
 
-    return replace(config, relays=tuple(map(routed, config.relays)))
+    # The hub chooses among etcd's endpoints, and adds TLS and the password.
+    host, port = etcd_address(plan)
+    others = (routed(relay) for relay in config.relays if relay.name != "etcd")
+    return replace(
+        config,
+        relays=(*others, Relay(plan.spec.etcd_ip, port, host, port, "etcd")),
+        etcd_endpoints=(f"http://{host}:{port}",),
+        etcd_access=NO_ACCESS,
+    )
 
 
 @functools.lru_cache(maxsize=1)
