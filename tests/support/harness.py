@@ -94,6 +94,10 @@ class Podwire:
     def kubectl(self, *argv: str, check: bool = True, stdin: str | None = None) -> Done:
         return self.run(["kubectl", *argv], check=check, stdin=stdin)
 
+    def local_path(self, path: str) -> str:
+        """Where this process finds a file that the cluster names."""
+        return path
+
     def status(self) -> dict[str, Any]:
         """What ``podwire status -o json`` says."""
         status: dict[str, Any] = json.loads(self.podwire("status", "-o", "json").out)

@@ -175,6 +175,9 @@ class Host(Podwire):
             self.env["KUBECONFIG"] = self.podwire("kubeconfig").out.strip()
         return super().kubectl(*argv, check=check, stdin=stdin)
 
+    def local_path(self, path: str) -> str:
+        return path.replace(str(self.home), str(self.disk), 1)
+
     def get(self, *argv: str) -> Any:
         return json.loads(self.kubectl("get", *argv, "-o", "json").out)
 

@@ -34,6 +34,8 @@ def check_delivery(podwire: Podwire, *, pods_on_first: int = 0) -> int:
     for the first probe that is lost.
     """
     nodes = podwire.status()["nodes"]
+    for node in nodes:
+        node["control"] = podwire.local_path(node["control"])
     pods = _start_pods(podwire, nodes, max(0, pods_on_first - 2))
     pod_of = {pod["spec"]["nodeName"]: pod["status"]["podIP"] for pod in pods}
     everywhere = [pod["status"]["podIP"] for pod in pods]
