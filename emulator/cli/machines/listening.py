@@ -11,9 +11,9 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.multihost.core.admission import check_machine_name
 from podwire.emulator.cluster.multihost.core.roster import DEFAULT_PORT
 from podwire.emulator.cluster.multihost.first.opening import TOKEN_VARIABLE
-from podwire.emulator.cluster.multihost.link.dialing import parse_address
+from podwire.emulator.cluster.multihost.link.dialing import format_address, parse_address
 from podwire.emulator.cluster.multihost.link.identity import check_token
-from podwire.emulator.cluster.multihost.plans import format_address, read_roster
+from podwire.emulator.cluster.multihost.plans import read_roster
 from podwire.emulator.cluster.spec.plan import loopback_is_routable
 from podwire.emulator.cluster.state.home import cluster_directory
 from podwire.emulator.cluster.state.stored import read_record
@@ -35,9 +35,11 @@ def with_listen(
             "not provide"
         )
     try:
-        address = format_address(*parse_address(listen))
+        host, port = parse_address(listen)
     except UsageError as error:
         raise UsageError(f"--listen: {error}") from None
+    if not port:
+        raise UsageError("--listen: the port cannot be 0, since other machines must know it")
     if token := os.environ.get(TOKEN_VARIABLE):
         check_token(token)
     directory = cluster_directory(cluster)
@@ -60,7 +62,7 @@ def with_listen(
             )
     machine = socket.gethostname().lower() if machine is None else machine
     check_machine_name(machine)
-    return request._replace(machine=machine, listen=address)
+    return request._replace(machine=machine, listen=format_address((host, port)))
 
 
 def how_to_join(member: Membership, name_option: str) -> str:
@@ -68,7 +70,7 @@ def how_to_join(member: Membership, name_option: str) -> str:
     assert member.listen is not None
     host, port = member.listen
     host = socket.gethostname() if host in _ANY_ADDRESS else host
-    address = format_address(host, port).removesuffix(f":{DEFAULT_PORT}")
+    address = format_address((host, port)).removesuffix(f":{DEFAULT_PORT}")
     return (
         "To add a machine, get the token here and join from there:\n\n"
         f"  podwire machines token{name_option}\n"

@@ -55,11 +55,6 @@ def _address(text: str | None) -> tuple[str, int] | None:
     return host.strip("[]"), int(port)
 
 
-def format_address(host: str, port: int) -> str:
-    """Return HOST:PORT, with an IPv6 address in brackets."""
-    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
-
-
 def with_roster(plan: ClusterPlan, roster: Roster) -> ClusterPlan:
     """Return the plan with the nodes of a roster; it has none here if this machine was removed."""
     assert plan.member is not None

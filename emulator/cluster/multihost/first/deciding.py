@@ -18,7 +18,8 @@ from podwire.emulator.cluster.multihost.core.admission import (
 )
 from podwire.emulator.cluster.multihost.core.roster import Member
 from podwire.emulator.cluster.multihost.first.presence import Presence
-from podwire.emulator.cluster.multihost.plans import format_address, shared_request
+from podwire.emulator.cluster.multihost.link.dialing import format_address
+from podwire.emulator.cluster.multihost.plans import shared_request
 from podwire.emulator.cluster.spec.plan import spare_hosts
 from podwire.emulator.cluster.state.stored import read_record
 from podwire.emulator.cluster.supervisor.laptop import LAPTOP
@@ -237,4 +238,4 @@ def _checked(application: dict[str, Any]) -> Application:
 
 def _direct_address(host: str, port: int) -> str:
     """Where other machines may dial an applicant; a loopback address is that of a forwarder."""
-    return "" if not port or ipaddress.ip_address(host).is_loopback else format_address(host, port)
+    return "" if not port or ipaddress.ip_address(host).is_loopback else format_address((host, port))
