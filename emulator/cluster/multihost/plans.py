@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.replace_file import replace_file
 from podwire.emulator.cluster.multihost.core.roster import MACHINE_LABEL, Roster
+from podwire.emulator.cluster.multihost.gateway.core.services import supervisor_of
 from podwire.emulator.cluster.spec.cluster_file import NodeSpec
 from podwire.emulator.cluster.spec.plan import (
     CARRIER_PORT,
@@ -53,6 +54,14 @@ def _address(text: str | None) -> tuple[str, int] | None:
         return None
     host, _, port = text.rpartition(":")
     return host.strip("[]"), int(port)
+
+
+def supervisor_socket(plan: ClusterPlan, machine: str) -> Path:
+    """Return the control socket of a machine's supervisor: this one's, or its stand-in."""
+    assert plan.member is not None
+    if machine == plan.member.name:
+        return plan.socket("supervisor")
+    return plan.sockets / supervisor_of(machine).address
 
 
 def with_roster(plan: ClusterPlan, roster: Roster) -> ClusterPlan:
