@@ -49,6 +49,13 @@ RESOURCES: Final = (
 )
 
 
+def why_down(component: ComponentStatus) -> str:
+    """Return why a component is known not to respond, or ""."""
+    if fault := component.get("fault"):
+        return component.get("lost") or ProcessFault(fault, component["name"]).with_remedy()
+    return component.get("lost", "")
+
+
 async def gather(
     api: RestClient,
     status: ClusterStatus,
@@ -64,7 +71,7 @@ async def gather(
     timeout_s = HANGING_AFTER_S + TIMEOUT_PER_MACHINE_S * len(machines)
 
     async def state_of(machine: ComponentStatus) -> NodeState | str:
-        state = None if machine.get("fault") else known.get(machine["name"])
+        state = None if why_down(machine) else known.get(machine["name"])
         return state or await _inspect(machine, transport, timeout_s)
 
     (objects, api_error), states = await asyncio.gather(
@@ -97,6 +104,8 @@ def evidence_of(
         nodes={name: state for name, state in named if not isinstance(state, str)},
         slow={each["name"]: each["pause_s"] for each in components if each.get("pause_s")},
         healable=frozenset(each["name"] for each in components if each.get("fault")),
+        hosts={each["name"]: each["machine"] for each in components if "machine" in each},
+        lost={each["name"]: each["lost"] for each in status.get("machines", ()) if each["lost"]},
         silent={name: state for name, state in named if isinstance(state, str)},
     )
 
@@ -106,8 +115,8 @@ async def _objects(
 ) -> tuple[dict[str, Sequence[Object]], str]:
     """Return the objects by kind, or none and the reason."""
     # An API server that hangs would delay the result by a minute.
-    if fault := status["controlplane"].get("fault"):
-        return {}, ProcessFault(fault, "controlplane").with_remedy()
+    if why := why_down(status["controlplane"]):
+        return {}, why
     custom = networks.find(status["network"]).custom_resources() if status["network"] else ()
     try:
         async with asyncio.timeout(timeout_s):
@@ -154,8 +163,8 @@ async def _inspect(
 ) -> NodeState | str:
     """Return the state of a machine, or the reason why it does not respond."""
     name = machine["name"]
-    if fault := machine.get("fault"):
-        return ProcessFault(fault, name).with_remedy()
+    if why := why_down(machine):
+        return why
     try:
         async with asyncio.timeout(timeout_s), NodeClient(machine["control"], transport) as client:
             return await client.inspect()

@@ -15,11 +15,11 @@ from podwire.emulator.cluster.diagnosis.core.matrix import (
     is_running,
     verdict,
 )
+from podwire.emulator.cluster.diagnosis.gather import why_down
 from podwire.emulator.cluster.diagnosis.targets import Targets
 from podwire.emulator.host.control.node import NodeClient, OutdatedNodeError
 from podwire.emulator.host.control.transport import UNIX_SOCKETS
 from podwire.emulator.kube.client.resource import ENDPOINTSLICES, PODS, SERVICES
-from podwire.emulator.net.faults import ProcessFault
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -52,8 +52,7 @@ async def trace_matrix(
         sources = [(name, name, each["ip"]) for name, each in machines.items()]
         targets = [Column(name, (ip,), 0) for name, _, ip in sources]
     else:
-        if fault := status["controlplane"].get("fault"):
-            why = ProcessFault(fault, "controlplane").with_remedy()
+        if why := why_down(status["controlplane"]):
             raise PodwireError(f"only nodes can be traced: {why}")
         services, slices, listed = await asyncio.gather(
             *(api.list(each, namespace) for each in (SERVICES, ENDPOINTSLICES, PODS))

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.client.status import machines_of
 from podwire.emulator.cluster.diagnosis.core import causes
-from podwire.emulator.cluster.diagnosis.gather import evidence_of
+from podwire.emulator.cluster.diagnosis.gather import evidence_of, why_down
 from podwire.emulator.cluster.map.core import pace
 from podwire.emulator.cluster.map.core.frame import Observation
 from podwire.emulator.cluster.map.core.last_known import with_last_known
@@ -20,7 +20,6 @@ from podwire.emulator.cluster.map.core.traffic import Traffic
 from podwire.emulator.cluster.map.machines import WatchedMachine
 from podwire.emulator.cluster.map.objects import WatchedObjects
 from podwire.emulator.cluster.supervisor.watched_process import is_suspended
-from podwire.emulator.net.faults import ProcessFault
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Collection, Iterable
@@ -94,7 +93,7 @@ class Poller:
         self._asked_cost_s = 0.0 if is_first else pace.responses_s(count, len(asked))
         if is_first:
             patience_s += FIRST_PATIENCE_S
-            if not status["controlplane"].get("fault"):
+            if not why_down(status["controlplane"]):
                 awaited.append(self._objects.has_result)
         await _all_set(awaited, patience_s)
         self._news.clear()
@@ -218,7 +217,7 @@ class Poller:
 
     def _follow(self, status: ClusterStatus) -> None:
         """Connect to new machines, and leave those that were removed or have a fault."""
-        wanted = {m["name"]: m["control"] for m in machines_of(status) if not m.get("fault")}
+        wanted = {m["name"]: m["control"] for m in machines_of(status) if not why_down(m)}
         for name, (machine, task) in list(self._machines.items()):
             if wanted.get(name) != machine.address:
                 task.cancel()
@@ -236,16 +235,15 @@ class Poller:
         states: dict[str, NodeState | str] = {}
         for each in machines_of(status):
             name = each["name"]
-            if fault := each.get("fault"):
-                states[name] = ProcessFault(fault, name).with_remedy()
+            if why := why_down(each):
+                states[name] = why
                 continue
             machine, _ = self._machines[name]
             limit_s = self._limit_s(each) if machine.is_asked else 0.0
             if found := machine.error(limit_s) or machine.state:
                 states[name] = found
         api_error = self._objects.error(self._limit_s(status["controlplane"]))
-        if fault := status["controlplane"].get("fault"):
-            api_error = ProcessFault(fault, "controlplane").with_remedy()
+        api_error = why_down(status["controlplane"]) or api_error
         return evidence_of(
             status, states, self._objects.objects(), api_error, self._objects.dns_logs
         )

@@ -47,6 +47,10 @@ class Evidence:
     slow: Mapping[str, float] = field(default_factory=dict)
     # The machines that ``podwire heal`` would restore.
     healable: frozenset[str] = frozenset()
+    # Only in a cluster on many real machines: the one that runs each node or server, and for each
+    # lost one a sentence such as "machine c has not responded for 12 s".
+    hosts: Mapping[str, str] = field(default_factory=dict)
+    lost: Mapping[str, str] = field(default_factory=dict)
 
     @cached_property
     def starting(self) -> frozenset[str]:

@@ -90,6 +90,7 @@ def _machine(machine: Machine, evidence: Evidence, cluster: str) -> list[Json]:
         "State": for_cluster(evidence.silent.get(name, machine.state), cluster),
         "Address": _address(machine),
         "Runs on": machine.runs_on,
+        "Machine": evidence.hosts.get(name, ""),
         "Zone": machine.zone,
         "Gateway": ", ".join(map(format_ip, machine.gateways)),
         "Pod range": ", ".join(state["subnets"]) if state else "",

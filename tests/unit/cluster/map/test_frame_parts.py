@@ -13,6 +13,7 @@ from podwire.emulator.cluster.map.core import pace
 from podwire.emulator.cluster.map.core.events import MAX_ALIKE, EventLog
 from podwire.emulator.cluster.map.core.frame import Observation, frame_of
 from podwire.emulator.cluster.map.core.query import parse_view
+from podwire.emulator.cluster.map.core.scene import grouping
 from podwire.emulator.cluster.map.core.snapshot import Snapshot, View
 from podwire.emulator.net.addr import Prefix
 from podwire.emulator.net.faults import LinkFault, machines
@@ -114,3 +115,17 @@ def test_constant_changes_take_a_bounded_share_of_the_time_but_the_first_ones_do
         now = max(now + 1.0, allowed)
     assert starts[:4] == [100, 101, 102, 103]
     assert 200 / (now - 100) <= 1.1 * pace.CHANGES_SHARE
+
+
+@pytest.mark.parametrize("sizes", [[15, 45], [7] * 10, [3] * 25, [1] * 9 + [200]])
+def test_groups_follow_the_real_machines(sizes: list[int]) -> None:
+    nodes = snapshot_of(sum(sizes)).evidence.topology.machines
+    names = (f"m{number}" for number, size in enumerate(sizes) for _ in range(size))
+    hosts = {node.name: host for node, host in zip(nodes, names, strict=True)}
+    groups = grouping.plan(nodes, "", [], hosts).groups.values()
+    assert len(groups) <= grouping.MAX_COLUMNS
+    assert [name for group in groups for name in group] == [*hosts]
+    for group in groups:
+        own = {hosts[name] for name in group}
+        assert len(own) == 1 or [*group] == [name for name in hosts if hosts[name] in own]
+    assert grouping.areas_of(nodes, hosts)["node-0"] == "machine m0"

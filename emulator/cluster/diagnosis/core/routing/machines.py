@@ -51,7 +51,10 @@ def failed_machines(evidence: Evidence) -> Iterator[Obstacle]:
     silent |= {name: "" for name in _SERVERS if name in known and known[name].state in _STATES}
     if evidence.api_error and not silent.keys() & _SERVERS.keys():
         silent[API_SERVER] = evidence.api_error
+    yield from _lost_hosts(evidence)
     for name, reason in silent.items():
+        if evidence.hosts.get(name) in evidence.lost:
+            continue
         state = known[name].state if name in known else "running"
         if name in evidence.slow or (name in evidence.starting and name not in _SERVERS):
             continue
@@ -70,6 +73,23 @@ def failed_machines(evidence: Evidence) -> Iterator[Obstacle]:
         remedy, subject = f"Restore it: podwire heal {name}", Subject("Machine", name)
         finding = Finding("machine-slow", Depth.MACHINE, cause, remedy, subject, node=name)
         yield Obstacle(finding, Breaks.NOTHING, frozenset([name]))
+
+
+def _lost_hosts(evidence: Evidence) -> Iterator[Obstacle]:
+    """Yield the real machines that are lost, each with all that it runs."""
+    for host, sentence in evidence.lost.items():
+        names = [name for name, each in evidence.hosts.items() if each == host]
+        if not names:
+            continue
+        nodes = [name for name in names if name not in _SERVERS]
+        parts = ["the API server"] if API_SERVER in names else []
+        parts += [f"the pods of {listed(nodes)}"] if nodes else []
+        cause = f"{sentence[:1].upper()}{sentence[1:]}, so nothing reaches {' or '.join(parts)}."
+        remedy = "Check that machine's network, and start Podwire there again"
+        remedy += "." if API_SERVER in names else f", or remove it: podwire machines remove {host}"
+        subject = Subject("Machine", names[0])
+        finding = Finding("machine-lost", Depth.MACHINE, cause, remedy, subject, node=names[0])
+        yield Obstacle(finding, Breaks.EVERYTHING, frozenset(names))
 
 
 def failed_links(evidence: Evidence, failed: frozenset[str]) -> Iterator[Obstacle]:

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 def obstacles(evidence: Evidence) -> list[Obstacle]:
     """Return the root causes of this layer with their effects, the most fundamental first."""
     roots = list(machines.failed_machines(evidence))
-    roots += machines.failed_links(evidence, frozenset(each.finding.node for each in roots))
+    roots += machines.failed_links(evidence, frozenset().union(*(each.nodes for each in roots)))
     roots += firewalls.blocking_firewalls(evidence)
     roots += machines.failed_daemons(evidence)
     roots += settings.misconfigurations(evidence)

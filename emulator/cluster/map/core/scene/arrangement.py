@@ -66,7 +66,7 @@ class Layout:
     homes: dict[str, str] = field(default_factory=dict)
     lanes: list[Lanes] = field(default_factory=list)
     groups: Mapping[str, Sequence[str]] = field(default_factory=dict)
-    # The zone and subnet of each card, where they differ.
+    # The real machine, zone and subnet of each card, where they differ.
     areas: dict[str, str] = field(default_factory=dict)
     # The keys of the machines below the segment.
     servers: list[str] = field(default_factory=list)
@@ -139,9 +139,11 @@ def layout(snapshot: Snapshot, view: View) -> Layout:
     found.servers = [key("machine", each.name) for each in below]
     names = {each.name for each in below}
     machines = [each for each in evidence.topology.machines if each.name not in names]
-    areas = grouping.areas_of(machines)
+    areas = grouping.areas_of(machines, evidence.hosts)
     machines.sort(key=lambda each: (each.kind == "client", areas.get(each.name, "")))
-    plan = grouping.plan(machines, view.opened, _notable(snapshot, view, found.inventory))
+    plan = grouping.plan(
+        machines, view.opened, _notable(snapshot, view, found.inventory), evidence.hosts
+    )
     found.groups = plan.groups
     found.areas = {key("machine", name): area for name, area in areas.items()}
     for group, members in plan.groups.items():

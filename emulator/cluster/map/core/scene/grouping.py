@@ -38,15 +38,19 @@ class Plan(NamedTuple):
     groups: Mapping[str, Sequence[str]]
 
 
-def plan(machines: Sequence[Machine], opened: str, notable: Sequence[str]) -> Plan:
-    """Arrange machines; the first of the ``notable`` names are also shown outside their groups."""
+def plan(
+    machines: Sequence[Machine], opened: str, notable: Sequence[str], hosts: Mapping[str, str]
+) -> Plan:
+    """Arrange machines; the first of the ``notable`` names are also shown outside their groups.
+
+    ``hosts`` has the real machine of each one, if there are several.
+    """
     names = [each.name for each in machines]
     if len(names) <= MAX_UNGROUPED:
         columns = next(columns for limit, columns in _COLUMNS if len(names) <= limit)
         keys = [key("machine", each) for each in names]
         return Plan(_rows(keys, max(1, min(columns, len(keys)))) or [Row((), 1)], {})
-    size = math.ceil(len(names) / MAX_COLUMNS / 10) * 10
-    groups = {key("group", each[0]): each for each in _batches(names, size)}
+    groups = {key("group", each[0]): each for each in _groups(names, hosts)}
     members = groups.get(opened, ())
     known = set(names).difference(members)
     apart = [each for each in dict.fromkeys(notable) if each in known][:MAX_BROKEN_OUT]
@@ -60,6 +64,19 @@ def plan(machines: Sequence[Machine], opened: str, notable: Sequence[str]) -> Pl
     return Plan(rows + _rows(keys, MAX_COLUMNS), groups)
 
 
+def _groups(names: Sequence[str], hosts: Mapping[str, str]) -> list[Sequence[str]]:
+    """Return at most ``MAX_COLUMNS`` groups; none mixes parts of different real machines."""
+    by_host = [[*each] for _, each in itertools.groupby(names, hosts.get)]
+    if len(by_host) > MAX_COLUMNS:
+        count = math.ceil(len(by_host) / MAX_COLUMNS)
+        starts = range(0, len(by_host), count)
+        return [[*itertools.chain(*by_host[start : start + count])] for start in starts]
+    size = math.ceil(len(names) / MAX_COLUMNS / 10) * 10
+    while sum(math.ceil(len(each) / size) for each in by_host) > MAX_COLUMNS:
+        size += 10
+    return [batch for each in by_host for batch in _batches(each, size)]
+
+
 def _batches(items: Sequence[str], size: int) -> list[Sequence[str]]:
     return [items[start : start + size] for start in range(0, len(items), size)]
 
@@ -68,11 +85,12 @@ def _rows(keys: Sequence[str], columns: int, weight: float = 1.0) -> list[Row]:
     return [Row(each, columns, weight) for each in _batches(keys, columns)]
 
 
-def areas_of(machines: Sequence[Machine]) -> dict[str, str]:
-    """Name the zone and subnet of each machine, as far as they differ between machines."""
+def areas_of(machines: Sequence[Machine], hosts: Mapping[str, str]) -> dict[str, str]:
+    """Name the real machine, zone and subnet of each machine, as far as they differ."""
+    real = [f"machine {hosts[each.name]}" if each.name in hosts else "" for each in machines]
     zones = [each.zone and f"zone {each.zone}" for each in machines]
     subnets = [str(each.nic.addresses[0].subnet) if each.interfaces else "" for each in machines]
-    parts = [part for part in (zones, subnets) if len(set(part)) > 1]
+    parts = [part for part in (real, zones, subnets) if len(set(part)) > 1]
     return {
         machine.name: " · ".join(filter(None, area))
         for machine, *area in zip(machines, *parts, strict=True)
