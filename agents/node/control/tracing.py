@@ -77,10 +77,11 @@ class Tracer:
         """Serve ``NodeClient.trace_arm``."""
         self._arm(_parse(call.param("probe", dict)), 0.0)
 
-    async def trace_arm_all(self, call: Call) -> None:
+    async def trace_arm_all(self, call: Call) -> float:
         """Serve ``NodeClient.trace_arm_all``."""
         for each in call.param("probes", list):
             self._arm(_parse(each), call.param("timeout_s", float))
+        return self._kernel.clock()
 
     async def trace_collect(self, call: Call) -> list[Step]:
         """Serve ``NodeClient.trace_collect``."""

@@ -8,8 +8,11 @@ from typing import TYPE_CHECKING, Final, Self, TypeVar
 
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.client.status import check_node, machines_of
-from podwire.emulator.cluster.diagnosis.core.exchanges import RETRANSMITTED_S, probed
+from podwire.emulator.cluster.diagnosis.core.exchanges import RETRANSMITTED_S, is_dropped, probed
+from podwire.emulator.cluster.diagnosis.core.ordering import Offset, in_causal_order, unreceived
 from podwire.emulator.host.control.node import NodeClient
+from podwire.emulator.net.addr import format_mac
+from podwire.emulator.net.topology import Topology
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Sequence
@@ -22,7 +25,7 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-# A larger cluster is traced on the expected machines, and on all if a probe is lost.
+# A larger cluster is traced on the machines that the probe is expected or seen to reach.
 MAX_MACHINES_TRACED_FIRST: Final = 8
 
 
@@ -32,6 +35,11 @@ class Sender:
     def __init__(self, status: ClusterStatus, transport: Connector, client: Client) -> None:
         self.client = client
         self._machines = {each["name"]: each for each in machines_of(status)}
+        self._topology = Topology.from_json(status.get("topology") or Topology().to_json())
+        self._nics = {nic.name for each in self._topology.machines for nic in each.interfaces}
+        # The real machine of each node, and what is known about the clocks of those machines.
+        self._hosts = {name: each.get("machine", "") for name, each in self._machines.items()}
+        self._offsets: dict[str, Offset] = {}
         self._transport = transport
         self._stack = contextlib.AsyncExitStack()
         self.nodes: dict[str, NodeClient] = {}
@@ -120,20 +128,45 @@ class Sender:
         """Include the machines on which steps may be missing; True if there are any."""
         if await self.include(step["next_hop"] for each in found for step in each.exchange.steps):
             return True
-        is_lost = any(each.exchange.result == "timeout" for each in found)
-        return is_lost and await self.include(self._machines)
+        lost = [each.exchange.steps for each in found if each.exchange.result == "timeout"]
+        vanished = [steps for steps in lost if not is_dropped(steps)]
+        macs = {step["mac"] for steps in vanished for step in unreceived(steps, self._nics)}
+        receivers = [
+            each.name
+            for each in (self._topology.machines if macs else ())
+            if any(format_mac(nic.mac) in macs for nic in each.interfaces)
+        ]
+        if await self.include(receivers):
+            return True
+        # Only a broadcast or a changed MAC address can have reached any machine.
+        return len(receivers) < len(macs) and await self.include(self._machines)
 
     async def record(
         self, plans: Sequence[PlannedProbe], timeout_s: float, send: Callable[[], Awaitable[T]]
     ) -> tuple[T, list[list[Step]]]:
         """Return the result of ``send``, and the steps of each probe, oldest first."""
-        nodes = list(self.nodes.values())
+        nodes = dict(self.nodes)
         try:
-            await asyncio.gather(*(node.trace_arm_all(plans, timeout_s) for node in nodes))
+            await asyncio.gather(*(self._arm(name, plans, timeout_s) for name in nodes))
             result = await send()
         finally:
-            parts = await asyncio.gather(*(node.trace_collect_all(plans) for node in nodes))
+            parts = await asyncio.gather(
+                *(each.trace_collect_all(plans) for each in nodes.values())
+            )
         return result, [
-            sorted((step for part in each for step in part), key=lambda step: step["at"])
+            self._in_order([step for part in each for step in part])
             for each in zip(*parts, strict=True)
         ]
+
+    async def _arm(self, name: str, plans: Sequence[PlannedProbe], timeout_s: float) -> None:
+        clock, host = asyncio.get_running_loop().time, self._hosts[name]
+        asked_at = clock()
+        its_time = await self.nodes[name].trace_arm_all(plans, timeout_s)
+        if host and its_time is not None:
+            known = self._offsets.get(host, Offset())
+            self._offsets[host] = known.narrowed(asked_at, its_time, clock())
+
+    def _in_order(self, steps: Sequence[Step]) -> list[Step]:
+        if self._offsets:
+            return in_causal_order(steps, self._hosts, self._offsets, self._nics)
+        return sorted(steps, key=lambda step: step["at"])

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any, Final, cast
 
 from podwire.agents import networks
 from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.cluster.client.status import machines_of
 from podwire.emulator.cluster.diagnosis.core import symptoms
 from podwire.emulator.cluster.diagnosis.core.attempt import Attempt
 from podwire.emulator.cluster.diagnosis.core.causes import explain
@@ -14,7 +15,8 @@ from podwire.emulator.cluster.diagnosis.core.finding import Depth, Finding, Subj
 from podwire.emulator.cluster.diagnosis.core.routing.settings import unconnected_pods
 from podwire.emulator.cluster.diagnosis.core.services.explainer import judged
 from podwire.emulator.cluster.diagnosis.core.services.pods import why_not_ready
-from podwire.emulator.cluster.diagnosis.gather import gather
+from podwire.emulator.cluster.diagnosis.core.suspects import suspects
+from podwire.emulator.cluster.diagnosis.gather import gather, why_down
 from podwire.emulator.cluster.diagnosis.probing import Options, Prober
 from podwire.emulator.cluster.diagnosis.sender import Sender
 from podwire.emulator.cluster.diagnosis.targets import Targets
@@ -35,6 +37,11 @@ if TYPE_CHECKING:
     from podwire.emulator.host.control.transport import Connector
     from podwire.emulator.kube.client.rest import RestClient
 
+# A failed trace inspects a cluster of up to this size whole.
+SMALL_CLUSTER: Final = 16
+# In a larger one, the machines that it inspects in addition to those that its probes reached.
+MAX_SUSPECTS: Final = 16
+
 
 async def trace(
     api: RestClient,
@@ -54,24 +61,25 @@ async def trace(
     Raises UsageError for a name that matches nothing, PodwireError if the source is silent.
     """
     # An API server that hangs would delay the trace by a minute.
-    fault = status["controlplane"].get("fault")
-    targets = Targets(cast("RestClient", _NoApi()) if fault else api, status, namespace)
+    why = why_down(status["controlplane"])
+    targets = Targets(cast("RestClient", _NoApi()) if why else api, status, namespace)
     try:
         client, wanted = await targets.client(source), await targets.target(target, udp=udp)
     except ApiUnreachableError:
-        if fault:
-            why = ProcessFault(fault, "controlplane").with_remedy()
+        if why:
             raise PodwireError(f"only nodes and addresses can be traced: {why}") from None
         raise
-    attempt, notes, inspected = Attempt(client, wanted.destination), [], status
+    attempt, notes, reached = Attempt(client, wanted.destination), [], {client.node}
     probes: Sequence[Probed] = ()
     if client.ip:
         async with Sender(status, transport, client) as sender:
             prober = Prober(sender, targets, _options(injector, timeout_s, insecure))
             attempt, probes, notes = await prober.attempt(wanted), prober.probes, prober.notes
-        if Traced(attempt, probes, {}, None).delivered:
-            inspected = _with_only(status, {*sender.nodes, *sender.silent})
-    evidence = await gather(api, inspected, transport)
+        reached = {*sender.nodes, *sender.silent}
+    if client.ip and Traced(attempt, probes, {}, None).delivered:
+        evidence = await gather(api, _with_only(status, reached), transport)
+    else:
+        evidence = await _evidence_of_failure(api, status, transport, attempt, reached)
     probes = [each._replace(exchange=judged(attempt, each.exchange, evidence)) for each in probes]
     exchanges = tuple(judged(attempt, each, evidence) for each in attempt.exchanges)
     attempt = replace(attempt, exchanges=exchanges)
@@ -92,11 +100,30 @@ async def trace(
     return Traced(attempt, probes, pods, finding, hidden, notes, evidence)
 
 
+async def _evidence_of_failure(
+    api: RestClient,
+    status: ClusterStatus,
+    transport: Connector,
+    attempt: Attempt,
+    reached: set[str],
+) -> Evidence:
+    """Read a small cluster whole; of a large one, the machines that can be responsible."""
+    machines = machines_of(status)
+    if len(machines) <= SMALL_CLUSTER:
+        return await gather(api, status, transport)
+    names = reached | {each["name"] for each in machines if why_down(each)}
+    evidence = await gather(api, _with_only(status, names), transport)
+    if more := suspects(attempt, evidence)[:MAX_SUSPECTS]:
+        inspected = _with_only(status, {*names, *more})
+        evidence = await gather(api, inspected, transport, known=evidence.nodes)
+    return evidence
+
+
 class _NoApi:
     """In place of an API server that is at fault."""
 
     async def get(self, *args: Any, **options: Any) -> Any:
-        raise ApiUnreachableError("the control plane has an injected fault", sent=False)
+        raise ApiUnreachableError("the control plane is down", sent=False)
 
     list = get
 

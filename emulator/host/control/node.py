@@ -161,11 +161,15 @@ class NodeClient(TypedClient):
         """Stop recording, and return the steps since ``trace_arm``."""
         return cast("list[Step]", await self._call(NodeMethod.TRACE_COLLECT))
 
-    async def trace_arm_all(self, probes: Sequence[PlannedProbe], timeout_s: float) -> None:
-        """Start recording the steps of probes that will wait for ``timeout_s``."""
-        await self._call_recent(
+    async def trace_arm_all(self, probes: Sequence[PlannedProbe], timeout_s: float) -> float | None:
+        """Start recording the steps of probes that will wait for ``timeout_s``.
+
+        Returns the time on the clock of the steps; None from a node of an earlier release.
+        """
+        now = await self._call_recent(
             NodeMethod.TRACE_ARM_ALL, probes=list(probes), timeout_s=float(timeout_s)
         )
+        return cast("float | None", now)
 
     async def probe_all(
         self, probes: Sequence[PlannedProbe], timeout_s: float
