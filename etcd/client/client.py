@@ -16,6 +16,7 @@ from podwire.emulator.base.single_error import single_error
 from podwire.etcd.client import guarded
 from podwire.etcd.client import model as m
 from podwire.etcd.client.channel import Backoff, Channel
+from podwire.etcd.client.fence import FencedAccess
 from podwire.etcd.client.watch import Watch
 from podwire.etcd.core.access import NO_ACCESS, EtcdAccess
 from podwire.etcd.core.errors import LEASE_NOT_FOUND, Code, EtcdError
@@ -48,7 +49,7 @@ class EtcdClient:
     ``access`` names a user and TLS files (``ssl`` takes a context instead); tokens are renewed.
     ``rng`` spreads reconnects; without it the pauses are exact.  ``notices`` learns when no
     endpoint answers and when one does again.  ``network`` connects in place of the running loop.
-    All calls raise EtcdError.
+    All calls raise EtcdError.  See ``FencedAccess`` for writes that depend on a lock.
     """
 
     def __init__(
@@ -63,6 +64,7 @@ class EtcdClient:
         network: Network | None = None,
     ) -> None:
         self._timeout_s = timeout_s
+        self._fence = access.fence if isinstance(access, FencedAccess) else None
         self._channel = Channel(
             endpoints,
             access=access,
@@ -124,6 +126,11 @@ class EtcdClient:
     ) -> m.PutResult:
         """Write a key."""
         request = pb.PutRequest(key=key, value=value, lease=lease, prev_kv=prev_kv)
+        if self._fence is not None:
+            done = await self._write(pb.TxnRequest(success=[pb.RequestOp(request_put=request)]))
+            return m.put_result(done.responses[0].response_put)._replace(
+                revision=done.header.revision
+            )
         response = await self._channel.call(_KV + "Put", request, pb.PutResponse, read=False)
         return m.put_result(response)
 
@@ -138,6 +145,11 @@ class EtcdClient:
         """Delete a key, the keys with a prefix, or ``[key, range_end)``."""
         start, end = m.bounds(key, prefix, range_end)
         request = pb.DeleteRangeRequest(key=start, range_end=end, prev_kv=prev_kv)
+        if self._fence is not None:
+            only = pb.RequestOp(request_delete_range=request)
+            done = await self._write(pb.TxnRequest(success=[only]))
+            result = m.delete_result(done.responses[0].response_delete_range)
+            return result._replace(revision=done.header.revision)
         response = await self._channel.call(
             _KV + "DeleteRange", request, pb.DeleteRangeResponse, read=False
         )
@@ -152,27 +164,54 @@ class EtcdClient:
     ) -> m.TxnResult:
         """If all comparisons hold run ``success``, else ``failure``, atomically."""
         request = m.txn_message(m.Txn(compare, success, failure))
-        reads = all(isinstance(op, m.Get) for op in (*success, *failure))
-        response = await self._channel.call(_KV + "Txn", request, pb.TxnResponse, read=reads)
+        if all(isinstance(op, m.Get) for op in (*success, *failure)):
+            response = await self._channel.call(_KV + "Txn", request, pb.TxnResponse, read=True)
+        else:
+            response = await self._write(request)
         return m.txn_result(response)
+
+    async def _write(self, request: pb.TxnRequest) -> pb.TxnResponse:
+        fence = self._fence
+        if fence is None:
+            return await self._channel.call(_KV + "Txn", request, pb.TxnResponse, read=False)
+        nested = pb.TxnRequest(success=[pb.RequestOp(request_txn=request)]).SerializeToString()
+        while True:
+            fenced = guarded.unchanged(fence.key, fence.revision) + nested
+            outer = await self._channel.call(_KV + "Txn", fenced, pb.TxnResponse, read=False)
+            if outer.succeeded:
+                response = outer.responses[0].response_txn
+                response.header.CopyFrom(outer.header)
+                return response
+            await fence.verify()
+
+    async def _put_guarded(self, request: bytes, revision: int) -> guarded.Guarded:
+        """``revision`` is what the request expects of its keys."""
+        fence = self._fence
+        while True:
+            held = 0 if fence is None else fence.revision
+            # Not nested, so that the server's fast path applies.
+            message = request if fence is None else guarded.unchanged(fence.key, held) + request
+            result = guarded.outcome(
+                await self._channel.call(_KV + "Txn", message, pb.TxnResponse, read=False)
+            )
+            found = 0 if result.current is None else result.current.mod_revision
+            if fence is None or result.done or found != revision:
+                return result
+            await fence.verify()
+            if fence.revision == held:
+                return result
 
     async def put_at(
         self, key: bytes, value: bytes, revision: int, *, lease: int = 0
     ) -> guarded.Guarded:
         """Write a key if its last change is still ``revision``; 0: if it does not exist."""
-        request = guarded.put_at(key, value, revision, lease)
-        return guarded.outcome(
-            await self._channel.call(_KV + "Txn", request, pb.TxnResponse, read=False)
-        )
+        return await self._put_guarded(guarded.put_at(key, value, revision, lease), revision)
 
     async def put_new(
         self, items: Iterable[tuple[bytes, bytes]], *, lease: int = 0
     ) -> guarded.Guarded:
         """Write keys if none of them exists."""
-        request = guarded.put_new(items, lease)
-        return guarded.outcome(
-            await self._channel.call(_KV + "Txn", request, pb.TxnResponse, read=False)
-        )
+        return await self._put_guarded(guarded.put_new(items, lease), 0)
 
     async def put_all_at(self, items: Iterable[tuple[bytes, bytes, int]]) -> guarded.Guarded:
         """Write (key, value, revision) items if no key has changed since its revision."""

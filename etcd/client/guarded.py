@@ -73,6 +73,11 @@ def put_all_at(items: Iterable[tuple[bytes, bytes, int]], lease: int = 0) -> byt
     return b"".join((*compares, *puts))
 
 
+def unchanged(key: bytes, revision: int) -> bytes:
+    """A further condition, to be put in front of a TxnRequest."""
+    return _TXN_COMPARE + _sized(_COMPARE_MOD + _sized(key) + _COMPARE_REVISION + varint(revision))
+
+
 def outcome(response: pb.TxnResponse) -> Guarded:
     """What came of one of these transactions."""
     revision = response.header.revision

@@ -24,8 +24,8 @@ if TYPE_CHECKING:
     from podwire.agents.apiserver.protocol.call import Call, RequestInfo
     from podwire.agents.apiserver.registry.objects import Objects
 
-# Events of one request; etcd allows as many operations in a transaction.
-MAX_EVENTS = 128
+# Events of one request; etcd allows 128 comparisons in a transaction, and the lock needs one.
+MAX_EVENTS = 127
 
 
 async def create_events(objects: Objects, call: Call) -> web.StreamResponse:

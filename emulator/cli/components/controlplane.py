@@ -60,6 +60,7 @@ def run(args: argparse.Namespace) -> int:
 
 async def _serve(plan: ClusterPlan, config: ControlPlaneConfig, env: RoleEnv) -> None:
     """Run the control plane, and the control socket that ``podwire status`` asks."""
+    from podwire.emulator.cluster.components.control_plane_lock import LockLostError
     from podwire.emulator.cluster.components.controlplane import run_controlplane
     from podwire.emulator.host.sockets.control import ControlServer
 
@@ -77,7 +78,12 @@ async def _serve(plan: ClusterPlan, config: ControlPlaneConfig, env: RoleEnv) ->
     try:
         env.log.info("using etcd at %s", ", ".join(plan.etcd_endpoints))
         await control.listen(str(plan.socket("controlplane")))
-        await run_controlplane(config, dataclasses.replace(env, on_ready=ready))
+        while True:
+            try:
+                await run_controlplane(config, dataclasses.replace(env, on_ready=ready))
+            except* LockLostError as lost:
+                env.log.warning("%s", lost.exceptions[0])
+            serving = False
     finally:
         await control.close()
 

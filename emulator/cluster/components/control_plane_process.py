@@ -112,6 +112,7 @@ def kubeconfig(plan: ClusterPlan, credentials: Credentials, user: str) -> KubeCo
 def controlplane_config(plan: ClusterPlan, credentials: Credentials) -> ControlPlaneConfig:
     from podwire.agents.apiserver.config import ApiServerConfig, FrontProxy, UserInfo
     from podwire.agents.controllers.notemulated.core import findings
+    from podwire.emulator.cluster.components.control_plane_lock import holder_of
     from podwire.emulator.cluster.components.controlplane import ControlPlaneConfig
     from podwire.emulator.cluster.components.first_objects import first_objects
 
@@ -169,6 +170,7 @@ def controlplane_config(plan: ClusterPlan, credentials: Credentials) -> ControlP
         plan.spec.addons,
         _system_pods(plan),
         kubeconfig(plan, credentials, ADMIN),
+        holder=holder_of(plan),
     )
 
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import dataclasses
 import functools
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from podwire.agents.apiserver.daemon import run_apiserver
@@ -17,7 +17,12 @@ from podwire.agents.controllers import ControllersConfig, NodeTimings, run_contr
 from podwire.agents.pod_network import ControlPlane
 from podwire.agents.scheduler.daemon import SchedulerConfig, run_scheduler
 from podwire.emulator.base.eras import MODERN
+from podwire.emulator.base.notices import ETCD
+from podwire.emulator.cluster.components.control_plane_lock import ControlPlaneLock, Holder
 from podwire.emulator.cluster.spec.addons import DEFAULT_ADDONS, Addons
+from podwire.emulator.host.sockets.own_servers import OwnServers
+from podwire.etcd.client import EtcdClient
+from podwire.etcd.client.fence import fenced
 
 if TYPE_CHECKING:
     import socket
@@ -50,6 +55,7 @@ class ControlPlaneConfig:
     # The DaemonSets to install, and the administrator's access for that.
     system_pods: tuple[SystemPod, ...] = ()
     admin: KubeConfig | None = None
+    holder: Holder = field(kw_only=True)
 
 
 async def run_controlplane(
@@ -61,8 +67,29 @@ async def run_controlplane(
     """Run until cancelled; ready when API server, scheduler and all controllers are ready.
 
     ``listener`` is a listening socket for the API server; it opens its own without one.  At
-    ``local`` it serves without TLS.
+    ``local`` it serves without TLS.  It first waits for the lock in etcd, and raises a group with
+    LockLostError if another control plane takes over.
     """
+    api = config.apiserver
+    async with EtcdClient(
+        api.etcd_endpoints,
+        access=api.etcd_access,
+        notices=env.server(ETCD),
+        network=OwnServers(env.guard) if api.etcd_is_ours else None,
+    ) as client:
+        lock = ControlPlaneLock(client, config.holder, env.log)
+        # An embedded etcd stops with its cluster.
+        async with lock.held(releases=not api.etcd_is_ours):
+            api = dataclasses.replace(api, etcd_access=fenced(api.etcd_access, lock))
+            await _run(dataclasses.replace(config, apiserver=api), env, listener, local)
+
+
+async def _run(
+    config: ControlPlaneConfig,
+    env: RoleEnv,
+    listener: socket.socket | None,
+    local: socket.socket | None,
+) -> None:
     serving = asyncio.Event()
     not_ready = {"controllers", "scheduler", *config.network.controllers}
 

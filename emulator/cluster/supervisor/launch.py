@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import datetime
 import functools
+import logging
 import os
 import signal
 import sys
@@ -196,6 +197,8 @@ def supervise(
     try:
         if not plan.embedded_etcd:
             asyncio.run(_check_etcd(plan.etcd_endpoints, plan.spec.etcd_access))
+            if plan.runs_servers:
+                asyncio.run(_lock_etcd(plan))
         # The API server's: while that starts again, its clients wait instead of being refused.
         if plan.runs_servers:
             with contextlib.suppress(OSError):  # the API server tries again and reports the error
@@ -346,3 +349,22 @@ async def _check_etcd(endpoints: tuple[str, ...], access: EtcdAccess) -> None:
     except TimeoutError:
         pass
     raise UsageError(f"etcd at {','.join(endpoints)} cannot be used: {problem}")
+
+
+async def _lock_etcd(plan: ClusterPlan) -> None:
+    """Take the lock for the control plane, before a node can write to another cluster's etcd."""
+    from podwire.emulator.cluster.components.control_plane_lock import ControlPlaneLock, holder_of
+    from podwire.etcd.client import EtcdClient, EtcdError
+
+    where = f"etcd at {','.join(plan.etcd_endpoints)}"
+    try:
+        async with EtcdClient(plan.etcd_endpoints, access=plan.spec.etcd_access) as client:
+            lock = ControlPlaneLock(client, holder_of(plan), logging.getLogger(__name__))
+            holder = await lock.try_acquire()
+    except EtcdError as error:
+        raise UsageError(f"{where} cannot be used: {error.message}") from None
+    if holder is not None:
+        raise UsageError(
+            f"{where} is in use by {holder.description}; stop that cluster, use another etcd, or "
+            "add this machine to it with `podwire machines join`"
+        )

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import shutil
+import signal
 import sys
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -14,6 +15,7 @@ import pytest
 from tests.support.etcd.etcd_servers import NO_REAL_ETCD, free_port, real_etcd_binary
 from tests.support.etcd.real_etcd import RealEtcd
 from tests.support.harness import Podwire, wait_for
+from tests.support.terminals import Terminals
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -101,6 +103,53 @@ def test_the_cluster_goes_on_when_etcd_was_killed(cluster: Podwire, etcd: RealEt
     # Nobody had to be started again.
     roles = [cluster.status()["controlplane"], *cluster.status()["nodes"]]
     assert [role["restarts"] for role in roles] == [0, 0, 0]
+
+
+def test_a_second_cluster_on_the_same_etcd_changes_nothing(
+    cluster: Podwire, etcd: RealEtcd, home: Path
+) -> None:
+    before = etcd.ctl("get", "--prefix", "/coreos.com/")[1]
+    second = Podwire(home, f"t{os.getpid()}")
+    try:
+        done = second.podwire("up", "--detach", "--etcd-endpoints", etcd.endpoint, check=False)
+        assert not (home / second.name).exists()
+    finally:
+        second.podwire("down", check=False)
+    assert done.code == 2
+    assert f"is in use by the control plane of cluster {cluster.name} at " in done.err
+    assert done.err.count("\n") == 1
+    assert etcd.ctl("get", "--prefix", "/coreos.com/")[1] == before
+
+
+@pytest.mark.usefixtures("etcd")  # for its skips
+def test_a_standby_takes_over_from_a_frozen_control_plane(home: Path, tmp_path: Path) -> None:
+    etcd = RealEtcd(real_etcd_binary() or pytest.skip(NO_REAL_ETCD), tmp_path)
+    terminals = Terminals(Podwire(home, "unused"))
+
+    def start(name: str) -> None:
+        where = ("--server", f"127.0.0.1:{free_port()}", "--etcd-endpoints", etcd.endpoint)
+        terminals.role(name, "controlplane", "--cluster", name, *where)
+
+    def shows(name: str, text: str, times: int = 1) -> None:
+        wait_for(text, lambda: terminals.screen(name).read_text().count(text) >= times)
+
+    etcd.start()
+    try:
+        start("one")
+        shows("one", "controlplane: ready")
+        start("two")
+        shows("two", "waiting for the lock in etcd, held by the control plane of cluster one")
+        terminals.running["one"].send_signal(signal.SIGSTOP)
+        shows("two", "controlplane: ready")
+        terminals.running["one"].send_signal(signal.SIGCONT)
+        shows("one", "lost the lock in etcd: the control plane of cluster two")
+        assert terminals.interrupt("two") == 0
+        shows("one", "controlplane: ready", 2)
+        assert "does not respond" not in terminals.screen("one").read_text()
+        assert "Traceback" not in terminals.screen("one").read_text()
+    finally:
+        terminals.close()
+        etcd.kill()
 
 
 def test_a_cluster_started_again_finds_its_objects_and_subnets(

@@ -1,0 +1,101 @@
+"""The control plane's lock and its fenced writes, on our etcd and on the real one."""
+
+import asyncio
+import contextlib
+import logging
+
+import pytest
+
+from podwire.emulator.cluster.components import control_plane_lock
+from podwire.emulator.cluster.components.control_plane_lock import (
+    PREFIX,
+    ControlPlaneLock,
+    Holder,
+    LockLostError,
+)
+from podwire.etcd.client import NO_ACCESS, Delete, EtcdClient, EtcdError, Get, Put, version
+from podwire.etcd.client.fence import fenced
+from tests.support.etcd.etcd_servers import NO_REAL_ETCD, memory_etcd, real_etcd, real_etcd_binary
+
+A, B = Holder("a", "plane a"), Holder("b", "plane b")
+WRITES = (
+    lambda client: client.put(b"put", b"1"),
+    lambda client: client.put_at(b"at", b"1", 0),
+    lambda client: client.put_new([(b"new", b"1")]),
+    lambda client: client.txn(success=[Put(b"txn", b"1"), Delete(b"other")]),
+    lambda client: client.delete(b"kept"),
+)
+
+
+@pytest.fixture(params=["ours", "real"])
+async def plane(request, tmp_path, monkeypatch):
+    """Returns a holder's lock, and a client that is fenced by it."""
+    monkeypatch.setattr(control_plane_lock, "PROBE_INTERVAL_S", 0.01)
+    async with contextlib.AsyncExitStack() as stack:
+        enter = stack.enter_async_context
+        if request.param == "ours":
+            endpoint = f"http://127.0.0.1:{(await enter(memory_etcd())).port}"
+        elif real_etcd_binary() is None:
+            pytest.skip(NO_REAL_ETCD)
+        else:
+            endpoint = await enter(real_etcd(tmp_path))
+
+        async def make(holder):
+            client = await enter(EtcdClient([endpoint]))
+            lock = ControlPlaneLock(client, holder, logging.getLogger(holder.id))
+            return lock, await enter(EtcdClient([endpoint], access=fenced(NO_ACCESS, lock)))
+
+        yield make
+
+
+async def test_a_frozen_holder_changes_nothing_after_a_takeover(plane, caplog):
+    (frozen, old), (lock, new) = await plane(A), await plane(B)
+    await frozen.acquire()
+    await old.put(b"kept", b"1")
+    await lock.acquire()
+    assert caplog.messages == ["took over from plane a: it does not respond"]
+    await lock.release()
+    revision = (await new.get(b"kept")).revision
+    for write in WRITES:
+        with pytest.raises(EtcdError, match="plane b has taken over"):
+            await write(old)
+    assert (await new.get(b"kept")).revision == revision
+
+
+async def test_only_a_live_holder_makes_others_wait(plane, monkeypatch, caplog):
+    monkeypatch.setattr(control_plane_lock, "MAX_UNANSWERED", 1_000_000)
+    (crashed, _), (lock, client), (other, _) = await plane(A), await plane(A), await plane(B)
+    async with asyncio.timeout(30):
+        await crashed.acquire()
+        async with lock.held(releases=True):
+            assert await other.try_acquire() == A
+            # Like a restored snapshot, this leaves the holder without its key.
+            await client.delete(PREFIX, prefix=True)
+            for write in WRITES:
+                await write(client)
+            assert (await client.get(b"at")).kvs
+            assert not (await client.put_new([(b"new", b"2")])).done
+            failed = await client.txn(
+                compare=[version(b"put") == 0], failure=[Get(b"put"), Delete(b"at")]
+            )
+            assert not failed.succeeded
+            assert failed.responses[0].kvs[0].value == b"1"
+            assert failed.revision == (await client.get(b"at")).revision
+            waiting = asyncio.create_task(other.acquire())
+            while "waiting for the lock in etcd, held by plane a" not in caplog.messages:
+                await asyncio.sleep(0.01)
+        await waiting
+
+
+async def test_a_holder_stops_when_it_has_lost_the_lock(plane):
+    lock, client = await plane(A)
+
+    async def run():
+        async with asyncio.timeout(30), lock.held(releases=True):
+            await client.put(lock.key, B.encode())
+            await asyncio.Event().wait()
+
+    with pytest.raises(ExceptionGroup) as raised:
+        await run()
+    assert raised.group_contains(LockLostError, match="plane b has taken over")
+    assert (await client.get(lock.key)).kvs[0].value == B.encode()
