@@ -94,6 +94,12 @@ def run(args: argparse.Namespace) -> int:
         except OSError as error:
             raise UsageError(f"{directory.path}: cannot be written ({error.strerror})") from None
         running.check_size(plan.spec)
+        if args.nodes not in (None, len(plan.nodes)):
+            print(
+                f"podwire: --nodes has no effect: machine {applicant.machine} returns with the "
+                f"{len(plan.nodes)} it had; use 'podwire nodes add' or 'podwire nodes remove'",
+                file=sys.stderr,
+            )
         if args.detach:
             signal.pthread_sigmask(signal.SIG_BLOCK, INTERRUPTS)
     except BaseException:

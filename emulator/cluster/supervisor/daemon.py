@@ -307,6 +307,9 @@ class Supervisor:
             state.last_exit, state.error = f"{how}: podwire {state.fault}", ""
             return
         error, state.error = state.error, ""
+        if code == 2 and error and state.component == "gateway" and not self.plan.runs_servers:
+            self.reject(error)
+            return
         if not self._up and code == 2 and error:
             # 2 means bad input (a port in use, an unwritable directory): a restart cannot help.
             self._failure = f"{state.component}: {error}"

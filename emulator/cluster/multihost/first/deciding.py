@@ -19,7 +19,7 @@ from podwire.emulator.cluster.multihost.core.admission import (
 from podwire.emulator.cluster.multihost.core.roster import Member
 from podwire.emulator.cluster.multihost.first.presence import Presence
 from podwire.emulator.cluster.multihost.link.dialing import format_address
-from podwire.emulator.cluster.multihost.plans import shared_request
+from podwire.emulator.cluster.multihost.plans import shared_request, supervisor_socket
 from podwire.emulator.cluster.spec.plan import spare_hosts
 from podwire.emulator.cluster.state.stored import read_record
 from podwire.emulator.cluster.supervisor.laptop import LAPTOP
@@ -94,10 +94,7 @@ class Deciding:
         return task.result()
 
     def _supervisor_of(self, machine: str) -> SupervisorClient:
-        is_here = machine == self._keeper.roster.first.name
-        return SupervisorClient(
-            self._supervisor.plan.socket("supervisor" if is_here else f"machines/{machine}")
-        )
+        return SupervisorClient(supervisor_socket(self._supervisor.plan, machine))
 
     def _is_reachable(self, machine: str) -> bool:
         return machine == self._keeper.roster.first.name or self._presence.is_linked(machine)
@@ -238,4 +235,5 @@ def _checked(application: dict[str, Any]) -> Application:
 
 def _direct_address(host: str, port: int) -> str:
     """Where other machines may dial an applicant; a loopback address is that of a forwarder."""
-    return "" if not port or ipaddress.ip_address(host).is_loopback else format_address((host, port))
+    is_direct = port and not ipaddress.ip_address(host).is_loopback
+    return format_address((host, port)) if is_direct else ""

@@ -7,6 +7,7 @@ import contextlib
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.cluster.multihost.plans import supervisor_socket
 from podwire.emulator.host.control.supervisor import SupervisorClient
 
 if TYPE_CHECKING:
@@ -23,7 +24,7 @@ async def end_members(plan: ClusterPlan) -> None:
 
 
 async def _end(plan: ClusterPlan, machine: str) -> None:
-    socket = plan.socket(f"machines/{machine}")
+    socket = supervisor_socket(plan, machine)
     with contextlib.suppress(PodwireError, OSError):
         async with asyncio.timeout(END_TIMEOUT_S), SupervisorClient(socket) as member:
             await member.down()

@@ -10,7 +10,7 @@ from podwire.emulator.base.control_methods import SupervisorMethod
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cluster.multihost.core.roster import Roster
 from podwire.emulator.cluster.multihost.member.welcome import check_roster
-from podwire.emulator.host.control.gateway import GatewayClient
+from podwire.emulator.cluster.multihost.plans import supervisor_socket
 from podwire.emulator.host.control.supervisor import SupervisorClient
 from podwire.emulator.host.sockets.control import ControlClient, ControlError
 
@@ -24,6 +24,8 @@ if TYPE_CHECKING:
 
 RETRY_S: Final = 0.1
 LEAVE_TIMEOUT_S: Final = 2.0
+# How long the gateway of a removed machine may take to dial again and be rejected.
+REJECTION_TIMEOUT_S: Final = 5.0
 _FORWARDED: Final = (
     SupervisorMethod.ADD_NODE,
     SupervisorMethod.REMOVE_NODE,
@@ -42,38 +44,25 @@ class Following:
         self._name = supervisor.plan.member.name
         self._fingerprint = keeper.roster.by_name[self._name].fingerprint
         self._is_current = asyncio.Event()
-        self._is_rejected = asyncio.Event()
+        self._has_ended = asyncio.Event()
         self.handlers: dict[str, Handler] = dict.fromkeys(_FORWARDED, self._forward)
 
     @property
     def _first(self) -> Path:
-        return self._supervisor.plan.socket(f"machines/{self._keeper.roster.first.name}")
+        return supervisor_socket(self._supervisor.plan, self._keeper.roster.first.name)
 
     async def until_current(self) -> None:
         """Wait for the first roster: nodes may have been removed while this machine was stopped."""
         await self._is_current.wait()
 
     async def run(self) -> None:
-        """Follow the first machine, also across its restarts, until cancelled."""
-        await asyncio.gather(self._follow_roster(), self._await_rejection())
+        """Follow the roster, also across restarts of the first machine, until cancelled."""
+        try:
+            await self._follow()
+        finally:
+            self._has_ended.set()
 
-    async def _await_rejection(self) -> None:
-        """End this machine if the first one no longer accepts its certificate or its release."""
-        first, gateway = self._keeper.roster.first.name, self._supervisor.plan.socket("gateway")
-        while True:
-            with contextlib.suppress(PodwireError, OSError):
-                async with GatewayClient(gateway) as client:
-                    async for links in client.links():
-                        for link in links:
-                            if link["machine"] == first and (reason := link.get("rejection")):
-                                self._end(str(reason))
-            await asyncio.sleep(RETRY_S)
-
-    def _end(self, reason: str) -> None:
-        self._is_rejected.set()
-        self._supervisor.reject(reason)
-
-    async def _follow_roster(self) -> None:
+    async def _follow(self) -> None:
         first, was_lost = self._keeper.roster.first.name, False
         while True:
             is_following = False
@@ -95,13 +84,13 @@ class Following:
             roster = Roster.from_json(document)
             check_roster(roster, supervisor.plan.loopback_range)
         except (UsageError, KeyError, TypeError, AttributeError) as error:
-            self._end(f"the first machine sent an invalid roster: {error}")
+            supervisor.reject(f"the first machine sent an invalid roster: {error}")
             return
         member, cluster = roster.by_name.get(self._name), supervisor.plan.spec.name
         if member is None:
-            self._end(f"machine {self._name} was removed from cluster {cluster!r}")
+            supervisor.reject(f"machine {self._name} was removed from cluster {cluster!r}")
         elif member.fingerprint != self._fingerprint:
-            self._end(f"another host has joined cluster {cluster!r} as {self._name}")
+            supervisor.reject(f"another host has joined cluster {cluster!r} as {self._name}")
         else:
             try:
                 await self._keeper.apply(roster)
@@ -140,7 +129,7 @@ class Following:
             return await first.call(call.method, **call.params)
         except ControlError:
             with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(self._is_rejected.wait(), LEAVE_TIMEOUT_S)
+                await asyncio.wait_for(self._has_ended.wait(), REJECTION_TIMEOUT_S)
                 return []
             raise
 
