@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.cli.lifecycle.other_machines import OtherMachines
 from podwire.emulator.cli.running_cluster import add_name_option, run_async
 from podwire.emulator.cluster.client.ending import DOWN_TIMEOUT_S, stop
 from podwire.emulator.cluster.spec.cluster_file import check_cluster_name
@@ -22,8 +23,10 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(args: argparse.Namespace) -> int:
     check_cluster_name(args.name)
     directory = ClusterDirectory(args.name)
-    if end_cluster(directory):
-        result = "is down"
+    machines = OtherMachines.of(directory.path)
+    was_running = end_cluster(directory)
+    if was_running:
+        result = f"is down{machines.where}"
     elif own_entries(directory.path):
         result = "was not running; removed its files"
     else:
@@ -31,6 +34,8 @@ def run(args: argparse.Namespace) -> int:
     directory.remove_leftovers()
     directory.remove_kept_logs()
     print(f"cluster {args.name!r} {result}")
+    if note := machines.after_down(was_running=was_running):
+        print(note)
     if kept := user_entries(directory.path):
         more = f" and {len(kept) - 1} more" if len(kept) > 1 else ""
         print(f"kept in {directory.path} because Podwire did not create it: {kept[0]}{more}")

@@ -39,8 +39,11 @@ def next_steps(plan: ClusterPlan, lifetime: Lifetime, took_s: float) -> str:
     advice = kubectl_lookup.advice()
     kubectl = "kubectl" if advice is None else f"podwire kubectl{name}"
     notes = "".join(f"\n{note}\n" for note in (joining, advice, lifetime.description()) if note)
+    result = f"Cluster {plan.spec.name!r} is up"
+    if plan.member is not None and not plan.member.is_first:
+        result = f"Machine {plan.member.name!r} has joined cluster {plan.spec.name!r}"
     return (
-        f"Cluster {plan.spec.name!r} is up: {count or '0 nodes'} in {took_s:.2f} s.\n\n"
+        f"{result}: {count or '0 nodes'} in {took_s:.2f} s.\n\n"
         f'  eval "$(podwire env{name})"\n'
         f"  {kubectl} get nodes -o wide\n"
         f"  {kubectl} create deployment web --image=nginx --replicas=3\n"

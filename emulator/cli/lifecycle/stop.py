@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.emulator.cli.lifecycle.down import end_cluster
+from podwire.emulator.cli.lifecycle.other_machines import OtherMachines
 from podwire.emulator.cli.running_cluster import add_name_option
 from podwire.emulator.cluster.spec.cluster_file import check_cluster_name
 from podwire.emulator.cluster.state.directory import ClusterDirectory
@@ -23,7 +24,11 @@ def run(args: argparse.Namespace) -> int:
     directory = ClusterDirectory(args.name)
     if directory.is_running():
         directory.keep()
-    result = "is stopped" if end_cluster(directory, keep=True) else "is not running"
+    machines = OtherMachines.of(directory.path)
+    was_running = end_cluster(directory, keep=True)
+    result = f"is stopped{machines.where}" if was_running else "is not running"
     hint = f": {how_to_go_on(directory.path)}" if has_state(directory.path) else ""
     print(f"cluster {args.name!r} {result}{hint}")
+    if was_running and (note := machines.after_stop()):
+        print(note)
     return 0

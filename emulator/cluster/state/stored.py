@@ -58,6 +58,12 @@ def save_to_disk(directory: Path) -> None:
                 os.close(descriptor)
 
 
+def is_member(directory: Path) -> bool:
+    """True for the directory of a machine that has joined another machine's cluster."""
+    record = read_record(directory)
+    return record is not None and record.request.first is not None
+
+
 def has_state(directory: Path) -> bool:
     """True if there is something to continue: the database, or credentials for an external one."""
     if _names(directory / "etcd") or (directory / ROSTER).exists():
@@ -127,6 +133,8 @@ def open_directory(
     start, found = choose_start(stored, wanted, fresh=fresh)
     if start is Start.RESUMED:
         directory.reopen(wanted.components())
+        if is_member(path):
+            return start, f"This machine's part of cluster {name!r} resumes, as after a reboot."
         said = (
             f"Cluster {name!r} resumes with all its objects, as after a reboot: pods restart at "
             "their addresses.\n'podwire up --fresh' starts empty."
