@@ -185,7 +185,7 @@ class EtcdClient:
             await fence.verify()
 
     async def _put_guarded(self, request: bytes, revision: int) -> guarded.Guarded:
-        """``revision`` is what the request expects of its keys."""
+        """``revision`` is what the request expects of the key that it reads on failure, else 0."""
         fence = self._fence
         while True:
             held = 0 if fence is None else fence.revision
@@ -215,10 +215,7 @@ class EtcdClient:
 
     async def put_all_at(self, items: Iterable[tuple[bytes, bytes, int]]) -> guarded.Guarded:
         """Write (key, value, revision) items if no key has changed since its revision."""
-        request = guarded.put_all_at(items)
-        return guarded.outcome(
-            await self._channel.call(_KV + "Txn", request, pb.TxnResponse, read=False)
-        )
+        return await self._put_guarded(guarded.put_all_at(items), 0)
 
     async def compact(self, revision: int) -> None:
         """Forget the history before a revision."""

@@ -25,8 +25,8 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.resources import Registry
 
 
-# Etcd takes so many in one transaction (--max-txn-ops).
-MAX_WRITTEN: Final = 128
+# etcd allows 128 comparisons in a transaction (--max-txn-ops), and the lock needs one.
+MAX_WRITTEN: Final = 127
 
 
 def needs_registration(served: set[str], stored: Mapping[str, Entry]) -> bool:

@@ -22,6 +22,7 @@ WRITES = (
     lambda client: client.put(b"put", b"1"),
     lambda client: client.put_at(b"at", b"1", 0),
     lambda client: client.put_new([(b"new", b"1")]),
+    lambda client: client.put_all_at([(b"all", b"1", 0)]),
     lambda client: client.txn(success=[Put(b"txn", b"1"), Delete(b"other")]),
     lambda client: client.delete(b"kept"),
 )
