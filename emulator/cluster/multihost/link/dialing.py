@@ -110,7 +110,7 @@ async def _connect(
     except ssl.SSLCertVerificationError as error:
         raise Rejected(
             f"{where}: not a machine of this cluster ({error.verify_message}); "
-            "if the cluster was created anew, join it again"
+            "if the cluster was re-created, join it again"
         ) from None
     except (ssl.SSLEOFError, ssl.SSLSyscallError, ssl.SSLZeroReturnError):
         raise ConnectionResetError(errno.ECONNRESET, f"{where} closed the connection") from None
