@@ -13,6 +13,7 @@ from podwire.emulator.base.cpython.tuning import is_enabled
 # watches open and the API server of 100 nodes a thousand, all with little traffic; longer data (a
 # record has up to 16 KiB) takes several reads.
 TLS_BUFFER_BYTES: Final = 8 * 1024
+_DEFAULT_TLS_BUFFER_BYTES: Final = 256 * 1024
 # What a page table of x86-64 and most others can describe by one entry.
 LARGE_PAGE: Final = 1 << 21
 # Linux 6.1: put what is there into a large page now, whatever the machine's setting is.
@@ -68,6 +69,14 @@ def use_small_tls_buffers() -> None:
         from asyncio import sslproto
 
         sslproto.SSLProtocol.max_size = TLS_BUFFER_BYTES
+
+
+def use_default_tls_buffers() -> None:
+    """Undo ``use_small_tls_buffers``, with which bulk data takes twice the CPU time."""
+    if is_enabled():
+        from asyncio import sslproto
+
+        sslproto.SSLProtocol.max_size = _DEFAULT_TLS_BUFFER_BYTES
 
 
 def clear_type_cache() -> None:

@@ -8,6 +8,7 @@ import functools
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from podwire.emulator.base.control_methods import GatewayMethod
+from podwire.emulator.base.cpython.memory import use_default_tls_buffers
 from podwire.emulator.base.errors import PeerError, UsageError
 from podwire.emulator.base.open_files import raise_limit
 from podwire.emulator.cluster.multihost.core.roster import Roster
@@ -42,6 +43,7 @@ TICK_S: Final = 1.0
 async def run(plan: ClusterPlan, env: RoleEnv) -> None:
     """Run until cancelled; raises UsageError if this machine cannot be part of the cluster."""
     raise_limit()
+    use_default_tls_buffers()
     async with SupervisorClient(plan.socket("supervisor")) as supervisor:
         rosters = supervisor.roster()
         roster = Roster.from_json(await anext(rosters))

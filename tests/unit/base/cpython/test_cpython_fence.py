@@ -95,6 +95,7 @@ def test_nothing_is_tuned_when_it_is_off(cause: str, monkeypatch: pytest.MonkeyP
     assert immortal.make_all_immortal() == 0
     code_layout.move_code_together(code_layout.Profile({__name__: frozenset({"sample"})}))
     memory.use_small_tls_buffers()
+    memory.use_default_tls_buffers()
     assert sample.__code__ is code
     assert sslproto.SSLProtocol.max_size == 1
     finding = machine_checks._tuning()
