@@ -14,8 +14,10 @@ import pytest
 
 from podwire.agents.apiserver.handlers import hubs, watching
 from podwire.agents.apiserver.rbac.component_tokens import component_token
+from podwire.agents.apiserver.storage.cache import Cache
 from podwire.emulator.cluster.multihost.hub.api import upstream
 from podwire.emulator.cluster.multihost.hub.api.upstream import Upstream
+from podwire.emulator.kube.client import heartbeats
 from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kube.client.hub_frames import Call, Feed, frame
@@ -190,6 +192,53 @@ async def test_heartbeats_are_stored_together_and_authorized_separately(
     assert [each["spec"].get("renewTime") for each in (a, b, c, d)] == [time, time, None, time]
     assert a["metadata"]["resourceVersion"] == b["metadata"]["resourceVersion"]
     assert d["spec"]["leaseDurationSeconds"] == 5
+
+
+async def test_a_heartbeat_does_not_wait_longer_than_its_kubelet(
+    machine: Machine, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(upstream, "GATHER_S", 1000.0)  # as behind a server that hangs
+    monkeypatch.setattr(heartbeats, "WAIT_S", 0.01)
+    reader, writer = await asyncio.open_unix_connection(machine.hub.socket)
+    writer.write(
+        f"GET {heartbeats.LEASES_OF_NODES}a HTTP/1.1\r\nHost: a\r\nConnection: Upgrade\r\n"
+        f"Upgrade: {heartbeats.PROTOCOL}\r\n\r\n".encode()
+    )
+    await reader.readuntil(heartbeats.UPGRADED)
+    writer.write(b"{}\n")
+    assert await reader.read() == b""
+    writer.close()
+
+
+async def test_a_watch_ends_when_the_server_has_lost_events(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    store, is_broken = MemoryStore(), asyncio.Event()
+    follow = Cache._follow
+
+    async def follow_until_broken(cache: Cache) -> None:
+        following = asyncio.create_task(follow(cache))
+        try:
+            await is_broken.wait()
+        finally:
+            following.cancel()
+        is_broken.clear()
+
+    monkeypatch.setattr(Cache, "_follow", follow_until_broken)
+    async with (
+        api_server(tmp_path, store) as world,
+        api_hub(access(world), tmp_path / "hub", world.pki.cert, world.pki.key) as hub,
+        node_client(hub) as node,
+    ):
+        own = "spec.nodeName=a"
+        revision = (await node.list(PODS, field_selector=own)).resource_version
+        async with node.watch(PODS, resource_version=revision, field_selector=own) as batches:
+            is_broken.set()
+            with pytest.raises(ApiError) as raised:
+                await anext(batches)
+        assert raised.value.is_expired
+        await node.create(PODS, pod("one", "a"))
+        assert len((await node.list(PODS, field_selector=own)).items) == 1
 
 
 async def test_other_clients_reach_the_server_with_their_certificates(machine: Machine) -> None:

@@ -104,8 +104,10 @@ class Requests:
                         patch = await reader.readuntil()
                     if len(f"{node}{token}".encode(errors="replace") + patch) > MAX_HEARTBEAT_BYTES:
                         break
-                    if not await upstream.renew(node, token, patch):
-                        break
+                    # After this time the kubelet has given up, and the patch must not stay queued.
+                    async with asyncio.timeout(heartbeats.WAIT_S):
+                        if not await upstream.renew(node, token, patch):
+                            break
                     writer.write(heartbeats.DONE)
                     await writer.drain()
         raise AssertionError("unreachable: the request ends with its connection")
