@@ -1,6 +1,6 @@
-# The number of pods that run nodes, and the number of nodes in each.  One more pod, the first
-# machine, runs etcd and the control plane.
+# The number of pods that run nodes.  One more pod, the first machine, runs etcd and the control plane.
 machines: 3
+# The number of nodes in each of them.  It cannot change after the installation.
 nodesPerMachine: 10
 
 # The pod network: flannel, calico, gossip or weave.  Default: the cluster file's, or flannel.

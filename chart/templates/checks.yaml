@@ -8,6 +8,13 @@
 {{- fail (printf "etcd.%s needs etcd.endpoints" $field) }}
 {{- end }}
 {{- end }}
+{{- $nodes := mul .Values.machines .Values.nodesPerMachine }}
+{{- if and (eq .Values.network "weave") (gt $nodes 200) }}
+{{- fail (printf "weave supports at most 200 nodes, not %d: use flannel, or fewer nodes" $nodes) }}
+{{- end }}
+{{- if and (gt $nodes 2000) (not .Values.clusterFile) }}
+{{- fail (printf "the default address ranges fit 2000 nodes, not %d: install with a clusterFile that has larger ones (see docs/machines.md)" $nodes) }}
+{{- end }}
 {{- with .Values.clusterFile }}
 {{- $file := fromYaml . }}
 {{- if $file.Error }}

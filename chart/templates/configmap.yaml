@@ -1,6 +1,8 @@
-{{- /* The settings that define the cluster.  With others, the first machine would start empty. */}}
+{{- /* The settings that define the cluster.  With others, the first machine would start empty,
+and a machine that returns keeps its nodes. */}}
 {{- $name := printf "%s-cluster" .Release.Name }}
 {{- $fixed := dict "network" .Values.network "clusterFile" .Values.clusterFile "etcd.endpoints" (join "," .Values.etcd.endpoints) }}
+{{- $_ := int .Values.nodesPerMachine | toString | set $fixed "nodesPerMachine" }}
 {{- with (lookup "v1" "ConfigMap" .Release.Namespace $name).data }}
 {{- range $key, $stored := . }}
 {{- if and (hasKey $fixed $key) (ne $stored (get $fixed $key)) }}

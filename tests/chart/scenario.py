@@ -184,12 +184,3 @@ def test_the_first_machine_returns_with_all_objects(lab: Lab) -> None:
     lab.forward_port()
     wait_for("the page arrives", lab.gets_page, WAIT_S)
     assert lab.nodes() == before
-
-
-def test_more_nodes_per_machine(lab: Lab) -> None:
-    before = lab.nodes()
-    lab.helm("upgrade", "--reuse-values", "--set", "nodesPerMachine=3")
-    after = lab.nodes()
-    assert len(after) == 6
-    assert before.items() <= after.items()
-    wait_for("the page arrives", lab.gets_page, WAIT_S)
