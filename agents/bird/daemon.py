@@ -79,6 +79,8 @@ class BirdDaemon:
         self._tcp_connections: dict[int, TcpConnection] = {}
         self._dials: dict[int, asyncio.Task[None]] = {}
         self._md5_keys: dict[str, str] = {}
+        # Called when they change, with the key for each neighbor's address on the host.
+        self.on_keys: Callable[[dict[str, str]], None] = lambda keys: None
         self._is_simulated = bool(getattr(self.loop, "fabric", None))
         self._has_warned = False
         self._timer: asyncio.TimerHandle | None = None
@@ -469,3 +471,4 @@ class BirdDaemon:
             for host, key in wanted.items():
                 set_md5(listener, host, key)
         self._md5_keys = wanted
+        self.on_keys(wanted)

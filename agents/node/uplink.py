@@ -64,9 +64,10 @@ class Uplink:
             early=self._early_ports,
         )
         if config.port_lists is not None:
-            from podwire.agents.node.gateway.port_list import PortList
+            from podwire.agents.node.gateway.port_list import PORTS, PortList
 
-            self.node_ports.on_applied = PortList(config.port_lists, config.host, env.log).write
+            listed = PortList(config.port_lists, config.host + PORTS, env.log)
+            self.node_ports.on_applied = listed.write
         self.host_ports = HostPorts(self.node_ports, self._early_ports)
 
     async def start(self) -> None:

@@ -178,6 +178,12 @@ class NodeBird:
             emulated=self._emulated,
             gate=env.gate,
         )
+        if self._config.port_lists is not None:
+            from podwire.agents.node.gateway.port_list import KEYS, PortList
+
+            keys = PortList(self._config.port_lists, self._config.host + KEYS, env.log)
+            daemon.on_keys = lambda by_host: keys.write([*by_host.items()])
+            keys.write([])
         self._notices = SessionNotices(speaker, env.log_event, self._described)
         self._silence = SilenceWatch(
             SilenceLog(env.log, "BGP hold timer", "the session closes"),

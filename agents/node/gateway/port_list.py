@@ -1,36 +1,43 @@
-"""Lists a node's host ports in a file, so that other machines of the cluster can offer them too."""
+"""Files in which a node describes its host sockets to the gateway of a cluster on many machines."""
 
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
     import logging
+    from collections.abc import Sequence
     from pathlib import Path
+
+# A file's name is the node's real address and one of these suffixes.  The first lists the protocol
+# and number of each host port, and whether it is guarded.  The second lists the real address of
+# each neighbor whose connections are signed (TCP MD5), and the key.
+PORTS: Final = ".ports"
+KEYS: Final = ".keys"
 
 
 class PortList:
-    """The file ``HOST.json`` in a directory that the machine's gateway follows."""
+    """One such file, in a private directory; it does not exist while its list is empty."""
 
-    def __init__(self, directory: Path, host: str, log: logging.Logger) -> None:
-        self._path = directory / f"{host}.json"
+    def __init__(self, directory: Path, name: str, log: logging.Logger) -> None:
+        self._path = directory / name
         self._log = log
-        self._written: list[tuple[str, int, bool]] | None = None
+        self._written: Sequence[object] | None = None
 
-    def write(self, ports: list[tuple[str, int, bool]]) -> None:
-        """Replace the list: each port's protocol and number, and whether it is guarded."""
-        if ports == self._written:
+    def write(self, entries: Sequence[object]) -> None:
+        """Replace the list atomically."""
+        if entries == self._written:
             return
         draft = self._path.with_suffix(".new")
         try:
-            if ports:
+            if entries:
                 self._path.parent.mkdir(mode=0o700, exist_ok=True)
-                draft.write_text(json.dumps(sorted(ports)))
+                draft.write_text(json.dumps(entries))
                 draft.replace(self._path)
             else:
                 self._path.unlink(missing_ok=True)
         except OSError as error:
-            self._log.error("other machines cannot offer this node's ports: %s", error)
+            self._log.error("cannot describe this node's ports to other machines: %s", error)
         else:
-            self._written = ports
+            self._written = entries

@@ -82,6 +82,7 @@ class Gateway:
         self._host_ports = stand_ins.StandIns(self._stand_in, env, self._room_for_host_ports)
         lists = plan.sockets / PORT_LISTS
         self._exchange = HostPortExchange(mesh, directory, lists, self._set_host_ports)
+        self._exchange.on_keys = self._streams.set_keys
         # Replaced by a new one after each change of the roster or the links.
         self._changed = asyncio.Event()
         for part in (self._datagrams, self._fixed, self._host_ports, mesh):

@@ -9,8 +9,9 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
+from podwire.agents.node.gateway.port_list import KEYS, PORTS
 from podwire.emulator.cluster.multihost.gateway.core.services import parse_ports
 
 if TYPE_CHECKING:
@@ -18,9 +19,11 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from podwire.emulator.cluster.multihost.gateway.core.directory import Directory
-    from podwire.emulator.cluster.multihost.gateway.core.services import HostPorts
+    from podwire.emulator.cluster.multihost.gateway.core.services import HostPorts, Keys
     from podwire.emulator.cluster.multihost.gateway.mesh import Mesh
     from podwire.emulator.cluster.multihost.link.link import Link
+
+    T = TypeVar("T")
 
 POLL_S: Final = 0.25
 
@@ -35,6 +38,8 @@ class HostPortExchange:
         self._directory = directory
         self._lists = lists
         self._on_change = on_change
+        # Called with the TCP MD5 keys of this machine's nodes, which are not exchanged.
+        self.on_keys: Callable[[Keys], None] = lambda keys: None
 
     async def run(self) -> None:
         """Follow the lists of this machine's nodes until cancelled."""
@@ -46,15 +51,15 @@ class HostPortExchange:
             # File times are coarse: a second reading finds what was written in the same tick.
             if seen != [changed_at] * 2:
                 seen = [seen[1], changed_at]
-                self._set(self._mesh.name, self._read())
+                self._set(self._mesh.name, self._read(PORTS, parse_ports))
+                self.on_keys(self._read(KEYS, dict))
             await asyncio.sleep(POLL_S)
 
-    def _read(self) -> HostPorts:
+    def _read(self, suffix: str, parse: Callable[[Any], T]) -> dict[str, T]:
         found = {}
-        for path in self._lists.glob("*.json"):
+        for path in self._lists.glob(f"*{suffix}"):
             with contextlib.suppress(OSError, ValueError, TypeError):
-                if ports := parse_ports(json.loads(path.read_bytes())):
-                    found[path.stem] = ports
+                found[path.stem] = parse(json.loads(path.read_bytes()))
         return found
 
     def greet(self, link: Link) -> None:

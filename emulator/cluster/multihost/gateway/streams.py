@@ -1,4 +1,8 @@
-"""Carries TCP and Unix connections between stand-ins, links and this machine's servers."""
+"""Carries TCP and Unix connections between stand-ins, links and this machine's servers.
+
+A BGP password signs TCP segments (RFC 2385), so both halves of a relayed connection are signed with
+the dialing node's key.  The kernel of the accepting node compares it with that node's, as usual.
+"""
 
 from __future__ import annotations
 
@@ -9,6 +13,7 @@ import socket
 import struct
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.agents.bird.tcp import set_md5
 from podwire.emulator.base.open_files import is_exhausted
 from podwire.emulator.cluster.multihost.gateway.core.services import Service, supervisor_of
 from podwire.emulator.cluster.multihost.gateway.senders import TTL
@@ -20,7 +25,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from podwire.emulator.cluster.multihost.gateway.core.directory import Directory
-    from podwire.emulator.cluster.multihost.gateway.core.services import Offer
+    from podwire.emulator.cluster.multihost.gateway.core.services import Keys, Offer
     from podwire.emulator.cluster.multihost.gateway.mesh import Mesh
     from podwire.emulator.cluster.multihost.link.link import Link
     from podwire.emulator.host.role import RoleEnv
@@ -30,6 +35,8 @@ if TYPE_CHECKING:
 MAX_ACCEPTS_PER_TURN: Final = 64
 # How long a stand-in accepts nothing after the process has run out of files.
 PAUSE_S: Final = 1.0
+# A local server ignores a connection only while its backlog is full, or for a wrong MD5 key.
+CONNECT_S: Final = 10.0
 _PRIVATE: Final = 0o600
 _RESET_ON_CLOSE: Final = struct.pack("ii", 1, 0)
 
@@ -52,6 +59,9 @@ class Streams:
         self._spawn = spawn
         self._supervisor = supervisor
         self._loop = asyncio.get_running_loop()
+        self._listeners: dict[Service, socket.socket] = {}
+        # By the address of a remote node and that of a local one.
+        self._keys: dict[str, dict[str, str]] = {}
 
     # -- to other machines -------------------------------------------------------------------------
 
@@ -67,15 +77,36 @@ class Streams:
             # BGP's TTL security accepts no other.
             listener.setsockopt(socket.IPPROTO_IP, socket.IP_TTL, TTL)
             listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            self._listeners[service] = listener
+            self._sign(listener, self._keys.get(service.address, {}))
         self._watch(listener, machine, service)
 
         def close() -> None:
+            self._listeners.pop(service, None)
             self._loop.remove_reader(listener.fileno())
             if file is not None:
                 file.unlink()
             listener.close()
 
         return close
+
+    def set_keys(self, keys: Keys) -> None:
+        """Replace the TCP MD5 keys of this machine's nodes."""
+        old, self._keys = self._keys, {}
+        for node, by_neighbor in keys.items():
+            for neighbor, key in by_neighbor.items():
+                self._keys.setdefault(neighbor, {})[node] = key
+        for service, listener in self._listeners.items() if old != self._keys else ():
+            before, now = old.get(service.address, {}), self._keys.get(service.address, {})
+            if before != now:
+                self._sign(listener, dict.fromkeys(before, "") | now)
+
+    def _sign(self, listener: socket.socket, keys: dict[str, str]) -> None:
+        for node, key in keys.items():
+            try:
+                set_md5(listener, node, key)
+            except OSError as error:
+                self._env.log_event("cannot apply a BGP password", f"{node}: {error.strerror}")
 
     def _watch(self, listener: socket.socket, machine: str, service: Service) -> None:
         if listener.fileno() >= 0:
@@ -95,6 +126,8 @@ class Streams:
                 return
             source = client[0] if service.kind == "tcp" else ""
             header = {"from": self._mesh.name, "to": machine, "service": service, "source": source}
+            if key := self._keys.get(service.address, {}).get(source):
+                header["key"] = key
             self._spawn(self._forward(connection, header))
 
     async def _forward(self, connection: socket.socket, header: dict[str, Any]) -> None:
@@ -142,17 +175,19 @@ class Streams:
             return await asyncio.open_unix_connection(self._supervisor.parent / service.address)
         if service.kind != "tcp":
             raise _rejected(f"{service} accepts no connections")
-        source = header["source"]
-        return await self._dial(
-            service, source if self._directory.machine_of.get(source) == origin else None
-        )
+        is_node = self._directory.machine_of.get(header["source"]) == origin
+        async with asyncio.timeout(CONNECT_S):
+            source = header["source"] if is_node else None
+            return await self._dial(service, source, str(header.get("key", "")))
 
-    async def _dial(self, service: Service, source: str | None) -> Pair:
+    async def _dial(self, service: Service, source: str | None, key: str) -> Pair:
         sock = socket.socket(socket.AF_INET, socket.SOCK_STREAM)
         try:
             sock.setblocking(False)
             sock.setsockopt(socket.IPPROTO_IP, socket.IP_TTL, TTL)
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            if key:
+                set_md5(sock, service.address, key)
             if source is not None:
                 sock.bind((source, 0))
             await self._loop.sock_connect(sock, (service.address, service.port))

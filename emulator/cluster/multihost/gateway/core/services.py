@@ -17,6 +17,8 @@ if TYPE_CHECKING:
     # The ports that nodes have opened for programs on the host, such as NodePorts, by the node's
     # address.  Each is its protocol, its number, and whether other users are rejected.
     HostPorts = Mapping[str, Sequence[tuple[str, int, bool]]]
+    # TCP MD5 keys, by the address of a node and that of its neighbor.
+    Keys = Mapping[str, Mapping[str, str]]
 
 # "underlay" is a UDP port to which only nodes send, and which sends no replies.
 Kind = Literal["underlay", "udp", "tcp", "unix"]
