@@ -17,9 +17,11 @@ if TYPE_CHECKING:
 
 WATCH: Final = "/etcdserverpb.Watch/Watch"
 # A change is delivered immediately, and those that follow it together after a pause.  Waking a
-# node costs it about 2 ms, so this pause for each client bounds their load to part of one CPU.
-PAUSE_PER_CLIENT_S: Final = 0.01
-MAX_PAUSE_S: Final = 1.0
+# node costs it about 2 ms, so the pause grows with the number of clients.  It doubles while changes
+# continue, as they do while another machine starts its nodes.
+FIRST_PAUSE_PER_CLIENT_S: Final = 0.01
+MAX_PAUSE_PER_CLIENT_S: Final = 0.04
+MAX_PAUSE_S: Final = 4.0
 # A client that needs older events restarts the shared watch, if it is at most this many revisions
 # behind.  Otherwise it gets a separate watch, so that the others do not wait for it.
 MAX_REWIND: Final = 2000
@@ -93,14 +95,17 @@ class _Feed:
                 stream.cancel()
         self.changed.set()
 
-    def _announce(self) -> None:
+    def _announce(self, per_client_s: float = FIRST_PAUSE_PER_CLIENT_S) -> None:
         self._pause = None
         if self._has_news:
             self._has_news = False
             self.changed.set()
             self.changed = asyncio.Event()
-            pause_s = min(self.clients * PAUSE_PER_CLIENT_S, MAX_PAUSE_S)
-            self._pause = asyncio.get_running_loop().call_later(pause_s, self._announce)
+            self._pause = asyncio.get_running_loop().call_later(
+                min(self.clients * per_client_s, MAX_PAUSE_S),
+                self._announce,
+                min(2 * per_client_s, MAX_PAUSE_PER_CLIENT_S),
+            )
 
 
 class Watches:
