@@ -38,8 +38,13 @@ NODES_PER_TXN: Final = 50
 
 def add_simulated_nodes(host: Host, count: int) -> None:
     """Add nodes to the cluster of a host; they take the lowest free subnets."""
-    endpoint = host.status()["etcd"]["endpoints"][0]
-    host.run([sys.executable, "-m", __name__, endpoint, str(count)])
+    host.run([sys.executable, "-m", __name__, hub_endpoint(host), str(count)])
+
+
+def hub_endpoint(host: Host) -> str:
+    """Where the nodes of each machine reach etcd."""
+    loopback_range = host.status()["controlplane"]["underlay"].split(".")[1]
+    return f"127.{loopback_range}.0.52:2379"
 
 
 def wait_for_routes(host: Host, node: str, count: int) -> None:
@@ -51,7 +56,7 @@ def wait_for_routes(host: Host, node: str, count: int) -> None:
 
 async def _write(endpoint: str, count: int) -> None:
     # Unused addresses in the cluster's own loopback range.
-    underlay = parse_ip(endpoint.rpartition("/")[2].partition(":")[0]) & ~0xFFFF | 0x8000
+    underlay = parse_ip(endpoint.partition(":")[0]) & ~0xFFFF | 0x8000
     async with EtcdClient([endpoint], timeout_s=60) as etcd:
         taken = {kv.key for kv in (await etcd.get(SUBNETS, prefix=True)).kvs}
         subnets = (Prefix(PODS.network + (n << 8), 24) for n in range(1, PODS.size >> 8))
