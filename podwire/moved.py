@@ -97,6 +97,7 @@ _MOVES: Final = (
         "emulator.cli.lifecycle",
         "up down start stop status nodes demo progress health doctor",
     ),
+    ("emulator.cli", "emulator.cluster.state", "log_lines"),
     ("emulator.cli", "emulator.cli.faults", "cut impair fail heal"),
     (
         "emulator.cli",

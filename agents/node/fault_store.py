@@ -3,17 +3,20 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+from pathlib import PurePath
 from typing import TYPE_CHECKING, Final, Protocol
 
 from podwire.agents.node.core.fault_state import faults_message
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.host.control.node import NodeClient
-from podwire.emulator.net.faults import pod_links
+from podwire.emulator.net.faults import from_json, pod_links, to_json
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Sequence
+    from collections.abc import AsyncIterator, Callable, Collection, Iterable, Sequence
 
     from podwire.emulator.host.control.node_messages import FaultMessage, PodReport
+    from podwire.emulator.host.control.sharing import SharingClient
     from podwire.emulator.host.control.transport import Connector
     from podwire.emulator.net.faults import Fault
 
@@ -22,6 +25,8 @@ if TYPE_CHECKING:
 # A running node responds in milliseconds.
 RESPONSE_TIMEOUT_S: Final = 3.0
 SEND_TIMEOUT_S: Final = 0.1
+# A supervisor may wait for the first machine, and then for each of the others.
+RELAY_TIMEOUT_S: Final = 25.0
 
 
 class FaultStore(Protocol):
@@ -30,6 +35,13 @@ class FaultStore(Protocol):
     @property
     def connector(self) -> Connector:
         """The transport for ``receivers``."""
+
+    @property
+    def relay(self) -> str:
+        """In a cluster on many machines, the control address of this machine's supervisor, or "".
+
+        It sends messages to all machines, and ``change`` affects only this machine's copy.
+        """
 
     def receivers(self) -> Sequence[str]:
         """Return the control addresses that serve ``set_faults``."""
@@ -49,13 +61,57 @@ async def broadcast(
     A suspended process gets the message when it resumes; no response is expected from the addresses
     in ``silent``.  Raises UsageError if a receiver rejects the message.
     """
+    if store.relay:
+        async with _relay(store) as relay:
+            return await relay.spread_faults(message, PurePath(skip).stem)
+    receivers = (each for each in store.receivers() if each != skip)
+    return await send_to(receivers, store.connector, message, silent)
+
+
+@contextlib.asynccontextmanager
+async def _relay(store: FaultStore) -> AsyncIterator[SharingClient]:
+    from podwire.emulator.host.control.sharing import SharingClient  # most clusters have none
+
+    try:
+        async with (
+            asyncio.timeout(RELAY_TIMEOUT_S),
+            SharingClient(store.relay, store.connector) as client,
+        ):
+            yield client
+    except TimeoutError:
+        raise PodwireError(
+            f"the supervisor has not responded for {RELAY_TIMEOUT_S:.0f} s"
+        ) from None
+
+
+async def change_faults(store: FaultStore, change: Callable[[Faults], Faults]) -> None:
+    """Replace the faults of the whole cluster atomically; raises PodwireError.
+
+    ``change`` is called again if another machine has changed them in the meantime.
+    """
+    if not store.relay:
+        store.change(change)
+        return
+    old = store.read()[1]
+    async with _relay(store) as relay:
+        while True:
+            edited = await relay.edit_faults([*map(to_json, old)], [*map(to_json, change(old))])
+            if edited["is_changed"]:
+                return
+            old = from_json(edited["stored"]["faults"])
+
+
+async def send_to(
+    addresses: Iterable[str], connector: Connector, message: FaultMessage, silent: Collection[str]
+) -> list[PodReport]:
+    """Like ``broadcast``, for these receivers."""
 
     async def send(address: str) -> list[PodReport]:
         is_connected = False
         try:
             async with (
                 asyncio.timeout(SEND_TIMEOUT_S if address in silent else RESPONSE_TIMEOUT_S),
-                NodeClient(address, store.connector) as client,
+                NodeClient(address, connector) as client,
             ):
                 is_connected = True
                 return await client.set_faults(message)
@@ -70,7 +126,7 @@ async def broadcast(
             pass
         return []
 
-    responses = await asyncio.gather(*(send(each) for each in store.receivers() if each != skip))
+    responses = await asyncio.gather(*map(send, addresses))
     return [report for reports in responses for report in reports]
 
 

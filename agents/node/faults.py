@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.node.control.followers import Followers
 from podwire.agents.node.core.fault_state import FaultState, Member, Report, faults_message, matches
-from podwire.agents.node.fault_store import broadcast, distribute
+from podwire.agents.node.fault_store import broadcast, change_faults, distribute
 from podwire.agents.node.program_faults import ProgramFaults
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.net.addr import format_ip, is_loopback, parse_ip
@@ -44,7 +44,6 @@ if TYPE_CHECKING:
     from podwire.emulator.host.control.node_messages import FaultMessage, PodReport
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.host.sockets.control import Call
-    from podwire.emulator.net.faults import Fault
     from podwire.emulator.net.stack.kernel import Kernel
 
 # How long programs get to stop; it must be less than the sender's RESPONSE_TIMEOUT_S.
@@ -74,18 +73,22 @@ class NodeFaults:
 
     def boot(self) -> None:
         """Before the node's first packet: start the stopped units, and apply the other faults."""
-        store, name = self._config.fault_store, self._config.name
-
-        def is_own_stop(fault: Fault) -> bool:
-            return isinstance(fault, ProcessFault) and (fault.kind, fault.machine) == (STOP, name)
-
+        store = self._config.fault_store
         try:
-            if store is not None and any(map(is_own_stop, store.read()[1])):
-                store.change(lambda old: tuple(each for each in old if not is_own_stop(each)))
+            if store is not None and (faults := store.read()[1]) != self._without_stops(faults):
+                store.change(self._without_stops)
                 self._has_started_units = True
         except PodwireError as error:
             self._env.log.error("cannot start the stopped units: %s", error)
         self.load()
+
+    def _without_stops(self, faults: Faults) -> Faults:
+        own = (STOP, self._config.name)
+        return tuple(
+            each
+            for each in faults
+            if not (isinstance(each, ProcessFault) and (each.kind, each.machine) == own)
+        )
 
     def load(self) -> None:
         """Apply the stored faults."""
@@ -101,6 +104,8 @@ class NodeFaults:
         if self._has_started_units and (store := self._config.fault_store) is not None:
             self._has_started_units = False
             try:
+                if store.relay:
+                    await change_faults(store, self._without_stops)
                 await distribute(store)
             except PodwireError as error:
                 self._env.log.error("cannot report the started units: %s", error)
@@ -176,7 +181,7 @@ class NodeFaults:
         def change(old: Faults) -> Faults:
             return (*(each for each in old if each not in gone), *new)
 
-        store.change(change)
+        await change_faults(store, change)
         self.load()
         await distribute(store)
 

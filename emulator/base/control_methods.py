@@ -81,11 +81,24 @@ class SupervisorMethod(StrEnum):
     RETIRE_NODES = auto()
 
 
+class SharingMethod(StrEnum):
+    """Methods that a supervisor also serves in a cluster on many machines."""
+
+    SHARE = auto()
+    REPORT = auto()
+    EDIT_FAULTS = auto()
+    SPREAD_FAULTS = auto()
+    APPLY_FAULTS = auto()
+    LOGS = auto()
+    PROBE_NODES = auto()
+
+
 class GatewayMethod(StrEnum):
     """Methods that the gateway of a machine serves."""
 
     LINKS = auto()
     SYNC = auto()
+    RELEASE = auto()
 
 
 class ServerMethod(StrEnum):

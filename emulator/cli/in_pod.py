@@ -34,8 +34,8 @@ def run_kubectl(args: argparse.Namespace, name: str, verb: str, *words: str) -> 
 
     from podwire.emulator.base.errors import PodwireError
     from podwire.emulator.cli import kubectl
-    from podwire.emulator.cluster.client.pod_names import locate_pod
-    from podwire.emulator.cluster.client.status import check_api_server
+    from podwire.emulator.cluster.client.pod_names import locate_pod, node_of
+    from podwire.emulator.cluster.client.status import check_api_server, lost_machines
     from podwire.emulator.host.control.node_messages import HOST_PROGRAM
     from podwire.emulator.kube.client.config import KubeConfig
     from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
@@ -46,7 +46,10 @@ def run_kubectl(args: argparse.Namespace, name: str, verb: str, *words: str) -> 
         status = await fetch_status(args)
         check_api_server(status)
         async with RestClient(KubeConfig.from_file(status["kubeconfig"])) as client:
-            return await locate_pod(client, name, args.namespace or "default")
+            found = await locate_pod(client, name, args.namespace or "default")
+        if lost_machines(status) and (node := await node_of(status, *found)) and "lost" in node:
+            raise PodwireError(f"pod {found[1]} is unreachable: {node['lost']}")
+        return found
 
     async def runs_host_program(namespace: str, pod: str) -> bool:
         config = KubeConfig.from_file((await fetch_status(args))["kubeconfig"])

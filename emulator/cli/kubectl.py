@@ -13,7 +13,7 @@ from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cli.env import client_environment
 from podwire.emulator.cli.running_cluster import run_async
 from podwire.emulator.cluster.client.kubectl_lookup import find_kubectl
-from podwire.emulator.cluster.client.status import fetch_status
+from podwire.emulator.cluster.client.status import check_api_server, fetch_status, lost_machines
 
 DEFAULT_NAME: Final = "podwire"
 # Set for the user's kubectl, which may be a wrapper that runs "podwire kubectl" again.
@@ -23,6 +23,9 @@ CALLER_VARIABLE: Final = "PODWIRE_KUBECTL_CALLER"
 MAX_NESTING: Final = 3
 # Linux limits one variable to 128 KiB, so only the beginning of the arguments is compared.
 MAX_COMPARED_CHARACTERS: Final = 4096
+# The words of kubectl commands that need no API server, and of those that reach a pod's node.
+_OFFLINE: Final = frozenset(("config", "completion", "help", "--help", "-h", "--client"))
+_TO_KUBELET: Final = frozenset(("attach", "cp", "exec", "logs", "port-forward"))
 
 
 class _Caller(NamedTuple):
@@ -117,6 +120,10 @@ def _cluster_variables(name: str, args: argparse.Namespace) -> dict[str, str]:
             f"cluster {name!r} has no running control plane, or {status['kubeconfig']} is missing; "
             f"see 'podwire status --name {name}'"
         )
+    if "lost" in status["controlplane"] and args.argv and not _OFFLINE & {*args.argv}:
+        check_api_server(status)
+    for lost in lost_machines(status) if _TO_KUBELET & {*args.argv} else ():
+        print(f"podwire: warning: {lost}; its pods are unreachable", file=sys.stderr)
     return client_environment(status, os.environ)
 
 

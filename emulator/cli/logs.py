@@ -8,10 +8,11 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cli.in_pod import POD_HELP, add_namespace_option, names_pod, run_kubectl
-from podwire.emulator.cli.log_lines import LogLines
 from podwire.emulator.cli.running_cluster import add_name_option
 from podwire.emulator.cluster.client.status import directory_of
 from podwire.emulator.cluster.spec.request import RECORD
+from podwire.emulator.cluster.state.contents import ROSTER
+from podwire.emulator.cluster.state.log_lines import LogLines
 
 if TYPE_CHECKING:
     import argparse
@@ -30,6 +31,12 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "-f", "--follow", action="store_true", help="keep printing new lines until Ctrl-C"
     )
+    parser.add_argument(
+        "--machine",
+        metavar="NAME",
+        help="in a cluster on many machines, print only the logs of this machine (default: all; "
+        "this one for the supervisor, the gateway and the hub)",
+    )
     add_name_option(parser)
     add_namespace_option(parser)
 
@@ -38,8 +45,17 @@ def run(args: argparse.Namespace) -> int:
     if args.namespace and args.component is None:
         raise UsageError("--namespace applies only to a pod: name one, such as pod/web")
     if args.component is not None and (args.namespace or names_pod(args.component)):
+        if args.machine is not None:
+            raise UsageError("--machine does not apply to a pod")
         return run_kubectl(args, args.component, "logs", *["--follow"] * args.follow)
     folder = directory_of(args.name) / "logs"
+    if (folder.parent / ROSTER).exists():
+        from podwire.emulator.cli.machines.logs import print_remote_logs
+
+        if (code := print_remote_logs(args, folder)) is not None:
+            return code
+    elif args.machine is not None:
+        raise UsageError("--machine: this cluster was started without --listen")
     known = sorted(file.stem for file in folder.glob("*.log"))
     if not known and (folder.parent / RECORD).exists():
         raise UsageError(

@@ -224,7 +224,9 @@ def _run(arguments: list[str]) -> int:
         return subcommand.run(args)
     except PodwireError as error:
         if getattr(args, "selects_cluster", False) and error.args == (str(error),):
-            error.args = (for_cluster(str(error), args.name),)
+            from podwire.emulator.cli.running_cluster import with_lost_machines
+
+            error.args = (for_cluster(with_lost_machines(error, args.name), args.name),)
         raise
 
 

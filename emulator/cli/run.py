@@ -17,6 +17,7 @@ from podwire.emulator.cluster.client.program_pods import (
     service_for,
 )
 from podwire.emulator.cluster.client.status import check_api_server, fetch_status
+from podwire.emulator.cluster.multihost.core.roster import MACHINE_LABEL
 from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kube.client.resource import PODS, SERVICES
@@ -104,6 +105,13 @@ async def _create(args: argparse.Namespace, labels: dict[str, str]) -> tuple[Kub
     config = KubeConfig.from_file(status["kubeconfig"])
     pod = program_pod(args.name, args.namespace, labels, "")
     pod = host_program_pod(pod, None, args.service_account)
+    if (machine := status.get("machine")) is not None:
+        if not any(node["machine"] == machine and node["node_name"] for node in status["nodes"]):
+            raise UsageError(
+                f"machine {machine} has no nodes, and 'run' starts a program only on the machine "
+                f"where it is typed; add one with 'podwire nodes add --machine {machine}'"
+            )
+        pod["spec"]["nodeSelector"] = {MACHINE_LABEL: machine}
     if args.port is not None:
         probe = {"tcpSocket": {"port": args.port}, "periodSeconds": 1}
         ports = [{"containerPort": args.port}]

@@ -3,10 +3,16 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Any, TypeVar
+import contextlib
+import re
+import time
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from podwire.emulator.base.commands import for_cluster
+from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cluster.client import status
+from podwire.emulator.cluster.state.contents import ROSTER
+from podwire.emulator.cluster.state.home import cluster_directory
 
 if TYPE_CHECKING:
     import argparse
@@ -15,6 +21,7 @@ if TYPE_CHECKING:
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
 
 T = TypeVar("T")
+_NAMES_LOST: Final = re.compile(r"machine \S+ has not responded")
 
 
 def add_name_option(parser: argparse.ArgumentParser) -> None:
@@ -26,6 +33,24 @@ def add_name_option(parser: argparse.ArgumentParser) -> None:
 def show(args: argparse.Namespace, text: str) -> None:
     """Print a text whose suggested commands must act on the cluster that was named."""
     print(for_cluster(text, args.name))
+
+
+def with_lost_machines(error: PodwireError, cluster: str) -> str:
+    """Return the text of an error; that of a failed connection also names the lost machines."""
+    text = str(error)
+    has_failed = not isinstance(error, UsageError) or text.startswith("nothing is listening")
+    if not has_failed or _NAMES_LOST.search(text):
+        return text
+    return "; ".join([text, *lost_machines(cluster)])
+
+
+def lost_machines(cluster: str) -> list[str]:
+    """After a failure, return a text for each lost machine; call it outside an event loop."""
+    with contextlib.suppress(PodwireError, OSError):
+        if (cluster_directory(cluster) / ROSTER).exists():
+            time.sleep(status.LOSS_REPORT_S)
+            return status.lost_machines(run_async(status.fetch_status(cluster)))
+    return []
 
 
 async def fetch_status(args: argparse.Namespace) -> ClusterStatus:

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.go_duration import parse_duration_s
-from podwire.emulator.cli.faults.link import add_namespace_option
+from podwire.emulator.cli.faults.link import add_namespace_option, warn_about_lost
 from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async, show
 from podwire.emulator.cluster.client.faults import injector_of
 from podwire.emulator.cluster.faults.targets import split_names
@@ -56,7 +56,8 @@ async def _run(args: argparse.Namespace) -> int:
         delay_s = found
     elif args.delay is not None:
         raise UsageError(f"--delay does not apply to {args.verb}; use 'podwire slow'")
-    injector = injector_of(await fetch_status(args))
+    status = await fetch_status(args)
+    injector = injector_of(status)
     names = [name for text in args.nodes for name in split_names(text)]
     # All names are checked before the first one fails.
     plans = [
@@ -69,4 +70,6 @@ async def _run(args: argparse.Namespace) -> int:
         await injector.add(faults, replace=True)
         for fault in faults:
             show(args, fault.with_remedy())
+    if any(fault.program for faults in plans for fault in faults):
+        await warn_about_lost(args, status)
     return 0

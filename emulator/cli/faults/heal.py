@@ -5,9 +5,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cli.faults.link import add_namespace_option
+from podwire.emulator.cli.faults.link import add_namespace_option, warn_about_lost
 from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async
 from podwire.emulator.cluster.client.faults import failed_servers, injector_of
+from podwire.emulator.cluster.client.status import lost_machines
+from podwire.emulator.cluster.faults.targets import split_names
 from podwire.emulator.net.faults import ProcessFault
 
 if TYPE_CHECKING:
@@ -37,7 +39,8 @@ def run(args: argparse.Namespace) -> int:
 
 
 async def _run(args: argparse.Namespace) -> int:
-    injector = injector_of(await fetch_status(args))
+    status = await fetch_status(args)
+    injector = injector_of(status)
     faults = active = injector.faults()
     if args.machines is not None:
         faults = injector.select(args.machines, args.others, args.namespace)
@@ -45,12 +48,14 @@ async def _run(args: argparse.Namespace) -> int:
         each: each.machine for each in active if isinstance(each, ProcessFault) and not each.program
     }
     if not faults and args.machines is not None:
+        for name in split_names(args.machines):
+            injector.check_reachable(name)
         where = args.machines if args.others is None else f"{args.machines} {args.others}"
         links = "; ".join(str(each) for each in active if each not in names)
         others = f" (active link faults: {links})" if links else ""
         raise UsageError(f"heal: no fault is active at {where}{others}")
     if not faults:
-        print("nothing to heal")
+        print("; ".join(["nothing to heal", *lost_machines(status)]))
         return 0
     try:
         await injector.heal(faults)
@@ -66,4 +71,6 @@ async def _run(args: argparse.Namespace) -> int:
                 print(f"healed: {names[fault]}{later}")
             else:
                 print(f"healed: {fault.place if isinstance(fault, ProcessFault) else fault}")
+    if any(fault not in names for fault in faults):
+        await warn_about_lost(args, status)
     return 0

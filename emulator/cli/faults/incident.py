@@ -5,6 +5,7 @@ from __future__ import annotations
 import sys
 from typing import TYPE_CHECKING
 
+from podwire.emulator.cli.faults.link import warn_about_lost
 from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async, show
 from podwire.emulator.cluster.client.faults import injector_of
 from podwire.emulator.net.faults import INCIDENTS
@@ -42,7 +43,8 @@ def run(args: argparse.Namespace) -> int:
 
 
 async def _run(args: argparse.Namespace) -> int:
-    injector = injector_of(await fetch_status(args))
+    status = await fetch_status(args)
+    injector = injector_of(status)
     nodes = ",".join(args.nodes) if args.nodes else None
     faults = injector.plan_incident(args.incident, nodes, args.probability)
     await injector.add(faults, replace=True)
@@ -52,4 +54,5 @@ async def _run(args: argparse.Namespace) -> int:
     show(args, f"a node can now lose {INCIDENTS[name]}; 'podwire heal {name}' ends the incident")
     for warning in await injector.incident_warnings(faults):
         print(f"warning: {warning}", file=sys.stderr)
+    await warn_about_lost(args, status)
     return 0

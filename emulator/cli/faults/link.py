@@ -7,10 +7,12 @@ from typing import TYPE_CHECKING
 
 from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, show
 from podwire.emulator.cluster.client.faults import injector_of
+from podwire.emulator.cluster.client.status import lost_machines
 
 if TYPE_CHECKING:
     import argparse
 
+    from podwire.emulator.host.control.supervisor_messages import ClusterStatus
     from podwire.emulator.net.faults import Impairment
 
 
@@ -50,11 +52,19 @@ def add_sides(parser: argparse.ArgumentParser, effect: str) -> None:
 
 async def inject(args: argparse.Namespace, impairment: Impairment) -> int:
     """Impair the link that the arguments select, replacing its earlier fault."""
-    injector = injector_of(await fetch_status(args))
+    status = await fetch_status(args)
+    injector = injector_of(status)
     fault = await injector.plan_link(
         args.machines, args.others, impairment, one_way=args.one_way, namespace=args.namespace
     )
     for old in await injector.add([fault], replace=True):
         print(f"podwire: replaced the earlier fault: {old}", file=sys.stderr)
     show(args, f"{fault}; 'podwire heal' restores the link")
+    await warn_about_lost(args, status)
     return 0
+
+
+async def warn_about_lost(args: argparse.Namespace, before: ClusterStatus) -> None:
+    """Name the machines that could not apply a change of the stored faults."""
+    for lost in lost_machines(await fetch_status(args)) if "machine" in before else ():
+        print(f"podwire: {lost}; it applies the change when it returns", file=sys.stderr)

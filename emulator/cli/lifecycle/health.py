@@ -7,18 +7,19 @@ import contextlib
 import os
 import ssl
 import sys
+from pathlib import Path
 from typing import TYPE_CHECKING, Final, cast
 from urllib.parse import urlsplit
 
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.state.directory import ClusterDirectory
-from podwire.emulator.cluster.state.sockets import ETCD_SOCKET
+from podwire.emulator.cluster.state.sockets import ETCD_SOCKET, machine_socket
 from podwire.emulator.host.control.client import ServerClient
 from podwire.emulator.host.control.node import NodeClient
+from podwire.emulator.host.control.sharing import SharingClient
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
-    from pathlib import Path
 
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus, ComponentStatus
 
@@ -41,11 +42,32 @@ async def check_health(components: Iterable[ComponentStatus]) -> None:
     its current problems (``faults``) and the status of its pod network (``network_status``).
     """
     ready = [component for component in components if component.get("ready")]
-    answers = await asyncio.gather(*map(_probe, ready))
-    for component, response in zip(ready, answers, strict=True):
+    # The nodes of another machine are probed by its supervisor, with one call.
+    groups: dict[str, list[ComponentStatus]] = {}
+    for each in ready:
+        groups.setdefault(each["machine"] if _is_remote_node(each) else "", []).append(each)
+    answers = await asyncio.gather(*map(_probe_group, groups.values()))
+    responses = {name: response for group in answers for name, response in group.items()}
+    for component in ready:
+        response = responses.get(component["name"])
         component["responding"] = component["ready"] = response is not None
         copied = {key: value for key, value in (response or {}).items() if key in _NODE_FIELDS}
         component |= cast("ComponentStatus", copied)
+
+
+def _is_remote_node(component: ComponentStatus) -> bool:
+    return "remote_pid" in component and "control" in component
+
+
+async def _probe_group(group: list[ComponentStatus]) -> Mapping[str, Mapping[str, object] | None]:
+    names = [each["name"] for each in group]
+    if not _is_remote_node(group[0]):
+        return dict(zip(names, await asyncio.gather(*map(_probe, group)), strict=True))
+    address = machine_socket(Path(group[0]["control"]).parent, group[0]["machine"])
+    with contextlib.suppress(PodwireError, OSError):
+        async with asyncio.timeout(RESPONSE_TIMEOUT_S + 1), SharingClient(address) as client:
+            return await client.probe_nodes(names, _NODE_FIELDS, RESPONSE_TIMEOUT_S)
+    return {}
 
 
 def warn_about_nodes(nodes: list[ComponentStatus]) -> None:

@@ -18,9 +18,9 @@ from podwire.emulator.base.open_files import check_limit
 from podwire.emulator.cli.lifecycle.detaching import INTERRUPTS, STDERR, give_up, run_detached
 from podwire.emulator.cli.lifecycle.next_steps import next_steps, warn_about_daemons
 from podwire.emulator.cli.lifecycle.progress import Progress
-from podwire.emulator.cli.log_lines import LogLines
 from podwire.emulator.cluster.spec.kind_origin import takeover_notice
 from podwire.emulator.cluster.state.directory import DISPOSABLE, ClusterDirectory
+from podwire.emulator.cluster.state.log_lines import LogLines
 from podwire.emulator.cluster.state.resuming import RetentionPolicy, Start
 from podwire.emulator.cluster.state.stored import (
     has_state,

@@ -6,6 +6,7 @@ for scripts and container health checks.
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import datetime
 import json
@@ -18,7 +19,7 @@ from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cli.lifecycle.bgp_sessions import add_bgp_sessions, bgp_lines
 from podwire.emulator.cli.lifecycle.health import check_etcd_writes, check_health, disk_faults
 from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async
-from podwire.emulator.cluster.client.status import machines_of
+from podwire.emulator.cluster.client.status import LOSS_REPORT_S, lost_machines, machines_of
 from podwire.emulator.cluster.client.topology import active_faults, events_of
 from podwire.emulator.cluster.state.directory import ClusterDirectory
 from podwire.emulator.cluster.state.sockets import ETCD_SOCKET
@@ -102,7 +103,7 @@ async def _status(args: argparse.Namespace) -> ClusterStatus:
     status = await fetch_status(args)
     # Without a supervisor, the status was just made from the answers of the components.
     if status["supervisor"] is not None:
-        await check_health([status["etcd"], status["controlplane"], *machines_of(status)])
+        status = await _checked(args, status)
         sockets = ClusterDirectory(status["name"]).sockets
         await check_etcd_writes(status["etcd"], sockets / ETCD_SOCKET)
     await add_bgp_sessions(status["nodes"])
@@ -119,6 +120,22 @@ async def _status(args: argparse.Namespace) -> ClusterStatus:
     return status
 
 
+async def _checked(args: argparse.Namespace, status: ClusterStatus) -> ClusterStatus:
+    """Return the status with the results of the health checks."""
+
+    def lost(status: ClusterStatus) -> set[str]:
+        return {each["name"] for each in status.get("machines", ()) if each["lost"]}
+
+    entries = [status["etcd"], status["controlplane"], *machines_of(status)]
+    await check_health(entries)
+    if any("remote_pid" in each and not each.get("responding", True) for each in entries):
+        # Their machine may have been lost during the check.
+        await asyncio.sleep(LOSS_REPORT_S)
+        if lost(later := await fetch_status(args)) - lost(status):
+            return await _checked(args, later)
+    return status
+
+
 def _stopped_machines(status: ClusterStatus) -> list[ComponentStatus]:
     """Return entries for the separately started machines that no longer have a control socket."""
     listed = {"controlplane", *(entry["name"] for entry in machines_of(status))}
@@ -130,6 +147,8 @@ def _stopped_machines(status: ClusterStatus) -> list[ComponentStatus]:
 
 
 def _ready(entry: ComponentStatus) -> str:
+    if "lost" in entry:
+        return "lost"
     if not entry.get("responding", True):
         return "not responding"
     return "yes" if entry["ready"] else "no"
@@ -150,22 +169,32 @@ def _print_table(status: ClusterStatus, components: list[ComponentStatus]) -> No
     table = Table(box=None, pad_edge=False, header_style="bold")
     topology = Topology.from_json(status["topology"])
     zone = ["ZONE"] if any(machine.zone for machine in topology.machines) else []
-    for column in ("COMPONENT", "IP", *zone, "UNDERLAY", "PID", "READY", "RESTARTS", "LAST EXIT"):
+    host = ["MACHINE"] if "machine" in status else []
+    process = ("PID", "READY", "RESTARTS", "LAST EXIT")
+    for column in ("COMPONENT", "IP", *zone, *host, "UNDERLAY", *process):
         table.add_column(column, no_wrap=True)
     for entry in components:
         if "pid" in entry:
-            cells = [entry["pid"] or "-", _ready(entry), entry["restarts"]]
+            cells = [
+                entry["pid"] or entry.get("remote_pid") or "-",
+                _ready(entry),
+                entry["restarts"],
+            ]
             cells.append(entry["last_exit"] or "-")
         else:
             cells = ["-", "external", "-", "-"]
         where = entry.get("underlay") or ",".join(entry.get("endpoints", ()))
-        cells = [*(topology.zone_of(entry["name"]) or "-" for _ in zone), where or "-", *cells]
+        cells = [*(entry.get("machine", "-") for _ in host), where or "-", *cells]
+        cells = [*(topology.zone_of(entry["name"]) or "-" for _ in zone), *cells]
         table.add_row(entry["name"], entry.get("ip") or "-", *map(str, cells))
     width = None if sys.stdout.isatty() else WIDE
     # No markup: text of the processes may contain brackets.
     console = Console(width=width, markup=False, highlight=False, emoji=False)
     console.print(table)
-    faults = [fault.with_remedy() for fault in machine_faults(components)]
+    faults = lost_machines(status)
+    machines = status.get("machines", ())
+    faults += [f"machine {each['name']}: {each['problem']}" for each in machines if each["problem"]]
+    faults += [fault.with_remedy() for fault in machine_faults(components)]
     faults += [f"{fault} (podwire heal)" for fault in map(ActiveFault.from_json, status["cuts"])]
     faults += [
         f"{entry['name']}: {text}" for entry in components for text in entry.get("faults", ())

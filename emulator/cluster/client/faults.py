@@ -17,6 +17,7 @@ from podwire.emulator.cluster.client.status import (
 )
 from podwire.emulator.cluster.faults.injector import Injector
 from podwire.emulator.cluster.faults.stores import FileStore
+from podwire.emulator.cluster.state.directory import ClusterDirectory
 from podwire.emulator.cluster.state.switches import ask, find_etcd_switch, switch_of
 
 if TYPE_CHECKING:
@@ -43,12 +44,14 @@ def injector_of(status: ClusterStatus) -> Injector:
             return (await client.list(resource)).items
 
     processes = _Separate(status) if status["supervisor"] is None else _Supervised(status)
-    return Injector(status, FileStore(Path(status["directory"])), processes, list_objects)
+    relay = str(ClusterDirectory(status["name"]).supervisor_socket) if "machine" in status else ""
+    return Injector(status, FileStore(Path(status["directory"]), relay), processes, list_objects)
 
 
 def failed_servers(status: ClusterStatus) -> str:
     """Name the failed servers, without which no node becomes ready; "" if both work."""
-    return " and ".join(name for name in ("etcd", "controlplane") if status[name].get("fault"))
+    servers = (status["etcd"], status["controlplane"])
+    return " and ".join(each["name"] for each in servers if each.get("fault") or "lost" in each)
 
 
 class _Separate:

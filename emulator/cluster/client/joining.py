@@ -8,6 +8,7 @@ import select
 import socket
 import threading
 import time
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 import msgpack
@@ -15,13 +16,13 @@ import msgpack
 from podwire.emulator.base.control_frames import frame, request_frame
 from podwire.emulator.base.control_methods import NodeUpgrade
 from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.cluster.state.contents import ROSTER
 from podwire.emulator.cluster.state.home import cluster_directory
 from podwire.emulator.cluster.state.sockets import CONTROL_SUFFIX, RUN, socket_directory
 from podwire.emulator.host.linux.program import Joined
 
 if TYPE_CHECKING:
     from collections.abc import Collection
-    from pathlib import Path
 
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
 
@@ -87,7 +88,10 @@ def join(cluster: str, target: str, namespace: str) -> tuple[Connection, Joined]
 
     Raises UsageError if there is neither, PodwireError if its node rejects the request.
     """
-    is_node = [path for path in _nodes(cluster) if path.name == f"{target}{CONTROL_SUFFIX}"]
+    paths, remote = _nodes(cluster)
+    if target in remote:
+        raise _elsewhere(target, remote[target])
+    is_node = [path for path in paths if path.name == f"{target}{CONTROL_SUFFIX}"]
     response = _request(cluster, is_node, "") if is_node else join_pod(cluster, target, namespace)
     if response is None:
         raise UsageError(f"no pod {target!r} in namespace {namespace!r}, and no node of that name")
@@ -101,17 +105,42 @@ def join_pod(
 
     If the program ``owns`` the pod, its node deletes the pod when the connection closes.
     """
-    paths = _nodes(cluster)
+    paths, remote = _nodes(cluster)
     for start in range(0, len(paths), MAX_REQUESTS):
         some = paths[start : start + MAX_REQUESTS]
         found = _request(cluster, some, f"{namespace}/{pod}", owns=owns, keeps=keeps)
         if found is not None:
             return found
+    if remote and (node := _node_of(cluster, namespace, pod)) in remote:
+        raise _elsewhere(f"pod {pod}", remote[node])
     return None
 
 
-def _nodes(cluster: str) -> list[Path]:
+def _elsewhere(what: str, machine: str) -> UsageError:
+    return UsageError(
+        f"{what} runs on machine {machine}, and a host program can join only the pods and nodes "
+        f"of its own machine; run the command on {machine}, or use 'podwire exec'"
+    )
+
+
+def _node_of(cluster: str, namespace: str, pod: str) -> str:
+    """Return the node of a pod according to the API server; "" if there is none."""
+    import asyncio
+
+    from podwire.emulator.cluster.client.pod_names import node_of
+
+    entry = asyncio.run(node_of(_status(cluster), namespace, pod))
+    return "" if entry is None else entry["name"]
+
+
+def _nodes(cluster: str) -> tuple[list[Path], dict[str, str]]:
+    """Return the sockets of this machine's nodes, and the machine of each other node."""
     directory = cluster_directory(cluster)
+    if (directory / ROSTER).exists():
+        status = _status(cluster)
+        entries = [*status["nodes"], *status.get("clients", ())]
+        remote = {each["name"]: each["machine"] for each in entries if "remote_pid" in each}
+        return [Path(each["control"]) for each in entries if each["name"] not in remote], remote
     try:
         folder = socket_directory(directory / RUN)
         names = [name for name in os.listdir(folder) if name.endswith(CONTROL_SUFFIX)]
@@ -121,7 +150,7 @@ def _nodes(cluster: str) -> list[Path]:
     if not nodes:
         _status(cluster)  # raises with the reason
         raise UsageError(f"cluster {cluster!r} has no nodes")
-    return sorted(nodes)
+    return sorted(nodes), {}
 
 
 def _status(cluster: str) -> ClusterStatus:

@@ -43,6 +43,8 @@ if TYPE_CHECKING:
 RESPONSE_TIMEOUT_S: Final = 3.0
 # After this time without an answer a node's process counts as stuck, also on a busy host.
 HANGING_AFTER_S: Final = 10.0
+# Calls to a machine that is lost fail up to this long before the status shows the loss.
+LOSS_REPORT_S: Final = 0.3
 # Other clusters that an error lists.
 MAX_NAMED: Final = 5
 
@@ -102,6 +104,11 @@ async def fetch_status(name: str) -> ClusterStatus:
 def machines_of(status: ClusterStatus) -> list[ComponentStatus]:
     """Return the entries of all machines with an emulated kernel: nodes, then clients."""
     return [*status["nodes"], *status.get("clients", ())]
+
+
+def lost_machines(status: ClusterStatus) -> list[str]:
+    """Return a text for each lost machine: "machine c has not responded for 12 s"."""
+    return [each["lost"] for each in status.get("machines", ()) if each["lost"]]
 
 
 def _silent_supervisor(cluster: ClusterDirectory) -> str:

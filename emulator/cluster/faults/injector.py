@@ -7,13 +7,14 @@ import contextlib
 from typing import TYPE_CHECKING, Final, Protocol
 
 from podwire.agents.node.core.fault_state import FaultState, faults_message
-from podwire.agents.node.fault_store import RESPONSE_TIMEOUT_S, broadcast, distribute
+from podwire.agents.node.fault_store import RESPONSE_TIMEOUT_S, broadcast, change_faults, distribute
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cluster.faults.planner import Planner, entries_of, host_of
 from podwire.emulator.cluster.faults.resetting import reset_connections
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.net.faults import (
     HANG,
+    MACHINE,
     SLOW,
     Incident,
     LinkFault,
@@ -72,6 +73,9 @@ class Injector(Planner):
 
     async def reset(self, link: LinkFault) -> int:
         """Reset the established TCP connections of a link, and return how many there were."""
+        for target in link.targets:
+            if target.kind == MACHINE:
+                self.check_reachable(target.name)
         silent = self._silent()
         entries = [*self._status["nodes"], *self._status.get("clients", ())]
         addresses = {each["name"]: each.get("control", "") for each in entries}
@@ -114,7 +118,7 @@ class Injector(Planner):
         replaced: list[Fault] = []
 
         def change(old: Faults) -> Faults:
-            replaced.extend(each for each in old if _place(each) in places and each not in stored)
+            replaced[:] = (each for each in old if _place(each) in places and each not in stored)
             return (*(each for each in old if _place(each) not in places), *stored)
 
         if stored:
@@ -201,14 +205,16 @@ class Injector(Planner):
 
     async def _change(self, change: Callable[[Faults], Faults]) -> None:
         # Nodes of earlier releases reject every message; their stored faults must stay unchanged.
-        await broadcast(self._store, {}, silent=self._silent())
-        self._store.change(change)
+        if not self._store.relay:
+            await broadcast(self._store, {}, silent=self._silent())
+        await change_faults(self._store, change)
         await distribute(self._store, self._silent())
 
     def _silent(self) -> list[str]:
         """Return the control addresses of the machines that cannot respond."""
-        stopped = {name for name, fault in self._failed.items() if fault.kind != SLOW}
         entries = entries_of(self._status)
+        stopped = {name for name, fault in self._failed.items() if fault.kind != SLOW}
+        stopped |= {each["name"] for each in entries if "lost" in each}
         return [each.get("control", "") for each in entries if each["name"] in stopped]
 
 

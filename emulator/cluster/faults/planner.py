@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.agents import networks
-from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cluster.faults.checks import (
     SERVERS,
     check_impairment,
@@ -87,6 +87,12 @@ class Planner:
         """Return whether a name is that of a machine or its Node object."""
         return self._by_host_name(name) in self._machines
 
+    def check_reachable(self, name: str) -> None:
+        """Raise PodwireError if the name is that of a node or server on a lost machine."""
+        for each in entries_of(self._status):
+            if "lost" in each and each["name"] == self._by_host_name(name):
+                raise PodwireError(f"{name} is unreachable: {each['lost']}")
+
     def _stops_api(self, fault: Fault) -> bool:
         hosts = {*SERVERS, *(host_of(self._status, name) for name in SERVERS)}
         if isinstance(fault, LinkFault):
@@ -96,7 +102,7 @@ class Planner:
         return is_down and fault.machine in SERVERS
 
     def _is_api_down(self) -> bool:
-        return any(map(self._stops_api, self.faults()))
+        return "lost" in self._status["controlplane"] or any(map(self._stops_api, self.faults()))
 
     def faults(self) -> Faults:
         """Return all faults: those of links and programs, then those of machines."""
@@ -189,6 +195,7 @@ class Planner:
         if one and (name in self._machines or is_program(name)):
             raise UsageError(f"{kind}: 'one' selects one of several pods, but {name} is not a pod")
         if name in self._machines:
+            self.check_reachable(name)
             return (ProcessFault(kind, name, delay_s=delay_s),)
         nodes = [each["name"] for each in self._status["nodes"] if each.get("node_name", True)]
         network = self._status.get("network", "")

@@ -29,6 +29,8 @@ class FileStore(NamedTuple):
     """The faults of a cluster of processes, which needs no supervisor."""
 
     directory: Path
+    # See ``FaultStore``.
+    relay: str = ""
 
     @property
     def connector(self) -> Connector:
@@ -68,6 +70,8 @@ class FileStore(NamedTuple):
 
 class MemoryStore:
     """The faults of a cluster in virtual time."""
+
+    relay = ""
 
     def __init__(self, connector: Connector) -> None:
         self.connector = connector

@@ -11,6 +11,7 @@ from podwire.emulator.cluster.multihost.first.deciding import Deciding
 from podwire.emulator.cluster.multihost.first.ending import end_members
 from podwire.emulator.cluster.multihost.keeper import RosterKeeper
 from podwire.emulator.cluster.multihost.member.following import Following
+from podwire.emulator.cluster.multihost.sharing.service import Sharing
 from podwire.emulator.cluster.state.resuming import End
 from podwire.emulator.host.sockets.health import health_server
 
@@ -37,6 +38,7 @@ class Machines:
         else:
             self._following = Following(supervisor, keeper, log)
             self._parts.append(self._following)
+        self.sharing = Sharing(supervisor, log)
         self._is_ready = asyncio.Event()
         self._tasks: list[asyncio.Task[None]] = []
         self.handlers: dict[str, Handler] = {**keeper.handlers}
@@ -45,6 +47,7 @@ class Machines:
 
     def start(self) -> None:
         jobs = {type(part).__name__: part.run() for part in self._parts}
+        jobs["sharing"] = self.sharing.run()
         if path := os.environ.get(healthcheck.VARIABLE):
             jobs["health"] = self._answer_health_checks(path)
         for name, job in jobs.items():
@@ -56,6 +59,7 @@ class Machines:
         """Return when this machine's nodes may start."""
         if self._following is not None:
             await self._following.until_current()
+        await self.sharing.until_synced()
 
     def report_ready(self) -> None:
         """Begin to pass health checks."""

@@ -30,6 +30,8 @@ LONGEST_SUFFIX: Final = len(".bird.ctl")
 ETCD_SOCKET: Final = "etcd.ctl"
 # The directory in which nodes list their host ports for the gateway.
 PORT_LISTS: Final = "ports"
+# The subdirectory with the sockets of other machines, in a cluster on many machines.
+MACHINE_SOCKETS: Final = "machines"
 # The longest name of a node in bytes, that of a DNS label.
 LONGEST_NAME: Final = 63
 
@@ -67,6 +69,11 @@ def socket_directory(run: Path) -> Path:
             f"{run} and start the cluster again"
         )
     return folder
+
+
+def machine_socket(sockets: Path, machine: str) -> Path:
+    """Return the stand-in for the control socket of another machine's supervisor."""
+    return sockets / MACHINE_SOCKETS / f"{machine}.ctl"
 
 
 def remove_socket_directory(folder: Path, owner: int) -> None:

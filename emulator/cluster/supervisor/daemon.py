@@ -49,11 +49,13 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Collection
     from pathlib import Path
 
+    from podwire.emulator.cluster.multihost.sharing.service import Sharing
     from podwire.emulator.cluster.spec.plan import ClusterPlan, NodePlan
     from podwire.emulator.cluster.state.resuming import RetentionPolicy
     from podwire.emulator.cluster.supervisor.starting import Step
     from podwire.emulator.host.control.node_messages import PodReport
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
+    from podwire.emulator.host.sockets.control import Handler
     from podwire.emulator.net.topology import State, Topology
 
 RESTART_MAX_S: Final = 10.0
@@ -124,6 +126,7 @@ class Supervisor:
         self._orphaned = False
         self._tasks: set[asyncio.Task[None]] = set()
         self.laptop: NodePlan | None = None
+        self.sharing: Sharing | None = None
         self.topology = LiveTopology(self._observe)
 
     async def run(
@@ -145,21 +148,22 @@ class Supervisor:
             from podwire.emulator.cluster.multihost.supervising import Machines
 
             machines = Machines(self, self._log)
+            self.sharing = machines.sharing
+        handlers: dict[str, Handler] = {
+            SupervisorMethod.STATUS: self._serve_status,
+            SupervisorMethod.DOWN: self._serve_down,
+            SupervisorMethod.STOP: self._serve_stop,
+            SupervisorMethod.RESTART: self._serve_restart,
+            SupervisorMethod.FAIL: self._serve_fail,
+            SupervisorMethod.HEAL: self._serve_heal,
+            SupervisorMethod.TOPOLOGY_EVENTS: self.topology.serve,
+            SupervisorMethod.SET_FAULTS: self._set_faults,
+            SupervisorMethod.SET_FLOATING: self.topology.set_floating,
+            **Joining(self, self._log).handlers,
+            **({} if machines is None else machines.handlers),
+        }
         server = ControlServer(
-            {
-                SupervisorMethod.STATUS: self._serve_status,
-                SupervisorMethod.DOWN: self._serve_down,
-                SupervisorMethod.STOP: self._serve_stop,
-                SupervisorMethod.RESTART: self._serve_restart,
-                SupervisorMethod.FAIL: self._serve_fail,
-                SupervisorMethod.HEAL: self._serve_heal,
-                SupervisorMethod.TOPOLOGY_EVENTS: self.topology.serve,
-                SupervisorMethod.SET_FAULTS: self._set_faults,
-                SupervisorMethod.SET_FLOATING: self.topology.set_floating,
-                **Joining(self, self._log).handlers,
-                **({} if machines is None else machines.handlers),
-            },
-            self._log,
+            self.sharing.extend(handlers) if self.sharing else handlers, self._log
         )
         try:
             await server.listen(str(self.plan.socket("supervisor")))
@@ -497,6 +501,8 @@ class Supervisor:
 
     def _lacks_server(self, needed: Collection[str]) -> bool:
         """Whether one of these is at fault, so that no node can become ready."""
+        if self.sharing is not None and self.sharing.view.has_failed(needed):
+            return True
         return any(name in self.components and self.components[name].fault for name in needed)
 
     async def until_started(self, state: ComponentState, needed: Collection[str] = ()) -> None:
@@ -515,16 +521,22 @@ class Supervisor:
 
     def _with_laptop(self) -> ClusterPlan:
         plan = self.plan
-        return plan if self.laptop is None else replace(plan, nodes=(*plan.nodes, self.laptop))
+        laptop = self.laptop or (self.sharing.view.laptop(plan) if self.sharing else None)
+        return plan if laptop is None else replace(plan, nodes=(*plan.nodes, laptop))
+
+    def state_of(self, component: ComponentState) -> State:
+        """Return a component's state in the topology, without regard to its fault."""
+        if component.is_leaving:
+            return "stopping"
+        if component.ready:
+            return "running"
+        return "crashed" if component.component in self._restarts else "starting"
 
     def _observe(self) -> Topology:
-        states: dict[str, State] = {}
-        faults = [*self.faults.active]
+        states, remote = self.sharing.view.states() if self.sharing else ({}, [])
+        faults = [*self.faults.active, *remote]
         for name, component in self.components.items():
-            if component.is_leaving:
-                states[name] = "stopping"
-            elif not component.ready:
-                states[name] = "crashed" if name in self._restarts else "starting"
+            states[name] = self.state_of(component)
             if component.injected is not None:
                 faults.append(ActiveFault(component.injected))
         return with_state(self._with_laptop().topology, states, faults)
@@ -532,4 +544,7 @@ class Supervisor:
     def status(self) -> ClusterStatus:
         """The document that ``podwire status -o json`` prints."""
         plan, topology = self._with_laptop(), self.topology.current()
-        return status_document(plan, self.components, topology, self._lifetime, is_up=self._up)
+        view = None if self.sharing is None else self.sharing.view
+        components = self.components if view is None else view.components() | self.components
+        status = status_document(plan, components, topology, self._lifetime, is_up=self._up)
+        return status if view is None else view.add_machines(status)

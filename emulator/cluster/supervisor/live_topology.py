@@ -53,6 +53,9 @@ class LiveTopology:
         """``observe`` returns the current value."""
         self._observe_machines = observe
         self._floating: dict[int, str] = {}
+        # The addresses that each machine announces, even if another has claimed them since.
+        self.claims: dict[str, tuple[int, ...]] = {}
+        self.on_update: Callable[[], None] = lambda: None
         self._history: events.History | None = None
         self._published = asyncio.Event()
 
@@ -63,16 +66,21 @@ class LiveTopology:
 
     def update(self) -> None:
         """Publish what has changed; call it after each change of machines or faults."""
+        self.on_update()
         if self._history is not None:
             self._history.publish(self._observe())
             self._published.set()
 
     async def set_floating(self, call: Call) -> None:
         """Record the addresses that a machine announces; the latest claim of an address wins."""
-        machine = call.param("machine", str)
-        others = {ip: owner for ip, owner in self._floating.items() if owner != machine}
-        self._floating = others | {parse_ip(ip): machine for ip in call.param("addresses", list)}
+        self.claim(call.param("machine", str), (*map(parse_ip, call.param("addresses", list)),))
         self.update()
+
+    def claim(self, machine: str, addresses: tuple[int, ...]) -> None:
+        """Like ``set_floating``, without publishing the change."""
+        self.claims[machine] = addresses
+        others = {ip: owner for ip, owner in self._floating.items() if owner != machine}
+        self._floating = others | dict.fromkeys(addresses, machine)
 
     def _observe(self) -> Topology:
         topology = self._observe_machines()

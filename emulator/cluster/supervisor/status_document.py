@@ -57,7 +57,7 @@ def status_document(
         }
 
     etcd: dict[str, Any] = {"name": "etcd", "endpoints": list(plan.etcd_endpoints)}
-    if plan.embedded_etcd:
+    if "etcd" in components:
         etcd |= {"ip": format_ip(plan.spec.etcd_ip), "underlay": plan.etcd_host}
         etcd |= process("etcd")
     etcd |= plan.spec.etcd_access.shown()
@@ -80,8 +80,8 @@ def status_document(
             "server": plan.server,
             **process("controlplane"),
         },
-        "nodes": [machine(node) for node in plan.nodes if not node.spec.is_client],
-        "clients": [machine(node) for node in plan.nodes if node.spec.is_client],
+        "nodes": [machine(node) for node in plan.all_nodes if not node.spec.is_client],
+        "clients": [machine(node) for node in plan.all_nodes if node.spec.is_client],
         **topology_fields(topology),
     }
     return cast("ClusterStatus", document)

@@ -21,3 +21,7 @@ class GatewayClient(TypedClient):
     async def sync(self, revision: int) -> None:
         """Return when the gateway has applied the roster of this revision, or a later one."""
         await self._call(GatewayMethod.SYNC, revision=revision)
+
+    async def release(self) -> None:
+        """Report that this machine's nodes apply the current faults, so that they may send."""
+        await self._call(GatewayMethod.RELEASE)

@@ -87,6 +87,8 @@ class MachineStatus(TypedDict):
     drops: dict[str, int]
     # "machine c has not responded for 12 s", or "".
     lost: str
+    # Why some of its nodes or servers cannot be reached from here, or "".
+    problem: str
 
 
 class ClusterStatus(TypedDict):

@@ -39,6 +39,10 @@ class ControlError(PeerError):
     """The other end answered with an error; the text is the error's."""
 
 
+class DisconnectedError(ControlError):
+    """The connection ended before the response."""
+
+
 class Call:
     """One request being served: its parameters and what the caller feeds while it runs."""
 
@@ -312,7 +316,7 @@ def _feed_call(call: Call, value: Any) -> None:
 
 def _result_of(message: dict[str, Any] | None, method: str) -> Any:
     if message is None:
-        raise ControlError(f"{method}: the process disconnected before it responded")
+        raise DisconnectedError(f"{method}: the process disconnected before it responded")
     if "error" in message:
         if message.get("usage"):
             raise UsageError(str(message["error"]))

@@ -103,7 +103,11 @@ class Gateway:
         for problem in self._fixed.problems.values():
             raise UsageError(problem)
         await self._listen()
-        handlers = {GatewayMethod.LINKS: self._links, GatewayMethod.SYNC: self._sync}
+        handlers = {
+            GatewayMethod.LINKS: self._links,
+            GatewayMethod.SYNC: self._sync,
+            GatewayMethod.RELEASE: self._release,
+        }
         control = ControlServer(cast("Any", handlers), self._env.log)
         self._stack.push_async_callback(control.close)
         await control.listen(str(plan.socket("gateway")))
@@ -209,6 +213,9 @@ class Gateway:
 
     async def _sync(self, call: Call) -> None:
         await self._until_applied(call.param("revision", int))
+
+    async def _release(self, call: Call) -> None:
+        self._mesh.held_until = 0.0
 
     async def _links(self, call: Call) -> AsyncGenerator[list[LinkStatus], None]:
         while True:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import functools
+import time
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.cluster.multihost.gateway.core.envelope import (
@@ -37,6 +38,7 @@ MAX_CLIENTS: Final = 256
 
 # Why a datagram is dropped; a link adds its own reasons.
 LOST: Final = "the machine is lost"
+HELD: Final = "waiting for the cluster's faults"
 OTHER_USER: Final = "sent by another user"
 NOT_FROM_NODE: Final = "not sent by a node"
 UNKNOWN_DESTINATION: Final = "unknown destination"
@@ -131,6 +133,8 @@ class Datagrams:
         link = None if peer is None else self._mesh.route(peer)
         if link is None:
             self._drop(machine, LOST)
+        elif self._mesh.held_until and time.monotonic() < self._mesh.held_until:
+            self._drop(machine, HELD)
         else:
             link.send_datagram(header, payload)
 

@@ -37,6 +37,8 @@ YIELD_S: Final = 0.1
 DIRECT_WAIT_S: Final = 0.3
 # How often the first machine repeats its report, which includes round-trip times.
 REPORT_S: Final = 10.0
+# The longest wait for the faults; there are none to wait for while the first machine is away.
+MAX_HOLD_S: Final = 2 * MAX_RETRY_S
 
 
 @dataclass(eq=False)
@@ -84,6 +86,9 @@ class Mesh:
         # Called with each new link, before its first frame.
         self.on_link: Callable[[Link], None] = lambda link: None
         self.on_change: Callable[[], None] = lambda: None
+        # Nodes apply faults to what they send, and a member without links has missed changes.  When
+        # it returns, its packets are dropped until its supervisor releases them, or until then.
+        self.held_until = 0.0
         self._report_is_due = asyncio.Event()
         # The first machine's last report, which can precede the roster that names a machine.
         self._relay_trips: dict[str, float] = {}
@@ -208,6 +213,8 @@ class Mesh:
 
     def _add(self, link: Link, *, is_dialed: bool) -> None:
         peer = self.peers[link.peer]
+        if not self.is_first and not any(each.links for each in self.peers.values()):
+            self.held_until = time.monotonic() + MAX_HOLD_S
         if (old := peer.links.get(is_dialed)) is not None:
             old.close("it has dialed again")
         elif not peer.links:

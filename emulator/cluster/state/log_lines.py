@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.cluster.state.log_file import former_log
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterable, Iterator
     from pathlib import Path
 
 # Bytes that are read from each log at a time: little, since there may be a thousand logs.
@@ -20,6 +20,9 @@ MAX_READ: Final = 64 * 1024
 # How log lines begin.  Lines without a time, as in tracebacks, belong to the line before them.
 _TIME: Final = re.compile(r"\d\d:\d\d:\d\d\.\d\d\d(?= )")
 _NOON: Final = "12:00:00.000"
+
+# A line's day, time and text.
+Entry = tuple[int, str, str]
 
 
 class _Log:
@@ -35,7 +38,7 @@ class _Log:
         # The time of the last line.
         self._time = ""
 
-    def read(self) -> Iterator[tuple[int, str, str]]:
+    def read(self) -> Iterator[Entry]:
         """(day, time, line) of every new, complete line.
 
         Log lines have a time but no date: the date of the last line is the file's mtime, and the
@@ -115,8 +118,16 @@ class LogLines:
 
     def read(self) -> Iterator[str]:
         """The lines written since the last call; read all of them before the next call."""
+        return (line for _, _, line in self.entries())
+
+    def entries(self) -> Iterator[Entry]:
+        """Like ``read``, with the time of each line."""
         for path in self._paths():
             if path not in self._logs:
                 self._logs[path] = _Log(path)
-        logs = [log.read() for log in self._logs.values()]
-        return (line for _, _, line in heapq.merge(*logs, key=lambda entry: entry[:2]))
+        return by_time(log.read() for log in self._logs.values())
+
+
+def by_time(logs: Iterable[Iterable[Entry]]) -> Iterator[Entry]:
+    """Merge logs that are each in order of time."""
+    return iter(heapq.merge(*logs, key=lambda entry: entry[:2]))

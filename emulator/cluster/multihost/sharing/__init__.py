@@ -1,0 +1,1 @@
+"""The status, faults and logs that the supervisors of all machines share."""

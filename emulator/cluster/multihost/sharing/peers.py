@@ -1,0 +1,125 @@
+"""Which other machines respond, and calls to their supervisors that fail with their names."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import time
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.cluster.state.sockets import machine_socket
+from podwire.emulator.host.control.gateway import GatewayClient
+from podwire.emulator.host.control.sharing import SharingClient
+from podwire.emulator.host.sockets.control import DisconnectedError
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator, Callable
+
+    from podwire.emulator.cluster.multihost.core.messages import LinkStatus
+    from podwire.emulator.cluster.multihost.core.roster import Roster
+    from podwire.emulator.cluster.spec.plan import ClusterPlan
+
+RETRY_S: Final = 0.1
+GATEWAY_TIMEOUT_S: Final = 3.0
+# The gateway closes a lost machine's streams shortly before it reports the loss.
+REPORT_LAG_S: Final = 0.3
+
+
+class UnreachableError(PodwireError):
+    """Another machine did not respond."""
+
+
+class Peers:
+    """The other machines, according to the roster and this machine's gateway."""
+
+    def __init__(self, plan: Callable[[], ClusterPlan], on_change: Callable[[], None]) -> None:
+        """``on_change`` is called when a machine is lost or returns."""
+        member = plan().member
+        assert member is not None
+        self.own, self.is_first = member.name, member.is_first
+        self._plan = plan
+        self._on_change = on_change
+        self.links: dict[str, LinkStatus] = {}
+        self._received_at = 0.0
+        self.down: frozenset[str] = frozenset()
+
+    @property
+    def roster(self) -> Roster:
+        roster = self._plan().roster
+        assert roster is not None
+        return roster
+
+    @property
+    def first(self) -> str:
+        """The name of the first machine."""
+        return self.roster.first.name
+
+    @property
+    def live(self) -> list[str]:
+        """The names of the other machines that are not lost."""
+        return [name for name in self.roster.by_name if name != self.own and name not in self.down]
+
+    def silent_s(self, machine: str) -> float:
+        """Return the time since a machine was last heard from."""
+        link = self.links.get(machine)
+        return 0.0 if link is None else link["silent_s"] + time.monotonic() - self._received_at
+
+    def lost(self, machine: str) -> str:
+        """Return the text that names a lost machine; "" for any other."""
+        if machine not in self.down:
+            return ""
+        return f"machine {machine} has not responded for {self.silent_s(machine):.0f} s"
+
+    def address(self, machine: str) -> str:
+        """Return the control address of a machine's supervisor."""
+        plan = self._plan()
+        is_own = machine == self.own
+        return str(plan.socket("supervisor") if is_own else machine_socket(plan.sockets, machine))
+
+    async def follow(self) -> None:
+        """Follow the gateway's links, also across its restarts, until cancelled."""
+        while True:
+            with contextlib.suppress(PodwireError, OSError):
+                async with self._gateway() as gateway:
+                    async for links in gateway.links():
+                        self.set_links(links)
+            await asyncio.sleep(RETRY_S)
+
+    async def release(self) -> None:
+        """Let the gateway carry this machine's packets again."""
+        with contextlib.suppress(PodwireError, OSError):
+            async with asyncio.timeout(GATEWAY_TIMEOUT_S), self._gateway() as gateway:
+                await gateway.release()
+
+    def _gateway(self) -> GatewayClient:
+        return GatewayClient(self._plan().socket("gateway"))
+
+    def set_links(self, links: list[LinkStatus]) -> None:
+        """Take the gateway's report."""
+        self.links = {link["machine"]: link for link in links}
+        self._received_at = time.monotonic()
+        down = frozenset(link["machine"] for link in links if link["route"] == "down")
+        if down != self.down:
+            self.down = down
+            self._on_change()
+
+    @contextlib.asynccontextmanager
+    async def reach(self, machine: str, timeout_s: float | None) -> AsyncIterator[SharingClient]:
+        """Connect to a machine's supervisor; raises UnreachableError, also for the calls inside."""
+        if lost := self.lost(machine):
+            raise UnreachableError(lost)
+        is_connected = False
+        try:
+            async with asyncio.timeout(timeout_s), SharingClient(self.address(machine)) as client:
+                is_connected = True
+                yield client
+        except TimeoutError:
+            silent = f"machine {machine} has not responded for {timeout_s or 0:.0f} s"
+            raise UnreachableError(silent) from None
+        except (UsageError, DisconnectedError, ConnectionError) as error:
+            if is_connected and isinstance(error, UsageError):
+                raise
+            await asyncio.sleep(REPORT_LAG_S)
+            lost = self.lost(machine) or f"machine {machine} is not responding"
+            raise UnreachableError(lost) from None
