@@ -100,3 +100,27 @@ async def test_a_holder_stops_when_it_has_lost_the_lock(plane):
         await run()
     assert raised.group_contains(LockLostError, match="plane b has taken over")
     assert (await client.get(lock.key)).kvs[0].value == B.encode()
+
+
+@pytest.mark.parametrize("real", [False, True], ids=["ours", "real"])
+async def test_a_restart_on_a_full_etcd_keeps_the_lock(real, tmp_path):
+    if real and real_etcd_binary() is None:
+        pytest.skip(NO_REAL_ETCD)
+    quota = 1 << 20
+    server = (
+        real_etcd(tmp_path, f"--quota-backend-bytes={quota}")
+        if real
+        else memory_etcd(quota_bytes=quota)
+    )
+    async with contextlib.AsyncExitStack() as stack:
+        found = await stack.enter_async_context(server)
+        endpoints = [found if real else f"127.0.0.1:{found.port}"]
+        client = await stack.enter_async_context(EtcdClient(endpoints))
+        await ControlPlaneLock(client, A, logging.getLogger("a")).acquire()
+        with pytest.raises(EtcdError, match="space exceeded"):  # noqa: PT012
+            for _ in range(1000):
+                await client.put(b"large", bytes(quota // 4))
+        lock = ControlPlaneLock(client, A, logging.getLogger("a"))
+        assert await lock.try_acquire() is None
+        async with EtcdClient(endpoints, access=fenced(NO_ACCESS, lock)) as own:
+            assert (await own.delete(b"large")).deleted == 1
