@@ -100,6 +100,8 @@ class NodeConfig:
     port_lists: Path | None = None
     # It starts when others run, and not all of them are in the cluster file.
     joins_later: bool = False
+    # In a cluster on many machines: the names of the first nodes that joined, as one machine.
+    founders: frozenset[str] = frozenset()
     # How often the kubelet sends a heartbeat.
     heartbeat_s: float = 10.0
     # Ports of the host that lead to the node.

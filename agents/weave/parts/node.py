@@ -170,6 +170,10 @@ class WeaveNode(NodeNetwork):
         network, names = self._network, [node.name for node in self._nodes]
         number = names.index(self._own.name)
         quorum = len(names) // 2 + 1
+        if founders := self._machine.config.founders:
+            # Machines that start together know different nodes, so their majorities need not
+            # overlap.  They agree on the founders.
+            quorum = len(founders) // 2 + 1 if self._own.name in founders else 0
         if network.joining == IN_ORDER:
             quorum = 0 if number else 1
         rng = self._env.rng
@@ -383,19 +387,22 @@ class WeaveNode(NodeNetwork):
 
     async def _wait_for_others(self, heard: asyncio.Event) -> None:
         """Wait for the peers' state before this node allocates addresses."""
-        ring = self._allocator.ring
+        ring, config, timeout_s = self._allocator.ring, self._machine.config, HEAR_S
         if ring.entries:
             # They may have taken over what this node owned when it stopped.
             is_alone = ring.peers() <= {self._name}
         elif self._network.joining == IN_ORDER and not self._machine.config.joins_later:
             await self._wait_for_turn()
             return
+        elif config.joins_later and config.name in config.founders:
+            # Their machine may have lost its disk, and must not create a second ring.
+            is_alone, timeout_s = len(config.founders) == len(self._nodes) == 1, TURN_S
         else:
             # One proposal for the first ring is enough.
             is_alone = self._own is self._nodes[0]
         if not is_alone:
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(HEAR_S):
+                async with asyncio.timeout(timeout_s):
                     await heard.wait()
 
     async def _wait_for_turn(self) -> None:

@@ -227,7 +227,8 @@ def node_config(
         ),
         pulls_images=plan.spec.image_source == "registry",
         # The nodes of other machines may be running already.
-        joins_later=node.spec.has_kubelet and bool(plan.remote),
+        joins_later=node.spec.has_kubelet and any(each.spec.has_kubelet for each in plan.remote),
+        founders=plan.founders,
         joins_last=node.spec.joins_last and plan.spec.dns,
         docker_bridge=None if bridge is None else (bridge.ip, bridge.length),
         fault_store=FileStore(plan.directory),

@@ -122,6 +122,12 @@ class ClusterPlan:
             return self.nodes
         return tuple(sorted((*self.nodes, *self.remote), key=lambda node: parse_ip(node.host)))
 
+    @functools.cached_property
+    def founders(self) -> frozenset[str]:
+        """With ``--listen``, the nodes of the machine that has the oldest node."""
+        nodes = [node for node in self.all_nodes if node.machine and node.spec.has_kubelet]
+        return frozenset(node.spec.name for node in nodes if node.machine == nodes[0].machine)
+
     @property
     def runs_servers(self) -> bool:
         """True if this machine runs the control plane, and etcd unless that is external."""

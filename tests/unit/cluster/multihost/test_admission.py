@@ -216,3 +216,12 @@ def test_a_damaged_roster_is_reported_and_not_replaced(tmp_path: Path) -> None:
     (tmp_path / "roster.json").write_text("{")
     with pytest.raises(UsageError, match="cannot read the cluster's machines"):
         read_roster(tmp_path)
+
+
+def test_machines_that_know_different_rosters_agree_on_the_founders() -> None:
+    first = request(nodes=0, clients=1)
+    admission = Admission(first.spec(), RANGE)
+    early = admission.admit(admission.found(machine("a")), machine("b"), 1)
+    late = admission.add_node(admission.admit(early, machine("c"), 5), "a", "", "")
+    plans = (planned(joined(first, early, "b"), early), planned(joined(first, late, "c"), late))
+    assert [plan.founders for plan in (*plans, planned(first, late))] == [{"node-0"}] * 3
