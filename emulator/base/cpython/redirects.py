@@ -77,6 +77,11 @@ class Redirects(contextlib.ExitStack[None]):
             setattr(owner, name, wrap(function))
             self.callback(setattr, owner, name, function)
 
+    def variable(self, owner: object, name: str, value: object) -> None:
+        """Replace a module's variable."""
+        self.callback(setattr, owner, name, getattr(owner, name, None))
+        setattr(owner, name, value)
+
     def builtin(self, function: object, wrap: Wrap) -> None:
         """Change what a built-in function does."""
         fields = _fields(function)

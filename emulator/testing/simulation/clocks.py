@@ -132,8 +132,7 @@ def install(redirects: Redirects) -> None:
     redirects.function(time, "sleep", _sleep)
     # Without the system's generator, ``uuid1`` reads ``time``, and never goes back in it.
     for name in ("_generate_time_safe", "_last_timestamp"):
-        redirects.callback(setattr, uuid, name, getattr(uuid, name, None))
-        setattr(uuid, name, None)
+        redirects.variable(uuid, name, None)
     cls = _DATETIME
     redirects.method(cls, "now", _now)
     redirects.method(cls, "utcnow", _utcnow)
