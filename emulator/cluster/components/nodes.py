@@ -231,7 +231,9 @@ def node_config(
         founders=plan.founders,
         joins_last=node.spec.joins_last and plan.spec.dns,
         docker_bridge=None if bridge is None else (bridge.ip, bridge.length),
-        fault_store=FileStore(plan.directory),
+        fault_store=FileStore(
+            plan.directory, str(plan.socket("supervisor")) if plan.member else ""
+        ),
         emulates_control=plan.spec.emulates_control,
         admin_kubeconfig=credentials.kubeconfig(ADMIN),
         cluster_range=f"127.{plan.loopback_range}." if plan.member else "",
