@@ -8,15 +8,12 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.control_methods import SupervisorMethod
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.cluster.multihost.introductions import Introductions
 from podwire.emulator.cluster.multihost.plans import with_roster, write_roster
 from podwire.emulator.cluster.supervisor.component_state import ComponentState
 from podwire.emulator.cluster.supervisor.joining import SERVERS
 from podwire.emulator.cluster.supervisor.membership import delete_files
-from podwire.emulator.cluster.supervisor.process_faults import (
-    forget_node,
-    give_back,
-    introduce_nodes,
-)
+from podwire.emulator.cluster.supervisor.process_faults import forget_node, give_back
 from podwire.emulator.host.control.gateway import GatewayClient
 
 if TYPE_CHECKING:
@@ -41,6 +38,7 @@ class RosterKeeper:
         self._document = self.roster.to_json()
         self._changed = asyncio.Condition()
         self._applying = asyncio.Lock()
+        self.introductions = Introductions(supervisor)
         self.handlers: dict[str, Handler] = {
             SupervisorMethod.ROSTER: self._serve_roster,
             SupervisorMethod.AWAIT_NODE: self._await_node,
@@ -94,12 +92,7 @@ class RosterKeeper:
         supervisor = self._supervisor
         for node in _missing(before.all_nodes, plan.all_nodes):
             await forget_node(supervisor.node_sockets(), node)
-        joined = _missing(plan.all_nodes, before.all_nodes)
-        if clients := [node for node in joined if not node.spec.has_kubelet]:
-            await introduce_nodes(supervisor.node_sockets(), clients)
-        local = filter(None, (*plan.nodes, supervisor.laptop))
-        outside = [plan.socket(each.spec.name) for each in local if not each.spec.has_kubelet]
-        await introduce_nodes(outside, [node for node in joined if node.spec.has_kubelet])
+        await self.introductions.send()
 
     async def _stop(self, names: Collection[str]) -> None:
         """Stop nodes for good, after they have handed over their part of the pod network."""

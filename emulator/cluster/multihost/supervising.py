@@ -30,6 +30,7 @@ class Machines:
         self._supervisor = supervisor
         self._log = log
         keeper = RosterKeeper(supervisor, log)
+        self._introductions = keeper.introductions
         # Each has ``handlers`` and ``run``.
         self._parts: list[Deciding | Following] = []
         self._following: Following | None = None
@@ -47,6 +48,7 @@ class Machines:
 
     def start(self) -> None:
         jobs = {type(part).__name__: part.run() for part in self._parts}
+        jobs["introductions"] = self._introductions.run()
         jobs["sharing"] = self.sharing.run()
         if path := os.environ.get(healthcheck.VARIABLE):
             jobs["health"] = self._answer_health_checks(path)
