@@ -52,6 +52,7 @@ def kubelet_config(
         state_dir=config.root,
         listen_host=config.host,
         listen_port=config.kubelet_port,
+        shares_port=bool(config.cluster_range),
         tls_cert=str(config.kubelet_cert),
         tls_key=str(config.kubelet_key),
         token=config.kubelet_token,

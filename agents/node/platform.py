@@ -84,6 +84,7 @@ class ProcessPlatform:
             carrier_port=config.carrier_port,
             shared_host=config.shared_host,
             on_unknown_source=on_unknown_source,
+            shares_ports=bool(config.cluster_range),
             guard=self._env.guard,
             is_node=config.is_node,
             is_local_peer=config.runs_same_release if config.has_local_peers else None,

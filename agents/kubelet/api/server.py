@@ -89,7 +89,12 @@ class KubeletServer:
             return
         self._tls = _tls(config)
         try:
-            self._socket = self._guard.listen(config.listen_host, config.listen_port, "the kubelet")
+            self._socket = self._guard.listen(
+                config.listen_host,
+                config.listen_port,
+                "the kubelet",
+                shares_port=config.shares_port,
+            )
             self._socket.tls = self._tls
             self._socket.listen(BACKLOG)
         except OSError as error:

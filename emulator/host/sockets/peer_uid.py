@@ -118,17 +118,26 @@ class PeerUidCheck:
         self._rejected: set[asyncio.Task[Any]] = set()
 
     def listen(
-        self, host: str, port: int, what: str, *, knows_users: Callable[[], bool] = lambda: False
+        self,
+        host: str,
+        port: int,
+        what: str,
+        *,
+        knows_users: Callable[[], bool] = lambda: False,
+        shares_port: bool = False,
     ) -> GuardedSocket:
         """Bind a TCP socket for ``create_server`` and the like, which then listen.
 
         ``what`` names the server in messages.  While it ``knows_users`` by credentials, any user
-        may connect.  Raises OSError.
+        may connect.  With ``shares_port``, this user may also bind the port on all addresses.
+        Raises OSError.
         """
         family = socket.AF_INET6 if ":" in host else socket.AF_INET
         found = GuardedSocket(family, socket.SOCK_STREAM)
         try:
             found.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            if shares_port:
+                found.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
             if family == socket.AF_INET6:
                 found.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
             found.setblocking(False)

@@ -68,6 +68,7 @@ class UnderlayDriver(PeerTable):
         guard: PeerUidCheck | None = None,
         is_node: Callable[[str], bool] = lambda host: False,
         is_local_peer: Callable[[str], bool] | None = None,
+        shares_ports: bool = False,
     ) -> None:
         """``host`` is the node's underlay address; port 0 takes a free one.
 
@@ -75,6 +76,7 @@ class UnderlayDriver(PeerTable):
         from the port that receives it.  ``offload`` False disables UDP_SEGMENT and UDP_GRO.
         ``guard`` drops datagrams of other users on the host; see its ``senders`` for ``is_node``.
         ``is_local_peer`` reports whether an underlay host is a node that runs this same program.
+        With ``shares_ports``, this user may also bind the two ports at the wildcard address.
         """
         super().__init__(device, shared_host, on_unknown_source)
         self._is_local_peer = is_local_peer
@@ -84,6 +86,7 @@ class UnderlayDriver(PeerTable):
         self._ports = (vxlan_port, carrier_port)
         self._loop = loop or asyncio.get_running_loop()
         self._offload = offload
+        self._shares_ports = shares_ports
         self._sniffers = Sniffers(self._loop.time)
         self._driver = KernelDriver(kernel, loop=self._loop, drain=self._send_egress)
         self._guard = guard
@@ -103,8 +106,8 @@ class UnderlayDriver(PeerTable):
     async def start(self) -> None:
         """Bind the sockets and start running the kernel; OSError if a port is taken."""
         try:
-            self._vxlan = self._open(self._ports[0])
-            self._raw_ip = self._open(self._ports[1])
+            self._vxlan = self._open(self._ports[0], is_held=self._shares_ports)
+            self._raw_ip = self._open(self._ports[1], is_held=self._shares_ports)
             self._sources = [self._vxlan] if self._shared else self._open_sources()
         except OSError:
             await self.close()

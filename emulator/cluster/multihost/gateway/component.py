@@ -19,6 +19,7 @@ from podwire.emulator.cluster.multihost.gateway.datagrams import Datagrams
 from podwire.emulator.cluster.multihost.gateway.host_ports import HostPortExchange
 from podwire.emulator.cluster.multihost.gateway.layout import layout_of, own_host
 from podwire.emulator.cluster.multihost.gateway.mesh import Mesh
+from podwire.emulator.cluster.multihost.gateway.shared_ports import SHARED_ABOVE
 from podwire.emulator.cluster.multihost.gateway.streams import Streams
 from podwire.emulator.cluster.multihost.link.identity import Identity, read_token
 from podwire.emulator.cluster.multihost.link.listener import listen
@@ -27,10 +28,10 @@ from podwire.emulator.host.control.supervisor import SupervisorClient
 from podwire.emulator.host.sockets.control import ControlServer
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine
+    from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Iterable
 
     from podwire.emulator.cluster.multihost.core.messages import Application, LinkStatus, Welcome
-    from podwire.emulator.cluster.multihost.gateway.core.services import Offer, Service
+    from podwire.emulator.cluster.multihost.gateway.core.services import Kind, Offer, Service
     from podwire.emulator.cluster.multihost.link.link import Link
     from podwire.emulator.cluster.spec.plan import ClusterPlan
     from podwire.emulator.host.role import RoleEnv
@@ -83,6 +84,9 @@ class Gateway:
         lists = plan.sockets / PORT_LISTS
         self._exchange = HostPortExchange(mesh, directory, lists, self._set_host_ports)
         self._exchange.on_keys = self._streams.set_keys
+        # The kinds and numbers of the ports at which one socket stands in for all nodes.
+        self._shared: set[tuple[Kind, int]] = set()
+        self._has_many = False
         # Replaced by a new one after each change of the roster or the links.
         self._changed = asyncio.Event()
         for part in (self._datagrams, self._fixed, self._host_ports, mesh):
@@ -98,8 +102,7 @@ class Gateway:
         stand_ins.check_ports(self._layout, own_host(plan))
         stand_ins.check_files(self._layout, self._remote_nodes())
         mesh.apply(roster)
-        for machine in mesh.peers:
-            self._fixed.set(machine, self._directory.fixed_services(machine))
+        self._set_fixed(mesh.peers)
         for problem in self._fixed.problems.values():
             raise UsageError(problem)
         await self._listen()
@@ -144,8 +147,8 @@ class Gateway:
             roster = Roster.from_json(document)
             changed = self._directory.apply(roster)
             self._mesh.apply(roster)
+            self._set_fixed(changed)
             for machine in changed:
-                self._fixed.set(machine, self._directory.fixed_services(machine))
                 self._set_host_ports(machine)
             if changed and self._fixed.problems:
                 # An address or a name may have moved to a machine that was handled earlier.
@@ -155,6 +158,28 @@ class Gateway:
     def _remote_nodes(self) -> int:
         members = self._directory.roster.members
         return sum(len(each.nodes) for each in members if each.name != self._member.name)
+
+    def _set_fixed(self, machines: Iterable[str]) -> None:
+        """Update the stand-ins of these machines, and begin to share ports if there are many."""
+        nodes, sharable = self._remote_nodes(), self._layout.sharable
+        # Each machine has one more for its supervisor, and the first has some for its servers.
+        needed = (nodes + len(self._mesh.peers) + 1) * self._layout.sockets_per_node
+        fits = needed <= stand_ins.available_files()
+        if not self._has_many and nodes and (nodes > SHARED_ABOVE or not fits):
+            self._has_many, self._shared = True, {*sharable}
+            self._set_fixed(self._mesh.peers)
+            for kind, port in sharable:
+                half = self._streams if kind == "tcp" else self._datagrams
+                try:
+                    self._stack.callback(half.stand_in_for_all(port))
+                except OSError as error:
+                    self._env.log.warning("cannot share port %d: %s", port, error.strerror)
+                    self._shared.remove((kind, port))
+                    machines = {*machines, *self._mesh.peers}
+        for machine in machines:
+            wanted = self._directory.fixed_services(machine).items()
+            rest = {at: offer for at, offer in wanted if (at.kind, at.port) not in self._shared}
+            self._fixed.set(machine, rest)
 
     def _stand_in(self, machine: str, service: Service, offer: Offer) -> Callable[[], None]:
         half = self._streams if service.kind in ("tcp", "unix") else self._datagrams

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import functools
+import socket
 import time
 from typing import TYPE_CHECKING, Final
 
@@ -15,6 +16,7 @@ from podwire.emulator.cluster.multihost.gateway.core.envelope import (
 )
 from podwire.emulator.cluster.multihost.gateway.core.services import Service
 from podwire.emulator.cluster.multihost.gateway.senders import Senders
+from podwire.emulator.cluster.multihost.gateway.shared_ports import bind_shared, receive_shared
 from podwire.emulator.net.udp.held_ports import HeldPorts
 from podwire.emulator.net.udp.underlay import MAX_RECEIVES_PER_TURN, SOURCE_SOCKETS
 from podwire.emulator.net.udp.underlay_socket import UnderlaySocket
@@ -27,6 +29,7 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.multihost.gateway.mesh import Mesh
     from podwire.emulator.cluster.multihost.link.link import Link
     from podwire.emulator.host.sockets import peer_uid
+    from podwire.emulator.net.udp.underlay_socket import Batch
 
     Address = tuple[str, int]
 
@@ -73,7 +76,7 @@ class Datagrams:
         for sock in self._clients.values():
             self._close(sock)
 
-    def _close(self, sock: UnderlaySocket) -> None:
+    def _close(self, sock: UnderlaySocket | socket.socket) -> None:
         self._loop.remove_reader(sock.fileno())
         sock.close()
 
@@ -112,21 +115,43 @@ class Datagrams:
         address: Address,
         check: peer_uid.Senders | None,
     ) -> None:
-        own, budget = self._mesh.name, MAX_BYTES_PER_TURN
-        client_machine = "" if kind == UNDERLAY else own
+        budget = MAX_BYTES_PER_TURN
         for _ in range(MAX_RECEIVES_PER_TURN):
             batch = sock.receive() if budget > 0 else None
             if batch is None:
                 return
-            payload, source, segment_size = batch
-            budget -= len(payload)
-            if check and source[1] not in self._trusted_ports and not check.admits(source):
-                self._drop(machine, OTHER_USER)
-            elif kind == UNDERLAY and self._directory.machine_of.get(source[0]) != own:
-                self._drop(machine, NOT_FROM_NODE)
-            else:
-                envelope = Envelope(kind, source, address, segment_size, client_machine)
-                self._send(machine, envelope.emit(), payload)
+            budget -= len(batch.payload)
+            self._forward(batch, kind, machine, address, check)
+
+    def stand_in_for_all(self, port: int) -> Callable[[], None]:
+        """Like ``stand_in``, for an underlay port of all remote nodes."""
+        sock = bind_shared(socket.SOCK_DGRAM, port)
+        check = self._guard.senders(self._own_host, port, "the gateway", self._is_node)
+        self._loop.add_reader(sock.fileno(), self._read_shared, sock, port, check)
+        return functools.partial(self._close, sock)
+
+    def _read_shared(self, sock: socket.socket, port: int, check: peer_uid.Senders | None) -> None:
+        budget = MAX_BYTES_PER_TURN
+        for _ in range(MAX_RECEIVES_PER_TURN):
+            found = receive_shared(sock) if budget > 0 else None
+            if found is None:
+                return
+            host, batch = found
+            budget -= len(batch.payload)
+            machine = self._directory.machine_of.get(host, "")
+            self._forward(batch, UNDERLAY, machine, (host, port), check)
+
+    def _forward(
+        self, batch: Batch, kind: int, machine: str, to: Address, check: peer_uid.Senders | None
+    ) -> None:
+        own, (payload, source, segment_size) = self._mesh.name, batch
+        if check and source[1] not in self._trusted_ports and not check.admits(source):
+            self._drop(machine, OTHER_USER)
+        elif kind == UNDERLAY and self._directory.machine_of.get(source[0]) != own:
+            self._drop(machine, NOT_FROM_NODE)
+        else:
+            envelope = Envelope(kind, source, to, segment_size, "" if kind == UNDERLAY else own)
+            self._send(machine, envelope.emit(), payload)
 
     def _send(self, machine: str, header: bytes, payload: bytes | memoryview) -> None:
         peer = self._mesh.peers.get(machine)

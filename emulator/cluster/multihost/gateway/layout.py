@@ -36,6 +36,7 @@ def layout_of(plan: ClusterPlan) -> Layout:
         tuple(dict.fromkeys((CONTROL_SUFFIX, *suffixes))),
         servers,
         RosterNode(LAPTOP, "", f"127.{plan.loopback_range}.0.{HOST_OFFSET}"),
+        (("underlay", ports.vxlan), ("underlay", CARRIER_PORT), ("tcp", KUBELET_PORT)),
     )
 
 

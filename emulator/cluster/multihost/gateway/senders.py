@@ -19,7 +19,7 @@ from podwire.emulator.net.udp.underlay_socket import SEND_BUFFER, SOL_UDP, UDP_S
 MAX_SOURCE_PORTS: Final = 256
 # BFD accepts no other (RFC 5881 section 5).
 TTL: Final = 255
-_IP_PKTINFO: Final = 8  # linux/in.h
+IP_PKTINFO: Final = 8  # linux/in.h
 # struct in_pktinfo: the interface, the source address, and an address that sending ignores.
 _PKTINFO: Final = struct.Struct("=i4s4x")
 _SEGMENT_SIZE: Final = struct.Struct("=H")
@@ -38,7 +38,7 @@ class Senders:
     ) -> None:
         """Send a datagram, or a batch with segments of this size; raises OSError."""
         sock = self._sockets.get(source[1]) or self._add(source[1])
-        origin = (socket.IPPROTO_IP, _IP_PKTINFO, _PKTINFO.pack(0, socket.inet_aton(source[0])))
+        origin = (socket.IPPROTO_IP, IP_PKTINFO, _PKTINFO.pack(0, socket.inet_aton(source[0])))
         if not segment_size:
             sock.sendmsg((payload,), (origin,), 0, to)
             return

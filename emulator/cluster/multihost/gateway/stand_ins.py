@@ -31,7 +31,7 @@ def available_files() -> int:
 
 def check_files(layout: Layout, remote_nodes: int) -> None:
     """Raise UsageError if this machine cannot hold the stand-ins for so many nodes."""
-    needed = RESERVED_FILES + remote_nodes * layout.sockets_per_node
+    needed = RESERVED_FILES + remote_nodes * (layout.sockets_per_node - len(layout.sharable))
     limit = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
     if needed > limit:
         raise UsageError(

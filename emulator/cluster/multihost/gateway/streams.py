@@ -17,8 +17,10 @@ from podwire.agents.bird.tcp import set_md5
 from podwire.emulator.base.open_files import is_exhausted
 from podwire.emulator.cluster.multihost.gateway.core.services import Service, supervisor_of
 from podwire.emulator.cluster.multihost.gateway.senders import TTL
+from podwire.emulator.cluster.multihost.gateway.shared_ports import bind_shared
 from podwire.emulator.cluster.multihost.link.streams import splice
 from podwire.emulator.host.sockets.listener import UnixListener, listen_tcp
+from podwire.emulator.host.sockets.peer_uid import endpoint
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine
@@ -90,6 +92,17 @@ class Streams:
 
         return close
 
+    def stand_in_for_all(self, port: int) -> Callable[[], None]:
+        """Like ``stand_in``, for a guarded TCP port of all remote nodes."""
+        listener = bind_shared(socket.SOCK_STREAM, port)
+        self._watch(listener, "", Service("tcp", "", port))
+
+        def close() -> None:
+            self._loop.remove_reader(listener.fileno())
+            listener.close()
+
+        return close
+
     def set_keys(self, keys: Keys) -> None:
         """Replace the TCP MD5 keys of this machine's nodes."""
         old, self._keys = self._keys, {}
@@ -124,11 +137,27 @@ class Streams:
                     self._loop.remove_reader(listener.fileno())
                     self._loop.call_later(PAUSE_S, self._watch, listener, machine, service)
                 return
-            source = client[0] if service.kind == "tcp" else ""
-            header = {"from": self._mesh.name, "to": machine, "service": service, "source": source}
-            if key := self._keys.get(service.address, {}).get(source):
-                header["key"] = key
-            self._spawn(self._forward(connection, header))
+            if machine:
+                self._start(connection, machine, service, client[0] if service.port else "")
+            else:
+                self._start_shared(connection, client)
+
+    def _start_shared(self, connection: socket.socket, client: tuple[str, int]) -> None:
+        guard, server = self._env.guard, connection.getsockname()
+        service = Service("tcp", *server)
+        if not (guard.is_open or (verdict := guard.authorize(client, endpoint(server))).admitted):
+            guard.reject(connection, guard.report("a node of another machine", verdict))
+            return
+        machine = self._directory.machine_of.get(service.address, "")
+        self._start(connection, machine, service, client[0])
+
+    def _start(
+        self, connection: socket.socket, machine: str, service: Service, source: str
+    ) -> None:
+        header = {"from": self._mesh.name, "to": machine, "service": service, "source": source}
+        if key := self._keys.get(service.address, {}).get(source):
+            header["key"] = key
+        self._spawn(self._forward(connection, header))
 
     async def _forward(self, connection: socket.socket, header: dict[str, Any]) -> None:
         try:

@@ -57,6 +57,8 @@ class Layout:
     servers: Mapping[Service, Offer]
     # The first machine starts it on demand, so it is not in the roster.
     laptop: RosterNode
+    # The kinds and numbers of the ports for which one socket can stand in for all nodes.
+    sharable: tuple[tuple[Kind, int], ...]
 
     @property
     def sockets_per_node(self) -> int:
