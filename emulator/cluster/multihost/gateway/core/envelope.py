@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-import socket
+import functools
 import struct
 from typing import Final, NamedTuple
 
 from podwire.emulator.base.errors import WireError
+from podwire.emulator.net.addr import format_ip, parse_ip
 
 # From a node to another node's underlay port.
 UNDERLAY: Final = 0
@@ -14,7 +15,11 @@ UNDERLAY: Final = 0
 REQUEST: Final = 1
 REPLY: Final = 2
 
-_FIXED: Final = struct.Struct("!B4sH4sHH")
+_FIXED: Final = struct.Struct("!BIHIHH")
+# The addresses whose conversions are cached, since each datagram needs four.
+MAX_CACHED: Final = 4096
+_number = functools.lru_cache(MAX_CACHED)(parse_ip)
+_text = functools.lru_cache(MAX_CACHED)(format_ip)
 
 
 class Envelope(NamedTuple):
@@ -31,7 +36,7 @@ class Envelope(NamedTuple):
 
     def emit(self) -> bytes:
         kind, (source, source_port), (destination, port), segment_size, machine = self
-        packed = socket.inet_aton(source), source_port, socket.inet_aton(destination), port
+        packed = _number(source), source_port, _number(destination), port
         return _FIXED.pack(kind, *packed, segment_size) + machine.encode()
 
     @classmethod
@@ -42,8 +47,8 @@ class Envelope(NamedTuple):
         kind, source, source_port, destination, port, segment_size = _FIXED.unpack_from(header)
         return cls(
             kind,
-            (socket.inet_ntoa(source), source_port),
-            (socket.inet_ntoa(destination), port),
+            (_text(source), source_port),
+            (_text(destination), port),
             segment_size,
             header[_FIXED.size :].decode(errors="replace"),
         )
