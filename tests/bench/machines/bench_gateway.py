@@ -1,0 +1,69 @@
+"""TCP between pods of two machines, against pods of one machine in the same cluster.
+
+``python -m tests.bench.machines.bench_gateway [--network NAME] [--seconds N] [--rounds N]``
+
+The machines are network namespaces, so this needs root.  The sender's node starts before the
+other machine joins.  Target: at least 0.3 times the rate on one machine.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import re
+import statistics
+from typing import TYPE_CHECKING
+
+from tests.bench.rows import Row, show
+from tests.support.cluster.diagnosis import pod
+from tests.support.harness import wait_for
+from tests.support.machines import Host, Hosts
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+IMAGE = "nicolaka/netshoot"
+GIGABITS = {"G": 1.0, "M": 1e-3, "K": 1e-6}
+
+
+def gigabits_per_s(host: Host, server: str, seconds: int) -> float:
+    argv = ["exec", "client", "--", "iperf3", "-c", server, "-t", str(seconds)]
+    found = re.search(r"([\d.]+) ([GMK])bits/sec\s+receiver", host.kubectl(*argv).out)
+    assert found, "iperf3 printed no result"
+    return float(found[1]) * GIGABITS[found[2]]
+
+
+def rows(network: str, seconds: int, rounds: int) -> Iterator[Row]:
+    with Hosts() as hosts:
+        a, b = hosts.add("a"), hosts.add("b")
+        a.podwire("up", "--detach", "--nodes", "2", "--network", network, "--listen", a.ip)
+        b.env["PODWIRE_TOKEN"] = a.podwire("machines", "token").out.strip()
+        b.podwire("machines", "join", a.ip, "--nodes", "1", "--detach")
+        items = [
+            pod("client", "node-0", IMAGE, command=["sleep", "86400"]),
+            pod("near", "node-1", IMAGE, command=["iperf3", "-s"]),
+            pod("far", "node-2", IMAGE, command=["iperf3", "-s"]),
+        ]
+        manifest = json.dumps({"apiVersion": "v1", "kind": "List", "items": items})
+        a.kubectl("create", "-f", "-", stdin=manifest)
+        a.kubectl("wait", "--for=condition=Ready", "pods", "--all", "--timeout=60s")
+        servers = [a.get("pod", name)["status"]["podIP"] for name in ("near", "far")]
+        pings = " && ".join(f"ping -c1 -W1 {ip}" for ip in servers)
+        wait_for("routes", lambda: a.node("node-0", "sh", "-c", pings, check=False).code == 0)
+        # Alternating, so that other load on the host affects both alike.
+        rates = [[gigabits_per_s(a, ip, seconds) for ip in servers] for _ in range(rounds)]
+    near, far = map(statistics.median, zip(*rates, strict=True))
+    yield Row(f"TCP between pods of two machines ({network})", far, "Gbit/s", {"one machine": near})
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--network", default="flannel")
+    parser.add_argument("--seconds", type=int, default=3)
+    parser.add_argument("--rounds", type=int, default=3)
+    args = parser.parse_args()
+    show(rows(args.network, args.seconds, args.rounds))
+
+
+if __name__ == "__main__":
+    main()
