@@ -27,6 +27,8 @@ CONFIG_KEY: Final = f"{PREFIX}/config".encode()
 SUBNETS: Final = f"{PREFIX}/subnets/".encode()
 ETCD_RETRY_S: Final = 0.2
 LOOKUP_TIMEOUT_S: Final = 5.0
+# All nodes of a lost machine fall silent together; they share one list of leases for this long.
+LIST_REUSE_S: Final = 2.0
 # Writes of one transaction; etcd accepts 128 by default (--max-txn-ops).
 MAX_WRITES: Final = 100
 # What nodes read to enforce NetworkPolicies.
@@ -51,6 +53,8 @@ class FlannelControlPlane(ControlPlaneNetwork):
     ) -> None:
         """``reservations`` are the subnets that are kept for nodes, by their addresses."""
         self.enforces_policies = network_policies
+        self._lease_ids: dict[str, list[int]] = {}
+        self._listed_until = float("-inf")
         if network_policies:
             self.rules = _POLICY_RULES
         self._writes = [
@@ -92,16 +96,27 @@ class FlannelControlPlane(ControlPlaneNetwork):
                 asyncio.timeout(LOOKUP_TIMEOUT_S),
                 EtcdClient(plane.etcd_endpoints, access=plane.etcd_access) as client,
             ):
-                for kv in (await client.get(SUBNETS, prefix=True)).kvs:
-                    with contextlib.suppress(WireError):
-                        if kv.lease and format_ip(parse_value(kv.value).public_ip) == ip:
-                            left_s = (await client.lease_time_to_live(kv.lease)).ttl_s
-                            plane.env.log.info(
-                                "%s silent; flannel lease expires in %s, then other nodes delete "
-                                "their routes to it",
-                                name,
-                                format_left(max(left_s, 0)),
-                            )
+                if plane.env.clock.monotonic() >= self._listed_until:
+                    self._lease_ids = await _lease_ids(client)
+                    self._listed_until = plane.env.clock.monotonic() + LIST_REUSE_S
+                for lease_id in self._lease_ids.get(ip, ()):
+                    left_s = (await client.lease_time_to_live(lease_id)).ttl_s
+                    plane.env.log.info(
+                        "%s silent; flannel lease expires in %s, then other nodes delete "
+                        "their routes to it",
+                        name,
+                        format_left(max(left_s, 0)),
+                    )
+
+
+async def _lease_ids(client: EtcdClient) -> dict[str, list[int]]:
+    """Return the etcd leases of the nodes' subnets, by the nodes' addresses."""
+    found: dict[str, list[int]] = {}
+    for kv in (await client.get(SUBNETS, prefix=True)).kvs:
+        with contextlib.suppress(WireError):
+            if kv.lease:
+                found.setdefault(format_ip(parse_value(kv.value).public_ip), []).append(kv.lease)
+    return found
 
 
 def _unused_reservation(ip: int) -> bytes:
