@@ -42,6 +42,7 @@ try:
             sys.exit(f"still running after {WAIT_S} s: {', '.join(running)}")
         time.sleep(1)
     for name in surplus():
-        podwire("machines", "remove", named, name)
+        # Its pods have already ended, so no disruption budget can protect them.
+        podwire("machines", "remove", named, "--force", name)
 finally:
     podwire("down", named)
