@@ -97,6 +97,14 @@ class Gossip(Network):
         """Raise UsageError if there are fewer subnets than nodes."""
         require_subnets(self.pod_cidr, self.subnet_len, nodes, what="subnets", field="subnetLen")
 
+    def size_warning(self, nodes: int) -> str | None:
+        """Warn if there are more nodes than a member list holds."""
+        from podwire.agents.gossip.core.members import MAX_MEMBERS
+
+        if nodes <= MAX_MEMBERS:
+            return None
+        return f"gossip is supported up to {MAX_MEMBERS} nodes; use the network flannel"
+
     def traffic(self) -> Sequence[Traffic]:
         """Probes and rumors use UDP, and the exchange of the full state uses TCP."""
         from podwire.agents.gossip.core.membership import PORT

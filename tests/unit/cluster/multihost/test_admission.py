@@ -142,6 +142,11 @@ def test_the_kubelets_certificate_lists_every_node_that_can_be_added() -> None:
         admission.add_node(roster, "a", "", "")
 
 
+def test_gossip_admits_no_more_nodes_than_its_member_list_holds() -> None:
+    assert founded(network="gossip")[0].spec.network.size_warning(16_384) is None
+    assert founded(network="gossip")[0].spec.network.size_warning(16_385)
+
+
 def test_zones_stay_balanced() -> None:
     admission, roster = founded(zones=3)
     roster = admission.admit(admission.admit(roster, machine("b"), 2), machine("c"), 5)
