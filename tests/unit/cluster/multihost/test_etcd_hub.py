@@ -185,3 +185,28 @@ async def test_the_hub_adds_its_user_unless_the_client_has_one(etcd: EtcdServer)
             await invalidate_token()
             await node.put(b"/a/2", b"")
             assert await keys_from(watch, 1) == [b"/a/2"]
+
+
+async def test_the_hub_moves_to_another_endpoint(etcd: EtcdServer) -> None:
+    async with contextlib.AsyncExitStack() as stack, contextlib.AsyncExitStack() as failing:
+        # A second proxy stands for another member of the same etcd.
+        member = await failing.enter_async_context(etcd_hub(etcd.endpoint))
+        hub = await stack.enter_async_context(etcd_hub(member, etcd.endpoint))
+        node = await stack.enter_async_context(EtcdClient([hub]))
+        direct = await stack.enter_async_context(EtcdClient([etcd.endpoint]))
+        watch = await stack.enter_async_context(node.watch(b"/a/", prefix=True))
+        await failing.aclose()
+        await direct.put(b"/a/1", b"")
+        assert await keys_from(watch, 1) == [b"/a/1"]
+
+
+async def test_the_v2_api_is_relayed() -> None:
+    async with (
+        memory_etcd(enable_v2=True) as etcd,
+        etcd_hub(etcd.endpoint) as hub,
+        aiohttp.ClientSession(f"http://{hub}") as http,
+    ):
+        async with http.put("/v2/keys/a", data={"value": "1"}) as response:
+            assert response.status == 201
+        async with http.get("/v2/keys/a") as response:
+            assert (await response.json())["node"]["value"] == "1"

@@ -7,6 +7,7 @@ import ipaddress
 import ssl
 from typing import TYPE_CHECKING
 
+import aiohttp
 import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
@@ -14,8 +15,9 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
 from podwire.emulator.base.errors import UsageError
-from podwire.etcd.client import EtcdClient, EtcdError
+from podwire.etcd.client import EtcdAccess, EtcdClient, EtcdError
 from podwire.etcd.server.crypto.selfcert import RENEW_BEFORE, self_signed
+from tests.support.etcd.etcd_hub import etcd_hub
 from tests.support.etcd.etcd_servers import memory_etcd
 
 if TYPE_CHECKING:
@@ -110,3 +112,18 @@ def test_the_self_signed_certificate_is_renewed_before_it_expires(tmp_path: Path
         "127.0.0.1",
         "127.0.0.2",
     ]
+
+
+async def test_the_hub_adds_the_client_certificate(tmp_path: Path) -> None:
+    cert, key = _make_pair(tmp_path)
+    access = EtcdAccess(cacert=cert, cert=cert, key=key)
+    async with (
+        memory_etcd(cert_file=cert, key_file=key, client_ca_file=cert) as server,
+        etcd_hub(f"https://{server.endpoint}", access=access) as hub,
+        EtcdClient([hub]) as client,
+        aiohttp.ClientSession() as http,
+    ):
+        await client.put(b"a", b"1")
+        assert (await client.get(b"a", prefix=True)).count == 1
+        async with http.get(f"http://{hub}/version") as response:
+            assert "etcdserver" in await response.text()
