@@ -16,8 +16,8 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from tests.bench.cluster.bench_cluster import all_routes
-from tests.bench.machines.usage import Usage, usage_of
 from tests.bench.rows import Row, show
+from tests.support.cluster.host_usage import Usage, usage_of
 from tests.support.harness import wait_for
 from tests.support.machines import Hosts
 

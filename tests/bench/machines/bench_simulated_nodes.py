@@ -9,9 +9,9 @@ import sys
 from typing import TYPE_CHECKING
 
 from podwire.agents.scheduler.core.cluster import DEFAULT_MAX_PODS
-from tests.bench.machines.usage import usage_of
 from tests.bench.rows import Row, show
 from tests.support.cluster.delivery import check_delivery
+from tests.support.cluster.host_usage import usage_of
 from tests.support.cluster.simulated_nodes import CLUSTER_FILE, add_simulated_nodes, wait_for_routes
 from tests.support.machines import Hosts
 

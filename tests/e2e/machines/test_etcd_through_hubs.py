@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import subprocess
 import sys
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 import pytest
 
 from tests.support.cluster.delivery import check_delivery
+from tests.support.cluster.host_usage import usage_of
 from tests.support.cluster.simulated_nodes import CLUSTER_FILE, add_simulated_nodes, wait_for_routes
 from tests.support.etcd.etcd_auth_calls import ROOT
 from tests.support.harness import wait_for
@@ -19,6 +20,8 @@ if TYPE_CHECKING:
 
 # More than the neighbor table's limit for entries that are not permanent.
 SIMULATED: Final = 1100
+# About 3 kB are per node; the rest is for shared pages that the real node writes to.
+MAX_GROWTH_KB: Final = 10
 ETCD: Final = "127.0.0.1:12379"
 SERVE: Final = """
 import asyncio
@@ -37,8 +40,15 @@ asyncio.run(serve())
 """
 
 
+class Machines(NamedTuple):
+    first: Host
+    member: Host
+    # What each simulated node has added to the memory of a real one.
+    growth_kb: float
+
+
 @pytest.fixture(scope="module")
-def machines() -> Iterator[tuple[Host, Host]]:
+def machines() -> Iterator[Machines]:
     with Hosts() as hosts:
         a, b = hosts.add("a"), hosts.add("b")
         with a.spawn([sys.executable, "-c", SERVE], stdout=subprocess.PIPE) as etcd:
@@ -48,23 +58,30 @@ def machines() -> Iterator[tuple[Host, Host]]:
                 (file := hosts.directory / "cluster.yaml").write_text(CLUSTER_FILE)
                 access = f"--etcd-endpoints=http://{ETCD}", f"--user={ROOT.user}:{ROOT.password}"
                 a.podwire("up", "--detach", "--nodes=1", f"--listen={a.ip}", *access, str(file))
+                before_mb = usage_of([a]).memory_mb["node"]
                 add_simulated_nodes(a, SIMULATED)
+                wait_for_routes(a, "node-0", SIMULATED)
+                growth_mb = usage_of([a]).memory_mb["node"] - before_mb
                 b.env["PODWIRE_TOKEN"] = a.podwire("machines", "token").out.strip()
                 b.podwire("machines", "join", a.ip, "--nodes=1", "--detach")
-                yield a, b
+                yield Machines(a, b, 1000 * growth_mb / SIMULATED)
             finally:
                 a.kill()
 
 
-def test_nodes_among_many_reach_their_pods_and_remote_ones(machines: tuple[Host, Host]) -> None:
-    a, b = machines
+def test_nodes_among_many_reach_their_pods_and_remote_ones(machines: Machines) -> None:
+    a, b, _ = machines
     wait_for_routes(a, "node-0", SIMULATED + 1)
     wait_for_routes(b, "node-1", SIMULATED + 1)
     assert check_delivery(a, pods_on_first=5)
 
 
-def test_a_member_has_one_connection_to_etcd_and_no_password(machines: tuple[Host, Host]) -> None:
-    _, b = machines
+def test_a_remote_node_takes_little_memory(machines: Machines) -> None:
+    assert 0 < machines.growth_kb < MAX_GROWTH_KB
+
+
+def test_a_member_has_one_connection_to_etcd_and_no_password(machines: Machines) -> None:
+    b = machines.member
     stand_in = b.status()["controlplane"]["underlay"].removesuffix("101") + "51"
     assert len(b.run(["ss", "-Htn", "dst", stand_in]).out.splitlines()) == 1
     files = [path for path in b.disk.rglob("*") if path.is_file()]
@@ -72,8 +89,8 @@ def test_a_member_has_one_connection_to_etcd_and_no_password(machines: tuple[Hos
     assert not [path for path in files if ROOT.password.encode() in path.read_bytes()]
 
 
-def test_a_cut_from_etcd_holds_for_one_node(machines: tuple[Host, Host]) -> None:
-    a, b = machines
+def test_a_cut_from_etcd_holds_for_one_node(machines: Machines) -> None:
+    a, b, _ = machines
     key, route = "/coreos.com/network/subnets/10.191.0.0-24", "10.191.0.0/24"
     lease = '{"PublicIP":"172.17.99.1","BackendType":"vxlan","BackendData":{"VtepMAC":"%s"}}'
     etcdctl = "etcdctl", "--endpoints=http://172.17.0.51:2379"
