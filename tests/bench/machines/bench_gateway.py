@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import argparse
 import json
+import os
 import re
 import statistics
 from typing import TYPE_CHECKING
@@ -33,6 +34,20 @@ def gigabits_per_s(host: Host, server: str, seconds: int) -> float:
     return float(found[1]) * GIGABITS[found[2]]
 
 
+def cpu_s(*hosts: Host) -> float:
+    """The CPU time of the hosts' running processes."""
+    outputs = (host.run(["sh", "-c", "cat /proc/[0-9]*/stat"], check=False).out for host in hosts)
+    fields = (line.rpartition(")")[2].split() for out in outputs for line in out.splitlines())
+    return sum(int(each[11]) + int(each[12]) for each in fields) / os.sysconf("SC_CLK_TCK")
+
+
+def measure(a: Host, b: Host, server: str, seconds: int) -> tuple[float, float]:
+    """Return the gigabits per second, and per second of CPU time, which other load affects less."""
+    before = cpu_s(a, b)
+    rate = gigabits_per_s(a, server, seconds)
+    return rate, rate * seconds / (cpu_s(a, b) - before)
+
+
 def rows(network: str, seconds: int, rounds: int) -> Iterator[Row]:
     with Hosts() as hosts:
         a, b = hosts.add("a"), hosts.add("b")
@@ -51,9 +66,11 @@ def rows(network: str, seconds: int, rounds: int) -> Iterator[Row]:
         pings = " && ".join(f"ping -c1 -W1 {ip}" for ip in servers)
         wait_for("routes", lambda: a.node("node-0", "sh", "-c", pings, check=False).code == 0)
         # Alternating, so that other load on the host affects both alike.
-        rates = [[gigabits_per_s(a, ip, seconds) for ip in servers] for _ in range(rounds)]
-    near, far = map(statistics.median, zip(*rates, strict=True))
-    yield Row(f"TCP between pods of two machines ({network})", far, "Gbit/s", {"one machine": near})
+        results = [[measure(a, b, ip, seconds) for ip in servers] for _ in range(rounds)]
+    titles = (f"TCP between pods of two machines ({network})", "… for each second of CPU time")
+    for at, (title, unit) in enumerate(zip(titles, ("Gbit/s", "Gbit"), strict=True)):
+        near, far = (statistics.median(each[side][at] for each in results) for side in (0, 1))
+        yield Row(title, far, unit, {"one machine": near})
 
 
 def main() -> None:

@@ -79,21 +79,27 @@ def three() -> Iterator[tuple[Host, Host, Host]]:
         yield hosts.add("a"), hosts.add("b", mtu=1280), hosts.add("c", nat=True)
 
 
+@pytest.fixture
+def two() -> Iterator[tuple[Host, Host]]:
+    with Hosts() as hosts:
+        yield hosts.add("a"), hosts.add("b", mtu=1280, nat=True)
+
+
 @pytest.mark.parametrize("network", ["gossip", "weave"])
 def test_networks_that_discover_their_nodes(three: tuple[Host, Host, Host], network: str) -> None:
     start(*three, fields=f"network: {network}")
     check_delivery(three[0])
 
 
-def test_calico_with_ip_in_ip_bfd_and_a_password(three: tuple[Host, Host, Host]) -> None:
-    a = three[0]
-    start(*three, fields="{controlTraffic: host, network: {type: calico, bfd: {interval: 1000ms}}}")
+def test_calico_with_ip_in_ip_bfd_and_a_password(two: tuple[Host, Host]) -> None:
+    a, b = two
+    start(a, b, fields="{controlTraffic: host, network: {type: calico, bfd: {interval: 1000ms}}}")
     check_delivery(a)
 
     def count(pattern: str, *question: str) -> int:
-        return len(re.findall(pattern, a.node("node-2", "birdc", "show", *question).out))
+        return len(re.findall(pattern, a.node("node-1", "birdc", "show", *question).out))
 
-    wait_for("BFD is up", lambda: count(r"\bUp\b", "bfd", "sessions") == 2)
+    wait_for("BFD is up", lambda: count(r"\bUp\b", "bfd", "sessions") == 1)
     secret = {"name": "bgp", "namespace": "kube-system"}
     password = {"secretKeyRef": {"name": "bgp", "key": "mesh"}}
     create(
@@ -108,10 +114,10 @@ def test_calico_with_ip_in_ip_bfd_and_a_password(three: tuple[Host, Host, Host])
             "spec": {"nodeMeshPassword": password},
         },
     )
-    # Both halves of each of b's two sessions.
+    # The two ends of the connection between b's node and its gateway.
     signed = ["ss", "-tniH", "state", "established", "( sport = 1790 or dport = 1790 )"]
-    wait_for("signed connections", lambda: three[1].run(signed).out.count("md5keys") == 4)
-    wait_for("the sessions are back", lambda: count("Established", "protocols") == 2)
+    wait_for("signed connections", lambda: b.run(signed).out.count("md5keys") == 2)
+    wait_for("the session is back", lambda: count("Established", "protocols") == 1)
 
 
 def test_a_plug_in_network_with_shared_ports(
@@ -127,6 +133,9 @@ def test_a_plug_in_network_with_shared_ports(
         start(a, b, fields="network: static")
         assert a.run(["ss", "-lntuH"]).out.count("0.0.0.0%lo:") == 3
         assert a.kubectl("exec", "web-1", "--", "hostname").out == "web-1\n"
+        kubelet = f"http://{a.status()['nodes'][1]['underlay']}:10250"
+        stranger = ["setpriv", "--reuid=65534", "curl", "-s", "--noproxy", "*", kubelet]
+        assert "rejected user" in a.run(stranger).out
         # The example routes only to the nodes that exist when it starts.
         a.podwire("crash", "node-0")
         a.podwire("heal", "node-0")
