@@ -14,7 +14,8 @@ from collections import Counter
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.emulator.cluster.multihost.link.dialing import Rejected, dial, parse_address
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cluster.multihost.link.dialing import dial, parse_address
 from podwire.emulator.host.sockets.peer_uid import is_loopback
 
 if TYPE_CHECKING:
@@ -163,13 +164,8 @@ class Mesh:
                 return
             await asyncio.sleep(YIELD_S if self.name > name else 0)
             if not peer.links:
-                await dial(
-                    address,
-                    self._identity,
-                    lambda found, fingerprint: found == name and self.is_known(name, fingerprint),
-                    self._dialed,
-                )
-        except (OSError, Rejected) as error:
+                await self._dial(address, name)
+        except (OSError, UsageError) as error:
             self._env.log.debug("no direct link to machine %s: %s", name, error)
         finally:
             peer.dialing = None
@@ -183,8 +179,9 @@ class Mesh:
     async def dial_first(self) -> Link | None:
         """Try once to link to the first machine; raises Rejected."""
         assert self._first_address is not None
+        assert self.first is not None
         try:
-            return await dial(self._first_address, self._identity, self.is_known, self._dialed)
+            return await self._dial(self._first_address, self.first.member.name)
         except OSError as error:
             self._env.log.debug("cannot reach the first machine: %s", error)
             return None
@@ -208,10 +205,18 @@ class Mesh:
         """Add a link that another machine has dialed."""
         self._add(link, is_dialed=False)
 
-    def _dialed(self, link: Link) -> None:
-        self._add(link, is_dialed=True)
+    async def _dial(self, address: tuple[str, int], name: str) -> Link:
+        return await dial(
+            address,
+            self._identity,
+            lambda found, fingerprint: found == name and self.is_known(name, fingerprint),
+            lambda link: self._add(link, is_dialed=True),
+        )
 
     def _add(self, link: Link, *, is_dialed: bool) -> None:
+        if not self.is_known(link.peer, link.fingerprint):  # it was removed during the handshake
+            link.close("its certificate is no longer valid")
+            return
         peer = self.peers[link.peer]
         if not self.is_first and not any(each.links for each in self.peers.values()):
             self.held_until = time.monotonic() + MAX_HOLD_S

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import datetime
 import os
 import random
 import socket
@@ -13,6 +14,7 @@ import pytest
 
 from podwire.agents.node.gateway.port_list import PORTS, PortList
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cluster.components.nodes import node_configs
 from podwire.emulator.cluster.multihost.core.roster import Member, Roster, RosterNode
 from podwire.emulator.cluster.multihost.gateway import component, host_ports, stand_ins
 from podwire.emulator.cluster.multihost.gateway.component import Gateway
@@ -23,6 +25,7 @@ from podwire.emulator.cluster.multihost.link.dialing import Rejected, dial
 from podwire.emulator.cluster.multihost.link.identity import Identity
 from podwire.emulator.cluster.spec.cluster_file import load_spec
 from podwire.emulator.cluster.spec.plan import Membership, make_plan
+from podwire.emulator.cluster.state.credentials import Credentials
 from podwire.emulator.host.control.gateway import GatewayClient
 from podwire.emulator.host.role import RoleEnv
 from podwire.emulator.host.sockets.core.peer_uid import Verdict
@@ -243,3 +246,14 @@ def test_the_network_decides_on_ports_and_sockets(tmp_path):
     assert layout.socket_suffixes == (".sock", ".bird.ctl")
     with pytest.raises(UsageError, match=r"open files .* \(ulimit -Hn\)"):
         stand_ins.check_files(layout, 10**9)
+
+
+def test_nodes_send_whole_gso_packets_to_nodes_that_join_later(tmp_path):
+    plan = make_plan(load_spec(None), tmp_path, RANGE)
+    now, later = datetime.datetime.now(datetime.UTC), f"127.{RANGE}.7.7"
+    credentials = Credentials.make(
+        plan.pki, cluster="lab", server=plan.server, api_names=["a"], kubelet_hosts=[], now=now
+    )
+    assert not node_configs(plan, credentials)[0].runs_same_release(later)
+    spanning = replace(plan, member=Membership("a", None))
+    assert node_configs(spanning, credentials)[0].runs_same_release(later)
