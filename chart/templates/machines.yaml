@@ -1,6 +1,6 @@
 {{- $own := int .Values.nodesPerMachine }}
-{{- /* A node needs 7.5 MB, and 2.5 kB for each node of the cluster. */}}
-{{- $nodeBytes := include "podwire.plannedNodes" . | mul 2500 | add 7500000 }}
+{{- /* A node needs 7.5 MB, and 3.7 kB for each node of the cluster. */}}
+{{- $nodeBytes := include "podwire.plannedNodes" . | mul 3700 | add 7500000 }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
