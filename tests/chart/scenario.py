@@ -184,3 +184,28 @@ def test_the_first_machine_returns_with_all_objects(lab: Lab) -> None:
     lab.forward_port()
     wait_for("the page arrives", lab.gets_page, WAIT_S)
     assert lab.nodes() == before
+
+
+def test_a_cluster_file_and_an_external_etcd(lab: Lab, tmp_path: Path) -> None:
+    url = f"http://{os.environ['SERVER']}:12379"
+    options = [f"--{kind}-client-urls={url}" for kind in ("listen", "advertise")]
+    options += ["--listen-peer-urls=http://127.0.0.1:12380", f"--data-dir={tmp_path}/etcd"]
+    values = {
+        "machines": 1,
+        "nodesPerMachine": 1,
+        "clusterFile": "apiVersion: podwire.dev/v1alpha1\nkind: Cluster\nname: other\n",
+        "network": "gossip",
+        "persistence": {"enabled": False},
+        "etcd": {"endpoints": [url]},
+    }
+    install = ["helm", "install", "other", CHART, "--values=-", "--wait", f"--timeout={WAIT_S}s"]
+    with subprocess.Popen(["etcd", *options], stderr=subprocess.DEVNULL) as etcd:
+        try:
+            lab.real.run(install, stdin=json.dumps(values), timeout_s=2 * WAIT_S)
+            keys = ["etcdctl", f"--endpoints={url}", "get", "--prefix", "--keys-only", "/registry"]
+            assert "/node-0" in lab.real.run(keys).out
+            status = ["podwire", "status", "--name=other", "-o", "json"]
+            found = json.loads(lab.real.kubectl("exec", "other-machine-0", "--", *status).out)
+            assert "gossip" in str(found["network"])
+        finally:
+            etcd.kill()
