@@ -21,6 +21,9 @@ if TYPE_CHECKING:
 NO_PROXY_NAMES: Final = ("no_proxy", "NO_PROXY")
 # Means every address, but only if it is the whole value.
 ALL_ADDRESSES: Final = "*"
+# Linux starts no program with a variable above 128 KiB.  Beyond this many nodes, a prefix stands
+# for those of other machines.
+MAX_LISTED: Final = 4000
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -74,5 +77,9 @@ def _hosts(status: ClusterStatus) -> list[str]:
     urls = [*status["etcd"]["endpoints"], status["controlplane"]["server"]]
     # etcd endpoints may have no scheme: "127.0.0.1:2379".
     hosts = [urlsplit(url if "//" in url else f"//{url}").hostname for url in urls]
-    hosts += [node["underlay"] for node in status["nodes"]]
+    nodes = status["nodes"]
+    if len(nodes) > MAX_LISTED:
+        hosts.append(".".join((*nodes[0]["underlay"].split(".")[:2], "0.0/16")))
+        nodes = [node for node in nodes if "remote_pid" not in node]
+    hosts += [node["underlay"] for node in nodes]
     return [host for host in hosts if host]

@@ -21,9 +21,11 @@ from podwire.emulator.cli.lifecycle.health import check_etcd_writes, check_healt
 from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async
 from podwire.emulator.cluster.client.status import LOSS_REPORT_S, lost_machines, machines_of
 from podwire.emulator.cluster.client.topology import active_faults, events_of
+from podwire.emulator.cluster.state.contents import ROSTER
 from podwire.emulator.cluster.state.directory import ClusterDirectory
-from podwire.emulator.cluster.state.sockets import ETCD_SOCKET
+from podwire.emulator.cluster.state.sockets import CONTROL_SUFFIX, ETCD_SOCKET
 from podwire.emulator.cluster.state.switches import stopped_components
+from podwire.emulator.host.control.gateway import GatewayClient, lost_text
 from podwire.emulator.kube.apimachinery.times import human_duration
 from podwire.emulator.net import events
 from podwire.emulator.net.addr import format_ip
@@ -90,13 +92,38 @@ async def _watch(args: argparse.Namespace) -> int:
         raise UsageError("--watch follows the whole cluster; omit the names of components")
     stream = events_of(args.name)
     event = await anext(stream)
+    links = asyncio.create_task(_watch_machines(args), name="status.machines")
     with contextlib.suppress(PodwireError):
         while True:
-            line = f"{datetime.datetime.now().astimezone():%H:%M:%S} {event}"
+            line = _with_time(event)
             print(json.dumps(events.to_json(event)) if args.output == "json" else line, flush=True)
             event = await anext(stream)
+    links.cancel()
     print(f"cluster {args.name!r} has stopped", file=sys.stderr)
     return 0
+
+
+def _with_time(event: object) -> str:
+    return f"{datetime.datetime.now().astimezone():%H:%M:%S} {event}"
+
+
+async def _watch_machines(args: argparse.Namespace) -> None:
+    """Print a line when another machine is lost or returns; it is no event of the topology."""
+    cluster, lost = ClusterDirectory(args.name), set[str]()
+    file = sys.stderr if args.output == "json" else sys.stdout
+    while (cluster.path / ROSTER).exists():
+        with contextlib.suppress(PodwireError, OSError):
+            async with GatewayClient(cluster.sockets / f"gateway{CONTROL_SUFFIX}") as gateway:
+                async for links in gateway.links():
+                    for link in links:
+                        name = link["machine"]
+                        if (link["route"] == "down") != (name in lost):
+                            text = f"machine {name} responds"
+                            if name not in lost:
+                                text = lost_text(name, link["silent_s"])
+                            print(_with_time(text), file=file, flush=True)
+                    lost = {link["machine"] for link in links if link["route"] == "down"}
+        await asyncio.sleep(LOSS_REPORT_S)
 
 
 async def _status(args: argparse.Namespace) -> ClusterStatus:

@@ -547,4 +547,4 @@ class Supervisor:
         view = None if self.sharing is None else self.sharing.view
         components = self.components if view is None else view.components() | self.components
         status = status_document(plan, components, topology, self._lifetime, is_up=self._up)
-        return status if view is None else view.add_machines(status)
+        return status if view is None else view.add_machines(status, self.components)

@@ -11,6 +11,11 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
 
 
+def lost_text(machine: str, silent_s: float) -> str:
+    """Return the words with which all commands name a lost machine."""
+    return f"machine {machine} has not responded for {silent_s:.0f} s"
+
+
 class GatewayClient(TypedClient):
     """A connection to a machine's gateway, with one method for each ``GatewayMethod``."""
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cluster.state.sockets import machine_socket
-from podwire.emulator.host.control.gateway import GatewayClient
+from podwire.emulator.host.control.gateway import GatewayClient, lost_text
 from podwire.emulator.host.control.sharing import SharingClient
 from podwire.emulator.host.sockets.control import DisconnectedError
 
@@ -69,7 +69,7 @@ class Peers:
         """Return the text that names a lost machine; "" for any other."""
         if machine not in self.down:
             return ""
-        return f"machine {machine} has not responded for {self.silent_s(machine):.0f} s"
+        return lost_text(machine, self.silent_s(machine))
 
     def address(self, machine: str) -> str:
         """Return the control address of a machine's supervisor."""
@@ -115,8 +115,7 @@ class Peers:
                 is_connected = True
                 yield client
         except TimeoutError:
-            silent = f"machine {machine} has not responded for {timeout_s or 0:.0f} s"
-            raise UnreachableError(silent) from None
+            raise UnreachableError(lost_text(machine, timeout_s or 0)) from None
         except (UsageError, DisconnectedError, ConnectionError) as error:
             if is_connected and isinstance(error, UsageError):
                 raise

@@ -85,12 +85,13 @@ class Sharing:
                     group.create_task(reset_connections(sockets, ip, time.monotonic()))
 
     def _links_changed(self) -> None:
-        for name in sorted(self.peers.down - self._down):
+        # A machine that is still joining has neither a link nor a report.
+        down = self.peers.down.intersection(self._exchange.reports.by_machine)
+        for name in sorted(down - self._down):
             self._log.warning("machine %s does not respond", name)
-        for name in sorted(self._down - self.peers.down):
-            if name in self.peers.links:
-                self._log.info("machine %s responds", name)
-        self._down = self.peers.down
+        for name in sorted((self._down - down).intersection(self.peers.links)):
+            self._log.info("machine %s responds again", name)
+        self._down = down
         self._remote_changed.set()
 
     def _observe(self) -> dict[str, Process | None]:

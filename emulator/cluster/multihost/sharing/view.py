@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from podwire.emulator.cluster.spec.cluster_file import SPANNING_ROLES
 from podwire.emulator.cluster.supervisor.component_state import ComponentState
 from podwire.emulator.cluster.supervisor.joining import SERVERS
 from podwire.emulator.cluster.supervisor.laptop import LAPTOP, plan_laptop
@@ -12,7 +13,7 @@ from podwire.emulator.net.faults import SLOW, ProcessFault
 from podwire.emulator.net.topology import ActiveFault
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterator
+    from collections.abc import Collection, Iterator, Mapping
 
     from podwire.emulator.cluster.multihost.core.reports import Process, Reports
     from podwire.emulator.cluster.multihost.sharing.peers import Peers
@@ -90,7 +91,9 @@ class RemoteView:
                     state.ready, state.injected = process["ready"], _fault(name, process)
         return found
 
-    def add_machines(self, status: ClusterStatus) -> ClusterStatus:
+    def add_machines(
+        self, status: ClusterStatus, own: Mapping[str, ComponentState]
+    ) -> ClusterStatus:
         """Add the fields of a cluster on many machines to a status document."""
         peers = self._peers
         lost = {name: peers.lost(name) for name in peers.down}
@@ -107,16 +110,29 @@ class RemoteView:
                 entry["remote_pid"] = 0 if process is None else process["pid"]
             if machine in lost:
                 entry["lost"] = lost[machine]
-        machines = {name: self._machine(name) for name in peers.roster.by_name}
+        machines = {name: self._machine(name, own) for name in peers.roster.by_name}
         for node in status["nodes"]:
             machines[node["machine"]]["nodes"] += 1
             machines[node["machine"]]["nodes_ready"] += node["ready"]
         status["machine"], status["machines"] = peers.own, [*machines.values()]
         return status
 
-    def _machine(self, name: str) -> MachineStatus:
+    def _stopped_roles(self, machine: str, own: Mapping[str, ComponentState]) -> Iterator[str]:
+        """Describe the gateway and the hub of a live machine, if they have exited."""
+        for role in SPANNING_ROLES if machine not in self._peers.down else ():
+            if machine == self._peers.own:
+                is_ready, last_exit = own[role].ready, own[role].last_exit
+            elif process := self._reports.process(machine, role):
+                is_ready, last_exit = process["ready"], process["last_exit"]
+            else:
+                continue
+            if last_exit and not is_ready:
+                yield f"its {role} is restarting ({last_exit})"
+
+    def _machine(self, name: str, own: Mapping[str, ComponentState]) -> MachineStatus:
         peers = self._peers
         member, link = peers.roster.by_name[name], peers.links.get(name)
+        problems = (link and link.get("problem"), *self._stopped_roles(name, own))
         return {
             "name": name,
             "address": member.address,
@@ -129,7 +145,7 @@ class RemoteView:
             "round_trip_s": None if link is None else link["round_trip_s"],
             "drops": {} if link is None else link["drops"],
             "lost": peers.lost(name),
-            "problem": "" if link is None else link.get("problem", ""),
+            "problem": "; ".join(filter(None, problems)),
         }
 
 
