@@ -19,7 +19,7 @@ class OtherMachines(NamedTuple):
     # This machine's name, unless it is the first.
     member: str = ""
     has_nodes: bool = False
-    count: int = 0
+    others: int = 0
 
     @classmethod
     def of(cls, directory: Path) -> OtherMachines:
@@ -39,7 +39,7 @@ class OtherMachines(NamedTuple):
         return " on this machine" if self.member else ""
 
     def after_stop(self) -> str:
-        if self.count and not self.member:
+        if self.others and not self.member:
             return "the other machines keep running, and wait for this one"
         return ""
 
@@ -49,6 +49,6 @@ class OtherMachines(NamedTuple):
                 "its nodes stay registered until it joins again; on another machine, "
                 f"'podwire machines remove {self.member}' removes them"
             )
-        if self.count and not (self.member or was_running):
+        if self.others and not (self.member or was_running):
             return "the other machines were not notified; run 'podwire down' on each of them"
         return ""

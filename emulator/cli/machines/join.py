@@ -24,6 +24,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.cluster.multihost.member.enrolling import Applicant
     from podwire.emulator.cluster.multihost.member.welcome import Offer
+    from podwire.emulator.cluster.spec.plan import ClusterPlan
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -94,12 +95,7 @@ def run(args: argparse.Namespace) -> int:
         except OSError as error:
             raise UsageError(f"{directory.path}: cannot be written ({error.strerror})") from None
         running.check_size(plan.spec)
-        if args.nodes not in (None, len(plan.nodes)):
-            print(
-                f"podwire: --nodes has no effect: machine {applicant.machine} returns with the "
-                f"{len(plan.nodes)} it had; use 'podwire nodes add' or 'podwire nodes remove'",
-                file=sys.stderr,
-            )
+        _warn_about_options(args, offer, plan)
         if args.detach:
             signal.pthread_sigmask(signal.SIG_BLOCK, INTERRUPTS)
     except BaseException:
@@ -164,7 +160,16 @@ def _check_offer(args: argparse.Namespace, offer: Offer) -> None:
     if args.name not in ("podwire", offer.cluster):
         raise UsageError(f"--name: the cluster at {args.address} is called {offer.cluster!r}")
     offer.request._replace(machine="").spec()
-    if offer.has_real_images and "source" not in args.images and args.nodes != 0:
+
+
+def _warn_about_options(args: argparse.Namespace, offer: Offer, plan: ClusterPlan) -> None:
+    if args.nodes not in (None, len(plan.nodes)):
+        print(
+            f"podwire: --nodes has no effect: this machine returns with the {len(plan.nodes)} it "
+            "had; use 'podwire nodes add' or 'podwire nodes remove'",
+            file=sys.stderr,
+        )
+    if offer.has_real_images and "source" not in args.images and plan.nodes:
         print(
             "podwire: the cluster uses real images, which this machine runs only with --images",
             file=sys.stderr,

@@ -233,4 +233,4 @@ def test_a_removed_machine_ends_and_cannot_resume(cluster: Cluster) -> None:
 
 def test_down_on_the_first_machine_ends_all(cluster: Cluster) -> None:
     cluster.a.podwire("down")
-    wait_for("b has no files", lambda: not files(cluster.b))
+    wait_for("b has no files", lambda: not (cluster.b.disk / "podwire").exists())
