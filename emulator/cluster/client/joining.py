@@ -118,8 +118,8 @@ def join_pod(
 
 def _elsewhere(what: str, machine: str) -> UsageError:
     return UsageError(
-        f"{what} runs on machine {machine}, and a host program can join only the pods and nodes "
-        f"of its own machine; run the command on {machine}, or use 'podwire exec'"
+        f"{what} runs on machine {machine}, and a host program can join only local pods and "
+        f"nodes; run the command on {machine}, or use 'podwire exec'"
     )
 
 
