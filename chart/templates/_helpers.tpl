@@ -101,3 +101,8 @@ Without the rounding, each added machine would change all pods and restart them.
 {{- define "podwire.plannedNodes" -}}
 {{ div (mul .Values.machines .Values.nodesPerMachine | max 1 | add 999) 1000 | mul 1000 }}
 {{- end }}
+
+{{/* The memory of a machine without its nodes: 200 MB, and 25 kB for each node of the cluster. */}}
+{{- define "podwire.machineBytes" -}}
+{{ include "podwire.plannedNodes" . | mul 25000 | add 200000000 }}
+{{- end }}

@@ -35,7 +35,7 @@ spec:
           ports:
             - {name: machines, containerPort: 6444}
           {{- include "podwire.probe" . | nindent 10 }}
-          {{- include "podwire.resources" (list .Values.machine (mul $own 2 | add 100) (mul $own $nodeBytes | add 200000000)) | nindent 10 }}
+          {{- include "podwire.resources" (list .Values.machine (mul $own 2 | add 100) (mul $own $nodeBytes | add (include "podwire.machineBytes" .))) | nindent 10 }}
           volumeMounts:
             - {name: state, mountPath: /var/lib/podwire}
             - {name: tmp, mountPath: /tmp}

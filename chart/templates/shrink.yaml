@@ -31,7 +31,7 @@ spec:
           args: {{ list (include "podwire.address" .) (include "podwire.cluster" .) .Release.Name (int .Values.machines | toString) | toJson }}
           {{- include "podwire.container" . | nindent 10 }}
           resources:
-            requests: {cpu: 100m, memory: 200M}
+            requests: {cpu: 100m, memory: {{ div (include "podwire.machineBytes" .) 1000000 }}M}
           volumeMounts:
             - {name: state, mountPath: /var/lib/podwire}
             - {name: tmp, mountPath: /tmp}
