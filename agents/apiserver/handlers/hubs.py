@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import functools
-from typing import TYPE_CHECKING, Any, Final, NoReturn
+from typing import TYPE_CHECKING, Any, Final, NoReturn, Protocol
 
 from aiohttp import web
 from multidict import CIMultiDict
@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     import logging
     from collections.abc import Awaitable, Callable
 
-    from podwire.agents.apiserver.server import ApiServer
+    from podwire.agents.apiserver.handlers.heartbeats import Heartbeats
     from podwire.agents.apiserver.storage.cache import Cache
     from podwire.agents.apiserver.storage.entries import Event
     from podwire.emulator.kube.apimachinery.resources import Registry, ResourceType
@@ -51,11 +51,23 @@ MAX_FEEDS: Final = 16_384
 MAX_BACKLOG_BYTES: Final = 32 * 1024 * 1024
 
 
+class Server(Protocol):
+    """What the hubs' calls need of the ``ApiServer``."""
+
+    heartbeats: Heartbeats
+
+    async def handle(self, request: Request) -> web.StreamResponse: ...
+
+    async def authorize(self, request: Request) -> object: ...
+
+    def failure(self, error: StatusError) -> web.Response: ...
+
+
 class Hubs:
     """The connected hubs."""
 
     def __init__(
-        self, server: ApiServer, cache: Cache, registry: Registry, log: logging.Logger
+        self, server: Server, cache: Cache, registry: Registry, log: logging.Logger
     ) -> None:
         self.server, self.cache, self.registry = server, cache, registry
         self.indexes = FieldIndexes(cache)
