@@ -37,11 +37,13 @@ if TYPE_CHECKING:
     from podwire.agents.node.platform import Platform
     from podwire.agents.node.system_pods.pods import SystemPods
     from podwire.agents.node.uplink import Uplink
-    from podwire.agents.pod_network import NodeNetwork
+    from podwire.agents.pod_network import DaemonEnv, NodeNetwork
     from podwire.emulator.host.linux.host_namespaces import HostNamespaces
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.net.faults import ProcessFault
     from podwire.emulator.net.stack.kernel import Kernel
+
+    RunNetwork = Callable[[DaemonEnv], Coroutine[Any, Any, None]]
 
 KUBERNETES: Final = ("kubelet", "kube-proxy")
 SYSTEM_PODS: Final = "system-pods"
@@ -114,11 +116,10 @@ class Services:
             notices=env.server(ETCD),
             network=self._uplink.servers,
         ) as etcd:
-            pods = self.pods = config.pod_network.node(self._machine(etcd))
-            self._uplink.on_peers = pods.peers_changed
+            pods, run_network = self._create_network(self._machine(etcd))
             self.waiting_for |= {*pods.daemons}
-            self._uplink.host_ports.set_network_ports(pods.host_ports)
-            daemons = asyncio.create_task(self._run_daemons(pods), name="daemons")
+            self._use_network(pods)
+            daemons = asyncio.create_task(self._run_daemons(pods, run_network), name="daemons")
             try:
                 await asyncio.shield(daemons)
             except asyncio.CancelledError:
@@ -126,19 +127,36 @@ class Services:
                 if not daemons.cancelling():
                     with contextlib.suppress(TimeoutError):
                         async with asyncio.timeout(LEAVE_S):
-                            await pods.leave()
+                            await (self.pods or pods).leave()
                 raise
             finally:
                 daemons.cancel()
                 await asyncio.wait([daemons])
 
-    async def _run_daemons(self, pods: NodeNetwork) -> None:
+    def _create_network(self, machine: Machine) -> tuple[NodeNetwork, RunNetwork]:
+        network = self._config.pod_network
+        # These follow the cluster's nodes by themselves.
+        if network.units or network.discovers_nodes:
+            pods = network.node(machine)
+            self._uplink.on_peers = pods.peers_changed
+            return pods, pods.run
+        from podwire.agents.node.units.network_restarts import NetworkRestarts
+
+        restarts = NetworkRestarts(machine, self._use_network)
+        self._uplink.on_peers = restarts.peers_changed
+        return restarts.pods, restarts.run
+
+    def _use_network(self, pods: NodeNetwork) -> None:
+        self.pods = pods
+        self._uplink.host_ports.set_network_ports(pods.host_ports)
+
+    async def _run_daemons(self, pods: NodeNetwork, run_network: RunNetwork) -> None:
         config, uplink = self._config, self._uplink
         async with asyncio.TaskGroup() as group:
             if config.system_pods and config.runs_kubernetes:
                 group.create_task(self._use_system_pods(pods), name="node.system-pods")
             group.create_task(uplink.run(), name="node.uplink")
-            group.create_task(pods.run(self._daemon_env), name="node.network")
+            group.create_task(run_network(self._daemon_env), name="node.network")
             if not config.runs_kubernetes:
                 return
             group.create_task(self._run_kubeproxy(), name="kube-proxy")
@@ -249,7 +267,7 @@ class Services:
             config,
             pods,
             self._until_reachable,
-            lambda: node_annotations(pods, uplink.links, self._routes),
+            lambda: node_annotations(self.pods or pods, uplink.links, self._routes),
             uplink.host_ports.set_pod_ports,
             self.host_namespaces,
             self.faults,

@@ -71,6 +71,13 @@ def test_the_example_s_pods_ping_each_other_and_a_trace_says_why(
         conditions = podwire.get("node", "node-0")["status"]["conditions"]
         assert "StaticRoutesAreUp" in [condition["reason"] for condition in conditions]
 
+        # The example reads the nodes only when it starts.
+        podwire.podwire("nodes", "add")
+        ping = ("ping", "-c1", "-W1", pods["node-2"][1])
+        wait_for("a route", lambda: "10.244.3.0/24" in podwire.node("node-2", "ip", "route").out)
+        wait_for("a reply", lambda: podwire.node("node-3", *ping, check=False).code == 0)
+        assert not any(node["restarts"] for node in podwire.status()["nodes"])
+
 
 def test_the_demo_plays_on_the_example(home: Path, tmp_path: Path) -> None:
     podwire = podwire_with(home, "d", EXAMPLE, metadata_of(EXAMPLE, tmp_path))
