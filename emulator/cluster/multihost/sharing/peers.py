@@ -43,6 +43,8 @@ class Peers:
         self.links: dict[str, LinkStatus] = {}
         self._received_at = 0.0
         self.down: frozenset[str] = frozenset()
+        # The machines of the roster that have had a route since this supervisor started.
+        self.seen: set[str] = set()
 
     @property
     def roster(self) -> Roster:
@@ -100,6 +102,7 @@ class Peers:
         self.links = {link["machine"]: link for link in links}
         self._received_at = time.monotonic()
         down = frozenset(link["machine"] for link in links if link["route"] == "down")
+        self.seen = {name for name in self.links if name in self.seen or name not in down}
         if down != self.down:
             self.down = down
             self._on_change()

@@ -85,8 +85,8 @@ class Sharing:
                     group.create_task(reset_connections(sockets, ip, time.monotonic()))
 
     def _links_changed(self) -> None:
-        # A machine that is still joining has neither a link nor a report.
-        down = self.peers.down.intersection(self._exchange.reports.by_machine)
+        # During a join, machines are in the roster before there is a route to them.
+        down = self.peers.down & self.peers.seen
         for name in sorted(down - self._down):
             self._log.warning("machine %s does not respond", name)
         for name in sorted((self._down - down).intersection(self.peers.links)):
