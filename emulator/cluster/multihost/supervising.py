@@ -13,6 +13,7 @@ from podwire.emulator.cluster.multihost.keeper import RosterKeeper
 from podwire.emulator.cluster.multihost.member.following import Following
 from podwire.emulator.cluster.multihost.sharing.service import Sharing
 from podwire.emulator.cluster.state.resuming import End
+from podwire.emulator.cluster.state.stored import record_rejection
 from podwire.emulator.host.sockets.health import health_server
 
 if TYPE_CHECKING:
@@ -61,6 +62,7 @@ class Machines:
         """Return when this machine's nodes may start."""
         if self._following is not None:
             await self._following.until_current()
+            record_rejection(self._supervisor.plan.directory, None)
         await self.sharing.until_synced()
 
     def report_ready(self) -> None:
@@ -82,6 +84,8 @@ class Machines:
     async def close(self, retention: RetentionPolicy | None) -> None:
         """Stop the tasks; if the files will be deleted, notify the other machines first."""
         supervisor = self._supervisor
+        if supervisor.rejection is not None:
+            record_rejection(supervisor.plan.directory, supervisor.rejection)
         end = supervisor.end or End.FAILURE
         if retention is not None and not retention.keeps(end, was_up=supervisor.was_up):
             following = self._following

@@ -34,12 +34,14 @@ LESSON: Final = "lesson.json"
 ROSTER: Final = "roster.json"
 # The faults of such a cluster, which its first machine keeps across restarts.
 SHARED_FAULTS: Final = "faults.json"
+# Why the first machine rejected this one, until it is accepted again.
+REJECTION: Final = "rejection"
 # What identifies the control plane in the lock of an external etcd.
 LOCK_ID: Final = "lock-id"
 # Everything that a cluster has in its directory; any other entry is never removed.
 CONTENTS: Final = frozenset(
     (*FOLDERS, RUN, CUTS, RECORD, DISPOSABLE, PROCESSES, "etcd", "kubeconfig", CLAIMING, CLAIMED)
-) | {NODE_IMAGES, SWITCHES, LESSON, LOCK_ID, ROSTER, SHARED_FAULTS}
+) | {NODE_IMAGES, SWITCHES, LESSON, LOCK_ID, REJECTION, ROSTER, SHARED_FAULTS}
 # What a process leaves that is killed in ``replace_file``.
 _UNFINISHED: Final = re.compile(r"\.(.+)\.[0-9a-f]{16}")
 # Only a cluster has one of these; names such as "pki" or "logs" occur in any project.

@@ -10,7 +10,7 @@ from podwire.agents.networks import is_known
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.replace_file import replace_file
 from podwire.emulator.cluster.spec.request import RECORD, Record
-from podwire.emulator.cluster.state.contents import ROSTER
+from podwire.emulator.cluster.state.contents import REJECTION, ROSTER
 from podwire.emulator.cluster.state.directory import DISPOSABLE, PKI
 from podwire.emulator.cluster.state.home import home
 from podwire.emulator.cluster.state.resuming import Start, Traces, choose_start, name_aside
@@ -94,9 +94,21 @@ def _has_volumes(directory: Path) -> bool:
     return any(_names(nodes / node / PROVISIONED_VOLUMES) for node in _names(nodes))
 
 
+def record_rejection(directory: Path, reason: str | None) -> None:
+    """Store why the cluster rejected this machine, for ``how_to_go_on``; None if it accepts it."""
+    with contextlib.suppress(OSError):
+        if reason is None:
+            (directory / REJECTION).unlink()
+        else:
+            replace_file(directory / REJECTION, reason.encode())
+
+
 def how_to_go_on(directory: Path) -> str:
     """What users can do with a cluster that is not running, for messages."""
     name = directory.name
+    with contextlib.suppress(OSError):
+        reason = (directory / REJECTION).read_text(errors="replace")
+        return f"{reason}; 'podwire down --name {name}' removes this machine's files"
     command = "podwire up' with its cluster file and options"
     if read_record(directory) is not None:
         command = f"podwire start --name {name}'"

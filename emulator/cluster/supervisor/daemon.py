@@ -116,7 +116,7 @@ class Supervisor:
         # Why it stops; the first reason counts, unless the user takes it down later.
         self.end: End | None = None
         self._failure: str | None = None
-        self._rejection: str | None = None
+        self.rejection: str | None = None
         self._crash_loop: str | None = None
         # What the zygote could not do for any component.
         self._broken: PodwireError | None = None
@@ -177,8 +177,8 @@ class Supervisor:
                 if machines is not None:
                     machines.report_ready()
             await self._stopping.wait()
-            if self._rejection is not None:
-                raise UsageError(self._rejection)
+            if self.rejection is not None:
+                raise UsageError(self.rejection)
             if self._failure is not None:
                 raise PodwireError(f"{self._failure}; the cluster is down")
         finally:
@@ -211,7 +211,7 @@ class Supervisor:
     def reject(self, reason: str) -> None:
         """Stop a machine that the cluster no longer accepts; ``run`` raises a UsageError."""
         if not self._stopping.is_set():
-            self._rejection = reason
+            self.rejection = reason
             self.fail(reason)
 
     async def _until(self, is_met: Callable[[], bool]) -> bool:

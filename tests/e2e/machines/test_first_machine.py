@@ -127,7 +127,10 @@ def test_the_first_machine_restarts_and_removes_a_lost_one(
     assert ([*machines(a)], nodes_of(a, "c")) == (["a", "b"], [])
     wait_for("c's route to go", lambda: a.node("node-0", "ip", "route").out.count("onlink") == 2)
     c.plug()
-    wait_for("c to be rejected", lambda: c.podwire("status", check=False).code)
+    wait_for("c to be rejected", lambda: "podwire down" in c.podwire("status", check=False).err)
+    advice = c.podwire("status", check=False).err
+    assert "was removed" in advice
+    assert "podwire start" not in advice
     assert [*machines(a)] == ["a", "b"]
 
 
