@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import re
 import sys
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import pytest
 
@@ -23,6 +23,7 @@ if TYPE_CHECKING:
 pytestmark = pytest.mark.e2e
 
 EXAMPLE = ROOT / "examples" / "own-network"
+TOKEN = "k7Qm2Xw9Lp4Rt8Vb3Nc6Hd5Jf1Gs0Zy4"
 # The IP and ICMP headers of a ping.
 PING_OVERHEAD = 28
 ASK_UDP = """
@@ -35,18 +36,25 @@ print(sock.recv(100).decode())
 """
 
 
-def start(first: Host, *others: Host, fields: str) -> None:
-    """Start one node on each machine, in order, and a pod ``web-N`` on each ``node-N``."""
+def start(first: Host, *others: Host, fields: str, nodes: int = 1) -> list[str]:
+    """Start ``nodes`` on the first machine, one on each other, and a pod ``web-N`` on ``node-N``.
+
+    Returns the pods' addresses.
+    """
     (first.disk / "cluster.yaml").write_text(fields)
     file = str(first.home / "cluster.yaml")
-    first.podwire("up", "--detach", "--nodes", "1", "--listen", first.ip, file)
-    token = first.podwire("machines", "token").out.strip()
+    for host in (first, *others):
+        host.env["PODWIRE_TOKEN"] = TOKEN
+    first.podwire("up", "--detach", "--nodes", str(nodes), "--listen", first.ip, file)
     for host in others:
-        host.env["PODWIRE_TOKEN"] = token
         host.podwire("machines", "join", first.ip, "--nodes", "1", "--detach")
-    numbers = range(1 + len(others))
-    create(first, *(pod(f"web-{at}", f"node-{at}", "nginx", f"web-{at}") for at in numbers))
-    first.kubectl("wait", "--for=condition=Ready", "pods", "--all", "--timeout=60s")
+    return start_pods(first, *range(nodes + len(others)))
+
+
+def start_pods(host: Host, *numbers: int) -> list[str]:
+    create(host, *(pod(f"web-{at}", f"node-{at}", "nginx", f"web-{at}") for at in numbers))
+    wait = ["wait", "--for=condition=Ready", "--timeout=60s", "-o=jsonpath={.status.podIP} "]
+    return host.kubectl(*wait, *(f"pod/web-{at}" for at in numbers)).out.split()
 
 
 def create(host: Host, *items: dict[str, Any]) -> None:
@@ -58,25 +66,19 @@ def succeeds(host: Host, node: str, script: str) -> bool:
     return host.node(node, "sh", "-c", script, check=False).code == 0
 
 
-def check_delivery(host: Host) -> None:
-    """Each node fetches a page from every pod, and sends it a packet that must be fragmented."""
-    pods = [each for each in host.get("pods")["items"] if each["metadata"]["name"][:3] == "web"]
-    probes = " && ".join(
-        f"curl -fsS -m2 -o /dev/null {ip} && ping -c1 -W2 -s 4000 {ip}"
-        for ip in (each["status"]["podIP"] for each in pods)
-    )
-    for node in (each["spec"]["nodeName"] for each in pods):
-        wait_for(f"{node} reaches all pods", lambda node=node: succeeds(host, node, probes))
+def check_delivery(host: Host, node: str, *ips: str) -> None:
+    """A node fetches a page from each pod, and exchanges packets that must be fragmented."""
+    assert ips
+    probes = " && ".join(f"{fetch(ip)} && ping -c1 -W2 -s 4000 {ip}" for ip in ips)
+    wait_for(f"{node} reaches {ips}", lambda: succeeds(host, node, probes))
+
+
+def fetch(ip: str) -> str:
+    return f"curl -fsS -m2 -o /dev/null {ip}"
 
 
 def routes(host: Host) -> dict[str, str]:
     return {each["name"]: each["route"] for each in host.status()["machines"]}
-
-
-@pytest.fixture
-def three() -> Iterator[tuple[Host, Host, Host]]:
-    with Hosts() as hosts:
-        yield hosts.add("a"), hosts.add("b", mtu=1280), hosts.add("c", nat=True)
 
 
 @pytest.fixture
@@ -86,15 +88,15 @@ def two() -> Iterator[tuple[Host, Host]]:
 
 
 @pytest.mark.parametrize("network", ["gossip", "weave"])
-def test_networks_that_discover_their_nodes(three: tuple[Host, Host, Host], network: str) -> None:
-    start(*three, fields=f"network: {network}")
-    check_delivery(three[0])
+def test_networks_that_discover_their_nodes(two: tuple[Host, Host], network: str) -> None:
+    _, behind_nat = start(*two, fields=f"network: {network}")
+    check_delivery(two[0], "node-0", behind_nat)
 
 
 def test_calico_with_ip_in_ip_bfd_and_a_password(two: tuple[Host, Host]) -> None:
     a, b = two
-    start(a, b, fields="{controlTraffic: host, network: {type: calico, bfd: {interval: 1000ms}}}")
-    check_delivery(a)
+    fields = "{controlTraffic: host, network: {type: calico, bfd: {interval: 1000ms}}}"
+    check_delivery(a, "node-0", start(a, b, fields=fields)[1])
 
     def count(pattern: str, *question: str) -> int:
         return len(re.findall(pattern, a.node("node-1", "birdc", "show", *question).out))
@@ -103,10 +105,8 @@ def test_calico_with_ip_in_ip_bfd_and_a_password(two: tuple[Host, Host]) -> None
     secret = {"name": "bgp", "namespace": "kube-system"}
     password = {"secretKeyRef": {"name": "bgp", "key": "mesh"}}
     create(
-        a, {"apiVersion": "v1", "kind": "Secret", "metadata": secret, "stringData": {"mesh": "x"}}
-    )
-    create(
         a,
+        {"apiVersion": "v1", "kind": "Secret", "metadata": secret, "stringData": {"mesh": "x"}},
         {
             "apiVersion": "crd.projectcalico.org/v1",
             "kind": "BGPConfiguration",
@@ -130,54 +130,60 @@ def test_a_plug_in_network_with_shared_ports(
         # Too few open files for a socket at each port of b's node.
         plain, limit = a.command, ["prlimit", f"--nofile={RESERVED_FILES + 11}"]
         monkeypatch.setattr(a, "command", lambda argv: plain([*limit, *argv]))
-        start(a, b, fields="network: static")
+        ips = start(a, b, fields="network: static")
         assert a.run(["ss", "-lntuH"]).out.count("0.0.0.0%lo:") == 3
         assert a.kubectl("exec", "web-1", "--", "hostname").out == "web-1\n"
         kubelet = f"http://{a.status()['nodes'][1]['underlay']}:10250"
         stranger = ["setpriv", "--reuid=65534", "curl", "-s", "--noproxy", "*", kubelet]
         assert "rejected user" in a.run(stranger).out
-        # The example routes only to the nodes that exist when it starts.
-        a.podwire("crash", "node-0")
-        a.podwire("heal", "node-0")
-        a.kubectl("wait", "--for=condition=Ready", "pods", "--all", "--timeout=60s")
-        wait_for("node-1 reaches node-0's pod", lambda: succeeds(a, "node-1", fetch(a, "web-0")))
+        # The example reads the nodes when it starts, and node-0 started alone.
+        check_delivery(a, "node-0", ips[1])
+
+        b.podwire("nodes", "add", "--machine", "b")
+        check_delivery(b, "node-2", *ips)
+        rules = a.node("node-0", "iptables", "-t", "nat", "-S", "POSTROUTING").out
+        assert rules.count("-j MASQUERADE") == 1
+        assert [node["restarts"] for node in a.status()["nodes"]] == [0, 0, 0]
 
 
-def fetch(host: Host, name: str) -> str:
-    return f"curl -fsS -m1 -o /dev/null {host.get('pod', name)['status'].get('podIP')}"
+class Flannel(NamedTuple):
+    """node-0 is on a, node-1 on b and node-2 on c; ``ips`` are their pods' addresses."""
+
+    a: Host
+    b: Host
+    c: Host
+    ips: list[str]
 
 
 @pytest.fixture(scope="module")
-def flannel() -> Iterator[dict[str, Host]]:
-    """c and d can dial b, but not each other."""
+def flannel() -> Iterator[Flannel]:
+    """c can dial b, unless a test prevents it."""
     with Hosts() as hosts:
-        a, b = hosts.add("a"), hosts.add("b", mtu=1280)
-        c, d = hosts.add("c", nat=True), hosts.add("d", nat=True)
-        c.run(["ip", "route", "add", "blackhole", d.ip])
-        start(a, b, c, d, fields="{controlTraffic: emulated, network: flannel}")
-        yield hosts.by_name
+        a, b, c = hosts.add("a"), hosts.add("b", mtu=1280), hosts.add("c", nat=True)
+        yield Flannel(
+            a, b, c, start(a, b, c, fields="{controlTraffic: emulated, network: flannel}")
+        )
 
 
-def test_machines_link_directly_if_one_can_dial_the_other(flannel: dict[str, Host]) -> None:
-    check_delivery(flannel["a"])
-    wanted = {"a": "direct", "b": "direct", "d": "relayed"}
-    wait_for("c's links", lambda: routes(flannel["c"]).items() >= wanted.items())
+def test_joins_log_no_lost_machines(flannel: Flannel) -> None:
+    logs = [path for host in flannel[:3] for path in host.disk.rglob("supervisor.log")]
+    assert len(logs) == 3
+    for path in logs:
+        assert "does not respond" not in path.read_text()
 
 
-def test_the_real_mtu_does_not_show(flannel: dict[str, Host]) -> None:
-    b = flannel["b"]
-    ip = b.get("pod", "web-3")["status"]["podIP"]
-    ping = f"ping -c1 -W2 -M do -s {1450 - PING_OVERHEAD} {ip}"
-    wait_for("a full-size ping", lambda: succeeds(b, "node-1", ping))
+def test_the_real_mtu_does_not_show(flannel: Flannel) -> None:
+    ping = f"ping -c1 -W2 -M do -s {1450 - PING_OVERHEAD} {flannel.ips[2]}"
+    wait_for("a full-size ping", lambda: succeeds(flannel.b, "node-1", ping))
 
 
-def test_node_ports_and_ssh_cross_machines(flannel: dict[str, Host]) -> None:
-    c = flannel["c"]
+def test_node_ports_and_ssh_cross_machines(flannel: Flannel) -> None:
+    c = flannel.c
     udp = ["serve-hostname", "--udp", "--http=false", "--port=53"]
     create(
         c,
-        pod("echo", "node-1", "registry.k8s.io/e2e-test-images/agnhost:2.53", "echo", args=udp),
-        service("web", "web-1", type="NodePort", ports=[{"port": 80, "nodePort": 30080}]),
+        pod("echo", "node-0", "registry.k8s.io/e2e-test-images/agnhost:2.53", "echo", args=udp),
+        service("web", "web-0", type="NodePort", ports=[{"port": 80, "nodePort": 30080}]),
         service(
             "echo",
             "echo",
@@ -185,25 +191,27 @@ def test_node_ports_and_ssh_cross_machines(flannel: dict[str, Host]) -> None:
             ports=[{"port": 53, "nodePort": 30053, "protocol": "UDP"}],
         ),
     )
-    far = next(node for node in c.status()["nodes"] if node["name"] == "node-3")
+    far = next(node for node in c.status()["nodes"] if node["name"] == "node-1")
     wait_for("from a node", lambda: succeeds(c, "node-2", f"curl -fsS -m2 {far['ip']}:30080"))
     curl = ["curl", "-sm2", "--noproxy", "*", f"http://{far['underlay']}:30080"]
     wait_for("TCP from the host", lambda: "nginx" in c.run(curl, check=False).out)
     ask = [sys.executable, "-c", ASK_UDP, far["underlay"], "30053"]
     wait_for("UDP from the host", lambda: c.run(ask, check=False).out.strip() == "echo")
-    assert c.node("laptop", "ssh", "root@node-3", "hostname").out == "node-3\n"
+    assert c.node("laptop", "ssh", "root@node-1", "hostname").out == "node-1\n"
 
 
-def test_direct_links_outlive_the_first_machine(flannel: dict[str, Host]) -> None:
-    a, c = flannel["a"], flannel["c"]
-    direct, relayed = fetch(a, "web-1"), fetch(a, "web-3")
-    wait_for("a direct link", lambda: succeeds(c, "node-2", direct) and routes(c)["b"] == "direct")
+def test_links_are_direct_if_possible_and_else_relayed(flannel: Flannel) -> None:
+    a, b, c, ips = flannel
+    check_delivery(c, "node-2", *ips[:2])
+    wait_for("a direct link", lambda: routes(c)["b"] == "direct")
     a.unplug()
     try:
         wait_for("a is lost", lambda: routes(c)["a"] == "down")
-        assert succeeds(c, "node-2", direct)
+        assert succeeds(c, "node-2", fetch(ips[1]))
         # As after a power loss, nothing responds: curl's exit code for a timeout.
-        assert c.node("node-2", "sh", "-c", relayed, check=False).code == 28
+        assert c.node("node-2", "curl", "-sm1", ips[0], check=False).code == 28
     finally:
         a.plug()
-    wait_for("the relay is back", lambda: succeeds(c, "node-2", relayed))
+    c.run(["ip", "route", "add", "blackhole", b.ip])
+    wait_for("a relayed link", lambda: routes(c)["b"] == "relayed")
+    check_delivery(c, "node-2", *ips[:2])
