@@ -213,5 +213,5 @@ def test_links_are_direct_if_possible_and_else_relayed(flannel: Flannel) -> None
     finally:
         a.plug()
     c.run(["ip", "route", "add", "blackhole", b.ip])
-    wait_for("a relayed link", lambda: routes(c)["b"] == "relayed")
     check_delivery(c, "node-2", *ips[:2])
+    wait_for("a relayed link", lambda: routes(c)["b"] == "relayed")
