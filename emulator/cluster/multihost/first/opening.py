@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import functools
 import os
+import sys
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
@@ -47,11 +48,23 @@ def prepare_first(spec: ClusterSpec, directory: ClusterDirectory, request: Reque
     first = Member(request.machine, (), request.listen, identity.fingerprint, identity.release)
     admission = Admission(spec, loopback_range)
     roster = admission.found(first) if stored is None else admission.resume(stored, first)
-    # The cluster's processes, and the programs that they start, do not inherit the token.
-    ensure_token(path / PKI, os.environ.pop(TOKEN_VARIABLE, None) or None)
+    adopt_token(path / PKI)
     write_record(path, Record(request, loopback_range))
     write_roster(path, roster)
     return plan_of(request, spec, path, loopback_range, directory.sockets, roster)
+
+
+def adopt_token(pki: Path) -> None:
+    """Store the token of the environment, unless ``podwire machines token --new`` replaced it."""
+    # The cluster's processes, and the programs that they start, do not inherit the token.
+    given = os.environ.pop(TOKEN_VARIABLE, None) or None
+    token = ensure_token(pki, given)
+    if given is not None and token != given.strip():
+        print(
+            f"podwire: {TOKEN_VARIABLE} is ignored, because that token was replaced; "
+            "'podwire machines token' prints the current one",
+            file=sys.stderr,
+        )
 
 
 def _make_identity(pki: Path, name: str) -> None:

@@ -6,6 +6,7 @@ interchangeable.
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import hashlib
 import hmac
@@ -24,6 +25,8 @@ if TYPE_CHECKING:
 MACHINE: Final = "machine"
 MACHINE_CA: Final = "machine-ca"
 TOKEN_FILE: Final = "join-token"
+# The digests of the tokens that ``new_token`` replaced, one per line.
+REPLACED_TOKENS_FILE: Final = "join-token.replaced"
 NONCE_BYTES: Final = 32
 # 22 random letters and digits have 128 bits.
 MIN_TOKEN_CHARS: Final = 22
@@ -126,15 +129,29 @@ def read_token(pki: Path) -> str:
 
 
 def new_token(pki: Path) -> str:
-    """Replace the token.  Machines that have joined keep their certificates."""
+    """Replace the token permanently.  Machines that have joined keep their certificates."""
+    with contextlib.suppress(UsageError):  # there is no valid token to replace
+        digests = [*_replaced_digests(pki), _token_digest(read_token(pki)), ""]
+        replace_file(pki / REPLACED_TOKENS_FILE, "\n".join(digests).encode())
     return ensure_token(pki, secrets.token_hex(16))
 
 
 def ensure_token(pki: Path, given: str | None = None) -> str:
-    """Store and return ``given``; without it, return the stored token or a new one."""
-    if given is None:
+    """Store and return ``given``; if it is None or replaced, the stored token or a new one."""
+    if given is None or _token_digest(check_token(given)) in _replaced_digests(pki):
         return read_token(pki) if (pki / TOKEN_FILE).exists() else new_token(pki)
     token = check_token(given)
     pki.mkdir(mode=0o700, parents=True, exist_ok=True)
     replace_file(pki / TOKEN_FILE, f"{token}\n".encode())
     return token
+
+
+def _token_digest(token: str) -> str:
+    return hashlib.sha256(token.encode()).hexdigest()
+
+
+def _replaced_digests(pki: Path) -> list[str]:
+    try:
+        return (pki / REPLACED_TOKENS_FILE).read_text(errors="replace").split()
+    except FileNotFoundError:
+        return []
