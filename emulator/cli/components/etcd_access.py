@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+import os
+from typing import TYPE_CHECKING, Final
 
 from podwire.etcd.core.access import EtcdAccess
 
 if TYPE_CHECKING:
     import argparse
+
+PASSWORD_VARIABLE: Final = "PODWIRE_ETCD_PASSWORD"
 
 
 def add_etcd_access_options(parser: argparse.ArgumentParser) -> None:
@@ -35,6 +38,12 @@ def add_etcd_access_options(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def etcd_access(args: argparse.Namespace) -> EtcdAccess:
+def etcd_access(args: argparse.Namespace, *, keeps_variable: bool = False) -> EtcdAccess:
     """The values of the options; raises UsageError if they contradict each other."""
+    password = os.environ.get(PASSWORD_VARIABLE, "")
+    if not keeps_variable:
+        # The cluster's processes, and the programs that they start, do not inherit the password.
+        os.environ.pop(PASSWORD_VARIABLE, None)
+    if args.user and ":" not in args.user and not args.password:
+        args.password = password
     return EtcdAccess.parse(args.user, args.password, args.cacert, args.cert, args.key)

@@ -75,7 +75,8 @@ def add_cluster_options(parser: argparse.ArgumentParser) -> None:
 def cluster_plan(args: argparse.Namespace) -> ClusterPlan:
     """The plan of a cluster whose components are started one by one; writes nothing."""
     text = read_file(args.file)
-    endpoints, access = _endpoints(args.etcd_endpoints), etcd_access(args)
+    # A component restarts by executing its command again, and then needs the password.
+    endpoints, access = _endpoints(args.etcd_endpoints), etcd_access(args, keeps_variable=True)
     with name_file_in_errors(args.file):
         spec = load_spec(
             text,
