@@ -1,4 +1,5 @@
 # The number of pods that run nodes.  One more pod, the first machine, runs etcd and the control plane.
+# At most 490, which leaves room for machines that join from outside.
 machines: 3
 # The number of nodes in each of them.  It cannot change after the installation.
 nodesPerMachine: 10
@@ -25,6 +26,8 @@ existingSecret: ""
 service:
   type: ClusterIP
   port: 6444
+  # For the types NodePort and LoadBalancer.  0 lets Kubernetes choose.
+  nodePort: 0
   annotations: {}
 
 # The first machine's volume, for the CA, the list of machines and the built-in etcd.

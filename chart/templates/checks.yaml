@@ -8,19 +8,55 @@
 {{- fail (printf "etcd.%s needs etcd.endpoints" $field) }}
 {{- end }}
 {{- end }}
-{{- $nodes := mul .Values.machines .Values.nodesPerMachine }}
-{{- if and (eq .Values.network "weave") (gt $nodes 200) }}
-{{- fail (printf "weave supports at most 200 nodes, not %d: use flannel, or fewer nodes" $nodes) }}
+{{- if regexMatch "@|:[^/]*$" .Values.image.repository }}
+{{- fail "image.repository must not have a tag or digest: set image.tag" }}
 {{- end }}
-{{- if and (gt $nodes 2000) (not .Values.clusterFile) }}
-{{- fail (printf "the default address ranges fit 2000 nodes, not %d: install with a clusterFile that has larger ones (see docs/machines.md)" $nodes) }}
+{{- if and .Values.service.nodePort (eq .Values.service.type "ClusterIP") }}
+{{- fail "service.nodePort needs the service.type NodePort or LoadBalancer" }}
 {{- end }}
-{{- with .Values.clusterFile }}
-{{- $file := fromYaml . }}
+
+{{- $file := fromYaml .Values.clusterFile }}
 {{- if $file.Error }}
 {{- fail "clusterFile must be the text of a cluster file: use --set-file clusterFile=FILE" }}
 {{- end }}
 {{- if hasKey $file "nodes" }}
 {{- fail "clusterFile must not have the field nodes: set machines and nodesPerMachine instead" }}
+{{- end }}
+{{- $fields := list
+  "apiVersion" "kind" "name" "nodes" "network" "serviceCIDR" "nodeNetwork" "controlPlane" "etcd"
+  "nodePortRange" "dockerBridge" "dns" "externalDNS" "controlTraffic" "era" "open" "nodeNames"
+  "timings" "rbac" "systemPods" "images" "kubeProxy" "zones" "loadBalancerMode" "loadBalancerPool"
+  "addons" "clients" }}
+{{- range $field, $_ := $file }}
+{{- if not (has $field $fields) }}
+{{- fail (printf "clusterFile has the unknown field %s (see docs/cluster-file.md)" $field) }}
+{{- end }}
+{{- end }}
+
+{{- $nodes := mul .Values.machines .Values.nodesPerMachine }}
+{{- $network := kindIs "map" $file.network | ternary $file.network (dict "type" $file.network) }}
+{{- $type := .Values.network | default $network.type | default "flannel" }}
+{{- $nodeCIDR := (kindIs "map" $file.nodeNetwork | ternary $file.nodeNetwork dict).cidr }}
+{{- if and (eq $type "weave") (gt $nodes 200) }}
+{{- fail (printf "weave supports at most 200 nodes, not %d: use flannel, or fewer nodes" $nodes) }}
+{{- end }}
+{{- if and (gt $nodes 2000) (not (and $nodeCIDR $network.podCIDR)) }}
+{{- fail (printf "the default address ranges fit 2000 nodes, not %d: install with a clusterFile that sets nodeNetwork.cidr and network.podCIDR (see docs/machines.md)" $nodes) }}
+{{- end }}
+{{- /* Nodes start at address 201, and the last address is for broadcasts. */}}
+{{- with regexFind "/[0-9]+$" (toString $nodeCIDR) | trimPrefix "/" | atoi }}
+{{- $size := 1 }}
+{{- range until (sub 32 . | max 0 | int) }}{{ $size = mul $size 2 }}{{ end }}
+{{- if gt $nodes (sub $size 202 | max 0) }}
+{{- fail (printf "nodeNetwork.cidr %s is too small for %d nodes: use a shorter prefix" $nodeCIDR $nodes) }}
+{{- end }}
+{{- end }}
+{{- /* By default, flannel gives each node a /24 of a range of /22 or more, except for the first. */}}
+{{- $length := regexFind "/[0-9]+$" (toString $network.podCIDR) | trimPrefix "/" | atoi }}
+{{- if and (eq $type "flannel") $length (le $length 22) (not (omit $network "type" "podCIDR" "backend")) }}
+{{- $subnets := 1 }}
+{{- range until (sub 24 $length | int) }}{{ $subnets = mul $subnets 2 }}{{ end }}
+{{- if ge $nodes $subnets }}
+{{- fail (printf "network.podCIDR %s is too small for %d nodes: use a shorter prefix" $network.podCIDR $nodes) }}
 {{- end }}
 {{- end }}

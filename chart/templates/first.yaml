@@ -45,14 +45,13 @@ spec:
             {{- end }}
             {{- if $etcd.userSecret }}
             - --user=$(ETCD_USER)
-            - --password=$(ETCD_PASSWORD)
             {{- end }}
           {{- include "podwire.container" . | nindent 10 }}
             {{- with $etcd.userSecret }}
             - name: ETCD_USER
               valueFrom:
                 secretKeyRef: {name: {{ quote . }}, key: username}
-            - name: ETCD_PASSWORD
+            - name: PODWIRE_ETCD_PASSWORD
               valueFrom:
                 secretKeyRef: {name: {{ quote . }}, key: password}
             {{- end }}

@@ -12,4 +12,9 @@ spec:
   {{- /* There is no other pod to prefer, and a slow probe must not disconnect the machines. */}}
   publishNotReadyAddresses: true
   ports:
-    - {name: machines, port: {{ .Values.service.port | int }}, targetPort: machines}
+    - name: machines
+      port: {{ .Values.service.port | int }}
+      targetPort: machines
+      {{- with .Values.service.nodePort }}
+      nodePort: {{ int . }}
+      {{- end }}

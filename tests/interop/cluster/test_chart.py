@@ -29,13 +29,14 @@ if TYPE_CHECKING:
 HELM: Final = fetched("helm").get("4", "")
 CHART: Final = str(ROOT / "chart")
 NAMESPACE: Final = "strict"
+LARGE_RANGES: Final = "nodeNetwork: {cidr: 172.17.0.0/18}\nnetwork: {podCIDR: 10.128.0.0/10}"
 EVERYTHING: Final = {
     "network": "calico",
     "clusterFile": "name: big\ndns: false\n",
     "image": {"repository": "registry.example/podwire", "tag": 20260101, "pullPolicy": "Always"},
     "imagePullSecrets": [{"name": "registry"}],
     "existingSecret": "mine",
-    "service": {"type": "NodePort", "port": 7000, "annotations": {"a": "b"}},
+    "service": {"type": "NodePort", "port": 7000, "nodePort": 30444, "annotations": {"a": "b"}},
     "persistence": {"enabled": False},
     "etcd": {
         "endpoints": ["https://etcd-0:2379", "https://etcd-1:2379"],
@@ -130,6 +131,14 @@ def test_it_passes_lint_and_matches_this_release(helm: Helm) -> None:
         ({"etcd": {"userSecret": "user"}}, "etcd.userSecret needs etcd.endpoints"),
         ({"clusterFile": "cluster.yaml"}, "--set-file"),
         ({"clusterFile": "nodes: 3"}, "nodesPerMachine"),
+        ({"clusterFile": "network: {type: weave}", "machines": 21}, "at most 200 nodes"),
+        ({"clusterFile": "network: weave", "machines": 21}, "at most 200 nodes"),
+        ({"clusterFile": "network: {type: calico}", "machines": 300}, "fit 2000 nodes"),
+        ({"clusterFile": "network: {podCIDR: 10.244.0.0/16}", "machines": 26}, "too small"),
+        ({"clusterFile": "nodeNetwork: {cidr: 172.17.4.0/24}", "machines": 6}, "too small"),
+        ({"clusterFile": "netwrk: calico"}, "unknown field netwrk"),
+        ({"image": {"repository": "registry.example/podwire:0.2.0"}}, "set image.tag"),
+        ({"service": {"nodePort": 30444}}, "service.nodePort needs"),
     ],
 )
 def test_bad_values_are_rejected(helm: Helm, values: object, message: str) -> None:
@@ -150,11 +159,20 @@ def test_podwire_accepts_the_arguments(helm: Helm) -> None:
     assert "lab:7000" in machine["args"]
     assert first["image"] == "registry.example/podwire:20260101"
     assert "Secret/lab-token" not in objects
+    assert not up.password
+    assert "PODWIRE_ETCD_PASSWORD" in {each["name"] for each in first["env"]}
+    assert objects["Service/lab"]["spec"]["ports"][0]["nodePort"] == 30444
+
+
+def test_every_field_of_a_cluster_file_is_known(helm: Helm) -> None:
+    fields = json.loads((ROOT / "docs/cluster.schema.json").read_text())["properties"]
+    file = json.dumps(dict.fromkeys(fields.keys() - {"nodes"}))
+    assert helm.render({"clusterFile": file, "image": {"repository": "registry.example:5000/a"}})
 
 
 def test_requests_follow_the_size_but_one_more_machine_restarts_no_pod(helm: Helm) -> None:
     small, grown, large = (
-        helm.render({"machines": machines, "nodesPerMachine": nodes, "clusterFile": "dns: true"})
+        helm.render({"machines": machines, "nodesPerMachine": nodes, "clusterFile": LARGE_RANGES})
         for machines, nodes in ((3, 10), (4, 10), (100, 100))
     )
     for name in ("StatefulSet/lab-first", "StatefulSet/lab-machine"):
