@@ -11,8 +11,9 @@ from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cluster.multihost.core.roster import Roster
 from podwire.emulator.cluster.multihost.member.welcome import check_roster
 from podwire.emulator.cluster.multihost.plans import supervisor_socket
+from podwire.emulator.host.control.sharing import SharingClient
 from podwire.emulator.host.control.supervisor import SupervisorClient
-from podwire.emulator.host.sockets.control import ControlClient, ControlError
+from podwire.emulator.host.sockets.control import ControlError
 
 if TYPE_CHECKING:
     import logging
@@ -105,17 +106,18 @@ class Following:
         first = self._keeper.roster.first.name
         async with contextlib.AsyncExitStack() as stack:
             try:
-                client = await stack.enter_async_context(ControlClient(str(self._first)))
+                client = await stack.enter_async_context(SharingClient(self._first))
+                rosters = await stack.enter_async_context(SupervisorClient(self._first))
                 # The stand-in of a lost machine accepts the connection, and then closes it.
-                await _current_revision(client)
+                await _current_revision(rosters)
             except (PodwireError, OSError):
                 raise PodwireError(
                     f"the first machine, {first}, does not respond; nothing was changed"
                 ) from None
             if is_own_removal:
                 return await self._remove_self(client, call)
-            result = await client.call(call.method, **call.params)
-            revision = await _current_revision(client)
+            result = await client.forward(call.method, call.params)
+            revision = await _current_revision(rosters)
         # The next command on this machine sees the change.
         async with SupervisorClient(self._supervisor.plan.socket("supervisor")) as own:
             async for document in own.roster():
@@ -123,10 +125,10 @@ class Following:
                     break
         return result
 
-    async def _remove_self(self, first: ControlClient, call: Call) -> object:
+    async def _remove_self(self, first: SharingClient, call: Call) -> object:
         """Forward the removal of this machine, whose link may close before the response."""
         try:
-            return await first.call(call.method, **call.params)
+            return await first.forward(call.method, call.params)
         except ControlError:
             with contextlib.suppress(TimeoutError):
                 await asyncio.wait_for(self._has_ended.wait(), REJECTION_TIMEOUT_S)
@@ -142,6 +144,6 @@ class Following:
                 await first.remove_machine(self._name, {})
 
 
-async def _current_revision(client: ControlClient) -> int:
-    async with contextlib.aclosing(client.stream(SupervisorMethod.ROSTER)) as rosters:
+async def _current_revision(client: SupervisorClient) -> int:
+    async with contextlib.aclosing(client.roster()) as rosters:
         return int((await anext(rosters))["revision"])
