@@ -38,12 +38,20 @@ def render(machines: Sequence[MachineStatus]) -> str:
     return "\n".join([*lines, "", *notes] if notes else lines)
 
 
+def _address(machine: MachineStatus, first: str) -> str:
+    """Return a member's host without the port, which a NAT router would not forward."""
+    host, _, port = machine["address"].rpartition(":")
+    if machine["name"] != first:
+        return host.strip("[]") or "-"
+    return f"*:{port}" if host in ("0.0.0.0", "[::]") else machine["address"] or "-"
+
+
 def _row(machine: MachineStatus, first: str) -> tuple[str, ...]:
     links = {"local": "this machine", "relayed": f"through {first}", "down": "lost"}
     round_trip_s = machine["round_trip_s"]
     return (
         machine["name"],
-        machine["address"] or "-",
+        _address(machine, first),
         f"{machine['nodes_ready']}/{machine['nodes']}",
         machine["release"],
         "-" if round_trip_s is None else f"{round_trip_s * 1000:.1f} ms",

@@ -90,7 +90,7 @@ def join(cluster: str, target: str, namespace: str) -> tuple[Connection, Joined]
     """
     paths, remote = _nodes(cluster)
     if target in remote:
-        raise _elsewhere(target, remote[target])
+        raise _elsewhere(target, remote[target], "podwire exec")
     is_node = [path for path in paths if path.name == f"{target}{CONTROL_SUFFIX}"]
     response = _request(cluster, is_node, "") if is_node else join_pod(cluster, target, namespace)
     if response is None:
@@ -112,14 +112,14 @@ def join_pod(
         if found is not None:
             return found
     if remote and (node := _node_of(cluster, namespace, pod)) in remote:
-        raise _elsewhere(f"pod {pod}", remote[node])
+        raise _elsewhere(f"pod {pod}", remote[node], "kubectl exec")
     return None
 
 
-def _elsewhere(what: str, machine: str) -> UsageError:
+def _elsewhere(what: str, machine: str, alternative: str) -> UsageError:
     return UsageError(
         f"{what} runs on machine {machine}, and a host program can join only local pods and "
-        f"nodes; run the command on {machine}, or use 'podwire exec'"
+        f"nodes; run the command on {machine}, or use '{alternative}'"
     )
 
 

@@ -101,7 +101,10 @@ def choose_start(
 
 def differences(stored: ClusterSpec, wanted: ClusterSpec) -> tuple[str, ...]:
     """The fields of the cluster file that differ."""
-    if stored.spans_machines and wanted.spans_machines:
+    if stored.spans_machines != wanted.spans_machines:
+        # It changes the defaults of many other fields.
+        return (FIELDS["spans_machines"],)
+    if stored.spans_machines:
         # The roster has the nodes, with their zones.
         stored = dataclasses.replace(
             stored, nodes=wanted.nodes, emulates_control=wanted.emulates_control

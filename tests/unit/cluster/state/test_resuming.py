@@ -197,3 +197,8 @@ def test_keys_are_stored_before_the_machine_can_crash(
     monkeypatch.setattr(os, "fsync", lambda descriptor: synced.append(os.fstat(descriptor).st_ino))
     save_to_disk(tmp_path)
     assert {path.stat().st_ino for path in needed} <= set(synced)
+
+
+def test_the_defaults_that_listen_changes_are_not_listed_as_differences() -> None:
+    first = Request()._replace(machine="a", listen="192.0.2.1:6444").spec()
+    assert choose_start(first, Request().spec(), fresh=False) == (Start.ASIDE, ("--listen",))

@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 
     Explainer = Callable[[Place, Step, Journey, Evidence], Finding | None]
 
-HEAL: Final = "Restore the link: podwire heal"
+HEAL: Final = "Restore the link; this command ends all injected faults: podwire heal"
 _NODE_PORTS: Final = range(30000, 32768)
 # A pod network's chains begin with at least this much of its name.
 _CHAIN_PREFIX_LENGTH: Final = 4
