@@ -115,6 +115,4 @@ def check_roster(roster: Roster, loopback_range: int) -> None:
             parse_ip(node.ip)
             is_address = format_ip(parse_ip(node.host)) == node.host
             if not (is_address and node.host.startswith(f"127.{loopback_range}.")):
-                raise UsageError(
-                    f"{node.name}: {node.host!r} is outside the loopback range"
-                )
+                raise UsageError(f"{node.name}: {node.host!r} is outside the loopback range")
