@@ -472,6 +472,8 @@ def test_every_field_of_the_schema_is_set_and_checked_or_rejected(network: str) 
 def test_every_attribute_of_the_spec_is_changed_by_one_of_the_files() -> None:
     files = (cluster_file("flannel"), SECOND_FILE, *REJECTED_FILES.values())
     default, *specs = (load_spec(json.dumps(file)) for file in ({}, *files))
+    # No field sets this one: it is --listen, whose effect tests/e2e/machines checks.
+    specs.append(dataclasses.replace(default, spans_machines=True))
     machines = [machine for spec in specs for machine in spec.machines]
     for kind, plain, changed in (
         (ClusterSpec, default, specs),
