@@ -187,8 +187,8 @@ class RealServer(Server):
         (self._home / "mime.types").write_bytes(DEFAULT_FILES["/etc/nginx/mime.types"].data)
 
     def _own(self, text: str, *, back: bool = False) -> str:
-        for port, free in self._ports.items():
-            text = text.replace(free, port) if back else text.replace(port, free)
+        ports = {free: port for port, free in self._ports.items()} if back else self._ports
+        text = re.sub(r"\d+", lambda number: ports.get(number[0], number[0]), text)
         if back:
             text = text.replace(str(self._root), ROOT).replace(str(self._home), "/etc/nginx")
         return text
