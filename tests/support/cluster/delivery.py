@@ -11,7 +11,7 @@ from podwire.emulator.host.sockets.control import ControlClient
 from tests.support.harness import wait_for
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Sequence
 
     from tests.support.harness import Podwire
 
@@ -56,6 +56,18 @@ def check_delivery(podwire: Podwire, *, pods_on_first: int = 0) -> int:
     return answered
 
 
+def check_sample(podwire: Podwire, nodes: Sequence[dict[str, Any]]) -> int:
+    """Start a pod on each of some nodes, ping all these pods from each, and return the count."""
+    items = [
+        _object("v1", "Pod", {"nodeName": node["name"], "containers": [PAUSE]})
+        | {"metadata": {"name": f"{NAME}-{node['name']}"}}
+        for node in nodes
+    ]
+    addresses = [pod["status"]["podIP"] for pod in _create(podwire, items, len(items))]
+    scripts = [_probes(f"ping -c1 -W{wait_s}", addresses, attempts) for attempts, wait_s in ROUNDS]
+    return asyncio.run(_on_nodes((node, "".join(scripts), 2 * len(addresses)) for node in nodes))
+
+
 def _probes(command: str, addresses: Iterable[str], attempts: int) -> str:
     """Return a script that runs a command for each address, and exits at the first lost probe."""
     return f"""
@@ -94,7 +106,6 @@ async def _on_nodes(scripts: Iterable[tuple[dict[str, Any], str, int]]) -> int:
 
 def _start_pods(podwire: Podwire, nodes: list[dict[str, Any]], extra: int) -> list[dict[str, Any]]:
     """Create the probes' pods, and return all pods of the default namespace when they are ready."""
-    expected = len(podwire.get("pods")["items"]) + len(nodes) + extra + 1
     first = nodes[0]["name"]
     client = {"name": "client", "image": "busybox", "command": ["sleep", "86400"]}
     server = {"name": "server", "image": "nginx"}
@@ -106,6 +117,11 @@ def _start_pods(podwire: Podwire, nodes: list[dict[str, Any]], extra: int) -> li
             "apps/v1", "ReplicaSet", _pause_pods("first", nodeName=first) | {"replicas": extra}
         ),
     ]
+    return _create(podwire, items, len(nodes) + extra + 1)
+
+
+def _create(podwire: Podwire, items: list[dict[str, Any]], new_pods: int) -> list[dict[str, Any]]:
+    expected = len(podwire.get("pods")["items"]) + new_pods
     manifest = json.dumps({"apiVersion": "v1", "kind": "List", "items": items})
     podwire.kubectl("create", "--validate=false", "-f", "-", stdin=manifest)
 
