@@ -7,10 +7,12 @@ method, nor a constant that is ``Final``.
 
 from __future__ import annotations
 
+import hashlib
 import os
 import shutil
 import subprocess
 import sys
+import sysconfig
 import tempfile
 from pathlib import Path
 from typing import Any, Final
@@ -40,15 +42,42 @@ READ: Final = (
     "net/wire/*.py",
     "net/stack/**/*.py",
 )
+# What the libraries were compiled from, in the format of sha256sum; podwire doctor reads it.
+RECORD: Final = EMULATOR / f"net/stack/compiled.{sysconfig.get_config_var('SOABI')}.sha256"
+# The headers take longer to parse than most modules, so the C files are joined into a few units.
+# With hidden symbols, calls between them are direct.
 SETUP: Final = """
-import sys
+import os, sys
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 from mypyc.build import mypycify
 from setuptools import setup
-modules = mypycify(sys.argv[2:], opt_level="2", debug_level="0", multi_file=True,
+from setuptools.command.build_ext import build_ext
+
+UNITS = 8
+jobs, level, *sources = sys.argv[1:]
+modules = mypycify(sources, opt_level=level, debug_level="0", multi_file=True,
                    group_name="podwire.emulator.net.stack.compiled")
-for module in modules:
-    module.include_dirs.append("build/podwire/emulator/net/stack")
-setup(packages=[], ext_modules=modules, script_args=["-q", "build_ext", "-i", "-j", sys.argv[1]])
+library = modules[0]
+library.include_dirs += [".", "build/podwire/emulator/net/stack"]
+library.extra_compile_args = [*library.extra_compile_args, "-fvisibility=hidden", "-fno-plt"]
+generated = sorted((each for each in library.sources if "__native_" in each), key=os.path.getsize)
+library.sources = [each for each in library.sources if each not in generated]
+units = [f"unit{number}.c" for number in range(UNITS)]
+for number, unit in enumerate(units):
+    Path(unit).write_text("".join(f'#include "{each}"\\n' for each in generated[number::UNITS]))
+
+class Parallel(build_ext):
+    def build_extensions(self):
+        def compile_unit(unit):
+            return self.compiler.compile([unit], self.build_temp, None, library.include_dirs,
+                                         extra_postargs=library.extra_compile_args)[0]
+        with ThreadPoolExecutor(int(jobs)) as pool:
+            library.extra_objects += pool.map(compile_unit, units)
+        super().build_extensions()
+
+setup(packages=[], ext_modules=modules, cmdclass={"build_ext": Parallel},
+      script_args=["-q", "build_ext", "-i", "-j", jobs])
 """
 
 
@@ -58,18 +87,44 @@ def sources() -> list[Path]:
     return [EMULATOR / path.relative_to(SOURCE) for path in found if path.name not in LEFT_OUT]
 
 
-def compile_in(folder: Path) -> list[Path]:
-    """Compile a copy of the sources in an empty folder; returns the libraries, relative to it."""
-    for path in (path for pattern in READ for path in SOURCE.glob(pattern)):
-        copy = folder / EMULATOR / path.relative_to(SOURCE)
+def inputs(source: Path = SOURCE) -> list[Path]:
+    """The files that the compiler reads, relative to ``source``."""
+    return sorted({path.relative_to(source) for each in READ for path in source.glob(each)})
+
+
+def record(source: Path = SOURCE) -> str:
+    """The digest of each input.  Libraries also contain constants of modules that stay Python."""
+    return "".join(
+        f"{hashlib.sha256((source / path).read_bytes()).hexdigest()}  {path}\n"
+        for path in inputs(source)
+    )
+
+
+def compile_in(folder: Path, optimization: int = 2) -> list[Path]:
+    """Compile a copy of the sources in an empty folder; returns the results, relative to it."""
+    for path in inputs():
+        copy = folder / EMULATOR / path
         copy.parent.mkdir(parents=True, exist_ok=True)
-        shutil.copyfile(path, copy)
+        shutil.copyfile(SOURCE / path, copy)
+    (folder / RECORD).write_text(record(folder / EMULATOR))
     for package in (EMULATOR, EMULATOR.parent, EMULATOR / "base", EMULATOR / "net"):
         (folder / package / "__init__.py").touch()
-    command = [sys.executable, "-c", SETUP, str(os.cpu_count() or 1), *map(str, sources())]
+    options = (len(os.sched_getaffinity(0)), optimization, *sources())
+    command = [sys.executable, "-c", SETUP, *map(str, options)]
     if subprocess.run(command, cwd=folder, check=False).returncode:
         sys.exit("podwire: mypyc failed, see above; it needs a C compiler and Python's headers")
-    return [path.relative_to(folder) for path in (folder / EMULATOR).rglob("*.so")]
+    return [RECORD, *(path.relative_to(folder) for path in (folder / EMULATOR).rglob("*.so"))]
+
+
+def compile_in_place() -> None:
+    """Put the libraries beside their sources, in place of this Python's earlier ones."""
+    with tempfile.TemporaryDirectory(prefix="podwire-mypyc-") as folder:
+        results = compile_in(Path(folder))
+        # Never overwritten: a running cluster has them mapped.
+        for old in list(SOURCE.rglob(f"*{sysconfig.get_config_var('EXT_SUFFIX')}")):
+            old.unlink()
+        for result in results:
+            shutil.copy(folder / result, SOURCE / result.relative_to(EMULATOR))
 
 
 class CompiledWheel(BuildHookInterface):
@@ -77,8 +132,11 @@ class CompiledWheel(BuildHookInterface):
 
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
         self._folder = Path(tempfile.mkdtemp(prefix="podwire-mypyc-"))
-        libraries = compile_in(self._folder)
-        build_data["force_include"] |= {str(self._folder / each): str(each) for each in libraries}
+        if version == "editable":
+            compile_in_place()
+            return
+        results = compile_in(self._folder)
+        build_data["force_include"] |= {str(self._folder / each): str(each) for each in results}
         build_data |= {"pure_python": False, "infer_tag": True}
 
     def finalize(self, version: str, build_data: dict[str, Any], artifact_path: str) -> None:
@@ -86,9 +144,4 @@ class CompiledWheel(BuildHookInterface):
 
 
 if __name__ == "__main__":
-    with tempfile.TemporaryDirectory(prefix="podwire-mypyc-") as made:
-        for library in compile_in(Path(made)):
-            target = SOURCE / library.relative_to(EMULATOR)
-            # A cluster that runs has the old one mapped.
-            target.unlink(missing_ok=True)
-            shutil.copy(Path(made, library), target)
+    compile_in_place()

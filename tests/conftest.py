@@ -6,12 +6,13 @@ import gc
 import os
 import signal
 import sys
-from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import pytest
 from hypothesis import HealthCheck, settings
 from hypothesis.internal.conjecture import providers
+
+from podwire.emulator.cluster.client import packet_path
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -68,12 +69,8 @@ def pytest_configure(config: pytest.Config) -> None:
     In a short one Hypothesis does not read the source of every module for constants to try: that
     takes longer than most of the examples, and another module would mean other examples.
     """
-    for library in Path(__file__).parents[1].glob("emulator/[nw]*/**/*.so"):
-        source = library.with_name(f"{library.name.partition('.')[0]}.py")
-        if source.exists() and source.stat().st_mtime > library.stat().st_mtime:
-            raise pytest.UsageError(
-                f"{source} is newer than its library: make compiled, or make pure"
-            )
+    if stale := packet_path.inspect().stale:
+        raise pytest.UsageError(f"the packet path is stale: {stale}; make compiled, or make pure")
     if config.getoption("--hypothesis-profile", None) in ("quick", "brief"):
         providers._get_local_constants = lambda: providers._local_constants
 

@@ -33,5 +33,6 @@ def _print(findings: Iterable[Finding]) -> bool:
     for finding in findings:
         is_well &= finding.is_there
         mark = "ok" if finding.is_there else "NO"
-        print(f"  {mark}  {finding.what:{WIDTH}} {finding.text}", flush=True)
+        label = f"  {mark}  {finding.what:{WIDTH}} "
+        print(label + finding.text.replace("\n", "\n" + " " * len(label)), flush=True)
     return is_well

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from podwire.emulator.base.cpython import tuning
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.open_files import CONTROL_PLANE_FILES, FILES_PER_NODE
+from podwire.emulator.cluster.client import packet_path
 from podwire.emulator.cluster.client.kubectl_lookup import advice, find_kubectl
 from podwire.emulator.cluster.spec.plan import (
     API_PORT,
@@ -55,7 +56,7 @@ class Finding(NamedTuple):
 
 def clusters() -> Iterator[Finding]:
     """What ``podwire up`` needs."""
-    for check in (_python, _tuning, _open_files, _loopback, _ports, _home, _kubectl):
+    for check in (_python, _tuning, _packet_path, _open_files, _loopback, _ports, _home, _kubectl):
         yield check()
 
 
@@ -154,6 +155,10 @@ def _tuning() -> Finding:
     reason = tuning.reason_disabled()
     text = f"off ({reason}); nodes of large clusters need about three times the memory"
     return Finding("CPython tuning", True, text if reason else "on")
+
+
+def _packet_path() -> Finding:
+    return Finding("packet path", *packet_path.describe())
 
 
 def _open_files() -> Finding:
