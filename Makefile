@@ -13,7 +13,7 @@ unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: demo test thorough lint types contracts suite suite-parallel suite-serial coverage unit setup \
   torture conformance clients bench bench-quick compiled pure wheel clean wording docs docs-serve generate \
-  python-types dashboard-types screenshots test-chart
+  python-types dashboard-types screenshots test-chart test-compiled
 
 setup: $(VENV)/.installed
 
@@ -153,6 +153,11 @@ clients: setup
 test-chart: setup
 	PATH="$(abspath $(BIN)):$$PATH" tests/chart/run python -m pytest -x -v tests/chart/scenario.py
 
+# The packet tests, in a copy of the tree whose packet path is compiled.  It needs a C compiler.
+COMPILED_PATHS = tests/unit/net tests/property/net tests/sim/net
+test-compiled: setup
+	$(BIN)/python -m tests.support.net.compiled_copy --hypothesis-profile quick $(COMPILED_PATHS)
+
 # The table of docs/benchmarks.md.
 bench: setup
 	$(BIN)/python -m tests.bench
@@ -168,7 +173,7 @@ compiled: setup
 	$(BIN)/python hatch_build.py
 
 pure:
-	find emulator -name '*.so' -delete
+	find emulator \( -name '*.so' -o -name 'compiled.*.sha256' \) -delete
 
 # The pure wheel, and one with the packet path in C for the Python of this environment.
 wheel: setup

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from tests.support.harness import Podwire
+from tests.support.net import compiled_copy
 from tests.support.paths import ROOT
 
 if TYPE_CHECKING:
@@ -76,19 +77,26 @@ class Tree:
 
 
 @contextlib.contextmanager
-def tree(commit: str = "") -> Iterator[Tree]:
-    """The working tree, or a commit; one cluster of it has run, so that it is compiled."""
+def tree(commit: str = "", *, compiled: bool = False) -> Iterator[Tree]:
+    """The working tree, or a commit; one cluster of it has run, so that it has bytecode.
+
+    ``compiled`` gives a copy of the working tree with the packet path in C, as in a wheel.
+    """
+    assert not (commit and compiled), "only the working tree can be compiled"
     folder = Path(tempfile.mkdtemp(prefix="pw-bench-"))
     try:
         source = ROOT
-        if commit:
+        if compiled:
+            source = folder / "source"
+            compiled_copy.create(source)
+        elif commit:
             source = folder / "source"
             source.mkdir()
             packed = subprocess.run(["git", "archive", commit], cwd=ROOT, stdout=subprocess.PIPE)
             if packed.returncode:
                 sys.exit(f"no commit {commit!r} in this repository")
             subprocess.run(["tar", "-x"], cwd=source, input=packed.stdout, check=True)
-        made = Tree(commit or "working tree", source, folder)
+        made = Tree(commit or ("compiled" if compiled else "working tree"), source, folder)
         made.up_and_down()
         yield made
     finally:

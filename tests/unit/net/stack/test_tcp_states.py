@@ -7,7 +7,7 @@ import itertools
 
 import pytest
 
-from podwire.emulator.net.stack.sock import settings
+from podwire.emulator.net.stack.sock.settings import SocketSettings
 from podwire.emulator.net.stack.sock.tcp import ORPHAN_RETRIES, TIME_WAIT_S, Endpoint, TcpConnection
 from podwire.emulator.net.stack.sock.tcp_state import TRANSITIONS, Input, State
 from podwire.emulator.net.wire.tcp import ACK, FIN, PSH, RST, SYN, Options
@@ -18,8 +18,8 @@ ISS, IRS = 1000, 5000
 MSS = 1000
 
 
-def connection() -> TcpConnection:
-    return TcpConnection(US, THEM, iss=ISS, mss=MSS)
+def connection(settings: SocketSettings | None = None) -> TcpConnection:
+    return TcpConnection(US, THEM, iss=ISS, mss=MSS, settings=settings)
 
 
 def out(c: TcpConnection, now: float = 0.0) -> list[Segment]:
@@ -59,8 +59,10 @@ def shape(segments: list[Segment]) -> list[tuple[str, int, int, int]]:
 SYN_OPTIONS = Options(mss=MSS)
 
 
-def established(options: Options = SYN_OPTIONS, window: int = 10_000) -> TcpConnection:
-    c = connection()
+def established(
+    options: Options = SYN_OPTIONS, window: int = 10_000, settings: SocketSettings | None = None
+) -> TcpConnection:
+    c = connection(settings)
     c.snd.nodelay = True
     c.connect()
     out(c)
@@ -416,12 +418,11 @@ def test_a_second_timeout_discards_sack_information(timeouts: int, again: int) -
     assert shape(give(c, ACK, 0, 1000, now=now))[0][1] == again
 
 
-def test_the_window_is_not_opened_in_tiny_steps(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
+def test_the_window_is_not_opened_in_tiny_steps() -> None:
     """RFC 9293 section 3.8.6.2.2: against silly windows."""
-    monkeypatch.setattr(settings, "INITIAL_BUFFER", 20_000)
-    c = established()
+    settings = SocketSettings()
+    settings.receive_buffer = 20_000
+    c = established(settings=settings)
     edges = []
     for seq in range(0, 5000, 10):
         give(c, ACK | PSH, seq, 0, payload=bytes(10))
