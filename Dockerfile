@@ -4,6 +4,9 @@
 #
 # BASE may be any image with Python 3.11 or newer and the venv module.
 #
+# The packet path is compiled to C.  If BASE has no C compiler, the build stage installs one with
+# apt-get, apk or dnf.  --build-arg PACKET_PATH=pure needs none, and gives a slower image.
+#
 # To use a private package index, pass pip's variables: --build-arg PIP_INDEX_URL=https://...,
 # PIP_EXTRA_INDEX_URL, PIP_TRUSTED_HOST.  To trust a private CA, save its PEM certificate as
 # NAME.crt next to this file.  Neither is stored in the final image.
@@ -14,20 +17,48 @@ WORKDIR /opt/podwire
 ARG PIP_INDEX_URL
 ARG PIP_EXTRA_INDEX_URL
 ARG PIP_TRUSTED_HOST
-# Install dependencies first: they change less often than the code.
-COPY requirements.lock *.crt ./
+# Install dependencies first: they change less often than the code.  The build tools get a separate
+# environment, which stays in this stage.
+COPY requirements.lock requirements-build.lock *.crt ./
 RUN if ls ./*.crt >/dev/null 2>&1; then \
       cat "${PIP_CERT:-/etc/ssl/certs/ca-certificates.crt}" ./*.crt >authorities.pem 2>/dev/null; \
       export PIP_CERT=$PWD/authorities.pem; \
     fi \
- && python3 -m venv venv \
- && venv/bin/pip install --no-cache-dir --disable-pip-version-check --require-hashes -r requirements.lock
-COPY pyproject.toml README.md LICENSE ./
+ && python3 -m venv venv tools \
+ && venv/bin/pip install --no-cache-dir --disable-pip-version-check --require-hashes -r requirements.lock \
+ && tools/bin/pip install --no-cache-dir --disable-pip-version-check --require-hashes -r requirements-build.lock
+ARG PACKET_PATH=compiled
+RUN case "$PACKET_PATH" in \
+      pure) exit 0 ;; \
+      compiled) ;; \
+      *) echo "podwire: PACKET_PATH is '$PACKET_PATH'; use compiled or pure" >&2; exit 2 ;; \
+    esac; \
+    include=$(python3 -c 'import sysconfig; print(sysconfig.get_path("include"))'); \
+    can_compile() { echo '#include <Python.h>' | cc -I"$include" -fsyntax-only -x c - 2>/dev/null; }; \
+    can_compile && exit 0; \
+    [ -e "$include/Python.h" ] && headers= || headers=python3-dev; \
+    ca=; [ ! -e authorities.pem ] || ca=$PWD/authorities.pem; \
+    if command -v apt-get >/dev/null; then \
+      apt="apt-get -qq ${ca:+-o Acquire::https::CaInfo=$ca}"; \
+      $apt update && DEBIAN_FRONTEND=noninteractive $apt install -y --no-install-recommends gcc libc6-dev $headers; \
+    elif command -v apk >/dev/null; then \
+      env ${ca:+SSL_CERT_FILE=$ca} apk add --no-cache gcc musl-dev $headers; \
+    elif dnf=$(command -v dnf || command -v microdnf); then \
+      "$dnf" install -y ${ca:+--setopt=sslcacert=$ca} gcc ${headers:+python3-devel}; \
+    fi; \
+    can_compile || { \
+      echo "podwire: cannot install a C compiler and Python's headers in the base image." \
+        "Choose a BASE that has them, or build the slower, pure Python packet path with" \
+        "--build-arg PACKET_PATH=pure (Docker Compose: PODWIRE_PACKET_PATH=pure)." >&2; \
+      exit 1; }
+COPY pyproject.toml hatch_build.py README.md LICENSE ./
 COPY podwire podwire
 COPY emulator emulator
 COPY agents agents
 COPY etcd etcd
-RUN venv/bin/pip install --no-cache-dir --disable-pip-version-check --no-deps --no-build-isolation .
+RUN if [ "$PACKET_PATH" = compiled ]; then export HATCH_BUILD_HOOK_ENABLE_CUSTOM=1; fi \
+ && tools/bin/pip wheel --no-cache-dir --disable-pip-version-check --no-deps --no-build-isolation -w dist . \
+ && venv/bin/pip install --no-cache-dir --disable-pip-version-check --no-deps --no-index dist/*.whl
 
 FROM ${BASE}
 COPY --from=build /opt/podwire/venv /opt/podwire/venv

@@ -45,6 +45,7 @@ services:
       context: .
       args:
         BASE: ${PODWIRE_BASE:-python:3.13-slim}
+        PACKET_PATH: ${PODWIRE_PACKET_PATH:-compiled}
         PIP_INDEX_URL: ${PIP_INDEX_URL:-}
         PIP_EXTRA_INDEX_URL: ${PIP_EXTRA_INDEX_URL:-}
         PIP_TRUSTED_HOST: ${PIP_TRUSTED_HOST:-}

@@ -92,6 +92,7 @@ nav:
       - images.md
       - metrics.md
       - limits.md
+      - packet-path.md
       - Benchmarks: benchmarks.md
   - Project:
       - repository/CONTRIBUTING.md

@@ -1,7 +1,8 @@
 """Builds the images for the real Kubernetes without a container engine.
 
 Podwire's image has the Python version, dependencies, variables, user and entry point of the
-Dockerfile.  Its base is conda-forge's Python on Debian's C library, with busybox.
+Dockerfile.  Its base is conda-forge's Python on Debian's C library, with busybox.  Its packet path
+is pure Python, as with ``PACKET_PATH=pure``.
 """
 
 from __future__ import annotations

@@ -33,7 +33,8 @@ if TYPE_CHECKING:
 PARTS: Final = ("podwire", "emulator", "agents", "etcd", "examples")
 FILES: Final = (
     *("compose.yaml", "Dockerfile", ".dockerignore"),
-    *("requirements.lock", "pyproject.toml", "README.md", "LICENSE"),
+    *("requirements.lock", "requirements-build.lock", "pyproject.toml", "hatch_build.py"),
+    *("README.md", "LICENSE"),
 )
 DEFAULT_BASE: Final = "python:3.13-slim"
 # Certificates that Debian's hosts trust beside the usual ones.

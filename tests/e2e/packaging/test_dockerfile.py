@@ -1,0 +1,69 @@
+"""The Dockerfile's step that provides the compiler, run by a shell with stand-in programs."""
+
+from __future__ import annotations
+
+import re
+import shutil
+import subprocess
+import sys
+from typing import TYPE_CHECKING
+
+import pytest
+
+from tests.support.paths import ROOT
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+LINES = (ROOT / "Dockerfile").read_text().replace("\\\n", "").splitlines()
+MANAGERS = ("apt-get", "apk", "dnf", "microdnf")
+
+
+def run_step(base: Path, packet_path: str, **programs: str) -> subprocess.CompletedProcess[str]:
+    """Run the step with only Python, env and these shell scripts on the PATH."""
+    for name, script in {"python3": f'exec {sys.executable} "$@"', **programs}.items():
+        (base / name).write_text(f"#!/bin/sh\n{script}\n")
+        (base / name).chmod(0o755)
+    (base / "env").symlink_to(shutil.which("env"))
+    (step,) = (line.removeprefix("RUN ") for line in LINES if "can_compile" in line)
+    env = {"PATH": str(base), "PACKET_PATH": packet_path}
+    return subprocess.run(
+        ["/bin/sh", "-c", step], cwd=base, env=env, capture_output=True, text=True
+    )
+
+
+@pytest.mark.parametrize("programs", [{}, *({name: "exit 100"} for name in MANAGERS)], ids=str)
+def test_without_a_compiler_the_error_names_the_build_argument(
+    tmp_path: Path, programs: dict[str, str]
+) -> None:
+    done = run_step(tmp_path, "compiled", **programs)
+    assert done.returncode == 1
+    assert "--build-arg PACKET_PATH=pure" in done.stderr
+
+
+@pytest.mark.parametrize("manager", MANAGERS)
+def test_the_package_manager_installs_the_compiler_and_trusts_the_private_ca(
+    tmp_path: Path, manager: str
+) -> None:
+    (tmp_path / "authorities.pem").touch()
+    programs = {manager: 'echo "$SSL_CERT_FILE $*" >installed', "cc": "[ -e installed ]"}
+    assert run_step(tmp_path, "compiled", **programs).returncode == 0
+    assert re.search(r"/authorities\.pem .*gcc", (tmp_path / "installed").read_text())
+
+
+@pytest.mark.parametrize(("packet_path", "cc"), [("pure", "exit 1"), ("compiled", "exit 0")])
+def test_nothing_is_installed_needlessly(tmp_path: Path, packet_path: str, cc: str) -> None:
+    assert run_step(tmp_path, packet_path, cc=cc, apk=": >installed").returncode == 0
+    assert not (tmp_path / "installed").exists()
+
+
+def test_an_unknown_packet_path_is_rejected(tmp_path: Path) -> None:
+    done = run_step(tmp_path, "fast")
+    assert done.stderr == "podwire: PACKET_PATH is 'fast'; use compiled or pure\n"
+    assert done.returncode == 2
+
+
+def test_every_copied_file_is_in_the_build_context() -> None:
+    copies = [line.split()[1:-1] for line in LINES if re.match("COPY (?!--from)", line)]
+    allowed = re.findall("^!(.*)", (ROOT / ".dockerignore").read_text(), re.MULTILINE)
+    assert {name for names in copies for name in names} == set(allowed)
