@@ -65,6 +65,10 @@ class Machines:
             record_rejection(self._supervisor.plan.directory, None)
         await self.sharing.until_synced()
 
+    async def until_nodes_started(self) -> None:
+        """Return when no other machine has a node that is starting."""
+        await self.sharing.until_nodes_started()
+
     def report_ready(self) -> None:
         """Begin to pass health checks."""
         self._is_ready.set()

@@ -169,7 +169,7 @@ class Supervisor:
             await server.listen(str(self.plan.socket("supervisor")))
             if machines is not None:
                 machines.start()
-            await self._start.run(None if machines is None else machines.until_joined)
+            await self._start.run(machines)
             if not self._stopping.is_set():
                 self._up = True
                 self._lifetime.begin()

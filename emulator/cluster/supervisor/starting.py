@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from typing import TYPE_CHECKING, Final, NamedTuple
+import os
+from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.spec.cluster_file import SPANNING_ROLES
@@ -33,6 +34,21 @@ AT_ONCE: Final = 16
 # Nodes that read the others at a time: the more of them connect together, the fewer times each of
 # their neighbours wakes.  etcd holds an answer for each.
 NOTIFY_CONCURRENCY: Final = 64
+# The same for each CPU, on one of many machines.  These may share a host, and a node that waits
+# 10 s for a CPU loses its lease in etcd.
+NOTIFY_CONCURRENCY_PER_CPU: Final = 4
+# A machine holds its barrier for other starting machines as long as its own nodes took, up to this.
+MAX_WAIT_FOR_MACHINES_S: Final = 60.0
+
+
+class OtherMachines(Protocol):
+    """The rest of a cluster on many machines."""
+
+    async def until_joined(self) -> None:
+        """Return when this machine's nodes may start."""
+
+    async def until_nodes_started(self) -> None:
+        """Return when no other machine has a node that is starting."""
 
 
 class Step(NamedTuple):
@@ -76,15 +92,12 @@ class Start:
             len(plan.nodes) > AT_ONCE and plan.spec.network.can_gather and not waits_for_others
         )
 
-    async def run(self, joined: Callable[[], Awaitable[None]] | None = None) -> None:
-        """Return when all components are ready, or the cluster stops; PodwireError if it stalls.
-
-        In a cluster on many machines, nodes start when ``joined`` has returned.
-        """
+    async def run(self, machines: OtherMachines | None = None) -> None:
+        """Return when all components are ready, or the cluster stops; PodwireError if it stalls."""
         reporting = asyncio.create_task(self._keep_reporting(), name="start.progress")
         try:
             async with asyncio.timeout(START_TIMEOUT_S) as self._limit:
-                await self._start_all(joined)
+                await self._start_all(machines)
         except TimeoutError:
             raise PodwireError(self._stalled()) from None
         finally:
@@ -104,7 +117,7 @@ class Start:
             self._limit.reschedule(asyncio.get_running_loop().time() + START_TIMEOUT_S)
         self._report()
 
-    async def _start_all(self, joined: Callable[[], Awaitable[None]] | None) -> None:
+    async def _start_all(self, machines: OtherMachines | None) -> None:
         # etcd first: all others need it immediately, and it is ready in milliseconds.
         etcd = [state for name, state in self._components.items() if name == "etcd"]
         for state in etcd:
@@ -116,8 +129,10 @@ class Start:
         begun = [self._planned[name] for name in self._plan.roles if name != "etcd"]
         for state in begun:
             self._spawn(state)
-        if joined is not None and not await self._until_joined(joined):
+        if machines is not None and not await self._until_joined(machines):
             return
+        clock = asyncio.get_running_loop().time
+        began_at = clock()
         for state in [each for name, each in self._planned.items() if name not in self._plan.roles]:
             if self.is_at_barrier and not await self._until_ready(begun, but=AT_ONCE):
                 return
@@ -125,16 +140,35 @@ class Start:
             self._spawn(state)
             begun.append(state)
         if await self._until_ready(begun) and self.is_at_barrier:
+            if machines is not None and not await self._until_all_gather(
+                machines, min(clock() - began_at, MAX_WAIT_FOR_MACHINES_S)
+            ):
+                return
             self.is_at_barrier = False
             await self._introduce()
             await self._until_ready(begun)
 
-    async def _until_joined(self, joined: Callable[[], Awaitable[None]]) -> bool:
+    async def _until_joined(self, machines: OtherMachines) -> bool:
         """Wait until nodes can reach the servers and the other machines."""
         if not await self._until_ready([self._planned[name] for name in SPANNING_ROLES]):
             return False
         self._is_joining = True
-        task = asyncio.ensure_future(joined())
+        if not await self._until_done(machines.until_joined()):
+            return False
+        self._is_joining = False
+        self.got_further("joined")
+        return True
+
+    async def _until_all_gather(self, machines: OtherMachines, limit_s: float) -> bool:
+        """Wait for machines that start now, so that this one's nodes read all of theirs once."""
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(limit_s):
+                return await self._until_done(machines.until_nodes_started())
+        return True
+
+    async def _until_done(self, job: Awaitable[None]) -> bool:
+        """Return False if the cluster stops first."""
+        task = asyncio.ensure_future(job)
         task.add_done_callback(lambda _: self._wake())
         try:
             if not await self._until(task.done):
@@ -142,8 +176,6 @@ class Start:
         finally:
             task.cancel()
         task.result()
-        self._is_joining = False
-        self.got_further("joined")
         return True
 
     async def _until_ready(self, states: Sequence[ComponentState], but: int = 0) -> bool:
@@ -178,9 +210,10 @@ class Start:
                 self.got_further(f"{method.__name__} of {name}")
                 self._wake()
 
-        tasks = [
-            asyncio.create_task(call(), name="start.introduce") for _ in range(NOTIFY_CONCURRENCY)
-        ]
+        callers = NOTIFY_CONCURRENCY
+        if self._plan.member is not None:
+            callers = min(callers, NOTIFY_CONCURRENCY_PER_CPU * (os.cpu_count() or 1))
+        tasks = [asyncio.create_task(call(), name="start.introduce") for _ in range(callers)]
         try:
             return not_done if await self._until(lambda: not unanswered) else []
         finally:

@@ -24,8 +24,10 @@ if TYPE_CHECKING:
     from podwire.emulator.host.control.sharing import Update
     from podwire.emulator.host.sockets.control import Call
 
-# Changes within this time are sent together.
-BATCH_S: Final = 0.02
+# After a report, the changes within this time are sent together.
+# Each report reaches every machine, so the time grows with their number.
+BATCH_PER_MACHINE_S: Final = 0.02
+MAX_BATCH_S: Final = 1.0
 
 
 class _Outbox:
@@ -143,7 +145,7 @@ class Exchange:
                     reports, stored = await outbox.take(), self._faults.stored
                     yield {"reports": reports, "faults": None if stored is sent else stored}
                     sent = stored
-                    await asyncio.sleep(BATCH_S)
+                    await self._pause()
         finally:
             reading.cancel()
 
@@ -160,7 +162,10 @@ class Exchange:
                 # A report can arrive before the roster that lists its machine.
                 self.reports.forget(self._members - members)
                 self._members = members
-                await asyncio.sleep(BATCH_S)
+                await self._pause()
+
+    async def _pause(self) -> None:
+        await asyncio.sleep(min(BATCH_PER_MACHINE_S * len(self._members), MAX_BATCH_S))
 
     async def _catch_up(self) -> None:
         while await self._has_returned.wait():

@@ -47,6 +47,7 @@ class Sharing:
         self._exchange = Exchange(self.peers, self._faults, self._observe, self._reported)
         self.view = RemoteView(self.peers, self._exchange.reports)
         self._remote_changed = asyncio.Event()
+        self._view_changed = asyncio.Event()
         # The addresses of other machines' nodes that have died.
         self._died: set[int] = set()
         supervisor.topology.on_update = self._exchange.changed
@@ -70,6 +71,12 @@ class Sharing:
         """Return when a node that starts would read the cluster's current faults."""
         await self._exchange.synced.wait()
 
+    async def until_nodes_started(self) -> None:
+        """Return when no other machine has a node that is starting."""
+        while self.view.has_starting_nodes():
+            self._view_changed.clear()
+            await self._view_changed.wait()
+
     async def run(self) -> None:
         """Run until cancelled."""
         async with asyncio.TaskGroup() as group:
@@ -78,6 +85,7 @@ class Sharing:
             group.create_task(self._faults.keep_applied(), name="sharing.faults")
             while await self._remote_changed.wait():
                 self._remote_changed.clear()
+                self._view_changed.set()
                 self._supervisor.topology.update()
                 died, self._died = self._died, set()
                 for ip in died:

@@ -67,6 +67,14 @@ class RemoteView:
         found = (self._reports.process(first, name) for name in servers)
         return any(each and each["injected"] not in ("", SLOW) for each in found)
 
+    def has_starting_nodes(self) -> bool:
+        """Return whether a live machine has a component that is on its first start."""
+        return any(
+            process is None or (process["state"] == "starting" and not process["restarts"])
+            for _, process, is_lost in self._remote()
+            if not is_lost and not (process and process["injected"])
+        )
+
     def states(self) -> tuple[dict[str, State], list[ActiveFault]]:
         """Return their states in the topology, and their injected faults."""
         states: dict[str, State] = {}
