@@ -34,6 +34,7 @@ class Figures(NamedTuple):
 
     tcp_mbit: float
     requests: float | None
+    with_header: float | None
     connections: float | None
     ping_ms: float | None
 
@@ -41,6 +42,7 @@ class Figures(NamedTuple):
 TITLES: Final = (
     ("TCP throughput from pod to pod", "Mbit/s"),
     ("HTTP requests through a NodePort, `wrk -c16`", "/s"),
+    ("… with another header, `-H 'X-Other: 1'`", "/s"),
     ("… with a new connection for each, `ab -c16`", "/s"),
     ("Ping latency between pods of two nodes, median", "ms"),
 )
@@ -58,17 +60,20 @@ def _output(*argv: str) -> str:
 
 def _requests(
     url: str, seconds: int, inside: Sequence[str] = ()
-) -> tuple[float | None, float | None]:
-    kept = new = None
-    if shutil.which("wrk"):
-        said = _output(*inside, "wrk", "-t1", "-c16", f"-d{seconds}s", url)
+) -> tuple[float | None, float | None, float | None]:
+    def wrk(*options: str) -> float | None:
+        if not shutil.which("wrk"):
+            return None
+        said = _output(*inside, "wrk", "-t1", "-c16", f"-d{seconds}s", *options, url)
         assert "Non-2xx" not in said, said
-        kept = _number(r"Requests/sec: +([\d.]+)", said)
+        return _number(r"Requests/sec: +([\d.]+)", said)
+
+    kept, with_header, new = wrk(), wrk("-H", "X-Other: 1"), None
     if shutil.which("ab"):
         said = _output(*inside, "ab", "-q", "-c16", f"-t{seconds}", url)
         assert "Non-2xx" not in said, said
         new = _number(r"Requests per second: +([\d.]+)", said)
-    return kept, new
+    return kept, with_header, new
 
 
 def _median_ms(pings: str) -> float:
@@ -96,7 +101,7 @@ def of_podwire(version: Tree, seconds: int = SECONDS) -> Figures:
 
 def of_linux(pods: linux_pods.Pods) -> Figures:
     """The same between two real namespaces."""
-    ping_ms, requests = None, (None, None)
+    ping_ms, requests = None, (None, None, None)
     if shutil.which("ping"):
         ping_ms = _median_ms(_output(*pods.client, *PING, linux_pods.ADDRESSES[1]))
     if shutil.which("nginx"):
