@@ -25,6 +25,8 @@ DEFAULT_SOURCE_PORTS: Final = (32768, 60999)
 OVERHEAD: Final = 50  # VXLAN_HEADROOM
 # How deep tunnels may be nested (XMIT_RECURSION_LIMIT of net/core/dev.h).
 MAX_NESTED: Final = 8
+# With more source ports, connections rarely share one, and so cannot share a flow cache entry.
+MAX_SHARED_PORTS: Final = 16
 
 
 def flow_hash(data: bytes) -> int:
@@ -113,10 +115,21 @@ class Vxlan(Device):
         lower = self.link_ns.devices.get(self.lower)
         return self.max_mtu if lower is None else lower.mtu - OVERHEAD
 
+    def source_port(self, data: bytes) -> int:
+        """Return the outer source port for an IPv4 packet."""
+        low, high = self.srcport if self.srcport[1] else DEFAULT_SOURCE_PORTS
+        return low + (flow_hash(data) * (high - low + 1) >> 32)
+
     def _source_port(self, skb: Skb) -> int:
         low, high = self.srcport if self.srcport[1] else DEFAULT_SOURCE_PORTS
-        value = flow_hash(skb.data) if skb.ethertype == ETHERTYPE_IPV4 else skb.src[5]
-        return low + (value * (high - low + 1) >> 32)
+        if skb.ethertype != ETHERTYPE_IPV4:
+            return low + (skb.src[5] * (high - low + 1) >> 32)
+        flow = skb.flow
+        if flow is not None:
+            if flow.vxlan is not None or high - low >= MAX_SHARED_PORTS:
+                flow.is_general = False
+            flow.vxlan = self
+        return self.source_port(skb.data)
 
     def _xmit(self, skb: Skb) -> Drop | None:
         entry = self.fdb.entries.get(skb.dst) or self.fdb.entries.get(ZERO_MAC)

@@ -10,8 +10,9 @@ socket are joined to super-segments as GRO does.  Checksums are verified before 
 so a corrupt packet takes the slow path and is dropped there.
 
 An entry is invalid after any configuration change (the kernel's generation), after a change of its
-conntrack entry, and during a capture or trace.  Packets with SYN, FIN or RST, with IP options,
-fragments and ICMP other than pings always take the slow path.
+conntrack entry, and during a capture or trace.  Packets with IP options, fragments and ICMP other
+than pings always take the slow path.  Short TCP connections, and segments with SYN or FIN, use the
+entries of ``ipv4/shared.py``.
 """
 
 from __future__ import annotations
@@ -27,6 +28,7 @@ from podwire.emulator.net.stack.flow_cache.ipv4.entry import (
     protocol_at,
 )
 from podwire.emulator.net.stack.flow_cache.ipv4.outer import OUTER_LEN, has_outer, outer_key
+from podwire.emulator.net.stack.flow_cache.ipv4.shared import TAKEN, UNKNOWN, SharedEntries
 from podwire.emulator.net.stack.flow_cache.log import FlowLog
 from podwire.emulator.net.stack.packet import ICMP, UDP, Drop, Packet
 
@@ -40,15 +42,30 @@ MAX_ENTRIES: Final = 16384
 _Key = tuple[object, bytes]
 
 
+class _Miss:
+    """A packet for the slow path: its log, and the keys of the entries to make from that."""
+
+    __slots__ = ("flow", "key", "place")
+
+    def __init__(self, key: _Key | None, place: object, flow: FlowLog | None) -> None:
+        self.key = key
+        self.place = place
+        self.flow = flow
+
+
+_NOTHING_TO_LEARN: Final = _Miss(None, None, None)
+
+
 class FlowCache:
     """Entries by (where the packet enters, header bytes)."""
 
-    __slots__ = ("_entries", "_generation", "_kernel", "_seen", "hits", "misses")
+    __slots__ = ("_entries", "_generation", "_kernel", "_seen", "_shared", "hits", "misses")
 
     def __init__(self, kernel: Kernel) -> None:
         self._kernel = kernel
         self._entries: dict[_Key, FlowEntry] = {}
         self._seen: set[_Key] = set()
+        self._shared = SharedEntries()
         self._generation = 0
         self.hits = 0
         self.misses = 0
@@ -61,6 +78,7 @@ class FlowCache:
         if self._generation != kernel.generation:
             self._entries.clear()
             self._seen.clear()
+            self._shared.clear()
             self._generation = kernel.generation
         return not kernel.observed
 
@@ -73,15 +91,15 @@ class FlowCache:
         self._seen.add(key)
         return True
 
-    def _learn(
-        self, key: _Key, data: bytes, offset: int, flow: FlowLog, *, outer: bool = False
-    ) -> None:
-        """Make an entry from a packet's log, if it can be repeated."""
-        kernel = self._kernel
-        if not flow.cacheable or len(flow.outputs) != 1:
-            return
+    def _learn(self, miss: _Miss, data: bytes, offset: int, *, outer: bool = False) -> None:
+        """Make entries from a packet's log, if it can be repeated."""
+        flow, key = miss.flow, miss.key
         # Something changed while the packet was handled: part of its log may be outdated.
-        if self._generation != kernel.generation:
+        if flow is None or self._generation != self._kernel.generation:
+            return
+        if miss.place is not None:
+            self._shared.learn(miss.place, data, offset, flow, outer=outer)
+        if key is None or not flow.cacheable or not flow.is_steady or len(flow.outputs) != 1:
             return
         kind = EchoEntry if protocol_at(data, offset) == ICMP else FlowEntry
         if kind is EchoEntry and not EchoEntry.can_repeat(data, offset, flow):
@@ -95,14 +113,46 @@ class FlowCache:
     def _repeat(self, key: _Key, payload: bytes, position: int, size: int, prefix: int) -> int:
         """Handle the datagrams of a known flow from ``position`` on; returns their number."""
         entry = self._entries.get(key)
-        if entry is not None:
-            done = entry.run(payload, position, size, prefix, self._kernel.clock())
-            if done:
-                self.hits += done
-                return done
+        if entry is None:
+            return 0
+        done = entry.run(payload, position, size, prefix, self._kernel.clock())
+        self.hits += done
+        if not done:
             self._entries.pop(key, None)
-        self.misses += 1
-        return 0
+        return done
+
+    def _repeat_one(self, key: _Key, data: bytes, prefix: int, gso_size: int) -> bool:
+        """Handle a socket's packet or a super-segment of a known flow."""
+        entry = self._entries.get(key)
+        if entry is None:
+            return False
+        if entry.run_one(data[prefix:], gso_size, self._kernel.clock()):
+            self.hits += 1
+            return True
+        self._entries.pop(key, None)
+        return False
+
+    def _share(
+        self, place: object, key: _Key | None, data: bytes, prefix: int, gso_size: int
+    ) -> _Miss | None:
+        """Handle a packet by a shared entry, or return what to learn from its slow path.
+
+        ``key`` is None if it can have no entry of its own, and ``place`` if it needs one.
+        """
+        if place is not None:
+            result = self._shared.run(place, data, prefix, gso_size, self._kernel.clock())
+            if result == TAKEN:
+                self.hits += 1
+                return None
+            if result != UNKNOWN:
+                place = None
+        if key is not None:
+            self.misses += 1
+            if self._is_new(key, data, prefix):
+                key = None
+        if key is None and place is None:
+            return _NOTHING_TO_LEARN
+        return _Miss(key, place, FlowLog(len(data) - prefix))
 
     # -- from the wire ---------------------------------------------------------------------------
 
@@ -115,21 +165,26 @@ class FlowCache:
         position = 0
         while position < end:
             stop = min(position + size, end)
-            flow = None
-            if self._usable() and plain_flow(payload, position + VXLAN_PREFIX, stop):
+            key = None
+            is_usable = self._usable()
+            if is_usable and plain_flow(payload, position + VXLAN_PREFIX, stop):
                 key = ((dev.index, src_ip), header_key(payload, position, VXLAN_PREFIX))
                 done = self._repeat(key, payload, position, size, VXLAN_PREFIX)
                 if done:
                     position += done * size
                     continue
-                if not self._is_new(key, payload, position + VXLAN_PREFIX):
-                    flow = FlowLog(stop - position - VXLAN_PREFIX)
             datagram = payload[position:stop]
-            dev.receive_vxlan_slow_path(src_ip, src_port, datagram, flow)
-            self._kernel.drain()
-            if flow is not None:
-                self._learn(key, datagram, VXLAN_PREFIX, flow)
             position = stop
+            miss: _Miss | None = _NOTHING_TO_LEARN
+            if is_usable:
+                # Only a flow's own entry takes whole batches.
+                head = datagram[:VXLAN_PREFIX]
+                place = (dev.index, src_ip, src_port, head) if stop == end else None
+                miss = self._share(place, key, datagram, VXLAN_PREFIX, 0)
+            if miss is not None:
+                dev.receive_vxlan_slow_path(src_ip, src_port, datagram, miss.flow)
+                self._kernel.drain()
+                self._learn(miss, datagram, VXLAN_PREFIX)
 
     def receive_carrier(
         self, dev: Underlay, src_ip: int, payload: bytes, segment_size: int
@@ -142,72 +197,73 @@ class FlowCache:
             stop = min(position + size, end)
             # The key of IP in IP has both headers.
             prefix = OUTER_LEN if has_outer(payload, position) else 0
-            flow = None
-            if self._usable() and plain_flow(payload, position + prefix, stop):
-                head = outer_key(payload, position) if prefix else b""
+            head = outer_key(payload, position) if prefix else b""
+            key = None
+            is_usable = self._usable()
+            if is_usable and plain_flow(payload, position + prefix, stop):
                 key = ((dev.index, src_ip), head + header_key(payload, position + prefix, 0))
                 done = self._repeat(key, payload, position, size, prefix)
                 if done:
                     position += done * size
                     continue
-                if not self._is_new(key, payload, position + prefix):
-                    flow = FlowLog(stop - position - prefix)
             data = payload[position:stop]
-            dev.receive_carrier_slow_path(src_ip, data, flow)
-            self._kernel.drain()
-            if flow is not None:
-                self._learn(key, data, prefix, flow, outer=bool(prefix))
             position = stop
+            miss: _Miss | None = _NOTHING_TO_LEARN
+            if is_usable:
+                place = (dev.index, src_ip, head) if stop == end else None
+                miss = self._share(place, key, data, prefix, 0)
+            if miss is not None:
+                dev.receive_carrier_slow_path(src_ip, data, miss.flow)
+                self._kernel.drain()
+                self._learn(miss, data, prefix, outer=bool(prefix))
 
     def receive_gso(self, dev: Underlay, src_ip: int, item: GsoPacket) -> None:
         """Take a super-segment that ``is_plain``."""
         _, kind, payload, gso_size, src_port = item
         is_vxlan = kind == "vxlan"
         if is_vxlan:
-            prefix = VXLAN_PREFIX
-            key = ((dev.index, src_ip), header_key(payload, 0, prefix))
+            prefix, head = VXLAN_PREFIX, payload[:VXLAN_PREFIX]
         else:
             prefix = OUTER_LEN if has_outer(payload, 0) else 0
             head = outer_key(payload, 0) if prefix else b""
-            key = ((dev.index, src_ip), head + header_key(payload, prefix, 0))
-        flow = None
-        if self._usable() and plain_flow(payload, prefix, len(payload)):
-            entry = self._entries.get(key)
-            if entry is not None:
-                if entry.run_one(payload[prefix:], gso_size, self._kernel.clock()):
-                    self.hits += 1
+        miss: _Miss | None = _NOTHING_TO_LEARN
+        if self._usable():
+            key = None
+            if plain_flow(payload, prefix, len(payload)):
+                key = ((dev.index, src_ip), head + header_key(payload, prefix, 0))
+                if self._repeat_one(key, payload, prefix, gso_size):
                     return
-                self._entries.pop(key, None)
-            self.misses += 1
-            flow = FlowLog(len(payload) - prefix)
+            place = (dev.index, src_ip, src_port, head) if is_vxlan else (dev.index, src_ip, head)
+            miss = self._share(place, key, payload, prefix, gso_size)
+        if miss is None:
+            return
         if is_vxlan:
-            dev.receive_vxlan_slow_path(src_ip, src_port, payload, flow, gso_size)
+            dev.receive_vxlan_slow_path(src_ip, src_port, payload, miss.flow, gso_size)
         else:
-            dev.receive_carrier_slow_path(src_ip, payload, flow, gso_size)
+            dev.receive_carrier_slow_path(src_ip, payload, miss.flow, gso_size)
         self._kernel.drain()
-        if flow is not None:
-            self._learn(key, payload, prefix, flow, outer=bool(prefix) and not is_vxlan)
+        self._learn(miss, payload, prefix, outer=bool(prefix) and not is_vxlan)
 
     # -- from sockets ----------------------------------------------------------------------------
 
     def output(self, ns: NetNs, data: bytes, gso_size: int) -> Drop | None:
         """Send a packet a socket made."""
         kernel = self._kernel
-        if kernel.draining or not self._usable() or not plain_flow(data, 0, len(data)):
+        if kernel.draining or not self._usable():
             return ns.send(Packet(data, gso_size=gso_size))
-        key = (ns.name, header_key(data, 0, 0))
-        entry = self._entries.get(key)
-        if entry is not None:
-            if entry.run_one(data, gso_size, kernel.clock()):
-                self.hits += 1
+        key = None
+        if plain_flow(data, 0, len(data)):
+            key = (ns.name, header_key(data, 0, 0))
+            if self._repeat_one(key, data, 0, gso_size):
                 return None
-            self._entries.pop(key, None)
-        self.misses += 1
+        miss = self._share(ns.name, key, data, 0, gso_size)
+        if miss is None:
+            return None
         packet = Packet(data, gso_size=gso_size)
-        flow = None if self._is_new(key, data, 0) else FlowLog(len(data))
-        packet.flow = flow
+        packet.flow = miss.flow
         drop = ns.send(packet)
-        kernel.drain()
-        if drop is None and flow is not None:
-            self._learn(key, data, 0, flow)
+        if key is not None or miss.flow is not None:
+            kernel.drain()
+        if drop is None:
+            self._learn(miss, data, 0)
         return drop

@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 if TYPE_CHECKING:
     from podwire.emulator.net.stack.devices.fdb import FdbEntry
-    from podwire.emulator.net.stack.devices.tunnel import Ipip
-    from podwire.emulator.net.stack.netfilter.conntrack.table import Connection
+    from podwire.emulator.net.stack.devices.tunnel import Ipip, Vxlan
+    from podwire.emulator.net.stack.netfilter.conntrack.table import Connection, ConntrackTable
     from podwire.emulator.net.stack.packet import Counter
 
 
@@ -16,13 +16,16 @@ class FlowLog:
 
     Every counter that counted the packet goes to ``counters``.  A stage whose result could differ
     for the next packet of the flow (a NEW connection, -m statistic, -m recent, a rate limit, a
-    queue) sets ``cacheable`` to False.
+    queue) sets ``cacheable`` to False.  One whose result could differ for another TCP segment
+    between the same client and server, because it reads the client's port or the flags, sets
+    ``is_general`` to False.  ``is_steady`` is False if the segment changed a tracked connection.
 
     ``lengths`` has, for each counter, the bytes it counted; ``connections`` what conntrack must
     refresh (connection, reply, bytes); ``fdb_entries`` the FDB entries learned from the packet;
     ``max_length`` the longest packet, as it came in, that no device has to fragment; ``outputs``
     where the packet went, a FlowOutput for each copy; ``tunnel`` the IP-in-IP device that wrote the
-    outer header in the output's ``prefix``.
+    outer header in the output's ``prefix``; ``vxlan`` the device that chose the outer source port;
+    ``tables`` the conntrack tables that tracked a TCP segment.
     """
 
     __slots__ = (
@@ -31,16 +34,24 @@ class FlowLog:
         "counters",
         "fdb_entries",
         "input_length",
+        "is_general",
+        "is_steady",
         "lengths",
         "max_length",
         "outputs",
+        "tables",
         "tunnel",
+        "vxlan",
     )
 
     def __init__(self, input_length: int = 0) -> None:
         """``input_length`` is the length of the packet as it came in, in bytes."""
         self.input_length = input_length
         self.cacheable = True
+        self.is_general = True
+        self.is_steady = True
+        self.tables: list[ConntrackTable] = []
+        self.vxlan: Vxlan | None = None
         self.counters: list[Counter] = []
         self.lengths: list[int] = []
         self.connections: list[tuple[Connection, bool, int]] = []

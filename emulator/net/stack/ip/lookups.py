@@ -125,6 +125,8 @@ class Lookups:
     def path_hash(self, packet: Packet) -> int:
         """The path_hash of a packet: of its addresses, with ports if the policy is 1 (layer 4)."""
         if self.sysctl.get("net.ipv4.fib_multipath_hash_policy"):
+            if packet.flow is not None:
+                packet.flow.is_general = False
             more = packet.proto << 32 | packet.sport << 16 | packet.dport
             return path_hash(packet.src, packet.dst, more)
         return path_hash(packet.src, packet.dst)

@@ -9,7 +9,7 @@ equal rules are equal records.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, ClassVar, NamedTuple, Protocol
+from typing import TYPE_CHECKING, ClassVar, Final, NamedTuple, Protocol
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.stack.packet import Drop, Packet
@@ -22,6 +22,12 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.netfilter.conntrack.nat import Nat
     from podwire.emulator.net.stack.netfilter.matches.recent import RecentLists
     from podwire.emulator.net.stack.netfilter.sets.sets import IpSets
+
+# The values of ``Match.reads``.  The first includes devices, marks and the ctstate; the second
+# adds the destination port.
+READS_ADDRESSES: Final = 0
+READS_DPORT: Final = 1
+READS_SEGMENT: Final = 2
 
 
 class ParameterError(UsageError):
@@ -153,6 +159,11 @@ class Match(Extension):
     def volatile(self) -> bool:
         """True if the answer may differ for the next packet of the same flow."""
         return False
+
+    @property
+    def reads(self) -> int:
+        """How much of a TCP segment the answer may depend on."""
+        return READS_SEGMENT
 
 
 class Target(Extension):

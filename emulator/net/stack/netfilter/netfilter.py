@@ -17,6 +17,7 @@ from podwire.emulator.net.stack.hooks import Hook, NamespaceView, PacketFilter
 from podwire.emulator.net.stack.kernel_log import KernelLog
 from podwire.emulator.net.stack.netfilter.conntrack.connection import (
     CONFIRMED,
+    CT_ESTABLISHED,
     CT_NEW,
     DST_NAT_DONE,
     DYING,
@@ -192,13 +193,18 @@ class Netfilter(PacketFilter):
         return None
 
     def _note_tracking(self, packet: Packet) -> None:
-        connection = packet.ct
-        if packet.flow is not None and (
-            connection is None
-            or not (connection.steady or self._one_way(connection, packet.ct_reply))
-            or not is_plain(packet)
-        ):
-            packet.flow.cacheable = False
+        connection, flow = packet.ct, packet.flow
+        if flow is not None:
+            if packet.proto == TCP:
+                flow.tables.append(self.conntrack)
+                flow.is_steady &= connection is not None and connection.steady and is_plain(packet)
+                flow.cacheable &= ct_state(packet) == CT_ESTABLISHED
+            elif (
+                connection is None
+                or not (connection.steady or self._one_way(connection, packet.ct_reply))
+                or not is_plain(packet)
+            ):
+                flow.cacheable = False
         if packet.trace is not None:
             detail = f"conntrack {self._describe(packet)}"
             packet.trace.step(self.netns, "hook", detail, packet, {"event": "conntrack"})

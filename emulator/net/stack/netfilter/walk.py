@@ -12,6 +12,9 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.net.stack.kernel_log import WARNING
 from podwire.emulator.net.stack.netfilter.extension import (
     ACCEPT_VERDICT,
+    READS_ADDRESSES,
+    READS_DPORT,
+    READS_SEGMENT,
     Action,
     Predicate,
     Verdict,
@@ -19,7 +22,8 @@ from podwire.emulator.net.stack.netfilter.extension import (
 from podwire.emulator.net.stack.netfilter.matches.fields import CommentMatch, device_matches
 from podwire.emulator.net.stack.netfilter.matches.transport import TcpMatch, UdpMatch
 from podwire.emulator.net.stack.netfilter.rules import RuleSpec
-from podwire.emulator.net.stack.packet import Drop, DropReason, Packet
+from podwire.emulator.net.stack.netfilter.targets.plain import MarkTarget
+from podwire.emulator.net.stack.packet import TCP, Drop, DropReason, Packet
 from podwire.emulator.net.wire import ipv4
 
 if TYPE_CHECKING:
@@ -52,14 +56,17 @@ _DESCENDS: Final = (JUMP, GOTO)
 class CompiledRule:
     """A rule ready to run.  ``kind`` selects one of the last three fields.
 
-    ``order`` grows along the chain.
+    ``order`` grows along the chain.  ``reads`` is the largest ``Match.reads`` of the rule; its
+    first ``general_tests`` tests read only addresses.
     """
 
     __slots__ = (
         "action",
         "chain",
+        "general_tests",
         "kind",
         "order",
+        "reads",
         "rule",
         "table_name",
         "tests",
@@ -71,6 +78,8 @@ class CompiledRule:
         self.order = order
         self.table_name = table_name
         self.tests: tuple[Predicate, ...] = ()
+        self.reads = READS_ADDRESSES
+        self.general_tests = 0
         self.kind = CONTINUE
         self.verdict: Verdict | None = None
         self.chain: Chain | None = None
@@ -134,6 +143,11 @@ class CompiledChain:
                 self._index(entry)
         return True
 
+    @property
+    def skips_by_port(self) -> bool:
+        """Whether ``candidates`` depends on the destination port."""
+        return bool(self._by_port)
+
     def candidates(self, packet: Packet) -> list[CompiledRule]:
         """Return, in order, the rules that could match a packet."""
         if not self._indexed:
@@ -195,7 +209,11 @@ class Walker:
             compiled = chain.compiled = compile_chain(chain, table, self._env)
         flow: FlowLog | None = packet.flow
         notes = self._env.notes
+        if flow is not None and compiled.skips_by_port and not _is_general(READS_DPORT, packet):
+            flow.is_general = False
         for entry in compiled.candidates(packet):
+            if flow is not None and entry.reads and _singles_out(entry, packet, in_dev, out_dev):
+                flow.is_general = False
             for test in entry.tests:
                 if not test(packet, in_dev, out_dev):
                     break
@@ -247,6 +265,20 @@ class Walker:
         self._env.log_packet(prefix, packet, in_dev, out_dev, WARNING, _TRACE_FLAGS)
 
 
+def _is_general(reads: int, packet: Packet) -> bool:
+    """Report whether what a rule ``reads`` is the same for all connections to a server."""
+    if packet.proto != TCP:
+        return True  # the outer packet of a tunnel
+    return reads == READS_DPORT and packet.ct is not None and not packet.ct_reply
+
+
+def _singles_out(entry: CompiledRule, packet: Packet, in_dev: str, out_dev: str) -> bool:
+    """Report whether a rule may treat another segment from this client differently."""
+    if _is_general(entry.reads, packet):
+        return False
+    return all(test(packet, in_dev, out_dev) for test in entry.tests[: entry.general_tests])
+
+
 def _facts(table: str, chain: str, number: int, spec: RuleSpec, notes: Mapping[str, str]) -> Facts:
     """Describe a rule for a trace."""
     comments = [each.text for each in spec.matches if isinstance(each, CommentMatch)]
@@ -283,13 +315,19 @@ def _compile_rule(rule: Rule, order: float, table: Table, env: RuleEnvironment) 
     entry = CompiledRule(rule, order, table.name)
     spec = rule.spec
     tests = header_tests(spec)
+    entry.general_tests = len(tests)
     for match in spec.matches:
         predicate = match.compile(env)
         if predicate is not None:
             tests.append(_uncached(predicate) if match.volatile else predicate)
+            entry.reads = max(entry.reads, match.reads)
+            if entry.reads == READS_ADDRESSES:
+                entry.general_tests = len(tests)
     entry.tests = tuple(tests)
     if spec.target is not None:
         entry.kind, entry.action = ACTION, spec.target.compile(env)
+        if not isinstance(spec.target, MarkTarget):
+            entry.reads = READS_SEGMENT
     elif spec.jump == "ACCEPT":
         entry.kind, entry.verdict = VERDICT, ACCEPT_VERDICT
     elif spec.jump == "DROP":

@@ -89,11 +89,11 @@ class FlowEntry:
         "_prefix",
         "_pseudo",
         "_receiver",
-        "_same",
         "_src_port",
         "_structs",
         "_tail",
         "_tcp",
+        "changes_nothing",
     )
 
     def __init__(
@@ -121,7 +121,7 @@ class FlowEntry:
         self._new_first = out_prefix + after[:2]
         self._new_middle = after[6:10]
         self._new_tail = after[12:24]
-        self._same = before == after
+        self.changes_nothing = before == after
         old_ip = _sum(before[:2]) + _sum(before[6:10]) + _sum(before[12:20])
         new_ip = _sum(after[:2]) + _sum(after[6:10]) + _sum(after[12:20])
         self._ip_const = old_ip % 0xFFFF
@@ -187,7 +187,8 @@ class FlowEntry:
             entry.updated_at = now
         return True
 
-    def _ready(self, now: float) -> bool:
+    def is_ready(self, now: float) -> bool:
+        """Report whether the tracked connections are as they were when the entry was made."""
         # A TCP connection that is no longer steady (a FIN has passed) has to see every segment.
         for connection, _, status, _ in self._connections:
             if connection.status != status or now >= connection.expire_at:
@@ -207,7 +208,7 @@ class FlowEntry:
         count = (len(payload) - position) // size
         if count < 2:
             return self._run_single(payload[position : position + size], prefix, now)
-        if length > self._max_length or not self._ready(now):
+        if length > self._max_length or not self.is_ready(now):
             return 0
         batch = (
             payload if count * size == len(payload) else payload[position : position + count * size]
@@ -237,7 +238,7 @@ class FlowEntry:
             not 0 < length <= self._max_length
             or data[2] << 8 | data[3] != length
             or int.from_bytes(data[:20], "big") % 0xFFFF
-            or not self._ready(now)
+            or not self.is_ready(now)
             or not self._account(1, length, now)
         ):
             return 0
@@ -387,7 +388,7 @@ class FlowEntry:
 
     def _rewrite(self, data: bytes) -> bytes:
         """Rewrite one valid packet of this flow (without prefix)."""
-        if self._same:
+        if self.changes_nothing:
             return data
         check = ((data[10] << 8 | data[11]) + self._ip_delta) % 0xFFFF
         new_first = self._new_first[-2:]
@@ -409,10 +410,15 @@ class FlowEntry:
                 return False
         elif length > self._max_length:
             return False
-        if not self._ready(now) or not self._account(1, length, now):
+        if not self.is_ready(now) or not self._account(1, length, now):
             return False
         self._pass_on(self._rewrite(data), gso_size)
         return True
+
+    def forward(self, rewritten: bytes, gso_size: int, now: float) -> None:
+        """Count and send a packet; the entry must be ready, and have no steady connection."""
+        self._account(1, len(rewritten), now)
+        self._pass_on(rewritten, gso_size)
 
     def _pass_on(self, rewritten: bytes, gso_size: int) -> None:
         receiver = self._receiver

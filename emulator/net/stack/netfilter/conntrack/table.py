@@ -31,6 +31,7 @@ from podwire.emulator.net.stack.netfilter.conntrack.connection import (
     tuple_of,
 )
 from podwire.emulator.net.stack.netfilter.conntrack.tcp_states import (
+    ACK,
     RST,
     TRANSITIONS,
     Segment,
@@ -123,7 +124,7 @@ class ConntrackTable:
         self._clock = clock
         self._sysctl = sysctl
         self._root_sysctl = root_sysctl
-        self._by_tuple: dict[Tuple, tuple[Connection, bool]] = {}
+        self._by_tuple: dict[tuple[int, int, int, int, int], tuple[Connection, bool]] = {}
         self._connections: dict[int, Connection] = {}
         self._next_ident = 1
         # The entries that a full table considers next for removal: a copy, renewed when it is used
@@ -234,6 +235,25 @@ class ConntrackTable:
         packet.ct, packet.ct_reply = connection, reply
         self._account(connection, packet, reply)
         return None
+
+    def find_established(
+        self, key: tuple[int, int, int, int, int], flags: int, now: float
+    ) -> tuple[Connection, bool] | None:
+        """Return the connection of a TCP segment that ``follow`` can take, and its direction."""
+        found = self._by_tuple.get(key)
+        if found is None or flags & (RST | ACK) != ACK or self.listeners:
+            return None
+        connection, reply = found
+        if connection.expire_at <= now or self.incidents is not None:
+            return None
+        return found if reply or connection.status & SEEN_REPLY else None
+
+    def follow(self, connection: Connection, packet: Packet, reply: bool, now: float) -> bool:
+        """Track a segment for the flow cache; False if it is INVALID, which ``track`` counts."""
+        if not is_sound(packet) or not self._advance(connection, packet, reply, now):
+            return False
+        self._account(connection, packet, reply)
+        return True
 
     def confirm(self, packet: Packet) -> Drop | None:
         """Add the connection of a packet that is about to leave the stack to the table."""

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, ClassVar, Final
 
 from podwire.emulator.net.stack.netfilter.extension import (
+    READS_ADDRESSES,
     GivenOption,
     Match,
     ParameterError,
@@ -43,6 +44,10 @@ class CommentMatch(Match):
     def varied(self, option: str, value: str, scope: RuleScope) -> Self | None:
         return type(self)(value[:MAX_COMMENT])
 
+    @property
+    def reads(self) -> int:
+        return READS_ADDRESSES
+
     def save(self) -> str:
         return f"--comment {quote(self.text)}"
 
@@ -67,6 +72,10 @@ class MarkMatch(Match):
         item = require(found, cls.name, "--mark")
         value, mask = parse_masked(item.values[0], cls.name, "--mark")
         return cls(value, mask, item.inverted)
+
+    @property
+    def reads(self) -> int:
+        return READS_ADDRESSES
 
     def save(self) -> str:
         return f"{'! ' if self.inverted else ''}--mark {masked(self.value, self.mask)}"
@@ -133,6 +142,10 @@ class PhysdevMatch(Match):
         if not tests:
             raise ParameterError("PHYSDEV: no physdev option specified")
         return cls(tuple(tests))
+
+    @property
+    def reads(self) -> int:
+        return READS_ADDRESSES
 
     def save(self) -> str:
         return " ".join(

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, ClassVar, Final
 
 from podwire.emulator.net.stack.hooks import Hook
 from podwire.emulator.net.stack.netfilter.extension import (
+    READS_ADDRESSES,
     GivenOption,
     Match,
     ParameterError,
@@ -78,6 +79,10 @@ class AddrtypeMatch(Match):
             "--limit-iface-in" in found,
             "--limit-iface-out" in found,
         )
+
+    @property
+    def reads(self) -> int:
+        return READS_ADDRESSES
 
     def save(self) -> str:
         parts: list[str] = []
@@ -173,6 +178,10 @@ class RpfilterMatch(Match):
     def _words(self) -> list[str]:
         flags = (self.loose, self.valid_mark, self.accept_local, self.inverted)
         return [o for o, is_set in zip(self.options, flags, strict=True) if is_set]
+
+    @property
+    def reads(self) -> int:
+        return READS_ADDRESSES
 
     def save(self) -> str:
         return " ".join(self._words())

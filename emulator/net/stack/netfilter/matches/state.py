@@ -19,6 +19,8 @@ from podwire.emulator.net.stack.netfilter.conntrack.connection import (
     ct_state,
 )
 from podwire.emulator.net.stack.netfilter.extension import (
+    READS_ADDRESSES,
+    READS_SEGMENT,
     GivenOption,
     Match,
     ParameterError,
@@ -95,6 +97,11 @@ class ConntrackMatch(Match):
         if not tests:
             raise ParameterError("conntrack: At least one option is required")
         return cls(tuple(tests))
+
+    @property
+    def reads(self) -> int:
+        is_state = all(option == "ctstate" for option, _, _ in self.tests)
+        return READS_ADDRESSES if is_state else READS_SEGMENT
 
     def save(self) -> str:
         return " ".join(
@@ -280,6 +287,10 @@ class StateMatch(Match):
 
     def _names(self) -> str:
         return _format("ctstate", (self.states,), save=True)
+
+    @property
+    def reads(self) -> int:
+        return READS_ADDRESSES
 
     def save(self) -> str:
         return f"{'! ' if self.inverted else ''}--state {self._names()}"

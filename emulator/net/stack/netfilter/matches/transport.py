@@ -6,6 +6,8 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, ClassVar, Final
 
 from podwire.emulator.net.stack.netfilter.extension import (
+    READS_DPORT,
+    READS_SEGMENT,
     GivenOption,
     Match,
     ParameterError,
@@ -195,6 +197,11 @@ class TcpMatch(Match):
                 raise ParameterError(f"Bad TCP option `{item.values[0]}'")
             option, option_inverted = parsed, item.inverted
         return cls(sport, dport, mask, value, inverted, option, option_inverted)
+
+    @property
+    def reads(self) -> int:
+        reads_more = self.flag_mask or self.option or self.sport != PortRange()
+        return READS_SEGMENT if reads_more else READS_DPORT
 
     def save(self) -> str:
         parts = [self.sport.save("sport"), self.dport.save("dport")]

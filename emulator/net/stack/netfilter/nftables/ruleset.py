@@ -90,6 +90,8 @@ class Ruleset:
     ) -> Drop | None:
         """Take a packet through the base chains of one place; they accept what no rule drops."""
         for table, name, chain in self._bases.get((stage, hook), ()):
+            if packet.flow is not None:
+                packet.flow.is_general = False
             place = Place(self._env, table, in_dev, out_dev)
             verdict = self._walk(name, chain, packet, place, 1)
             if isinstance(verdict, Drop):

@@ -1,0 +1,102 @@
+"""Short TCP connections share flow cache entries, and nobody can tell the difference."""
+
+from __future__ import annotations
+
+import pytest
+
+from podwire.emulator.net.addr import parse_ip
+from podwire.emulator.net.stack.sock.tcp import Endpoint
+from tests.support.net.joined_kernels import Segment
+
+SERVICE = Endpoint(parse_ip("10.3.0.1"), 80)
+PORTS = range(40000, 40012)
+NAT = """*nat
+-A PREROUTING -d 10.3.0.1/32 -p tcp --dport 80 -j DNAT --to-destination {}:8080
+-A PREROUTING -d 10.3.0.1/32 -p tcp --dport 81 -j DNAT --to-destination {}:8081
+-A POSTROUTING -d 10.2.0.0/16 -j MASQUERADE --random-fully
+COMMIT
+"""
+
+
+class Shop:
+    """A client, and a server behind a Service."""
+
+    def __init__(self, server_node: int, rules: str = "") -> None:
+        self.net = net = Segment()
+        self.client, self.server = net.pod(0, 2), net.pod(server_node, 3)
+        address = f"10.2.{1 + server_node}.3"
+        for kernel in net.kernels:
+            kernel.root.device("flannel.1").srcport = (50000, 50001)
+            kernel.root.netfilter.restore(NAT.format(address, address))
+            kernel.root.netfilter.restore(f"*filter\n{rules}\nCOMMIT\n")
+        self.listeners = {port: self.server.sockets.tcp_listen(0, 8000 + port) for port in (80, 81)}
+
+    def request(self, port: int, service_port: int = 80) -> bytes:
+        net, remote = self.net, SERVICE._replace(port=service_port)
+        connection = self.client.sockets.tcp_connect(remote, Endpoint(0, port))
+        net.settle()
+        connection.send(b"GET")
+        net.settle()
+        if (accepted := self.listeners[service_port].accept()) is not None:
+            accepted.send(accepted.read() * (port % 3 * 300 + 1))
+            accepted.close(now=net.now)
+            net.settle()
+        answer = connection.read()
+        connection.close(now=net.now)
+        net.advance(0.001)
+        return answer
+
+    def observed(self) -> list[object]:
+        found: list[object] = []
+        for kernel in self.net.kernels:
+            for ns in map(kernel.netns, kernel.netns_names()):
+                found += [ns.links(), ns.netfilter.snapshot(), ns.sockets.counters()]
+                found += [
+                    (c.original, c.reply, c.tcp_state, c.status, c.packets, c.octets, c.expire_at)
+                    for c in ns.netfilter.conntrack
+                ]
+        return found
+
+
+@pytest.mark.parametrize("server_node", [0, 1])
+@pytest.mark.parametrize(
+    "rules",
+    [
+        "",
+        "-A FORWARD -m conntrack --ctstate INVALID -j DROP",
+        "-A FORWARD -p tcp --sport 40007 -m conntrack --ctstate ESTABLISHED -j DROP",
+        "-A FORWARD -p tcp --dport 40007 -j DROP",
+        "-A FORWARD -p tcp --dport 8081 -m conntrack --ctstate ESTABLISHED -j DROP",
+        "-A FORWARD -p tcp --tcp-flags FIN FIN",
+        "-A FORWARD -p tcp -m multiport --ports 40005,40006",
+        "-A FORWARD -m conntrack --ctorigsrcport 40007",
+        "-A FORWARD -m conntrack --ctstatus ASSURED",
+        "\n".join(f"-A FORWARD -p tcp --dport {port}" for port in PORTS[3:]),
+    ],
+)
+def test_results_and_counters_are_those_of_the_slow_path(server_node: int, rules: str) -> None:
+    cached, slow = Shop(server_node, rules), Shop(server_node, rules)
+    for kernel in slow.net.kernels:
+        kernel.capture(kernel.root, "lo", lambda *_: None)
+    for port in PORTS:
+        service_port = 81 if port % 5 == 4 else 80
+        assert cached.request(port, service_port) == slow.request(port, service_port)
+    assert cached.observed() == slow.observed()
+    assert not any(kernel.flows.hits for kernel in slow.net.kernels)
+
+
+@pytest.mark.parametrize("server_node", [0, 1])
+def test_later_connections_make_no_entries_and_only_their_syn_takes_the_slow_path(
+    server_node: int,
+) -> None:
+    shop = Shop(server_node)
+    for port in range(30000, 30060, 3):
+        shop.request(port)
+    flows = shop.net.kernels[0].flows
+    entries, hits, sent = len(flows), flows.hits, shop.client.link("eth0")
+    for port in range(33000, 33030, 3):
+        assert shop.request(port) == b"GET"
+    now = shop.client.link("eth0")
+    packets = now.tx_packets + now.rx_packets - sent.tx_packets - sent.rx_packets
+    assert flows.hits - hits == packets - 10
+    assert len(flows) == entries
