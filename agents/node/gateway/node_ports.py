@@ -9,11 +9,15 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from typing import TYPE_CHECKING, Final, cast
+import functools
+import socket
+from typing import TYPE_CHECKING, Any, Final, cast
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.host.sockets.peer_uid import PeerUidCheck
+from podwire.emulator.net.aio.host_sockets import HostServer, HostSockets
 from podwire.emulator.net.aio.relay import Relays
+from podwire.emulator.net.aio.stack_transport import endpoint_of
 
 if TYPE_CHECKING:
     import logging
@@ -24,7 +28,7 @@ if TYPE_CHECKING:
     from podwire.emulator.host.sockets.peer_uid import Senders
     from podwire.emulator.net.aio.stack import StackNetwork
 
-    Listener = asyncio.AbstractServer | asyncio.DatagramTransport
+    Listener = asyncio.AbstractServer | HostServer | asyncio.DatagramTransport
 
 # Clients of one UDP NodePort that can get replies; a new one beyond it replaces the oldest.  An
 # entry is of no use after conntrack's UDP timeout.
@@ -75,6 +79,7 @@ class NodePorts:
         # Ports that are open at another number.
         self._moved: dict[tuple[str, int], int] = {}
         self._relays = Relays(log)
+        self._sockets = HostSockets(gateway.loop)
         # Called with the protocol and real port of each open socket, and whether it is guarded.
         self.on_applied: Callable[[list[tuple[str, int, bool]]], None] | None = None
 
@@ -171,8 +176,7 @@ class NodePorts:
             return await self._open(protocol, port, self._host, real_port)
         what = "the node's port"
         if protocol == "tcp":
-            listener = self._guard.listen(self._host, real_port, what)
-            return await self._gateway.loop.create_server(self._serve(port), sock=listener)
+            return await self._serve(port, self._guard.listen(self._host, real_port, what))
         senders = self._guard.senders(self._host, real_port, what, self._is_node)
         return await self._open(protocol, port, self._host, real_port, senders)
 
@@ -184,8 +188,8 @@ class NodePorts:
         if protocol == "tcp":
             early = self._early if host == self._host else None
             if early is not None and (opened := early.take(real_port)) is not None:
-                return await loop.create_server(self._serve(port), sock=opened)
-            return await loop.create_server(self._serve(port), host, real_port)
+                return await self._serve(port, opened)
+            return await self._serve(port, self._guard.for_all().listen(host, real_port, "a port"))
         if protocol == "udp":
             transport, _ = await loop.create_datagram_endpoint(
                 lambda: _UdpPort(self._gateway, (self._node_ip, port), senders),
@@ -194,11 +198,15 @@ class NodePorts:
             return transport
         raise UsageError(f"nodePort {port}: no listener for protocol {protocol!r}")
 
-    def _serve(self, port: int) -> Callable[[], asyncio.Protocol]:
-        return self._relays.factory(
-            lambda factory: self._gateway.create_connection(factory, self._node_ip, port),
-            f"nodePort {port}",
+    async def _serve(self, port: int, listener: Any) -> Listener:
+        """Relay the connections of a bound socket, which is simulated in virtual time."""
+        start = functools.partial(
+            self._gateway.start_connection, endpoint_of((self._node_ip, port))
         )
+        factory = self._relays.factory_without_tasks(start, f"nodePort {port}")
+        if isinstance(listener, socket.socket):
+            return self._sockets.serve(listener, factory)
+        return await self._gateway.loop.create_server(factory, sock=listener)
 
 
 class _UdpPort(asyncio.DatagramProtocol):

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 import logging
 import socket
 import struct
@@ -20,6 +21,8 @@ if TYPE_CHECKING:
 
     # Connects a protocol of this factory, as ``create_connection`` does.
     Dial = Callable[[Callable[[], asyncio.Protocol]], Awaitable[object]]
+    # Starts to connect a protocol, and reports a failure later; returns a call that cancels it.
+    Start = Callable[[asyncio.Protocol, Callable[[OSError], None]], Callable[[], object]]
 
 # Idle time, interval and number of probes once one end has sent all: then the other may be the last
 # that knows of the connection.  Linux forgets one that no program has open after a minute.
@@ -46,16 +49,34 @@ class Relays:
 
     def factory(self, dial: Dial, what: str) -> Callable[[], asyncio.Protocol]:
         """For ``create_server``: each connection is joined to the one that ``dial`` opens."""
+        return self.factory_without_tasks(functools.partial(dial_in_task, dial), what)
+
+    def factory_without_tasks(self, start: Start, what: str) -> Callable[[], asyncio.Protocol]:
+        """Like ``factory``, for a network that can connect without a coroutine."""
 
         def report(text: str) -> None:
             self._log.log(self._level, "%s: %s", what, text)
 
-        return lambda: _Accepted(dial, report, self._open)
+        return lambda: _Accepted(start, report, self._open)
 
     def cancel(self) -> None:
         """End all of them."""
         for accepted in [*self._open]:
             accepted.close()
+
+
+def dial_in_task(
+    dial: Dial, protocol: asyncio.Protocol, failed: Callable[[OSError], None]
+) -> Callable[[], object]:
+    """Make a ``Start`` of a ``Dial``."""
+
+    async def connect() -> None:
+        try:
+            await dial(lambda: protocol)
+        except OSError as error:
+            failed(error)
+
+    return asyncio.get_running_loop().create_task(connect(), name="relay.dial").cancel
 
 
 class _End(asyncio.Protocol):
@@ -67,7 +88,7 @@ class _End(asyncio.Protocol):
         self._report = report
         self._transport: asyncio.Transport | None = None
         self._other: _End | None = None
-        # What came before there was another end: one read, for reading pauses then.
+        # What came before there was another end: two reads at most, for reading pauses then.
         self._early = b""
         self._has_eof = False
 
@@ -90,8 +111,10 @@ class _End(asyncio.Protocol):
             if (far := self._other._transport) is not None and not far.is_closing():
                 far.write(data)
         elif self._transport is not None:
+            # Most clients send one request and wait, and pausing costs two system calls.
+            if self._early:
+                self._transport.pause_reading()
             self._early += data
-            self._transport.pause_reading()
 
     def eof_received(self) -> bool:
         self._has_eof = True
@@ -147,12 +170,13 @@ class _End(asyncio.Protocol):
 class _Dialed(_End):
     __slots__ = ("_accepted",)
 
-    def __init__(self, accepted: _End) -> None:
+    def __init__(self, accepted: _Accepted) -> None:
         super().__init__(accepted._report)
         self._accepted = accepted
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         super().connection_made(transport)
+        self._accepted._cancel_dial = None
         if self._accepted._transport is None:
             self._fail("reset: the client disconnected")
         else:
@@ -160,33 +184,30 @@ class _Dialed(_End):
 
 
 class _Accepted(_End):
-    __slots__ = ("_dial", "_dialing", "_open")
+    __slots__ = ("_cancel_dial", "_open", "_start")
 
     def __init__(
-        self, dial: Dial, report: Callable[[str], None], open_ones: dict[_Accepted, None]
+        self, start: Start, report: Callable[[str], None], open_ones: dict[_Accepted, None]
     ) -> None:
         super().__init__(report)
-        self._dial = dial
-        self._dialing: asyncio.Task[None] | None = None
+        self._start = start
+        self._cancel_dial: Callable[[], object] | None = None
         self._open = open_ones
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         super().connection_made(transport)
         self._open[self] = None
-        self._dialing = asyncio.get_running_loop().create_task(self._connect(), name="relay.dial")
+        self._cancel_dial = self._start(_Dialed(self), self._dial_failed)
 
-    async def _connect(self) -> None:
-        try:
-            await self._dial(lambda: _Dialed(self))
-        except OSError as error:
-            self._fail(f"not connected: {error}")
-        finally:
-            self._dialing = None
+    def _dial_failed(self, error: OSError) -> None:
+        self._cancel_dial = None
+        self._fail(f"not connected: {error}")
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._open.pop(self, None)
-        if self._dialing is not None and self._other is None:
-            self._dialing.cancel()
+        cancel, self._cancel_dial = self._cancel_dial, None
+        if cancel is not None:
+            cancel()
         super().connection_lost(exc)
 
 

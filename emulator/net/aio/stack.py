@@ -32,6 +32,7 @@ from podwire.emulator.net.aio.stack_transport import (
 )
 from podwire.emulator.net.stack.sock.credentials import ROOT_CREDENTIALS, check_bind, check_ping
 from podwire.emulator.net.stack.sock.tcp import Endpoint
+from podwire.emulator.net.stack.sock.tcp_output import nothing
 from podwire.emulator.net.stack.sock.tcp_state import State
 from podwire.emulator.net.wire.icmpv4 import ECHO_REPLY
 
@@ -42,6 +43,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.sock.listener import TcpListener
     from podwire.emulator.net.stack.sock.ping import EchoResponse, PingSocket
     from podwire.emulator.net.stack.sock.table import SocketTable
+    from podwire.emulator.net.stack.sock.tcp import TcpConnection
 
     Resolver = Callable[[str], Awaitable[Sequence[str]]]
 
@@ -163,6 +165,11 @@ class StackServer(asyncio.AbstractServer):
     async def wait_closed(self) -> None:
         """Wait until the server and every connection it accepted are closed."""
         await asyncio.shield(self._closed)
+
+
+def _connect_error(connection: TcpConnection) -> OSError:
+    number = connection.error or errno.ECONNABORTED
+    return error_of(number, f"Connect call failed {address_of(connection.remote)}")
 
 
 class StackPing:
@@ -326,13 +333,43 @@ class StackNetwork(AsyncioNetwork):
             connection.abort()
             raise
         if connection.state is State.CLOSED:
-            number = connection.error or errno.ECONNABORTED
-            raise error_of(number, f"Connect call failed {address_of(remote)}")
+            raise _connect_error(connection)
         protocol = factory()
         transport = StackTransport(self._pumps, connection, protocol)
         transport.start()
         await asyncio.sleep(0)  # connection_made runs before we return, as in asyncio
         return transport, protocol
+
+    def start_connection(
+        self, remote: Endpoint, protocol: asyncio.Protocol, failed: Callable[[OSError], None]
+    ) -> Callable[[], object]:
+        """Connect without a task: the loop calls ``connection_made`` or ``failed``.
+
+        The result cancels the attempt.
+        """
+        try:
+            connection = self._table.tcp_connect(remote)
+        except OSError as error:
+            return self._loop.call_soon(failed, error).cancel
+
+        def finish() -> None:
+            if connection.state is not State.CLOSED:
+                StackTransport(self._pumps, connection, protocol).start_now()
+            elif not connection.orphan:
+                failed(_connect_error(connection))
+
+        def notify() -> None:
+            connection.notify = nothing
+            self._loop.call_soon(finish, context=context)
+
+        def cancel() -> None:
+            connection.abort()
+            connection.close(now=self._loop.time())
+
+        context = contextvars.copy_context()
+        connection.notify = notify
+        connection.owner = CURRENT_OWNER.get()
+        return cancel
 
     async def create_server(
         self,

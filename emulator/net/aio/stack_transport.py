@@ -148,12 +148,15 @@ class StackTransport(asyncio.Transport):
 
     def start(self) -> None:
         """Call ``connection_made``, then deliver what is already there."""
-        self._loop.call_soon(self._made)
+        self._loop.call_soon(self.start_now)
 
-    def _made(self) -> None:
+    def start_now(self) -> None:
+        """Like ``start``, for a caller that is itself a callback of the loop."""
         self._scheduled = False
         self._protocol.connection_made(self)
-        self._wake()
+        connection = self._connection
+        if connection.rcv.queued or connection.state is not State.ESTABLISHED:
+            self._wake()
 
     # -- reading -------------------------------------------------------------------------------
 

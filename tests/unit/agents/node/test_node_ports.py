@@ -14,6 +14,8 @@ import pytest
 from podwire.agents.node.gateway import node_ports
 from podwire.agents.node.gateway.early_ports import EarlyPorts
 from podwire.agents.node.gateway.node_ports import NodePorts
+from podwire.emulator.host.sockets.peer_uid import FOR_ALL
+from podwire.emulator.net.aio.relay import dial_in_task
 from tests.support.waiting import DEADLINE_S, until
 
 if TYPE_CHECKING:
@@ -48,8 +50,11 @@ class Silent:
     def loop(self) -> asyncio.AbstractEventLoop:
         return asyncio.get_running_loop()
 
-    async def create_connection(
-        self, factory: Callable[[], asyncio.Protocol], host: str, port: int
+    def start_connection(self, remote: object, *more: Any) -> Callable[[], object]:
+        return dial_in_task(self._connect, *more)
+
+    async def _connect(
+        self, factory: Callable[[], asyncio.Protocol]
     ) -> tuple[asyncio.Transport, asyncio.Protocol]:
         self.asked += 1
         if not self._opens:
@@ -143,15 +148,14 @@ def is_open(port: int) -> bool:
 async def test_a_port_that_only_root_may_take_is_open_higher_up(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    loop = asyncio.get_running_loop()
-    create_server = loop.create_server
+    listen = FOR_ALL.listen
 
-    async def for_users(serve: Any, host: str, port: int) -> asyncio.AbstractServer:
+    def for_users(host: str, port: int, what: str) -> socket.socket:
         if port < 1024:
             raise PermissionError(errno.EACCES, "Permission denied")
-        return await create_server(serve, host, port)
+        return listen(host, port, what)
 
-    monkeypatch.setattr(loop, "create_server", for_users)
+    monkeypatch.setattr(FOR_ALL, "listen", for_users)
     monkeypatch.setattr(node_ports, "UNPRIVILEGED_OFFSET", (moved := free_port()) - 80)
     network = Silent()
     ports = ports_of(network)
