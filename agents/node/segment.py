@@ -84,8 +84,22 @@ class Segment:
         peer = item.dst_ip
         return peer not in self._local and (item.kind == "vxlan" or peer not in self._shared)
 
+    def _is_for_gateway(self, item: Egress | GsoPacket) -> bool:
+        """Report whether an item is a bare packet to an address of the gateway stack."""
+        packet = item.payload
+        return (
+            item.dst_ip in self._local
+            and item.kind == "carrier"
+            and len(packet) >= ipv4.HEADER_LEN
+            and not packet.startswith(marked_frame.MARK)
+            and ipv4.destination(packet) in self._local
+        )
+
     def _switch(self, item: Egress | GsoPacket) -> Egress | GsoPacket | None:
         """Deliver an item locally and return None, or return what the transport must send."""
+        if self._is_for_gateway(item):
+            _deliver(item, self._gateway)
+            return None
         if self._is_remote(item):
             return item
         frame = _frame_of(item)

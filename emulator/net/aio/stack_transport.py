@@ -21,7 +21,7 @@ from podwire.emulator.base.usage import current_usage
 from podwire.emulator.net.addr import LOOPBACK6, format_ip, parse_ip
 from podwire.emulator.net.aio.asyncio_network import feed
 from podwire.emulator.net.stack.sock.tcp import Endpoint
-from podwire.emulator.net.stack.sock.tcp_state import State
+from podwire.emulator.net.stack.sock.tcp_state import CLOSED, ESTABLISHED
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -33,6 +33,8 @@ if TYPE_CHECKING:
 
 HIGH_WATER: Final = 64 * 1024  # asyncio's default for stock transports
 MAX_DATAGRAMS_PER_TURN: Final = 64  # one socket may not keep the loop busy
+_format_ip: Final = functools.lru_cache(maxsize=64)(format_ip)
+_NO_PROTOCOL: Final = asyncio.Protocol()
 _USAGE: Final = operator.attrgetter("usage")
 
 
@@ -43,7 +45,7 @@ def error_of(number: int, text: str = "") -> OSError:
 
 def address_of(endpoint: Endpoint) -> tuple[str, int]:
     """``(host, port)`` as asyncio shows addresses."""
-    return format_ip(endpoint.ip), endpoint.port
+    return _format_ip(endpoint.ip), endpoint.port
 
 
 MAX_PORT = 65535
@@ -116,14 +118,7 @@ class StackTransport(asyncio.Transport):
         protocol: asyncio.BaseProtocol,
         server: object | None = None,
     ) -> None:
-        super().__init__(
-            {
-                "peername": address_of(connection.remote),
-                "sockname": address_of(connection.local),
-                "socket": None,
-                "sslcontext": None,
-            }
-        )
+        super().__init__({"socket": None, "sslcontext": None})
         self._loop = pumps.loop
         self._pumps = pumps
         self._connection = connection
@@ -146,6 +141,13 @@ class StackTransport(asyncio.Transport):
     def __repr__(self) -> str:
         return f"<StackTransport {self._connection!r}>"
 
+    def get_extra_info(self, name: str, default: Any = None) -> Any:
+        if name == "peername":
+            return address_of(self._connection.remote)
+        if name == "sockname":
+            return address_of(self._connection.local)
+        return super().get_extra_info(name, default)
+
     def start(self) -> None:
         """Call ``connection_made``, then deliver what is already there."""
         self._loop.call_soon(self.start_now)
@@ -155,7 +157,7 @@ class StackTransport(asyncio.Transport):
         self._scheduled = False
         self._protocol.connection_made(self)
         connection = self._connection
-        if connection.rcv.queued or connection.state is not State.ESTABLISHED:
+        if connection.rcv.queued or connection.state is not ESTABLISHED:
             self._wake()
 
     # -- reading -------------------------------------------------------------------------------
@@ -194,7 +196,7 @@ class StackTransport(asyncio.Transport):
             keep_open = self._protocol.eof_received()  # type: ignore[attr-defined]
             if not keep_open:
                 self.close()
-        if connection.state is State.CLOSED and connection.error and not self._closing:
+        if connection.state is CLOSED and connection.error and not self._closing:
             # An orderly end is reported by eof above, and by connection_lost once we close too.
             self._finish(error_of(connection.error))
         elif self._writing_paused and self.get_write_buffer_size() <= self._low:
@@ -307,7 +309,9 @@ class StackTransport(asyncio.Transport):
         if server is not None:
             self._server = None
             server._detach(self)  # type: ignore[attr-defined]
-        self._protocol.connection_lost(error)
+        # Without this reference cycle, a connection is freed without the garbage collector.
+        protocol, self._protocol = self._protocol, _NO_PROTOCOL
+        protocol.connection_lost(error)
 
     def set_protocol(self, protocol: asyncio.BaseProtocol) -> None:
         self._protocol = protocol

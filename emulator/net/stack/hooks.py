@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import enum
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Final, Protocol
 
 if TYPE_CHECKING:
     from podwire.emulator.net.stack.packet import Drop, DropReason, Packet
@@ -17,6 +17,14 @@ class Hook(enum.IntEnum):
     FORWARD = 2
     OUTPUT = 3
     POSTROUTING = 4
+
+
+# For the path of every packet: Python 3.11 reads an enum's attributes slowly.
+PREROUTING: Final = Hook.PREROUTING
+INPUT: Final = Hook.INPUT
+FORWARD: Final = Hook.FORWARD
+OUTPUT: Final = Hook.OUTPUT
+POSTROUTING: Final = Hook.POSTROUTING
 
 
 class AddressType(enum.IntEnum):

@@ -6,6 +6,7 @@ present.  Sequence numbers are the 32-bit values on the wire; ``sock/tcp_input.p
 
 from __future__ import annotations
 
+import functools
 import struct
 from typing import Final, NamedTuple
 
@@ -24,6 +25,9 @@ _FLAG_LETTERS: Final = ((SYN, "S"), (FIN, "F"), (RST, "R"), (PSH, "P"), (ACK, ".
 
 
 NO_OPTIONS: Final = Options()
+# Nearly all SYNs have the same options.
+_parse_options: Final = functools.lru_cache(maxsize=16)(Options.parse)
+_emit_options: Final = functools.lru_cache(maxsize=16)(Options.emit)
 
 
 class Segment(NamedTuple):
@@ -67,7 +71,7 @@ def parse_segment(data: bytes, offset: int, src: int, dst: int, gso_size: int) -
         return None
     if not gso_size and checksum(data[offset:end], src + dst + TCP_PROTO + end - offset):
         return None
-    options = NO_OPTIONS if header == 20 else Options.parse(data[offset + 20 : start])
+    options = NO_OPTIONS if header == 20 else _parse_options(data[offset + 20 : start])
     fields = (seq, ack, flags & 0x3F, window, data[start:end], options, gso_size)
     return tuple.__new__(Segment, fields)
 
@@ -80,7 +84,7 @@ def emit_packet(
     In a super-segment the TCP checksum field is left 0: segmentation computes it for each segment.
     """
     seq, ack, flags, window, payload, options, gso_size = segment
-    tail = b"" if options is NO_OPTIONS else options.emit()
+    tail = b"" if options is NO_OPTIONS else _emit_options(options)
     length = 20 + len(tail) + len(payload)
     total = 20 + length
     # Numbers of 32 bits count as their halves would, for all sums are modulo 0xFFFF.

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, ClassVar, Final
 from podwire.emulator.base.errors import WireError
 from podwire.emulator.net.stack.devices.base import Device
 from podwire.emulator.net.stack.devices.fdb import Fdb, FdbEntry
-from podwire.emulator.net.stack.hooks import Hook
+from podwire.emulator.net.stack.hooks import FORWARD, POSTROUTING, PREROUTING
 from podwire.emulator.net.stack.packet import Drop, DropReason
 from podwire.emulator.net.wire import ipv4
 from podwire.emulator.net.wire.ethernet import ETHERTYPE_ARP, ETHERTYPE_IPV4
@@ -140,7 +140,7 @@ class Bridge(Device):
             return False
         packet = complete
         before = packet.dst
-        drop = ns.ip.hook(Hook.PREROUTING, packet, self.name, "")
+        drop = ns.ip.hook(PREROUTING, packet, self.name, "")
         if drop is not None:
             ns.discard(packet, drop)
             return False
@@ -235,8 +235,8 @@ class Bridge(Device):
         if port is not None and skb.packet is not None:
             packet = skb.packet
             ip = self.ns.ip
-            drop = ip.hook(Hook.FORWARD, packet, self.name, self.name) or ip.hook(
-                Hook.POSTROUTING, packet, "", self.name
+            drop = ip.hook(FORWARD, packet, self.name, self.name) or ip.hook(
+                POSTROUTING, packet, "", self.name
             )
             if drop is not None:
                 self.ns.discard(packet, drop)

@@ -16,7 +16,7 @@ from podwire.emulator.base.errors import WireError
 from podwire.emulator.net.addr import format_ip, pack_ip
 from podwire.emulator.net.stack import gso
 from podwire.emulator.net.stack.flow_cache.log import FlowOutput
-from podwire.emulator.net.stack.hooks import Hook
+from podwire.emulator.net.stack.hooks import FORWARD, INPUT, OUTPUT, POSTROUTING, PREROUTING, Hook
 from podwire.emulator.net.stack.ip.fib import Route, RouteType
 from podwire.emulator.net.stack.ip.reassembly import Reassembler
 from podwire.emulator.net.stack.packet import TCP, UDP, Drop, DropReason, IcmpError, Packet
@@ -120,7 +120,7 @@ class IpPath(ABC):
                 if complete is None:
                     return
                 packet = complete
-            drop = self.hook(Hook.PREROUTING, packet, dev.name, "")
+            drop = self.hook(PREROUTING, packet, dev.name, "")
             if drop is not None:
                 ns.discard(packet, drop)
                 return
@@ -137,7 +137,7 @@ class IpPath(ABC):
     def _receive_loopback(self, dev: Device, packet: Packet) -> None:
         # The packet kept its connection and its route on the way through lo.
         packet.in_dev = dev.name
-        drop = self.hook(Hook.PREROUTING, packet, dev.name, "")
+        drop = self.hook(PREROUTING, packet, dev.name, "")
         if drop is None:
             drop = self._deliver(dev, packet)
         if drop is not None:
@@ -205,7 +205,7 @@ class IpPath(ABC):
             if complete is None:
                 return None
             packet = complete
-        drop = self.hook(Hook.INPUT, packet, dev.name, "")
+        drop = self.hook(INPUT, packet, dev.name, "")
         if drop is not None:
             ns.discard(packet, drop)
             return None
@@ -287,7 +287,7 @@ class IpPath(ABC):
         if out is dev:
             ns.icmp.use_redirects().send(packet, route)
         packet.replace(self._decrement_ttl(data))
-        drop = self.hook(Hook.FORWARD, packet, dev.name, out.name)
+        drop = self.hook(FORWARD, packet, dev.name, out.name)
         if drop is not None:
             return drop
         return self._finish(out, packet, route)
@@ -300,7 +300,7 @@ class IpPath(ABC):
 
     def _finish(self, out: Device, packet: Packet, route: Route) -> Drop | None:
         """Run POSTROUTING, fragment if necessary, and transmit (ip_output)."""
-        drop = self.hook(Hook.POSTROUTING, packet, "", out.name)
+        drop = self.hook(POSTROUTING, packet, "", out.name)
         if drop is not None:
             return drop
         faults = self._ns.kernel.pod_impairments
@@ -386,7 +386,7 @@ class IpPath(ABC):
         assert route is not None
         out = self._out_device(route)
         before = (packet.src, packet.dst, packet.mark)
-        drop = self.hook(Hook.OUTPUT, packet, "", out.name)
+        drop = self.hook(OUTPUT, packet, "", out.name)
         if drop is not None:
             return self._fail(packet, drop, send_icmp=True)
         if (packet.src, packet.dst, packet.mark) != before:
@@ -442,7 +442,7 @@ class IpPath(ABC):
         return drop
 
     def _loop_back(self, lo: Device, packet: Packet) -> Drop | None:
-        drop = self.hook(Hook.POSTROUTING, packet, "", lo.name)
+        drop = self.hook(POSTROUTING, packet, "", lo.name)
         if drop is not None:
             return self._fail(packet, drop, send_icmp=True)
         skb = Skb.of(packet, lo.mac, lo.mac)

@@ -13,7 +13,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.stack.hooks import Hook, NamespaceView, PacketFilter
+from podwire.emulator.net.stack.hooks import OUTPUT, Hook, NamespaceView, PacketFilter
 from podwire.emulator.net.stack.kernel_log import KernelLog
 from podwire.emulator.net.stack.netfilter.conntrack.connection import (
     CONFIRMED,
@@ -155,9 +155,7 @@ class Netfilter(PacketFilter):
                 if drop is not None:
                     return drop
             if self.tracking:
-                drop = self.conntrack.track(
-                    packet, local=hook is Hook.OUTPUT, looped=in_dev == "lo"
-                )
+                drop = self.conntrack.track(packet, local=hook is OUTPUT, looped=in_dev == "lo")
                 if drop is not None:
                     if drop.reason is DropReason.CONNTRACK_FULL:
                         self.log.write_limited("nf_conntrack: table full, dropping packet")

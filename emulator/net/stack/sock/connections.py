@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import heapq
 from abc import ABC, abstractmethod
-from collections import defaultdict, deque
+from collections import OrderedDict, defaultdict, deque
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.net.addr import LOOPBACK6
@@ -21,7 +21,7 @@ from podwire.emulator.net.stack.sock.syn_cookies import (
     keyed_hash,
 )
 from podwire.emulator.net.stack.sock.tcp import MIN_MSS, Endpoint, TcpConnection
-from podwire.emulator.net.stack.sock.tcp_state import State
+from podwire.emulator.net.stack.sock.tcp_state import CLOSED, TIME_WAIT
 from podwire.emulator.net.wire.tcp_segment import SEQ_MASK, Segment, emit_packet
 
 if TYPE_CHECKING:
@@ -58,9 +58,10 @@ class ConnectionTable(ABC):
         self._connections: dict[Key, TcpConnection] = {}
         # When TCP last made progress with each neighbour; the neighbour table manages the keys.
         self.progress_at: dict[int, float] = {}
-        self._listeners: dict[Endpoint, TcpListener] = {}
+        self._listeners: dict[tuple[int, int], TcpListener] = {}
         self._syn_queue: dict[Key, TcpListener] = {}
-        self._time_wait: dict[Key, TcpConnection] = {}
+        # A plain dict finds its oldest item slowly after many deletions.
+        self._time_wait: OrderedDict[Key, TcpConnection] = OrderedDict()
         # The namespace's SNMP counters of rare events, by their names in ``nstat``.
         self.mib: dict[str, int] = defaultdict(int)
         self._segments_in = 0
@@ -188,10 +189,10 @@ class ConnectionTable(ABC):
             if drop is not None and (drop.icmp is not None or drop.mtu):
                 self._dropped(connection, segment, drop)
         state = connection.state
-        if state is State.CLOSED:
+        if state is CLOSED:
             self._forget(connection)
             return
-        if state is State.TIME_WAIT:
+        if state is TIME_WAIT:
             self._keep_time_wait(connection)
         self._arm(connection)
 

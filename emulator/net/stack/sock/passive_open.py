@@ -19,14 +19,14 @@ from podwire.emulator.net.stack.sock.syn_cookies import (
     make_cookie,
     recover_syn,
 )
-from podwire.emulator.net.stack.sock.tcp import Endpoint, TcpConnection
-from podwire.emulator.net.stack.sock.tcp_state import State
+from podwire.emulator.net.stack.sock.tcp_state import CLOSED, SYN_RECEIVED, TIME_WAIT
 from podwire.emulator.net.wire import tcp
 from podwire.emulator.net.wire.tcp import ACK, FIN, RST, SYN
 from podwire.emulator.net.wire.tcp_segment import SEQ_MASK, Segment
 
 if TYPE_CHECKING:
     from podwire.emulator.net.stack.sock.listener import TcpListener
+    from podwire.emulator.net.stack.sock.tcp import TcpConnection
 
 _LOOPBACK_HEADER_LEN: Final = 32  # TCP with timestamps
 # Half-open connections a listener keeps; Linux takes the smaller of tcp_max_syn_backlog (which
@@ -39,9 +39,9 @@ class PassiveOpen(ConnectionTable):
 
     def _listener_of(self, key: Key) -> TcpListener | None:
         listeners = self._listeners
-        found = listeners.get(Endpoint(key[0], key[1]))
+        found = listeners.get((key[0], key[1]))
         if found is None:
-            found = listeners.get(Endpoint(0, key[1]))
+            found = listeners.get((0, key[1]))
             if key[0] == LOOPBACK6 and found is not None and not found.dual_stack:
                 return None
         return found
@@ -55,12 +55,12 @@ class PassiveOpen(ConnectionTable):
         key = (key[2], key[3], key[0], key[1])
         self._segments_in += 1
         connection = self._connections.get(key)
-        if connection is not None and connection.state is State.TIME_WAIT and segment.flags == SYN:
+        if connection is not None and connection.state is TIME_WAIT and segment.flags == SYN:
             self._forget(connection)
             connection = None
         if connection is None:
             self._deliver_to_listener(key, segment, None)
-        elif connection.state is State.SYN_RECEIVED:
+        elif connection.state is SYN_RECEIVED:
             self._deliver_to_half_open(key, connection, segment)
         else:
             connection.receive_segment(segment, now=self._clock())
@@ -154,9 +154,9 @@ class PassiveOpen(ConnectionTable):
             return self._overflow(key, listener)
         connection.receive_segment(segment, now=self._clock())
         self._touch(connection)
-        if listener is not None and connection.state is not State.SYN_RECEIVED:
+        if listener is not None and connection.state is not SYN_RECEIVED:
             self._leave_syn_queue(key, listener)
-            if connection.state is not State.CLOSED:
+            if connection.state is not CLOSED:
                 self.mib["TcpPassiveOpens"] += 1
                 listener.accept_queue.append(connection)
                 listener.notify()

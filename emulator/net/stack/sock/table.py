@@ -22,7 +22,14 @@ from podwire.emulator.net.stack.sock.passive_open import PassiveOpen
 from podwire.emulator.net.stack.sock.ping import PingSocket, PingSockets
 from podwire.emulator.net.stack.sock.ports import check_local, pick_port, source_for_ipv6
 from podwire.emulator.net.stack.sock.tcp import Endpoint, TcpConnection, TcpInfo
-from podwire.emulator.net.stack.sock.tcp_state import State
+from podwire.emulator.net.stack.sock.tcp_state import (
+    CLOSED,
+    ESTABLISHED,
+    LISTEN,
+    SYN_RECEIVED,
+    SYN_SENT,
+    TIME_WAIT,
+)
 from podwire.emulator.net.stack.sock.udp import IcmpReport, UdpSocket, UdpSockets, unreachable_error
 from podwire.emulator.net.wire import icmpv4, tcp
 from podwire.emulator.net.wire.tcp import ACK, RST, SYN
@@ -88,7 +95,7 @@ class SocketTable(PassiveOpen, LocalDelivery):
     def _listening(self, ip: int, port: int) -> bool:
         if ip:
             return self._listener_of((ip, port, 0, 0)) is not None
-        return any(local.port == port and local.ip != LOOPBACK6 for local in self._listeners)
+        return any(bound == port and ip != LOOPBACK6 for ip, bound in self._listeners)
 
     def tcp_connect(
         self, remote: Endpoint, local: Endpoint = ANY, *, iss: int | None = None
@@ -120,7 +127,7 @@ class SocketTable(PassiveOpen, LocalDelivery):
         key = (source, port, *remote)
         old = self._connections.get(key)
         if old is not None:
-            if old.state is not State.TIME_WAIT:
+            if old.state is not TIME_WAIT:
                 raise OSError(errno.EADDRINUSE, "Address already in use")
             if iss is None:
                 iss = (old.snd.nxt + TIME_WAIT_REUSE_GAP) & SEQ_MASK
@@ -183,12 +190,12 @@ class SocketTable(PassiveOpen, LocalDelivery):
                 listener(packet)
             return self._deliver_to_listener(key, segment, None)
         state = connection.state
-        if state is State.SYN_RECEIVED:
+        if state is SYN_RECEIVED:
             return self._deliver_to_half_open(key, connection, segment)
-        if state is State.CLOSED and segment.flags & ACK:
+        if state is CLOSED and segment.flags & ACK:
             # It has just ended, and stays in the table until its last segments are sent.
             return self._deliver_to_listener(key, segment, None)
-        if state is State.TIME_WAIT and segment.flags & (SYN | ACK | RST) == SYN:
+        if state is TIME_WAIT and segment.flags & (SYN | ACK | RST) == SYN:
             # RFC 9293 section 3.10.7.4: a new connection may begin if its number is beyond the old.
             ahead = (segment.seq - connection.rcv.next) & SEQ_MASK
             if ahead < 0x80000000 and self._listener_of(key) is not None:
@@ -286,7 +293,7 @@ class SocketTable(PassiveOpen, LocalDelivery):
 
     def established(self) -> dict[Key, TcpConnection]:
         """Return the TCP connections that have completed their handshake and are not closed."""
-        opening = (State.SYN_SENT, State.SYN_RECEIVED, State.TIME_WAIT, State.CLOSED)
+        opening = (SYN_SENT, SYN_RECEIVED, TIME_WAIT, CLOSED)
         return {key: each for key, each in self._connections.items() if each.state not in opening}
 
     def reset_connections(self) -> None:
@@ -303,7 +310,7 @@ class SocketTable(PassiveOpen, LocalDelivery):
             if (
                 connection.remote.ip == ip
                 and connection.opened_at < died_at
-                and connection.state is not State.SYN_SENT
+                and connection.state is not SYN_SENT
             ):
                 connection.abort(errno.ECONNRESET)
 
@@ -319,7 +326,7 @@ class SocketTable(PassiveOpen, LocalDelivery):
         if proto == tcp.PROTO:
             key = (src, sport, dst, dport)
             connection = self._connections.get(key)
-            if connection is None or connection.state is State.TIME_WAIT:
+            if connection is None or connection.state is TIME_WAIT:
                 return None
             # Until it is accepted, a connection belongs to its listener.
             listener = self._listener_of(key)
@@ -350,7 +357,7 @@ class SocketTable(PassiveOpen, LocalDelivery):
             SocketInfo(
                 "udp",
                 TcpInfo(
-                    State.ESTABLISHED if sock.remote else State.CLOSED,
+                    ESTABLISHED if sock.remote else CLOSED,
                     *(sock.receive_queue, 0, sock.local, sock.remote or Endpoint(0, 0)),
                     *(0, 0.0, 0),
                 ),
@@ -360,11 +367,11 @@ class SocketTable(PassiveOpen, LocalDelivery):
         ]
         for listener in self._listeners.values():
             queue, local = len(listener.accept_queue), listener.local
-            info = TcpInfo(State.LISTEN, queue, listener.backlog, local, Endpoint(0, 0), 0, 0.0, 0)
+            info = TcpInfo(LISTEN, queue, listener.backlog, local, Endpoint(0, 0), 0, 0.0, 0)
             rows.append(SocketInfo("tcp", info, listener))
         rows += [
             SocketInfo("tcp", connection.info(), connection)
             for connection in self._connections.values()
-            if connection.state is not State.CLOSED  # ended, about to be forgotten
+            if connection.state is not CLOSED  # ended, about to be forgotten
         ]
         return tuple(rows)

@@ -23,7 +23,19 @@ from podwire.emulator.net.stack.sock.keepalive import Keepalive
 from podwire.emulator.net.stack.sock.mtu_search import BLACK_HOLE_TIMEOUTS
 from podwire.emulator.net.stack.sock.tcp_input import MIN_MSS, TIME_WAIT_S, TcpInput, icmp_errno
 from podwire.emulator.net.stack.sock.tcp_output import Endpoint, nothing
-from podwire.emulator.net.stack.sock.tcp_state import RECEIVING, SENDING, Input, State
+from podwire.emulator.net.stack.sock.tcp_state import (
+    CLOSE_WAIT,
+    CLOSED,
+    ESTABLISHED,
+    FIN_WAIT_2,
+    RECEIVING,
+    SENDING,
+    SYN_RECEIVED,
+    SYN_SENT,
+    TIME_WAIT,
+    Input,
+    State,
+)
 
 if TYPE_CHECKING:
     from podwire.emulator.net.wire.tcp_segment import Segment
@@ -77,7 +89,7 @@ class TcpConnection(TcpInput):
     @property
     def connected(self) -> bool:
         """True once established and until it has ended."""
-        return self.state not in (State.CLOSED, State.SYN_SENT, State.SYN_RECEIVED)
+        return self.state not in (CLOSED, SYN_SENT, SYN_RECEIVED)
 
     @property
     def send_queue(self) -> int:
@@ -86,7 +98,7 @@ class TcpConnection(TcpInput):
 
     def send(self, data: bytes | bytearray | memoryview) -> None:
         """Append to the stream; the caller bounds ``send_queue``.  Ignored once ended."""
-        if self.state is State.CLOSED or self.snd.fin_queued:
+        if self.state is CLOSED or self.snd.fin_queued:
             return
         self.snd.buffer += data
         if self.state in SENDING:
@@ -115,13 +127,13 @@ class TcpConnection(TcpInput):
         """
         state = self.state
         if self.snd.fin_queued or state not in (
-            State.SYN_RECEIVED,
-            State.ESTABLISHED,
-            State.CLOSE_WAIT,
+            SYN_RECEIVED,
+            ESTABLISHED,
+            CLOSE_WAIT,
         ):
             return
         self.snd.fin_queued = True
-        if state is not State.SYN_RECEIVED:
+        if state is not SYN_RECEIVED:
             self._transition(Input.CLOSE)
             self.schedule(self)
 
@@ -130,7 +142,7 @@ class TcpConnection(TcpInput):
 
         An argument that is 0 is taken from the tcp_keepalive sysctls.
         """
-        if self.state is not State.CLOSED:
+        if self.state is not CLOSED:
             settings = self.settings
             self._keepalive = Keepalive(
                 idle_s or settings.keepalive_time_s,
@@ -142,7 +154,7 @@ class TcpConnection(TcpInput):
 
     def time_wait_age(self, now: float) -> float:
         """Seconds in TIME_WAIT since the peer's last segment; 0 in other states."""
-        if self.state is not State.TIME_WAIT or self._linger_at is None:
+        if self.state is not TIME_WAIT or self._linger_at is None:
             return 0.0
         return now - (self._linger_at - TIME_WAIT_S)
 
@@ -152,13 +164,13 @@ class TcpConnection(TcpInput):
             return
         self.orphan = True
         self.notify = nothing
-        if self.state is State.SYN_SENT:
+        if self.state is SYN_SENT:
             self._end(0)
-        elif self.rcv.queued and self.state is not State.CLOSED:
+        elif self.rcv.queued and self.state is not CLOSED:
             self.abort()
         else:
             self.shutdown()
-            if self.state is State.FIN_WAIT_2:
+            if self.state is FIN_WAIT_2:
                 self._linger_at = now + self.settings.fin_timeout_s
                 self.schedule(self)
 
@@ -185,9 +197,9 @@ class TcpConnection(TcpInput):
             self._ack_now = True
         if self._linger_at is not None and now >= self._linger_at:
             self._linger_at = None
-            if self.state is State.TIME_WAIT:
+            if self.state is TIME_WAIT:
                 self._transition(Input.TIMEOUT_2MSL)
-            self._end(0, transition=self.state is not State.CLOSED)
+            self._end(0, transition=self.state is not CLOSED)
             return
         if snd.rto_at is not None and now >= snd.rto_at and snd.probe_at != snd.rto_at:
             self._retransmission_timeout()
@@ -228,7 +240,7 @@ class TcpConnection(TcpInput):
             self._end(self.soft_error or errno.ETIMEDOUT)
             return
         self.mib["TcpExtTCPTimeouts"] += 1
-        if self.state in (State.SYN_SENT, State.SYN_RECEIVED):
+        if self.state in (SYN_SENT, SYN_RECEIVED):
             snd.rtt.backoff += 1
             snd.rto_at = None
             self._syn_due = True
@@ -256,7 +268,7 @@ class TcpConnection(TcpInput):
         return TcpInfo(
             self.state,
             self.rcv.queued,
-            len(snd.buffer) + (self.state is State.SYN_SENT),  # Linux counts the SYN
+            len(snd.buffer) + (self.state is SYN_SENT),  # Linux counts the SYN
             self.local,
             self.remote,
             snd.cc.cwnd // snd.mss,

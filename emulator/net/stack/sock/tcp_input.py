@@ -8,7 +8,19 @@ from typing import Final
 from podwire.emulator.net.stack.sock.tcp_output import DEFAULT_MSS, TcpOutput
 from podwire.emulator.net.stack.sock.tcp_receive import Receiver
 from podwire.emulator.net.stack.sock.tcp_send import DELAYED_ACK_S
-from podwire.emulator.net.stack.sock.tcp_state import RECEIVING, Input, State
+from podwire.emulator.net.stack.sock.tcp_state import (
+    CLOSED,
+    CLOSING,
+    FIN_WAIT_1,
+    FIN_WAIT_2,
+    LAST_ACK,
+    RECEIVING,
+    SYN_RECEIVED,
+    SYN_SENT,
+    TIME_WAIT,
+    Input,
+    State,
+)
 from podwire.emulator.net.wire.tcp import ACK, FIN, RST, SYN
 from podwire.emulator.net.wire.tcp_segment import SEQ_MASK, Segment
 
@@ -55,16 +67,16 @@ class TcpInput(TcpOutput):
     def receive_segment(self, segment: Segment, *, now: float) -> None:
         """Take one segment (or super-segment) addressed to this connection."""
         state = self.state
-        if state is State.CLOSED:
+        if state is CLOSED:
             return
-        if state is State.SYN_SENT:
+        if state is SYN_SENT:
             self._receive_in_syn_sent(segment, now)
             return
         rcv = self.rcv
         payload = segment.payload
         flags = segment.flags
         seq = rcv.next + ((segment.seq - rcv.next + 0x80000000) & SEQ_MASK) - 0x80000000
-        if state is State.SYN_RECEIVED and flags & SYN and seq == rcv.next - 1:
+        if state is SYN_RECEIVED and flags & SYN and seq == rcv.next - 1:
             if not flags & ACK:
                 self._syn_due = True  # our SYN,ACK was lost
                 return
@@ -79,7 +91,7 @@ class TcpInput(TcpOutput):
         if end < rcv.acked or (seq > rcv.next and seq > rcv.advertised):
             if flags & RST:
                 return
-            if state is State.TIME_WAIT and flags & FIN:
+            if state is TIME_WAIT and flags & FIN:
                 self._linger_at = now + TIME_WAIT_S
             if payload or flags & (FIN | SYN):
                 self._owe_ack()
@@ -163,7 +175,7 @@ class TcpInput(TcpOutput):
         una = snd.una
         ack = una + ((segment.ack - una + 0x80000000) & SEQ_MASK) - 0x80000000
         window = segment.window << snd.scale
-        if self.state is State.SYN_RECEIVED:
+        if self.state is SYN_RECEIVED:
             if not una < ack <= snd.nxt:
                 self._send_reset(Segment(segment.ack, 0, RST, 0))
                 return False
@@ -192,23 +204,23 @@ class TcpInput(TcpOutput):
                 self.notify()
             if snd.fin_queued and snd.fin_acked:
                 self._fin_acked(now)
-        return self.state is not State.CLOSED
+        return self.state is not CLOSED
 
     def _fin_acked(self, now: float) -> None:
         state = self.state
-        if state not in (State.FIN_WAIT_1, State.CLOSING, State.LAST_ACK):
+        if state not in (FIN_WAIT_1, CLOSING, LAST_ACK):
             return
         self._transition(Input.FIN_ACKED)
-        if self.state is State.FIN_WAIT_2 and self.orphan:
+        if self.state is FIN_WAIT_2 and self.orphan:
             self._linger_at = now + self.settings.fin_timeout_s
-        elif self.state is State.TIME_WAIT:
+        elif self.state is TIME_WAIT:
             self._enter_time_wait(now)
-        elif self.state is State.CLOSED:
+        elif self.state is CLOSED:
             self._end(0, transition=False)
 
     def _receive_text(self, seq: int, payload: bytes, flags: int, now: float) -> None:
         if self.state not in RECEIVING:
-            if self.state is State.TIME_WAIT:
+            if self.state is TIME_WAIT:
                 self._owe_ack()
                 self._linger_at = now + TIME_WAIT_S
             return
@@ -221,7 +233,7 @@ class TcpInput(TcpOutput):
         if rcv.eof:
             self._ack_now = True
             self._transition(Input.FIN)
-            if self.state is State.TIME_WAIT:
+            if self.state is TIME_WAIT:
                 self._enter_time_wait(now)
         elif not in_order or rcv.has_gap:
             self._owe_ack()
@@ -257,7 +269,7 @@ class TcpInput(TcpOutput):
         """
         snd = self.snd
         quoted = snd.una + ((seq - snd.una + 0x80000000) & SEQ_MASK) - 0x80000000
-        if self.state is State.CLOSED or not snd.una <= quoted <= snd.nxt:
+        if self.state is CLOSED or not snd.una <= quoted <= snd.nxt:
             return
         if icmp_type == 3 and code == 4:
             mss = max(MIN_MSS, (mtu or 576) - 40)
@@ -269,7 +281,7 @@ class TcpInput(TcpOutput):
         error = icmp_errno(icmp_type, code)
         if not error:
             return
-        if self.state in (State.SYN_SENT, State.SYN_RECEIVED):
+        if self.state in (SYN_SENT, SYN_RECEIVED):
             self._end(error)
         else:
             self.soft_error = error

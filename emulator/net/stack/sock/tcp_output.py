@@ -8,7 +8,17 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from podwire.emulator.net.stack.sock.settings import SocketSettings
 from podwire.emulator.net.stack.sock.tcp_receive import Receiver
 from podwire.emulator.net.stack.sock.tcp_send import Sender
-from podwire.emulator.net.stack.sock.tcp_state import SENDING, TRANSITIONS, Input, State
+from podwire.emulator.net.stack.sock.tcp_state import (
+    CLOSE_WAIT,
+    CLOSED,
+    ESTABLISHED,
+    SENDING,
+    SYN_RECEIVED,
+    SYN_SENT,
+    TIME_WAIT,
+    TRANSITIONS,
+    Input,
+)
 from podwire.emulator.net.wire.tcp import ACK, PSH, RST, SYN, Options
 from podwire.emulator.net.wire.tcp_segment import NO_OPTIONS, SEQ_MASK, Segment
 
@@ -93,7 +103,7 @@ class TcpOutput:
         self.local = local
         self.remote = remote
         self.mss = mss
-        self.state = State.CLOSED
+        self.state = CLOSED
         self.error = 0
         self.soft_error = 0
         self.orphan = False
@@ -125,9 +135,9 @@ class TcpOutput:
 
     def abort(self, error: int = 0) -> None:
         """Abort, with a RST if the peer knows the connection (RFC 9293 section 3.10.5)."""
-        if self.state is State.CLOSED:
+        if self.state is CLOSED:
             return
-        if self.state not in (State.SYN_SENT, State.TIME_WAIT):
+        if self.state not in (SYN_SENT, TIME_WAIT):
             self._reply(self.snd.nxt, RST | ACK)
         self._end(error)
         self.schedule(self)
@@ -161,8 +171,8 @@ class TcpOutput:
         if self._wants_probe:
             self._wants_probe = False
             out.append(self._ack_segment(self.snd.una - 1))  # old number: the peer must answer
-        if (self._ack_now or self._acks_owed) and state is not State.CLOSED:
-            out += [self._ack_segment(self.snd.nxt) for _ in range(self._acks_owed or 1)]
+        if (self._ack_now or self._acks_owed) and state is not CLOSED:
+            out += [self._ack_segment(self.snd.nxt)] * (self._acks_owed or 1)
         self._ack_now = False
         self._acks_owed = 0
         if not self.rcv.unacked:
@@ -177,11 +187,11 @@ class TcpOutput:
         if self._retries == 0:
             snd.time_syn(now)
         snd.rto_at = now + snd.rtt.rto()
-        if self.state is State.SYN_SENT:
-            options = Options(mss=self.mss, wscale=self._window_scale, sack_ok=True)
+        if self.state is SYN_SENT:
+            options = Options(self.mss, self._window_scale, True)
             return Segment(self._iss & SEQ_MASK, 0, SYN, min(self.rcv.limit, 0xFFFF), b"", options)
         wscale = self._window_scale if self.rcv.scale else None
-        options = Options(mss=self.mss, wscale=wscale, sack_ok=snd.sack_ok)
+        options = Options(self.mss, wscale, snd.sack_ok)
         window = self.rcv.window_field(syn=True)
         ack = self.rcv.next & SEQ_MASK
         return Segment(self._iss & SEQ_MASK, ack, SYN | ACK, window, b"", options)
@@ -195,7 +205,8 @@ class TcpOutput:
     def _ack_segment(self, seq: int) -> Segment:
         window = self.rcv.window_field()
         ack = self.rcv.next & SEQ_MASK
-        return Segment(seq & SEQ_MASK, ack, ACK, window, b"", self._sack_options())
+        fields = (seq & SEQ_MASK, ack, ACK, window, b"", self._sack_options(), 0)
+        return tuple.__new__(Segment, fields)
 
     def _owe_ack(self) -> None:
         """Send an ACK for this segment alone: without SACK the peer counts duplicate ACKs."""
@@ -218,9 +229,9 @@ class TcpOutput:
         self._replies.append(segment)
 
     def _end(self, error: int, *, transition: bool = True) -> None:
-        if self.state in (State.ESTABLISHED, State.CLOSE_WAIT):
+        if self.state in (ESTABLISHED, CLOSE_WAIT):
             self.mib["TcpEstabResets"] += 1
-        elif error and self.state in (State.SYN_SENT, State.SYN_RECEIVED):
+        elif error and self.state in (SYN_SENT, SYN_RECEIVED):
             self.mib["TcpAttemptFails"] += 1
         if transition:
             self._transition(Input.DELETE)

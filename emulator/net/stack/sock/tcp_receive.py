@@ -123,7 +123,8 @@ class Receiver:
         """The right edge to offer: never moves left, moves right in useful steps (RFC 9293
         section 3.8.6.2.2)."""
         edge = self.next + self.limit - self.queued
-        if edge - self.advertised >= min(self.mss, self.limit // 2):
+        gain = edge - self.advertised
+        if gain >= self.mss or gain >= self.limit // 2:
             return edge
         return self.advertised
 
@@ -143,10 +144,13 @@ class Receiver:
         # Rounded down: the edge may seem to move left by less than a unit (RFC 7323 section 2.4).
         # Data up to the edge advertised before is still accepted; rounding up would let a peer that
         # sends tiny segments move the edge on for ever.
-        field = min(max(0, self._edge() - self.next) >> scale, 0xFFFF)
+        field = (self._edge() - self.next) >> scale
+        field = 0 if field < 0 else 0xFFFF if field > 0xFFFF else field
         self.acked = self.next
         self.unacked = 0
-        self.advertised = max(self.advertised, self.next + (field << scale))
+        edge = self.next + (field << scale)
+        if edge > self.advertised:
+            self.advertised = edge
         return field
 
     def sack_blocks(self) -> tuple[tuple[int, int], ...]:

@@ -28,7 +28,7 @@ class State(enum.IntEnum):
     CLOSING = 11
 
 
-class Input(enum.Enum):
+class Input(enum.StrEnum):
     """What moves a connection on."""
 
     OPEN = "active OPEN"
@@ -41,6 +41,20 @@ class Input(enum.Enum):
     TIMEOUT_2MSL = "2MSL passed"
     DELETE = "ABORT, RST, or the user timeout"
 
+
+# For the path of every segment: Python 3.11 reads an enum's attribute as slowly as it calls three
+# functions.
+ESTABLISHED: Final = State.ESTABLISHED
+SYN_SENT: Final = State.SYN_SENT
+SYN_RECEIVED: Final = State.SYN_RECEIVED
+FIN_WAIT_1: Final = State.FIN_WAIT_1
+FIN_WAIT_2: Final = State.FIN_WAIT_2
+TIME_WAIT: Final = State.TIME_WAIT
+CLOSED: Final = State.CLOSED
+CLOSE_WAIT: Final = State.CLOSE_WAIT
+LAST_ACK: Final = State.LAST_ACK
+LISTEN: Final = State.LISTEN
+CLOSING: Final = State.CLOSING
 
 _S, _I = State, Input
 

@@ -44,7 +44,8 @@ class Tuple(NamedTuple):
             kind = self.dport >> 8
             kind = icmpv4.QUERY_REPLY.get(kind, icmpv4.REPLY_QUERY.get(kind, kind))
             return Tuple(ICMP, self.dst, self.src, self.sport, kind << 8 | self.dport & 0xFF)
-        return Tuple(self.proto, self.dst, self.src, self.dport, self.sport)
+        proto, src, dst, sport, dport = self
+        return tuple.__new__(Tuple, (proto, dst, src, dport, sport))
 
 
 # IPS_* of linux/netfilter/nf_conntrack_common.h.
@@ -175,7 +176,7 @@ def tuple_of(packet: Packet) -> Tuple | None:
     """Return the tuple of a packet; None for what cannot be tracked (ICMP errors, garbage)."""
     proto = packet.proto
     if proto in (TCP, UDP):
-        return Tuple(proto, packet.src, packet.dst, packet.sport, packet.dport)
+        return tuple.__new__(Tuple, (proto, packet.src, packet.dst, packet.sport, packet.dport))
     if proto == ICMP:
         data, at = packet.data, packet.header_len
         if len(data) < at + icmpv4.HEADER_LEN or data[at] not in icmpv4.QUERY_TYPES:

@@ -173,7 +173,8 @@ class Nat:
         if wanted.ip_max != wanted.ip_min:
             size = wanted.ip_max - wanted.ip_min + 1
             ip += hash_addresses(current.src, 0 if wanted.persistent else current.dst) * size >> 32
-        return current._replace(src=ip) if source else current._replace(dst=ip)
+        proto, src, dst, sport, dport = current
+        return Tuple(proto, ip if source else src, dst if source else ip, sport, dport)
 
     def _unique_port(
         self, connection: Connection, candidate: Tuple, wanted: NatRange, *, source: bool
@@ -181,8 +182,9 @@ class Nat:
         """Return a free tuple, or the last one tried."""
         if candidate.proto not in (TCP, UDP, ICMP):
             return candidate
-        key = "sport" if source or candidate.proto == ICMP else "dport"
-        port = candidate.sport if key == "sport" else candidate.dport
+        proto, src, dst, sport, dport = candidate
+        changes_sport = source or proto == ICMP
+        port = sport if changes_sport else dport
         if wanted.port_min is not None and wanted.port_max is not None:
             low, size = wanted.port_min, wanted.port_max - wanted.port_min + 1
         elif candidate.proto == ICMP:
@@ -206,7 +208,9 @@ class Nat:
         tried = candidate
         while True:
             for step in range(attempts):
-                tried = candidate._replace(**{key: low + (offset + step) % size})
+                port = low + (offset + step) % size
+                ports = (port, dport) if changes_sport else (sport, port)
+                tried = Tuple(proto, src, dst, ports[0], ports[1])
                 if self._free(tried, connection):
                     return tried
             if attempts >= size or attempts < MIN_ATTEMPTS:

@@ -33,6 +33,7 @@ from podwire.emulator.net.stack.netfilter.conntrack.connection import (
 from podwire.emulator.net.stack.netfilter.conntrack.tcp_states import (
     ACK,
     RST,
+    SEGMENT_KINDS,
     TRANSITIONS,
     Segment,
     TcpState,
@@ -58,6 +59,15 @@ EARLY_DROP_RANGE: Final = 64
 # Lookups ignore expired entries, so a sweep only frees memory; once a second is plenty.
 SWEEP_INTERVAL_S: Final = 1.0
 _DATAGRAM_TIMEOUTS: Final = {UDP: settings.UDP_TIMEOUT, ICMP: settings.ICMP_TIMEOUT}
+# For the path of every segment: Python 3.11 reads an enum's attributes slowly.
+_INVALID: Final = TcpState.INVALID
+_IGNORE: Final = TcpState.IGNORE
+_SYN_SENT: Final = TcpState.SYN_SENT
+_ESTABLISHED: Final = TcpState.ESTABLISHED
+_FIN_WAIT: Final = TcpState.FIN_WAIT
+_ASSURING: Final = (TcpState.SYN_RECV, TcpState.ESTABLISHED)
+_SYNACK: Final = Segment.SYNACK
+_RST: Final = Segment.RST
 
 
 class Event(enum.Enum):
@@ -89,7 +99,7 @@ def _check_window(
     if client is None:
         return tcp_window.IN_WINDOW
     data, at = packet.data, packet.header_len
-    if kind <= Segment.SYNACK:
+    if kind <= _SYNACK:
         if state == TcpState.SYN_SENT and kind == Segment.SYN and not reply:
             connection.client = tcp_window.Side(data, at)
             return tcp_window.IN_WINDOW
@@ -101,8 +111,7 @@ def _check_window(
         tcp_window.agree_on_scale(client, server)
     elif server is None or (
         # A RST may answer a SYN that was let through, or follow a FIN, with any number.
-        kind == Segment.RST
-        and (connection.last_segment == Segment.SYN or state > TcpState.ESTABLISHED)
+        kind == _RST and (connection.last_segment == Segment.SYN or state > TcpState.ESTABLISHED)
     ):
         return tcp_window.IN_WINDOW
     sender, receiver = (server, client) if reply else (client, server)
@@ -443,11 +452,11 @@ class ConntrackTable:
     def _advance_tcp(self, connection: Connection, packet: Packet, reply: bool) -> bool | None:
         """Return True if it is a normal segment, None if it only passes, False if it is INVALID."""
         old = connection.tcp_state
-        kind = segment_kind(tcp.flags_of(packet.data, packet.header_len))
+        kind = SEGMENT_KINDS[tcp.flags_of(packet.data, packet.header_len) & 0x3F]
         new = TRANSITIONS[reply][kind][old]
-        if new == TcpState.INVALID:
+        if new == _INVALID:
             return False
-        if new == TcpState.IGNORE or (new == TcpState.SYN_SENT and old >= TcpState.TIME_WAIT):
+        if new == _IGNORE or (new == _SYN_SENT and old >= TcpState.TIME_WAIT):
             # The two ends may know better: if the other side acknowledges a SYN let through here,
             # they have begun a new connection.
             is_reply = (
@@ -471,24 +480,24 @@ class ConntrackTable:
         verdict = _check_window(connection, packet, reply, kind, old)
         if verdict and not self._sysctl.get(settings.TCP_BE_LIBERAL):
             return None if verdict == tcp_window.IGNORED else False
-        if kind == Segment.RST and not connection.status & SEEN_REPLY:
+        if kind == _RST and not connection.status & SEEN_REPLY:
             # Refused, or aborted before any reply: nothing is left to track.
             connection.tcp_state = TcpState.CLOSE
             self.delete(connection)
             return None
         connection.last_segment, connection.last_reply = kind, reply
-        if new == TcpState.FIN_WAIT and old != new:
+        if new == _FIN_WAIT and old != new:
             connection.closing = True
         connection.tcp_state = new
         connection.timeout_s = self.timeout(settings.TCP_TIMEOUTS[new])
-        if new == TcpState.ESTABLISHED:
+        if new == _ESTABLISHED:
             if not connection.status & SEEN_REPLY:
                 connection.timeout_s = self.timeout(settings.TCP_UNACKNOWLEDGED_TIMEOUT)
-            elif old in (TcpState.SYN_RECV, TcpState.ESTABLISHED):
+            elif old in _ASSURING:
                 connection.status |= ASSURED
         if reply:
             connection.status |= SEEN_REPLY
-        connection.steady = new == TcpState.ESTABLISHED and connection.status & STEADY == STEADY
+        connection.steady = new == _ESTABLISHED and connection.status & STEADY == STEADY
         return True
 
     # -- removal and time ------------------------------------------------------------------------

@@ -73,6 +73,9 @@ def segment_kind(flags: int) -> Segment:
     return Segment.ACK if flags & ACK else Segment.NONE
 
 
+# By the six classic flags.
+SEGMENT_KINDS: Final = tuple(segment_kind(flags) for flags in range(64))
+
 _NO, _SS, _SR, _ES, _FW, _CW, _LA, _TW, _CL, _S2, _IV, _IG = TcpState
 
 # Columns: NONE SYN_SENT SYN_RECV ESTABLISHED FIN_WAIT CLOSE_WAIT LAST_ACK TIME_WAIT CLOSE SYN_SENT2
