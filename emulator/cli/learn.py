@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.commands import with_name
 from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.emulator.cluster.spec.cluster_file import check_cluster_name
+from podwire.emulator.cluster.spec.names import check_cluster_name
 from podwire.emulator.cluster.state.directory import ClusterDirectory
 from podwire.emulator.learn import catalog, progress, text
 from podwire.emulator.learn.lesson import parse

@@ -10,8 +10,7 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cli.in_pod import POD_HELP, add_namespace_option, names_pod, run_kubectl
 from podwire.emulator.cli.running_cluster import add_name_option
 from podwire.emulator.cluster.client.status import directory_of
-from podwire.emulator.cluster.spec.request import RECORD
-from podwire.emulator.cluster.state.contents import ROSTER
+from podwire.emulator.cluster.state.contents import RECORD, ROSTER
 from podwire.emulator.cluster.state.log_lines import LogLines
 
 if TYPE_CHECKING:

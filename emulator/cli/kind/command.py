@@ -26,8 +26,8 @@ from podwire.emulator.cli.kind.images import (
 )
 from podwire.emulator.cli.kind.logs import export_logs
 from podwire.emulator.cli.kind.ownership import kind_clusters
-from podwire.emulator.cluster.spec.cluster_file import check_cluster_name
 from podwire.emulator.cluster.spec.kind_config.validation import DEFAULT_NAME
+from podwire.emulator.cluster.spec.names import check_cluster_name
 from podwire.emulator.cluster.state.home import cluster_directory
 
 if TYPE_CHECKING:

@@ -17,7 +17,7 @@ from podwire.agents import networks
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cli.env import client_environment
 from podwire.emulator.cluster.client.kubectl_lookup import advice, find_kubectl
-from podwire.emulator.cluster.spec.cluster_file import check_cluster_name
+from podwire.emulator.cluster.spec.names import check_cluster_name
 from podwire.emulator.cluster.state.directory import ClusterDirectory
 from podwire.emulator.cluster.state.stored import reject_existing
 

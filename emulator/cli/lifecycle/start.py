@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cli.lifecycle.running import add_lifetime_options, run_cluster
 from podwire.emulator.cli.running_cluster import add_name_option
-from podwire.emulator.cluster.spec.cluster_file import check_cluster_name
+from podwire.emulator.cluster.spec.names import check_cluster_name
 from podwire.emulator.cluster.state.directory import ClusterDirectory
 from podwire.emulator.cluster.state.stored import has_state, how_to_go_on, read_record
 

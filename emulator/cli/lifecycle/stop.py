@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from podwire.emulator.cli.lifecycle.down import end_cluster
 from podwire.emulator.cli.lifecycle.other_machines import OtherMachines
 from podwire.emulator.cli.running_cluster import add_name_option
-from podwire.emulator.cluster.spec.cluster_file import check_cluster_name
+from podwire.emulator.cluster.spec.names import check_cluster_name
 from podwire.emulator.cluster.state.directory import ClusterDirectory
 from podwire.emulator.cluster.state.stored import has_state, how_to_go_on
 

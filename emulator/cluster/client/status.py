@@ -1,37 +1,26 @@
 """Fetches the status of a running cluster and finds its control sockets.
 
 The status comes from the supervisor.  Components that were started separately, in terminals or
-containers, have none: their status is assembled from their control sockets in ``run/``.
+containers, have none: see ``component_status.py``.  Most subcommands import this module, so it
+imports the models of topologies and faults only where it needs them.
 """
 
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import os
-from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import TYPE_CHECKING, Final, cast
 
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.open_files import allow_connections
-from podwire.emulator.cluster.spec.cluster_file import check_cluster_name
+from podwire.emulator.cluster.spec.names import LAPTOP, check_cluster_name
 from podwire.emulator.cluster.state.directory import ClusterDirectory
 from podwire.emulator.cluster.state.home import cluster_directory, home
-from podwire.emulator.cluster.state.sockets import CONTROL_SUFFIX
-from podwire.emulator.cluster.state.stored import has_state, how_to_go_on
-from podwire.emulator.cluster.state.switches import ask, find_etcd_switch, switch_of
-from podwire.emulator.cluster.supervisor.laptop import LAPTOP
-from podwire.emulator.cluster.supervisor.lifetime import Lifetime
-from podwire.emulator.cluster.supervisor.live_topology import with_state
-from podwire.emulator.cluster.supervisor.status_document import topology_fields
+from podwire.emulator.cluster.state.stored import how_to_go_on
 from podwire.emulator.cluster.supervisor.watched_process import is_suspended
-from podwire.emulator.host.control.client import ServerClient
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.host.control.supervisor import SupervisorClient
 from podwire.emulator.host.control.transport import UNIX_SOCKETS
-from podwire.emulator.net.addr import parse_ip
-from podwire.emulator.net.faults import ProcessFault, machine_faults
-from podwire.emulator.net.topology import ActiveFault, Machine, State, Topology
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -85,7 +74,9 @@ async def fetch_status(name: str) -> ClusterStatus:
     if not path.exists():
         if cluster.is_held_by_up():
             raise UsageError(f"cluster {name!r} is still starting or is shutting down")
-        return await _status_of_components(name, directory, cluster.sockets)
+        from podwire.emulator.cluster.client.component_status import status_of_components
+
+        return await status_of_components(name, directory, cluster.sockets, RESPONSE_TIMEOUT_S)
     if not cluster.is_running():
         raise UsageError(f"cluster {name!r} is not running: {how_to_go_on(directory)}")
     try:
@@ -97,6 +88,9 @@ async def fetch_status(name: str) -> ClusterStatus:
     allow_connections(len(machines_of(status)))
     # A supervisor that an earlier release started reports none of these.
     if "topology" not in status:
+        from podwire.emulator.cluster.supervisor.status_document import topology_fields
+        from podwire.emulator.net.topology import Topology
+
         return cast("ClusterStatus", {**status, "clients": [], **topology_fields(Topology())})
     return status
 
@@ -145,7 +139,13 @@ def check_api_server(status: ClusterStatus, *, writes: bool = False) -> None:
         if lost := status[name].get("lost"):
             raise PodwireError(f"the API server is unavailable: {lost}")
         if fault := status[name].get("fault"):
-            raise PodwireError(ProcessFault(fault, name).with_remedy())
+            raise _fault_error(fault, name)
+
+
+def _fault_error(fault: str, component: str) -> PodwireError:
+    from podwire.emulator.net.faults import ProcessFault
+
+    return PodwireError(ProcessFault(fault, component).with_remedy())
 
 
 async def check_node(node: ComponentStatus, transport: Connector = UNIX_SOCKETS) -> None:
@@ -154,7 +154,7 @@ async def check_node(node: ComponentStatus, transport: Connector = UNIX_SOCKETS)
     if lost := node.get("lost"):
         raise PodwireError(f"{name} is unreachable: {lost}")
     if node.get("fault"):
-        raise PodwireError(ProcessFault(node["fault"], name).with_remedy())
+        raise _fault_error(node["fault"], name)
     if not node["ready"]:
         return  # it may still respond, or report why not
     try:
@@ -195,104 +195,3 @@ async def node_socket(cluster: str, node: str, *, hint: str = "") -> str:
     names = [entry["name"] for entry in nodes]
     shown = ", ".join(names[:10]) + (f" and {len(names) - 10} more" if len(names) > 10 else "")
     raise UsageError(f"unknown node {node!r} (available: {shown or 'none yet'}){hint}")
-
-
-async def _status_of_components(name: str, directory: Path, sockets: Path) -> ClusterStatus:
-    """Query every control socket; a component whose socket does not answer has died."""
-    paths = _control_sockets(sockets)
-    allow_connections(len(paths))
-    requests = (_request(path, switch_of(directory, path.stem)) for path in paths)
-    responses = dict(zip(paths, await asyncio.gather(*requests), strict=True))
-    if not any(responses.values()):
-        if has_state(directory):
-            raise UsageError(f"cluster {name!r} is not running: {how_to_go_on(directory)}")
-        raise UsageError(
-            f"no process of cluster {name!r} responds; start a cluster with 'podwire up'"
-        )
-    counted = {"restarts": 0, "last_exit": ""}
-    plane_path = sockets / "controlplane.sock"
-    plane = responses.pop(plane_path, None) or {}
-    nodes = [
-        {
-            "name": path.stem,
-            "ip": "",
-            "underlay": "",
-            "pid": 0,
-            "ready": False,
-            **counted,
-            **(response or {}),
-            "control": str(path),
-        }
-        for path, response in responses.items()
-    ]
-    nodes.sort(key=lambda node: (not node["ip"], parse_ip(node["ip"]) if node["ip"] else 0))
-    endpoints: list[str] = []
-    network = ""
-    for entry in (plane, *nodes):
-        endpoints = entry.pop("etcd_endpoints", endpoints)
-        network = entry.pop("network", network)
-    ranges = {key: plane.pop(key, "") for key in ("pod_cidr", "service_cidr")}
-    etcd = {"name": "etcd", "endpoints": endpoints, **await _etcd_process(endpoints)}
-    topology = _topology_of(etcd, plane, nodes)
-    clients = {machine.name for machine in topology.of_kind("client")}
-    empty = {"name": "controlplane", "ip": "", "underlay": "", "server": "", "pid": 0}
-    document = {
-        "name": name,
-        "up": bool(plane)
-        and all(entry["ready"] or entry.get("fault") for entry in (plane, *nodes)),
-        "directory": str(directory),
-        "kubeconfig": str(directory / "kubeconfig"),
-        "network": network,
-        **ranges,
-        "supervisor": None,
-        **Lifetime().status(),
-        "etcd": etcd,
-        "controlplane": {**empty, "ready": False, **counted, **plane},
-        "nodes": [node for node in nodes if node["name"] not in clients],
-        "clients": [node for node in nodes if node["name"] in clients],
-        **topology_fields(topology),
-    }
-    return cast("ClusterStatus", document)
-
-
-async def _etcd_process(endpoints: list[str]) -> dict[str, Any]:
-    """Return the process fields of a ``podwire etcd`` with this home; none for any other etcd."""
-    if switch := find_etcd_switch(endpoints):
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(RESPONSE_TIMEOUT_S):
-                if state := await ask(switch):
-                    return {"ready": True, "restarts": 0, "last_exit": "", **state}
-    return {}
-
-
-def _topology_of(
-    etcd: dict[str, Any], plane: dict[str, Any], nodes: list[dict[str, Any]]
-) -> Topology:
-    """Combine the parts of the topology that the components report, and remove them there."""
-    planned = Topology.from_json(plane.pop("topology")) if "topology" in plane else Topology()
-    machines = [*planned.of_kind("gateway", "server")]
-    states: dict[str, State] = {"controlplane": "running" if plane.get("ready") else "starting"}
-    for node in nodes:
-        name, reported = node["name"], node.pop("machine", None)
-        known = planned.by_name.get(name) or Machine(name, "node", ())
-        machines.append(Machine.from_json(reported) if reported else known)
-        states[name] = "running" if node["ready"] else "starting" if node["pid"] else "crashed"
-    faults = map(ActiveFault, machine_faults((etcd, plane, *nodes)))
-    return with_state(replace(planned, machines=tuple(machines)), states, faults)
-
-
-def _control_sockets(folder: Path) -> list[Path]:
-    return sorted(folder.glob(f"*{CONTROL_SUFFIX}"))
-
-
-async def _request(path: Path, switch: Path) -> dict[str, Any] | None:
-    """A component's own status, or None if it does not answer."""
-    try:
-        async with asyncio.timeout(RESPONSE_TIMEOUT_S):
-            state = await ask(switch) or {}
-            if state.get("fault") or state.get("pause_s"):
-                return state
-            async with ServerClient(path) as client:
-                return {**state, **await client.status()}
-    except (PodwireError, OSError):
-        return None

@@ -26,6 +26,7 @@ from podwire.emulator.cluster.spec.default_networks import (
 from podwire.emulator.cluster.spec.external_dns import read_external_dns
 from podwire.emulator.cluster.spec.fields import PREFIX_PATTERN, TOP, Fields, type_name
 from podwire.emulator.cluster.spec.image_settings import read_image_settings
+from podwire.emulator.cluster.spec.names import CLUSTER_NAME, MAX_NAME, ROLES, check_cluster_name
 from podwire.emulator.cluster.spec.node_fields import (
     read_files,
     read_images,
@@ -57,15 +58,10 @@ MAX_NODES: Final = 1000
 # CPU time per node, so that a cluster of 5 starts 0.2 s later, and one of 100 would 4 s.
 MAX_EMULATED_CONTROL: Final = 5
 CONTROL_TRAFFIC: Final = ("auto", "emulated", "host")
-# Whose behaviour and output people know from courses: CoreOS in 2017, kubeadm in 2018.
-MAX_NAME: Final = 40
 MAX_NODE_NAME: Final = 63
 # RFC 1123 labels.
-_NAME: Final = re.compile(r"[a-z0-9]([-a-z0-9]*[a-z0-9])?")
 _NODE_NAME: Final = re.compile(r"[a-z0-9]([-a-z0-9.]*[a-z0-9])?")
-# The other processes of a cluster; their logs and sockets have these names.
-ROLES: Final = ("supervisor", "etcd", "controlplane")
-# Those that each machine of a cluster with ``--listen`` has in addition.
+# The processes that each machine of a cluster with ``--listen`` has in addition to ROLES.
 SPANNING_ROLES: Final = ("gateway", "hub")
 _ETCD_ENDPOINT: Final = re.compile(r"(https?://)?[^\s/,]+:[0-9]{1,5}/?")
 
@@ -302,7 +298,7 @@ def _declare_custom_fields(top: Fields, etcd: Fields) -> None:
     """Declare for the schema what this module checks without the methods of ``Fields``."""
     top.declare("apiVersion", enum=(API_VERSION,))
     top.declare("kind", enum=("Cluster",))
-    top.declare("name", pattern=_NAME.pattern, maxLength=MAX_NAME)
+    top.declare("name", pattern=CLUSTER_NAME.pattern, maxLength=MAX_NAME)
     top.declare("dockerBridge", type="string", pattern=PREFIX_PATTERN)
     top.declare("nodes", type=("integer", "array"), minimum=1, maximum=MAX_NODES)
     top.declare("nodes", minItems=1, maxItems=MAX_NODES)
@@ -343,15 +339,6 @@ def _reject_other_tools(document: Any) -> None:
     raise UsageError(
         f"this cluster file is for {tool}; here is the Podwire equivalent:\n\n{text.rstrip()}"
     )
-
-
-def check_cluster_name(name: str) -> None:
-    """Raise UsageError if ``name`` cannot be the name of a directory and a kubeconfig context."""
-    if len(name) > MAX_NAME or not _NAME.fullmatch(name):
-        raise UsageError(
-            f"name: {name!r} is not a valid cluster name (lower-case letters, digits and '-', at "
-            "most 40)"
-        )
 
 
 def with_node(spec: ClusterSpec, name: str, ip: str) -> ClusterSpec:

@@ -19,8 +19,6 @@ if TYPE_CHECKING:
 
 # The layout of a cluster's directory.  Directories without a record are of the first one, too.
 FORMAT: Final = 1
-# The file in that directory which has the record.
-RECORD: Final = "cluster.json"
 
 
 class Request(NamedTuple):

@@ -9,10 +9,7 @@ import shutil
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cluster.spec.request import RECORD
-from podwire.emulator.cluster.state.loopback_ranges import CLAIMED, CLAIMING
 from podwire.emulator.cluster.state.sockets import RUN
-from podwire.emulator.host.linux.user_namespace import remove_all
 from podwire.emulator.host.oci.node_images import NODE_IMAGES
 
 if TYPE_CHECKING:
@@ -38,6 +35,12 @@ SHARED_FAULTS: Final = "faults.json"
 REJECTION: Final = "rejection"
 # What identifies the control plane in the lock of an external etcd.
 LOCK_ID: Final = "lock-id"
+# The request that the cluster was started with.
+RECORD: Final = "cluster.json"
+# Files in the cluster's directory that are locked by components that are started one by one: the
+# first while a component claims the loopback range, the second as long as it shares the claim.
+CLAIMING: Final = "block.claiming"
+CLAIMED: Final = "block.claimed"
 # Everything that a cluster has in its directory; any other entry is never removed.
 CONTENTS: Final = frozenset(
     (*FOLDERS, RUN, CUTS, RECORD, DISPOSABLE, PROCESSES, "etcd", "kubeconfig", CLAIMING, CLAIMED)
@@ -101,6 +104,10 @@ def remove_contents(directory: Path, *, keep_directory: bool = False) -> None:
     for name in own_entries(directory):
         path = os.path.join(real, name)
         shutil.rmtree(path, ignore_errors=True)
+        if not os.path.lexists(path):
+            continue
+        from podwire.emulator.host.linux.user_namespace import remove_all
+
         try:
             # Killed containers of real images leave directories without read permission.
             remove_all(path)

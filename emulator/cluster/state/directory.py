@@ -14,7 +14,7 @@ import time
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cluster.spec.cluster_file import ROLES
+from podwire.emulator.cluster.spec.names import ROLES
 from podwire.emulator.cluster.state.contents import (
     CUTS,
     DISPOSABLE,
@@ -27,11 +27,6 @@ from podwire.emulator.cluster.state.contents import (
     remove_contents,
 )
 from podwire.emulator.cluster.state.home import cluster_directory, home
-from podwire.emulator.cluster.state.loopback_ranges import (
-    claim_free_range,
-    claim_given_range,
-    share_range,
-)
 from podwire.emulator.cluster.state.sockets import (
     CONTROL_SUFFIX,
     RUN,
@@ -416,16 +411,22 @@ class ClusterDirectory:
 
         ``last`` is the one it had before, which it gets if possible.
         """
-        loopback_range, self._claim = claim_free_range(self.name, last)
+        from podwire.emulator.cluster.state import loopback_ranges
+
+        loopback_range, self._claim = loopback_ranges.claim_free_range(self.name, last)
         return loopback_range
 
     def claim_shared_range(self, loopback_range: int) -> None:
         """Claim the range that the cluster has on its other machines; raises UsageError."""
-        self._claim = claim_given_range(self.name, loopback_range)
+        from podwire.emulator.cluster.state import loopback_ranges
+
+        self._claim = loopback_ranges.claim_given_range(self.name, loopback_range)
 
     def share_range(self, loopback_range: int) -> None:
         """Share a loopback range with the other components; raises UsageError if it is taken."""
-        self._claim = share_range(loopback_range, self.path)
+        from podwire.emulator.cluster.state import loopback_ranges
+
+        self._claim = loopback_ranges.share_range(loopback_range, self.path)
 
 
 def _exists(path: Path) -> bool:

@@ -23,14 +23,11 @@ from podwire.emulator.cluster.spec.plan import (
     loopback_is_routable,
     preferred_range,
 )
+from podwire.emulator.cluster.state.contents import CLAIMED, CLAIMING
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-# Files in the cluster's directory that are locked by components that are started one by one: the
-# first while a component claims the loopback range, the second as long as it shares the claim.
-CLAIMING: Final = "block.claiming"
-CLAIMED: Final = "block.claimed"
 # How long the processes of a cluster that was killed may take to end on a busy machine.
 ENDING_S: Final = 5.0
 PAUSE_S: Final = 0.02

@@ -9,8 +9,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.agents.networks import is_known
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.replace_file import replace_file
-from podwire.emulator.cluster.spec.request import RECORD, Record
-from podwire.emulator.cluster.state.contents import REJECTION, ROSTER
+from podwire.emulator.cluster.state.contents import RECORD, REJECTION, ROSTER
 from podwire.emulator.cluster.state.directory import DISPOSABLE, PKI
 from podwire.emulator.cluster.state.home import home
 from podwire.emulator.cluster.state.resuming import Start, Traces, choose_start, name_aside
@@ -19,7 +18,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from podwire.emulator.cluster.spec.cluster_file import ClusterSpec
-    from podwire.emulator.cluster.spec.request import Request
+    from podwire.emulator.cluster.spec.request import Record, Request
     from podwire.emulator.cluster.state.directory import ClusterDirectory
 
 # Where a node's root has them.
@@ -30,6 +29,8 @@ _POD_IPS: Final = "var/lib/cni/networks"
 
 def read_record(directory: Path) -> Record | None:
     """The record in a cluster's directory; None if there is none, as in those of early versions."""
+    from podwire.emulator.cluster.spec.request import Record
+
     try:
         text = (directory / RECORD).read_text()
     except (OSError, ValueError):

@@ -7,9 +7,10 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.control_methods import SupervisorMethod
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cluster.spec.names import LAPTOP
 from podwire.emulator.cluster.spec.plan import MAX_ADDED, free_hosts, kubelet_hosts
 from podwire.emulator.cluster.supervisor.component_state import ComponentState
-from podwire.emulator.cluster.supervisor.laptop import LAPTOP, introduce_to_laptop, plan_laptop
+from podwire.emulator.cluster.supervisor.laptop import introduce_to_laptop, plan_laptop
 from podwire.emulator.cluster.supervisor.membership import (
     add_node,
     delete_files,

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.spec.cluster_file import NodeSpec
+from podwire.emulator.cluster.spec.names import LAPTOP
 from podwire.emulator.cluster.spec.plan import (
     CARRIER_PORT,
     KUBELET_PORT,
@@ -21,7 +22,6 @@ from podwire.emulator.host.control.node import NodeClient
 if TYPE_CHECKING:
     from podwire.emulator.cluster.spec.plan import ClusterPlan
 
-LAPTOP: Final = "laptop"
 # The last part of its real address 127.X.0.N; those of nodes begin at 127.X.1.1.
 HOST_OFFSET: Final = 201
 

@@ -20,9 +20,9 @@ from podwire.emulator.cluster.multihost.core.roster import Member
 from podwire.emulator.cluster.multihost.first.presence import Presence
 from podwire.emulator.cluster.multihost.link.dialing import format_address
 from podwire.emulator.cluster.multihost.plans import shared_request, supervisor_socket
+from podwire.emulator.cluster.spec.names import LAPTOP
 from podwire.emulator.cluster.spec.plan import spare_hosts
 from podwire.emulator.cluster.state.stored import read_record
-from podwire.emulator.cluster.supervisor.laptop import LAPTOP
 from podwire.emulator.cluster.supervisor.membership import release_node
 from podwire.emulator.host.control.supervisor import SupervisorClient
 

@@ -7,9 +7,10 @@ from typing import TYPE_CHECKING
 
 from podwire.emulator.cluster.multihost.core.roster import RosterNode
 from podwire.emulator.cluster.multihost.gateway.core.services import Layout, Offer, Service
+from podwire.emulator.cluster.spec.names import LAPTOP
 from podwire.emulator.cluster.spec.plan import CARRIER_PORT, KUBELET_PORT
 from podwire.emulator.cluster.state.sockets import CONTROL_SUFFIX, ETCD_SOCKET
-from podwire.emulator.cluster.supervisor.laptop import HOST_OFFSET, LAPTOP
+from podwire.emulator.cluster.supervisor.laptop import HOST_OFFSET
 
 if TYPE_CHECKING:
     from podwire.emulator.cluster.spec.plan import ClusterPlan

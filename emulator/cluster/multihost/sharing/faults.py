@@ -18,8 +18,8 @@ from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.files.replace_file import replace_file
 from podwire.emulator.cluster.faults.stores import FileStore
 from podwire.emulator.cluster.multihost.sharing.peers import UnreachableError
+from podwire.emulator.cluster.spec.names import LAPTOP
 from podwire.emulator.cluster.state.contents import SHARED_FAULTS
-from podwire.emulator.cluster.supervisor.laptop import LAPTOP
 from podwire.emulator.net.faults import from_json, pod_links, to_json
 
 if TYPE_CHECKING:

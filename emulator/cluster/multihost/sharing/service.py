@@ -15,7 +15,7 @@ from podwire.emulator.cluster.multihost.sharing.faults import MACHINE_TIMEOUT_S,
 from podwire.emulator.cluster.multihost.sharing.local import probe_nodes, stream_logs
 from podwire.emulator.cluster.multihost.sharing.peers import Peers, UnreachableError
 from podwire.emulator.cluster.multihost.sharing.view import RemoteView
-from podwire.emulator.cluster.supervisor.laptop import LAPTOP
+from podwire.emulator.cluster.spec.names import LAPTOP
 from podwire.emulator.cluster.supervisor.process_faults import reset_connections
 
 if TYPE_CHECKING:

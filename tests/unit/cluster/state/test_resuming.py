@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING
 import pytest
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cluster.spec.cluster_file import ClusterSpec, check_cluster_name, load_spec
+from podwire.emulator.cluster.spec.cluster_file import ClusterSpec, load_spec
+from podwire.emulator.cluster.spec.names import check_cluster_name
 from podwire.emulator.cluster.spec.request import FORMAT, Record, Request, with_absolute_files
 from podwire.emulator.cluster.state.directory import ClusterDirectory
 from podwire.emulator.cluster.state.resuming import (

@@ -13,7 +13,8 @@ import pytest
 
 from podwire.emulator.base.control_frames import MAX_UNIX_PATH
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cluster.spec.cluster_file import ROLES, load_spec
+from podwire.emulator.cluster.spec.cluster_file import load_spec
+from podwire.emulator.cluster.spec.names import ROLES
 from podwire.emulator.cluster.spec.plan import make_plan
 from podwire.emulator.cluster.state.directory import ClusterDirectory
 from podwire.emulator.cluster.state.sockets import LONGEST_NAME, create_socket_directory
