@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Final
 from podwire.agents.node.core.incident_obstacles import obstacle
 from podwire.emulator.net.addr import format_ip
 from podwire.emulator.net.faults import INVALID_RESET, SNAT_RACE, VXLAN_CHECKSUM
-from podwire.emulator.net.stack.netfilter import run_iptables_save
 from podwire.emulator.net.stack.netfilter.conntrack.tcp_states import TcpState
+from podwire.emulator.net.stack.netfilter.iptables.programs import run_iptables_save
 
 if TYPE_CHECKING:
     from podwire.emulator.host.control.node_state import Anomaly

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.net.faults import DNS_RACE, INVALID_RESET, SNAT_RACE, VXLAN_CHECKSUM
 from podwire.emulator.net.stack.devices.qdisc import TX_CHECKSUM, is_on
-from podwire.emulator.net.stack.netfilter import run_iptables_save
 from podwire.emulator.net.stack.netfilter.conntrack.settings import TCP_BE_LIBERAL
+from podwire.emulator.net.stack.netfilter.iptables.programs import run_iptables_save
 
 if TYPE_CHECKING:
     from podwire.emulator.net.stack.netns import NetNs

@@ -14,7 +14,9 @@ WARM_UP_CONNECTIONS: Final = 4
 _kept_connections: Final[list[object]] = []
 
 
-def warm_up_handshakes(client: ssl.SSLContext, cert: Path, key: Path, name: str) -> None:
+def warm_up_handshakes(
+    client: ssl.SSLContext, cert: Path, key: Path, name: str, connections: int = WARM_UP_CONNECTIONS
+) -> None:
     """Do TLS handshakes in memory with this certificate of the server ``name``.
 
     OpenSSL and Python fill tables of more than 1 MiB at their first handshake.  Done before a fork,
@@ -27,7 +29,7 @@ def warm_up_handshakes(client: ssl.SSLContext, cert: Path, key: Path, name: str)
     with contextlib.suppress(ssl.SSLError, OSError):
         server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         server.load_cert_chain(cert, key)
-        for _ in range(WARM_UP_CONNECTIONS):
+        for _ in range(connections):
             to_client, to_server = ssl.MemoryBIO(), ssl.MemoryBIO()
             caller = client.wrap_bio(to_client, to_server, server_hostname=name)
             called = server.wrap_bio(to_server, to_client, server_side=True)

@@ -21,7 +21,7 @@ from podwire.emulator.base.cpython.immortal import make_all_immortal
 from podwire.emulator.base.cpython.profile_file import ProfileFile
 from podwire.emulator.base.cpython.profile_recorder import ProfileRecorder
 from podwire.emulator.base.cpython.tuning import is_enabled
-from podwire.emulator.base.tls.buffers import warm_up_handshakes
+from podwire.emulator.base.tls.buffers import WARM_UP_CONNECTIONS, warm_up_handshakes
 from podwire.emulator.cluster.components.control_plane_process import kubeconfig
 from podwire.emulator.cluster.components.nodes import components_of, is_large_cluster
 from podwire.emulator.cluster.state.credentials import NODE, Credentials
@@ -70,7 +70,9 @@ def warm_up(plan: ClusterPlan, profile_file: ProfileFile | None) -> dict[str, Co
     client = _share_contexts(plan, credentials)
     if client is not None and plan.runs_servers:
         pair = credentials.apiserver
-        warm_up_handshakes(client, pair.cert, pair.key, plan.api_host)
+        # The first fills OpenSSL's tables; the others only save memory.
+        connections = WARM_UP_CONNECTIONS if len(plan.nodes) > FEW_NODES else 1
+        warm_up_handshakes(client, pair.cert, pair.key, plan.api_host, connections)
     if is_large:
         # Cluster DNS.  A node that needs it reports an import error.
         with contextlib.suppress(ImportError, OSError):

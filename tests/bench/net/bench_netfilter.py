@@ -12,7 +12,7 @@ import sys
 from time import perf_counter
 
 from podwire.emulator.net.stack.hooks import AddressType, Hook
-from podwire.emulator.net.stack.netfilter import Netfilter
+from podwire.emulator.net.stack.netfilter.netfilter import Netfilter
 from podwire.emulator.net.stack.packet import Packet
 
 ENDPOINTS = 3

@@ -141,6 +141,32 @@ def test_short_commands_import_no_client_of_the_api_server() -> None:
     subprocess.run([sys.executable, "-c", textwrap.dedent(code)], check=True)
 
 
+def test_short_commands_import_no_model_of_the_cluster() -> None:
+    """That would be a quarter of their time."""
+    code = """
+        import importlib, sys
+        from podwire.emulator.cli.main import module_of
+
+        for verb in ("env", "kubectl", "exec", "down", "stop", "status"):
+            assert "podwire.emulator.net.topology" not in sys.modules, verb
+            importlib.import_module(module_of(verb))
+            assert "podwire.emulator.cluster.spec.cluster_file" not in sys.modules, verb
+            assert "ctypes" not in sys.modules, verb
+    """
+    subprocess.run([sys.executable, "-c", textwrap.dedent(code)], check=True)
+
+
+def test_nodes_start_without_nftables_and_the_ipset_and_conntrack_commands() -> None:
+    code = """
+        import sys
+        import podwire.emulator.cluster.components.preload
+
+        for name in ("nftables.statements", "sets.command", "conntrack.command"):
+            assert f"podwire.emulator.net.stack.netfilter.{name}" not in sys.modules, name
+    """
+    subprocess.run([sys.executable, "-c", textwrap.dedent(code)], check=True)
+
+
 def test_nothing_else_is_imported_before_the_names_of_nodes_exist() -> None:
     """It would create some of them itself, somewhere."""
     code = """

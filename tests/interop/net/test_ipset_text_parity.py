@@ -12,7 +12,7 @@ import subprocess
 import pytest
 
 from podwire.emulator.net.stack.kernel import Kernel
-from podwire.emulator.net.stack.netfilter import run_iptables
+from podwire.emulator.net.stack.netfilter.iptables.programs import run_iptables
 from podwire.emulator.net.stack.netfilter.sets.command import run_ipset
 from podwire.emulator.net.stack.netfilter.sets.sets import IpSets
 

@@ -13,12 +13,12 @@ import subprocess
 import pytest
 
 from podwire.emulator.net.stack.hooks import AddressType
-from podwire.emulator.net.stack.netfilter import (
-    Netfilter,
+from podwire.emulator.net.stack.netfilter.iptables.programs import (
     run_iptables,
     run_iptables_restore,
     run_iptables_save,
 )
+from podwire.emulator.net.stack.netfilter.netfilter import Netfilter
 
 TABLES = ("raw", "mangle", "filter", "nat")
 

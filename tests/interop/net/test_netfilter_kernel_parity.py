@@ -22,9 +22,11 @@ import pytest
 
 from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
 from podwire.emulator.net.stack.hooks import AddressType, Hook
-from podwire.emulator.net.stack.netfilter import Netfilter, run_conntrack, run_iptables_save
+from podwire.emulator.net.stack.netfilter.conntrack.command import run_conntrack
 from podwire.emulator.net.stack.netfilter.conntrack.connection import Tuple
 from podwire.emulator.net.stack.netfilter.conntrack.settings import TCP_BE_LIBERAL
+from podwire.emulator.net.stack.netfilter.iptables.programs import run_iptables_save
+from podwire.emulator.net.stack.netfilter.netfilter import Netfilter
 from podwire.emulator.net.stack.packet import Packet
 from podwire.emulator.net.wire.checksum import checksum, pseudo_header_sum
 from podwire.emulator.net.wire.ipv4 import decrement_ttl

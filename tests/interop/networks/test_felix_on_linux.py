@@ -17,7 +17,7 @@ from podwire.agents.calico.felix.core.reading import read_state
 from podwire.agents.calico.felix.core.tables import restore_text
 from podwire.agents.calico.resources.kinds import new_resource
 from podwire.agents.calico.resources.validation.resource import prepare
-from podwire.emulator.net.stack.netfilter import run_iptables_save
+from podwire.emulator.net.stack.netfilter.iptables.programs import run_iptables_save
 from podwire.emulator.net.stack.netfilter.rules import Table
 from tests.support.networks.calico_policy_world import NODE, PODS, World, address_of
 

@@ -14,7 +14,7 @@ from podwire.agents.kubeproxy.iptables import IptablesProxier
 from podwire.emulator.base.eras import ERAS, ProxyBehavior
 from podwire.emulator.net.addr import Prefix
 from podwire.emulator.net.stack.hooks import AddressType
-from podwire.emulator.net.stack.netfilter import Netfilter
+from podwire.emulator.net.stack.netfilter.netfilter import Netfilter
 from tests.support.effort import examples
 from tests.support.net.proxy_rules import desired_ruleset
 

@@ -10,8 +10,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from podwire.emulator.net.stack.hooks import Hook
-from podwire.emulator.net.stack.netfilter import Netfilter, run_iptables, run_iptables_save
 from podwire.emulator.net.stack.netfilter.checks import all_bounds
+from podwire.emulator.net.stack.netfilter.iptables.programs import run_iptables, run_iptables_save
+from podwire.emulator.net.stack.netfilter.netfilter import Netfilter
 from podwire.emulator.net.stack.packet import Packet
 from tests.property.net.test_netfilter_properties import View, build
 from tests.support.effort import examples

@@ -12,15 +12,15 @@ from hypothesis import strategies as st
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.stack.hooks import AddressType, Hook
-from podwire.emulator.net.stack.netfilter import (
-    Netfilter,
-    run_conntrack,
+from podwire.emulator.net.stack.netfilter.conntrack.command import run_conntrack
+from podwire.emulator.net.stack.netfilter.iptables.command import CommandParser
+from podwire.emulator.net.stack.netfilter.iptables.lexer import quote, tokenize
+from podwire.emulator.net.stack.netfilter.iptables.programs import (
     run_iptables,
     run_iptables_restore,
     run_iptables_save,
 )
-from podwire.emulator.net.stack.netfilter.iptables.command import CommandParser
-from podwire.emulator.net.stack.netfilter.iptables.lexer import quote, tokenize
+from podwire.emulator.net.stack.netfilter.netfilter import Netfilter
 from podwire.emulator.net.stack.packet import Drop, Packet
 from podwire.emulator.net.wire.checksum import checksum, pseudo_header_sum
 from podwire.emulator.net.wire.rewrite import rewrite_bytes

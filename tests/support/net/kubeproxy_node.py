@@ -10,7 +10,7 @@ from podwire.agents.kubeproxy.core.ruleset import NodeConfig
 from podwire.agents.kubeproxy.daemon import make_proxier
 from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
 from podwire.emulator.net.stack.hooks import AddressType, Hook
-from podwire.emulator.net.stack.netfilter import Netfilter
+from podwire.emulator.net.stack.netfilter.netfilter import Netfilter
 from podwire.emulator.net.stack.packet import UDP, DropReason, Packet
 from podwire.emulator.net.wire import ipv4
 from podwire.emulator.net.wire.tcp import SYN, Tcp

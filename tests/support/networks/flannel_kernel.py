@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import Prefix, parse_ip
 from podwire.emulator.net.stack.hooks import AddressType
-from podwire.emulator.net.stack.netfilter import Netfilter
+from podwire.emulator.net.stack.netfilter.netfilter import Netfilter
 from podwire.emulator.net.stack.records import AddrInfo, FdbInfo, LinkInfo, NeighInfo, NeighState
 
 if TYPE_CHECKING:

@@ -41,7 +41,7 @@ from podwire.emulator.net.stack.netfilter.iptables.forms import FORMS
 from podwire.emulator.net.stack.netfilter.iptables.restore import restore, restore_in_steps
 from podwire.emulator.net.stack.netfilter.lazy import make_chains, make_service_chain
 from podwire.emulator.net.stack.netfilter.matches.recent import RecentLists
-from podwire.emulator.net.stack.netfilter.nftables.ruleset import Ruleset, Stage
+from podwire.emulator.net.stack.netfilter.nftables.stage import Stage
 from podwire.emulator.net.stack.netfilter.rules import TABLES, Chain, RuleSpec, Shape, Table
 from podwire.emulator.net.stack.netfilter.sets.sets import IpSets
 from podwire.emulator.net.stack.netfilter.walk import Walker
@@ -52,6 +52,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Mapping
 
     from podwire.emulator.net.stack.netfilter.lazy import ChainSource, EndpointChains
+    from podwire.emulator.net.stack.netfilter.nftables.ruleset import Ruleset
 
 _HOOK_NAMES: Final = tuple(hook.name for hook in Hook)
 _DEFAULTS: Final[Mapping[str, int]] = {}
@@ -347,6 +348,8 @@ class Netfilter(PacketFilter):
     def use_nftables(self) -> Ruleset:
         """The tables of nftables; connections are tracked from now on."""
         if self.nftables is None:
+            from podwire.emulator.net.stack.netfilter.nftables.ruleset import Ruleset
+
             self.nftables = Ruleset(self, self.netns)
             self.tracking = True
         return self.nftables

@@ -24,7 +24,7 @@ from podwire.agents.calico.felix.core.network import vtep_mac
 from podwire.agents.calico.resources.selector import parse_selector
 from podwire.emulator.net.addr import Prefix, format_ip, format_mac, parse_ip
 from podwire.emulator.net.stack.ip.fib import Route, RouteType
-from podwire.emulator.net.stack.netfilter import run_iptables_save
+from podwire.emulator.net.stack.netfilter.iptables.programs import run_iptables_save
 from podwire.emulator.net.stack.packet import DropReason
 from podwire.emulator.net.stack.show.route import render_ip_route
 from podwire.emulator.net.stack.trace import TraceFilter

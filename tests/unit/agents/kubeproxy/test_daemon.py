@@ -19,7 +19,8 @@ from podwire.emulator.host.role import RoleEnv
 from podwire.emulator.kube.client.resource import ENDPOINTSLICES, NODES, SERVICECIDRS, SERVICES
 from podwire.emulator.net.addr import Prefix
 from podwire.emulator.net.stack.hooks import AddressType
-from podwire.emulator.net.stack.netfilter import Netfilter, run_iptables
+from podwire.emulator.net.stack.netfilter.iptables.programs import run_iptables
+from podwire.emulator.net.stack.netfilter.netfilter import Netfilter
 from podwire.emulator.net.stack.netfilter.nftables.command import run_nft
 from tests.support.apiserver.kube_fakes import FakeApi
 from tests.support.waiting import until

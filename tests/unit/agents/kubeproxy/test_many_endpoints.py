@@ -16,7 +16,7 @@ from podwire.agents.kubeproxy.core.writer import CHANGES_PER_TEXT, MANY_ENDPOINT
 from podwire.agents.kubeproxy.iptables import IptablesProxier
 from podwire.emulator.net.addr import Prefix, format_ip
 from podwire.emulator.net.stack.hooks import Hook
-from podwire.emulator.net.stack.netfilter import run_iptables
+from podwire.emulator.net.stack.netfilter.iptables.programs import run_iptables
 from podwire.emulator.net.stack.netfilter.netfilter import Netfilter
 from podwire.emulator.net.stack.netfilter.walk import compile_chain
 from podwire.emulator.net.stack.packet import Packet

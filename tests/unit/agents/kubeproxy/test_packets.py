@@ -15,7 +15,8 @@ from podwire.agents.kubeproxy.core.model import Endpoint, Key, ServicePort
 from podwire.agents.kubeproxy.core.ruleset import NodeConfig, NodePort
 from podwire.emulator.base.eras import ERAS
 from podwire.emulator.net.addr import Prefix
-from podwire.emulator.net.stack.netfilter import LEGACY, run_iptables
+from podwire.emulator.net.stack.netfilter.iptables.listing import LEGACY
+from podwire.emulator.net.stack.netfilter.iptables.programs import run_iptables
 from tests.support.net.kubeproxy_node import (
     CLIENT,
     LOCAL_POD,

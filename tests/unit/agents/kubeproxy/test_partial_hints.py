@@ -13,7 +13,7 @@ from podwire.emulator.base.clock import real_clock
 from podwire.emulator.host.role import RoleEnv
 from podwire.emulator.kube.client.resource import ENDPOINTSLICES, NODES, SERVICES
 from podwire.emulator.net.stack.kernel import Kernel
-from podwire.emulator.net.stack.netfilter import run_iptables
+from podwire.emulator.net.stack.netfilter.iptables.programs import run_iptables
 from tests.support.apiserver.kube_fakes import FakeApi
 from tests.support.net.kubeproxy_node import NODE
 from tests.support.waiting import until

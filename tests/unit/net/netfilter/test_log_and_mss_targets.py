@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 import pytest
 
 from podwire.emulator.net.addr import parse_ip
-from podwire.emulator.net.stack.netfilter import run_iptables
 from podwire.emulator.net.stack.netfilter.conntrack.settings import LOG_ALL_NETNS
+from podwire.emulator.net.stack.netfilter.iptables.programs import run_iptables
 from podwire.emulator.net.stack.sock.tcp import Endpoint
 from podwire.emulator.net.wire import tcp
 from podwire.emulator.net.wire.checksum import checksum, pseudo_header_sum

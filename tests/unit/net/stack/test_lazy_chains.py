@@ -8,8 +8,9 @@ import pytest
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.stack.hooks import Hook
-from podwire.emulator.net.stack.netfilter import Netfilter, run_iptables
+from podwire.emulator.net.stack.netfilter.iptables.programs import run_iptables
 from podwire.emulator.net.stack.netfilter.lazy import ChainSource, EndpointChains
+from podwire.emulator.net.stack.netfilter.netfilter import Netfilter
 from podwire.emulator.net.stack.netfilter.rules import RuleSpec
 from podwire.emulator.net.stack.packet import Packet
 from podwire.emulator.net.wire import ipv4

@@ -10,17 +10,16 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.stack.flow_cache.log import FlowLog
 from podwire.emulator.net.stack.hooks import AddressType, Hook
 from podwire.emulator.net.stack.kernel import Kernel
-from podwire.emulator.net.stack.netfilter import (
-    LEGACY,
-    Netfilter,
-    RestoreError,
-    run_conntrack,
+from podwire.emulator.net.stack.netfilter import walk
+from podwire.emulator.net.stack.netfilter.conntrack.command import run_conntrack
+from podwire.emulator.net.stack.netfilter.iptables.listing import LEGACY
+from podwire.emulator.net.stack.netfilter.iptables.programs import (
     run_iptables,
     run_iptables_restore,
     run_iptables_save,
-    walk,
 )
-from podwire.emulator.net.stack.netfilter.iptables.restore import MAX_CACHED_RULES
+from podwire.emulator.net.stack.netfilter.iptables.restore import MAX_CACHED_RULES, RestoreError
+from podwire.emulator.net.stack.netfilter.netfilter import Netfilter
 from podwire.emulator.net.stack.packet import Drop, Packet
 
 FRONTEND_2017 = """*nat

@@ -6,10 +6,10 @@ it.  The iptables tables run in between.
 
 from __future__ import annotations
 
-import enum
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.net.stack.netfilter.checks import MAX_JUMP_DEPTH
+from podwire.emulator.net.stack.netfilter.nftables.stage import Stage
 from podwire.emulator.net.stack.netfilter.nftables.statements import Balance, Control, Go, Place
 from podwire.emulator.net.stack.packet import Drop, Packet
 
@@ -24,14 +24,6 @@ if TYPE_CHECKING:
 DSTNAT: Final = -100
 FILTER: Final = 0
 SRCNAT: Final = 100
-
-
-class Stage(enum.Enum):
-    """The place of a base chain at its hook."""
-
-    BEFORE_NAT = enum.auto()
-    NAT = enum.auto()
-    AFTER_NAT = enum.auto()
 
 
 class Ruleset:

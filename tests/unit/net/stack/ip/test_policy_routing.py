@@ -5,7 +5,7 @@ from __future__ import annotations
 from podwire.emulator.net.addr import Prefix, parse_ip
 from podwire.emulator.net.stack.ip.fib import Route, RouteType
 from podwire.emulator.net.stack.ip.rules import FULL_MASK, Rule
-from podwire.emulator.net.stack.netfilter import run_iptables
+from podwire.emulator.net.stack.netfilter.iptables.programs import run_iptables
 from podwire.emulator.net.stack.packet import DropReason
 from tests.support.net.joined_kernels import Segment
 
