@@ -35,6 +35,8 @@ class Checkout:
         self.env = {
             **{name: value for name, value in os.environ.items() if not name.startswith("ETCD")},
             "HOME": str(room),  # kubectl's caches must not outlive the cluster they describe
+            # What clusters learn of their own code is the same for all homes.
+            "XDG_CACHE_HOME": os.environ.get("XDG_CACHE_HOME") or str(Path.home() / ".cache"),
             "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
             "PODWIRE_HOME": str(self.home),
             "PYTHONPATH": str(path),

@@ -13,6 +13,7 @@ import pytest
 from tests.released.checkout import THIS, Checkout, unpack, wait_until
 from tests.released.kube_objects import lacks, objects
 from tests.released.test_cluster_homes import CHANGING, HOMES, WELCOME
+from tests.support.harness import Podwire
 
 pytestmark = [
     pytest.mark.e2e,
@@ -45,17 +46,17 @@ def take_calico_subnets(folder: Path, stored: dict[str, Any]) -> dict[str, set[s
 
 @pytest.mark.parametrize("folder", HOMES)
 def test_up_continues_a_stored_cluster(folder: Path, tmp_path: Path) -> None:
-    checkout, name = Checkout(THIS, tmp_path), folder.name
-    checkout.home.mkdir()
-    unpack(folder / "home.tar.xz", checkout.home)
-    named = ("--name", name)
-    said = checkout.podwire("up", str(folder / "cluster.yaml"), *named, "--detach", "--with-parent")
+    cluster = Podwire(tmp_path / "home", folder.name)
+    cluster.dns = True
+    cluster.home.mkdir()
+    unpack(folder / "home.tar.xz", cluster.home)
+    said = cluster.podwire("up", str(folder / "cluster.yaml"), "--detach", "--with-parent").out
     try:
-        assert f"Cluster {name!r} resumes with all its objects" in said
-        kubeconfig = checkout.podwire("kubeconfig", *named).strip()
+        assert f"Cluster {cluster.name!r} resumes with all its objects" in said
+        kubeconfig = cluster.podwire("kubeconfig").out.strip()
 
         def kubectl(*argv: str) -> str:
-            return checkout.run("kubectl", "--kubeconfig", kubeconfig, *argv)
+            return cluster.kubectl("--kubeconfig", kubeconfig, *argv).out
 
         before = json.loads((folder / "objects.json").read_text())
         for place in before:
@@ -72,15 +73,15 @@ def test_up_continues_a_stored_cluster(folder: Path, tmp_path: Path) -> None:
             return {node: {*found[node].get(POD_SUBNETS, "").split(",")} for node in subnets}
 
         wait_until(f"the nodes are annotated with {subnets}", lambda: annotated() == subnets)
-        (node, *_) = json.loads(checkout.podwire("status", *named, "-o", "json"))["nodes"]
+        (node, *_) = cluster.status()["nodes"]
 
         def page() -> str:
-            return checkout.podwire("exec", *named, node["name"], "--", "curl", "-s", "-m2", url)
+            return cluster.node(node["name"], "curl", "-s", "-m2", url).out
 
         url = f"http://{node['ip']}:30080"
         wait_until(f"{url} answers", lambda: WELCOME in page())
         # From now on it is known how it was made.
-        checkout.podwire("stop", *named)
-        assert "resumes with all" in checkout.podwire("start", *named)
+        cluster.podwire("stop")
+        assert "resumes with all" in cluster.podwire("start").out
     finally:
-        checkout.podwire("down", *named)
+        cluster.podwire("down")
