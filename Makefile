@@ -47,14 +47,19 @@ BY_FILE = --dist loadfile --no-loadscope-reorder
 PARALLEL = -n $(WORKERS) --maxprocesses 8 $(BY_FILE)
 # Additional workers, which run only the files that mostly wait for timers.
 WAITING_WORKERS = 1
-WAITING_FILES = tests/support/waiting_files.txt
-WITH_WAITING = -p tests.support.scheduling --waiting-workers $(WAITING_WORKERS) \
-  --waiting-files=$(WAITING_FILES) -n $$(($(WORKERS) + $(WAITING_WORKERS))) --maxprocesses 8 $(BY_FILE)
+WAITING_FILES = tests/support/scheduling/waiting_files.txt
+# And those with a low priority, which run only the files that do not depend on speed.
+BACKGROUND_WORKERS = 1
+BACKGROUND_FILES = tests/support/scheduling/background_files.txt
+SCHEDULED = $(PYTEST) -p tests.support.scheduling.plugin
+ALL_WORKERS = --waiting-workers $(WAITING_WORKERS) --waiting-files=$(WAITING_FILES) \
+  --background-workers $(BACKGROUND_WORKERS) --background-files=$(BACKGROUND_FILES) \
+  -n $$(($(WORKERS) + $(WAITING_WORKERS) + $(BACKGROUND_WORKERS))) --maxprocesses 8 $(BY_FILE)
 
 # The static checks use the CPU time that the parallel tests leave, and end before the serial ones.
-CHECKS = lint types contracts docs
+CHECKS = lint types contracts docs $(MORE_CHECKS)
 test: setup
-	@nice $(STEPS) $(CHECKS) & $(STEPS) suite-parallel; parallel=$$?; wait $$!; checks=$$?; \
+	@nice -n 5 $(STEPS) $(CHECKS) & $(STEPS) suite-parallel; parallel=$$?; wait $$!; checks=$$?; \
 	  $(STEPS) suite-serial; serial=$$?; \
 	  echo "exit codes: static checks $$checks, parallel tests $$parallel, serial tests $$serial"; \
 	  [ $$checks$$parallel$$serial = 000 ]
@@ -69,11 +74,11 @@ suite: setup
 
 # A worker that dies fails the run and is not replaced: xdist would run its last test again.
 suite-parallel: setup
-	$(PYTEST) $(WITH_WAITING) --max-worker-restart 0 -m "not serial" $(PATHS)
+	$(SCHEDULED) $(ALL_WORKERS) --max-worker-restart 0 -m "not serial" $(PATHS)
 
 # Tests that measure time run while nothing else does.  Exit code 5: PATHS has no such test.
 suite-serial: setup
-	$(PYTEST) -m serial $(PATHS) || [ $$? -eq 5 ]
+	$(SCHEDULED) -m serial $(PATHS) || [ $$? -eq 5 ]
 
 # Branch coverage of the pure cores and the network stack, by the tests that run in one process.
 coverage: setup
@@ -121,7 +126,7 @@ contracts: setup
 # While working: what runs inside one process, with fewer examples of each property.
 unit: HYPOTHESIS_PROFILE = quick
 unit: setup
-	$(PYTEST) $(PARALLEL) --capture=sys -p no:anyio -m "not slow and not serial" \
+	$(PYTEST) $(PARALLEL) --capture=sys -m "not slow and not serial" \
 	  tests/unit tests/property tests/sim
 
 # Whatever others may send: manifests, DNS messages, Corefiles, requests to etcd.

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.paths import ROOT
-from tests.support.scheduling import read_files
+from tests.support.scheduling.plugin import BACKGROUND_NICENESS, read_files
 
 pytestmark = [
     pytest.mark.e2e,
@@ -30,10 +30,12 @@ def test_fails_once():
 KILLS_ITS_WORKER = "def test_exits(): os._exit(0)\n"
 # Only the plugins that the recipes need are loaded: the others would take most of the time.
 PLUGINS = "-p xdist.plugin -p _hypothesis_pytestplugin"
+ADDITIONAL = ("WAITING_WORKERS=1", "BACKGROUND_WORKERS=1")
 RECORDS_ITS_WORKER = """
 import os, pathlib
 def test_records():
-    pathlib.Path(__file__).with_suffix(".worker").write_text(os.environ["PYTEST_XDIST_WORKER"])
+    worker = f"{os.environ['PYTEST_XDIST_WORKER']} {os.nice(0)}"
+    pathlib.Path(__file__).with_suffix(".worker").write_text(worker)
 """
 
 
@@ -43,6 +45,7 @@ def make_suite(
     (directory / "pytest.ini").write_text("[pytest]\nmarkers = serial\n")
     (directory / "test_sample.py").write_text(f"import os, pytest\n{tests}")
     (directory / "waiting.txt").touch()
+    (directory / "background.txt").touch()
     env = {name: value for name, value in os.environ.items() if not name.startswith("MAKE")}
     # The real Makefile, in a directory where `make setup` has nothing to do.
     (directory / "Makefile").symlink_to(MAKEFILE)
@@ -51,6 +54,7 @@ def make_suite(
     env["PYTHONPATH"] = str(ROOT)
     settings = ["VENV=.", f"BIN={Path(sys.executable).parent}", "WORKERS=1"]
     settings += ["WAITING_WORKERS=0", "WAITING_FILES=waiting.txt"]
+    settings += ["BACKGROUND_WORKERS=0", "BACKGROUND_FILES=background.txt"]
     return subprocess.run(
         ["make", target, "PATHS=test_sample.py", "HYPOTHESIS_PROFILE=default", *settings, *argv],
         cwd=directory,
@@ -88,19 +92,42 @@ def test_it_fails_if_a_static_check_does(tmp_path: Path) -> None:
     assert "static checks 2, parallel tests 0, serial tests 0" in done.stdout
 
 
-def test_the_additional_worker_runs_only_waiting_files(tmp_path: Path) -> None:
-    busy, waiting = ([f"test_{kind}_{n}" for n in range(4)] for kind in ("busy", "waiting"))
-    for name in busy + waiting:
+def test_the_additional_workers_run_only_their_files(tmp_path: Path) -> None:
+    kinds = ("busy", "waiting", "background")
+    busy, waiting, background = ([f"test_{kind}_{n}" for n in range(4)] for kind in kinds)
+    for name in busy + waiting + background:
         (tmp_path / f"{name}.py").write_text(RECORDS_ITS_WORKER)
     (tmp_path / "waiting.txt").write_text("".join(f"{name}.py\n" for name in waiting))
-    done = make_suite(tmp_path, "", "PATHS=.", "WAITING_WORKERS=1", target="suite-parallel")
-    assert "8 passed" in done.stdout, done.stdout + done.stderr
+    (tmp_path / "background.txt").write_text("test_background_\n")
+    done = make_suite(tmp_path, "", "PATHS=.", *ADDITIONAL, target="suite-parallel")
+    assert "12 passed" in done.stdout, done.stdout + done.stderr
     workers = {path.stem: path.read_text() for path in tmp_path.glob("*.worker")}
-    (regular,) = {workers[name] for name in busy}
-    assert workers[waiting[0]] != regular
+    usual = os.nice(0)
+    assert {workers[name] for name in busy} == {f"gw0 {usual}"}
+    assert workers[waiting[0]] == f"gw1 {usual}"
+    assert workers[background[0]] == f"gw2 {min(usual + BACKGROUND_NICENESS, 19)}"
 
 
-def test_the_waiting_files_exist() -> None:
-    files = read_files(ROOT / "tests/support/waiting_files.txt")
+def test_a_single_file_goes_to_a_regular_worker(tmp_path: Path) -> None:
+    done = make_suite(tmp_path, PASSING, *ADDITIONAL, target="suite-parallel")
+    assert "1 passed" in done.stdout, done.stdout + done.stderr
+
+
+def test_the_serial_run_imports_only_files_with_the_mark(tmp_path: Path) -> None:
+    (tmp_path / "test_other.py").write_text("raise ImportError\n")
+    done = make_suite(tmp_path, SERIAL.format(True), "PATHS=.", target="suite-serial")
+    assert (done.returncode, done.stdout.count("1 passed")) == (0, 1), done.stdout + done.stderr
+
+
+def test_it_fails_if_the_serial_run_would_miss_a_test(tmp_path: Path) -> None:
+    hidden = "pytestmark = getattr(pytest.mark, 'serial')\n"
+    done = make_suite(tmp_path, hidden + PASSING, target="suite-parallel")
+    assert done.returncode != 0
+    assert "write pytest.mark.serial in its own file" in done.stdout + done.stderr
+
+
+@pytest.mark.parametrize("name", ["waiting_files.txt", "background_files.txt"])
+def test_the_listed_files_exist(name: str) -> None:
+    files = read_files(ROOT / "tests/support/scheduling" / name)
     assert files
-    assert [file for file in files if not (ROOT / file).is_file()] == []
+    assert [file for file in files if not (ROOT / file).exists()] == []

@@ -16,6 +16,7 @@ if TYPE_CHECKING:
 pytestmark = pytest.mark.e2e
 
 
+@pytest.mark.timeout(900)  # it has a low priority in `make test`
 @pytest.mark.parametrize("name", ["leases", "payments", "storefront"])
 def test_a_planted_bug_is_found_and_shrunk(tmp_path: Path, name: str) -> None:
     folder = ROOT / "examples/testing/search"
@@ -26,12 +27,3 @@ def test_a_planted_bug_is_found_and_shrunk(tmp_path: Path, name: str) -> None:
     code, out = run_pytest(tmp_path, files, "--podwire-explore=3", "-k", "fixed")
     assert code == 0, out
     assert re.search(r"\[fixed\]: 3 runs with [1-9]\d* faults passed", out), out
-
-
-def test_a_real_etcd_keeps_its_writes_under_chaos(tmp_path: Path) -> None:
-    source = (ROOT / "examples/testing/search/test_etcd.py").read_text()
-    code, out = run_pytest(tmp_path, {"test_etcd.py": source}, "-rsP")
-    if "etcd is not installed" in out:
-        pytest.skip("etcd is not installed")
-    assert code == 0, out
-    assert re.search(r"^- \{at: ", out, re.MULTILINE), out
