@@ -28,6 +28,7 @@ COMPILED: Final = (
     *(f"net/wire/{name}.py" for name in ("rewrite", "tcp", "tcp_segment", "udp", "vxlan")),
     *(f"net/stack/{name}.py" for name in ("gso", "kernel", "netns", "packet", "skb", "timers")),
     *(f"net/stack/{name}/**/*.py" for name in ("devices", "flow_cache", "ip", "sock")),
+    "net/stack/byte_queue.py",
     "net/stack/netfilter/walk.py",
     "net/stack/netfilter/conntrack/*.py",
 )

@@ -194,8 +194,8 @@ def test_every_byte_arrives_in_order_and_both_ends_close(
     assert world.b.error == 0
     assert world.a.get_timer() is None
     assert world.b.get_timer() is None
-    assert not world.a.snd.buffer
-    assert not world.b.snd.buffer
+    assert not world.a.send_queue
+    assert not world.b.send_queue
 
 
 def test_a_server_that_gives_up_a_handshake_resets_the_clients_first_write() -> None:

@@ -94,13 +94,13 @@ class TcpConnection(TcpInput):
     @property
     def send_queue(self) -> int:
         """Bytes written and not acknowledged."""
-        return len(self.snd.buffer)
+        return self.snd.buffer.size
 
     def send(self, data: bytes | bytearray | memoryview) -> None:
         """Append to the stream; the caller bounds ``send_queue``.  Ignored once ended."""
         if self.state is CLOSED or self.snd.fin_queued:
             return
-        self.snd.buffer += data
+        self.snd.buffer.append(data if type(data) is bytes else bytes(memoryview(data)))
         if self.state in SENDING:
             self.schedule(self)
 
@@ -268,7 +268,7 @@ class TcpConnection(TcpInput):
         return TcpInfo(
             self.state,
             self.rcv.queued,
-            len(snd.buffer) + (self.state is SYN_SENT),  # Linux counts the SYN
+            snd.buffer.size + (self.state is SYN_SENT),  # Linux counts the SYN
             self.local,
             self.remote,
             snd.cc.cwnd // snd.mss,

@@ -240,5 +240,5 @@ class TcpOutput:
         self._delack_at = self._linger_at = self._keepalive = None
         self._syn_due = self._ack_now = self._wants_probe = False
         self._acks_owed = 0
-        self.snd.buffer.clear()
+        self.snd.buffer.drop(self.snd.buffer.size)
         self.notify()

@@ -16,6 +16,7 @@ from __future__ import annotations
 import enum
 from typing import Final
 
+from podwire.emulator.net.stack.byte_queue import ByteQueue
 from podwire.emulator.net.stack.sock.congestion import NewReno
 from podwire.emulator.net.stack.sock.mtu_search import (
     BASE_MSS,
@@ -96,8 +97,8 @@ class Sender:
     def __init__(self, iss: int, mss: int, max_flight: int) -> None:
         self.max_flight = max(max_flight, MIN_SEND_BUFFER)  # the largest send buffer
         self.una = self.nxt = iss
-        self.base = iss + 1  # sequence number of buffer[0]
-        self.buffer = bytearray()
+        self.base = iss + 1  # sequence number of the buffer's first byte
+        self.buffer = ByteQueue()
         self.fin_queued = False
         self.nodelay = False
         self.window = 0
@@ -139,12 +140,12 @@ class Sender:
     @property
     def end(self) -> int:
         """Sequence number after the last byte written (the FIN's own, if one is queued)."""
-        return self.base + len(self.buffer)
+        return self.base + self.buffer.size
 
     @property
     def last(self) -> int:
         """Sequence number after everything there is to send, FIN included."""
-        return self.base + len(self.buffer) + self.fin_queued
+        return self.base + self.buffer.size + self.fin_queued
 
     @property
     def fin_acked(self) -> bool:
@@ -225,7 +226,7 @@ class Sender:
         self.una = ack
         drop = min(ack, self.end) - self.base
         if drop > 0:
-            del self.buffer[:drop]
+            self.buffer.drop(drop)
             self.base += drop
         if self.sacked.ranges:
             self.sacked.trim_below(ack)
@@ -492,7 +493,7 @@ class Sender:
     def _chunk(self, start: int, stop: int) -> Chunk:
         end = self.end
         data_stop = min(stop, end)
-        payload = bytes(memoryview(self.buffer)[start - self.base : data_stop - self.base])
+        payload = self.buffer.get(start - self.base, data_stop - self.base)
         gso_size = self.mss if len(payload) > self.mss else 0
         flags = (FIN if stop > end else 0) | (PSH if payload and data_stop == end else 0)
         return start, payload, flags, gso_size
