@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import gc
 import sys
 from typing import Final
@@ -18,6 +19,8 @@ _DEFAULT_TLS_BUFFER_BYTES: Final = 256 * 1024
 LARGE_PAGE: Final = 1 << 21
 # Linux 6.1: put what is there into a large page now, whatever the machine's setting is.
 _MADV_COLLAPSE: Final = 25
+# The most free heap that ``keep_freed_memory`` keeps: two copies of TCP's largest send window.
+MAX_KEPT_BYTES: Final = 8 * 1024 * 1024
 
 
 def use_large_pages() -> None:
@@ -61,6 +64,18 @@ def trim() -> None:
         import ctypes
 
         ctypes.CDLL(None).malloc_trim(0)
+
+
+@functools.cache
+def keep_freed_memory() -> None:
+    """Let a process that carries bulk traffic reuse the memory of its packets.
+
+    glibc returns the end of its heap when 128 KiB are free.  A few large packets exceed that, so
+    each would pay for a page fault per 4 KiB, which doubles its cost.  Freeing a large block sets
+    that threshold to twice its size: see "dynamic mmap threshold" in mallopt(3).
+    """
+    if is_enabled():
+        bytes(MAX_KEPT_BYTES // 2)  # its pages are never touched
 
 
 def use_small_tls_buffers() -> None:

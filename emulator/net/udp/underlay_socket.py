@@ -15,6 +15,8 @@ import sys
 from collections import deque
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from podwire.emulator.base.cpython.memory import keep_freed_memory
+
 if TYPE_CHECKING:
     from podwire.emulator.net.link import Address
 
@@ -35,6 +37,8 @@ RECEIVE_BUFFER: Final = 8 * 1024 * 1024
 SEND_BUFFER: Final = 4 * 1024 * 1024
 # Bytes queued here while the kernel's send buffer is full; more are dropped, as a NIC's queue does.
 MAX_QUEUED_BYTES: Final = 4 * 1024 * 1024
+# A datagram or batch of this size indicates bulk traffic.
+BULK_BYTES: Final = 32 * 1024
 # Errors of sendmsg(2) that mean that this kernel or device cannot segment.
 _NO_GSO: Final = (errno.EIO, errno.EOPNOTSUPP, errno.ENOPROTOOPT)
 # Errors that mean that segments of this size do not fit the device; EINVAL before Linux 6.11.
@@ -134,6 +138,8 @@ class UnderlaySocket:
         If the kernel's buffer is full, it waits in a bounded queue.  If that is full too, or the
         send fails, it is counted in ``send_drops``.
         """
+        if len(payload) >= BULK_BYTES:
+            keep_freed_memory()
         if segment_size <= 0 or segment_size >= len(payload):
             self._send_or_queue(to, payload, 0)
             return
@@ -210,6 +216,8 @@ class UnderlaySocket:
         except OSError as error:
             self.last_error = f"receive: {error.strerror}"
             return None
+        if len(payload) >= BULK_BYTES:
+            keep_freed_memory()
         segment_size = 0
         for level, kind, value in ancillary:
             if level == SOL_UDP and kind == UDP_GRO and len(value) >= 4:
