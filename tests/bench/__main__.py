@@ -1,4 +1,4 @@
-"""Runs benchmarks: ``python -m tests.bench [name …]``; without a name, the table of main figures.
+"""Runs benchmarks: ``python -m tests.bench [name …]``; without a name, the main table.
 
 Nothing here gates anything: figures are printed with the command that made them.
 """

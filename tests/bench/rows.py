@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import platform
+import sys
 from pathlib import Path
 from types import MappingProxyType
 from typing import TYPE_CHECKING, NamedTuple
@@ -22,17 +23,25 @@ class Row(NamedTuple):
 
     def __str__(self) -> str:
         beside = (
-            f"{_rounded(self.value / theirs)} × {name} ({self._amount(theirs)})"
+            f"{rounded(self.value / theirs)} × {name} ({amount(theirs, self.unit)})"
             for name, theirs in self.peers.items()
         )
-        return f"| {self.what} | {self._amount(self.value)} | {'; '.join(beside)} |"
-
-    def _amount(self, value: float) -> str:
-        return f"{_rounded(value)}{'' if self.unit.startswith('/') else ' '}{self.unit}"
+        return f"| {self.what} | {amount(self.value, self.unit)} | {'; '.join(beside)} |"
 
 
-def _rounded(value: float) -> str:
+def amount(value: float, unit: str) -> str:
+    """Format a figure with its unit."""
+    return f"{rounded(value)}{'' if unit.startswith('/') else ' '}{unit}"
+
+
+def rounded(value: float) -> str:
+    """Format a figure with two or three digits."""
     return f"{value:,.0f}" if value >= 100 else f"{value:.3g}" if value >= 1 else f"{value:.2g}"
+
+
+def left_out(what: str, why: str) -> None:
+    """Explain a missing figure, outside the table."""
+    print(f"left out: {what}: {why}", file=sys.stderr, flush=True)
 
 
 def machine() -> str:

@@ -1,109 +1,146 @@
-"""The main benchmarks in one run and one table, with their peers: ``python -m tests.bench``."""
+"""The table of docs/benchmarks.md: what users wait for, beside its peers and targets.
+
+Standard output is Markdown for that page; the reasons for missing figures go to standard error.
+"""
 
 from __future__ import annotations
 
-import asyncio
+import contextlib
+import shutil
 import statistics
-import tempfile
-import time
-from pathlib import Path
-from typing import TYPE_CHECKING, Final
+import sys
+from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.etcd.core.pb import rpc_pb2 as pb
-from tests.bench.bgp import bird_meshes
-from tests.bench.cluster import bench_growth, bench_memory, bench_nodes
-from tests.bench.cluster.bench_cluster import pss_kib, status_of
-from tests.bench.etcd import bench_etcd
-from tests.bench.net import bench_packets
-from tests.bench.networks import bench_calico
-from tests.bench.rows import Row, show
+from tests.bench.cluster import bench_start, mininet_hosts
+from tests.bench.net import bench_packets, linux_pods
+from tests.bench.networks import bench_starts
+from tests.bench.rows import amount, left_out, machine, rounded
 from tests.bench.trees import tree
-from tests.support.apiserver import real_apiserver
-from tests.support.etcd.etcd_servers import process_etcd, real_etcd_binary
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from tests.bench.trees import Tree
 
-STARTS: Final = 5
-ETCD_CLIENTS: Final = 64
-ETCD_S: Final = 2.0
+HEADER: Final = "| Benchmark | Peer | Pure Python | Compiled | Target |\n|---|---|---|---|---|"
+RELAY: Final = "Python relay"
+VXLAN: Final = "kernel VXLAN"
+MININET: Final = "Mininet, hosts without Kubernetes"
+# Title, field of ``bench_packets.Figures``, unit, peer and target.
+TRAFFIC: Final = (
+    (
+        "New connections through a NodePort (`ab -c16`)",
+        *("connections", "/s", RELAY, "≥ 0.2 ×; compiled ≥ 0.4 ×"),
+    ),
+    (
+        "Requests with an arbitrary header (`wrk -c16 -H 'X-Other: 1'`)",
+        *("with_header", "/s", RELAY, "≥ 0.3 ×; compiled ≥ 0.6 ×"),
+    ),
+    ("TCP throughput between pods", "tcp_mbit", "Mbit/s", VXLAN, "compiled ≥ 0.4 ×"),
+)
 
 
-def real_control_plane_s() -> float:
-    """Time the start of the real etcd and kube-apiserver, which is what envtest starts."""
-    with tempfile.TemporaryDirectory(prefix="pw-bench-") as directory:
-        began_at = time.monotonic()
-        with real_apiserver.real_api_server(Path(directory)):
-            return time.monotonic() - began_at
+class Line(NamedTuple):
+    """Podwire's figures and one peer's; None is a figure that was not measured."""
+
+    what: str
+    unit: str
+    peer: str
+    theirs: float | None
+    pure: float
+    compiled: float | None = None
+    target: str = ""
+
+    def __str__(self) -> str:
+        peer = "" if self.theirs is None else f"{self.peer}: {amount(self.theirs, self.unit)}"
+        cells = (self.what, peer, self._cell(self.pure), self._cell(self.compiled), self.target)
+        return f"| {' | '.join(cells)} |"
+
+    def _cell(self, value: float | None) -> str:
+        if value is None:
+            return ""
+        ratio = "" if self.theirs is None else f" (**{rounded(value / self.theirs)} ×**)"
+        return amount(value, self.unit) + ratio
 
 
-def small_cluster(ours: Tree) -> Iterator[Row]:
-    """Measure a cluster of the default size, alternating with the real control plane."""
-    own, real = [], []
-    for _ in range(STARTS):
-        own.append(bench_nodes.prompt_s(ours, 3))
-        if not real_apiserver.why_missing():
-            real.append(real_control_plane_s())
-    peers = {"etcd and kube-apiserver alone": statistics.median(real)} if real else {}
-    yield Row("Start of 3 nodes", statistics.median(own), "s", peers)
-    with ours.cluster(3) as podwire:
-        each = statistics.median(pss_kib(node["pid"]) for node in status_of(podwire)["nodes"])
-    yield Row("… memory (PSS) of a node", each * 1.024 / 1000, "MB")
+def small_start(ours: Tree, starts: int = bench_start.STARTS) -> Line:
+    """Measure the default cluster."""
+    row = bench_start.row(ours, starts)
+    theirs = row.peers.get(bench_start.PEER)
+    return Line(row.what, row.unit, bench_start.PEER, theirs, row.value, target="≤ 0.35 ×")
 
 
-def calico(ours: Tree, nodes: int, *, with_bird: bool = False) -> Row:
-    """BIRD's daemons only open their sessions: they have no cluster around them."""
-    began_at = time.monotonic()
-    with ours.cluster(nodes, "--network=calico") as podwire:
-        cluster = bench_calico.Cluster(podwire, began_at, status_of(podwire))
-        took_s = asyncio.run(cluster.all_blocks())
-    bird_s = asyncio.run(bird_meshes.start_s("bird2", nodes)) if with_bird else None
-    peers = {} if bird_s is None else {"a mesh of BIRD 2 alone": bird_s}
-    return Row(f"Start of {nodes} Calico nodes, until all have all routes", took_s, "s", peers)
+def large_starts(ours: Tree, medium: int = 50, large: int = 100) -> Iterator[Line]:
+    """Start each network once, after flannel with the same number of nodes."""
+    bench_starts.warm_up(ours, ["weave", "calico"])
+    targets = {medium: {"weave": "≤ 3 ×"}, large: {"weave": "≤ 5 ×", "calico": "≤ 1.5 ×"}}
+    for nodes, networks in targets.items():
+        flannel_s = bench_starts.start(ours, "flannel", nodes).converged_s
+        for network, target in networks.items():
+            took_s = bench_starts.start(ours, network, nodes).converged_s
+            what = f"Start of {nodes} nodes, {bench_starts.TITLES[network]}"
+            yield Line(what, "s", "flannel", flannel_s, took_s, target=target)
+    yield Line(f"Start of {large} nodes, flannel", "s", MININET, _mininet_s(large), flannel_s)
 
 
-async def etcd() -> Row:
-    """Both with fsync."""
-    starters = {"ours": process_etcd}
-    if real_etcd_binary() is not None:
-        starters["etcd"] = bench_etcd.real_without_limit
-    puts = [
-        pb.PutRequest(key=b"key%06d" % number, value=bench_etcd.VALUE).SerializeToString()
-        for number in range(bench_etcd.KEYS)
-    ]
-    rates = {}
-    for name, start in starters.items():
-        with tempfile.TemporaryDirectory(prefix="pw-bench-") as folder:
-            async with start(Path(folder, "data")) as server:
-                path = "/etcdserverpb.KV/Put"
-                rates[name] = (
-                    await bench_etcd.rate(server, path, puts, ETCD_CLIENTS, ETCD_S)
-                ).per_s
-    return Row(f"Embedded etcd: puts from {ETCD_CLIENTS} clients", rates.pop("ours"), "/s", rates)
+def _mininet_s(hosts: int) -> float | None:
+    try:
+        mininet_hosts.start_s(2)  # writes its bytecode
+        return mininet_hosts.start_s(hosts)
+    except mininet_hosts.UnavailableError as error:
+        left_out("Mininet", str(error))
+        return None
 
 
-def rows(ours: Tree) -> Iterator[Row]:
-    """All of them; the largest cluster takes 10 GB of memory, with Python 3.11 19 GB."""
-    yield from small_cluster(ours)
-    yield from bench_nodes.rows(ours, 100, idle=True)
-    yield from bench_nodes.rows(ours, 300)
-    yield from bench_nodes.rows(ours, 1000)
-    calico(ours, 1)  # compiles its modules
-    yield calico(ours, 30, with_bird=True)
-    yield calico(ours, 100)
-    yield from bench_growth.rows(ours, 1000, 30, changes=False)
-    yield from bench_growth.rows(ours, 5000, 50, changes=False)
-    yield from bench_growth.rows(ours, 200, 100)
-    yield from bench_growth.rows(ours, 3, 3, 10)
-    yield from bench_growth.rows(ours, 3, 3, 10_000)
-    yield from bench_memory.rows(ours)
-    yield from bench_packets.rows(ours)
-    yield asyncio.run(etcd())
+def traffic(
+    pure: Tree, compiled: Tree | None, rounds: int = bench_packets.ROUNDS
+) -> Iterator[Line]:
+    """Yield the medians of some rounds, each of which measures both builds and both peers."""
+    builds = {"pure": pure} | ({} if compiled is None else {"compiled": compiled})
+    peers = {RELAY: linux_pods.relayed, VXLAN: linux_pods.over_vxlan}
+    if why := linux_pods.why_not():
+        left_out("the peers for traffic", why)
+        peers = {}
+    runs: dict[str, list[bench_packets.Figures]] = {name: [] for name in (*builds, *peers)}
+    for _ in range(rounds):
+        for name, build in builds.items():
+            runs[name].append(bench_packets.of_podwire(build))
+        for name, joined in peers.items():
+            with joined() as pods:
+                runs[name].append(bench_packets.of_linux(pods))
+
+    def median(name: str, field: str) -> float | None:
+        values = [getattr(run, field) for run in runs.get(name, ())]
+        return statistics.median(values) if values and None not in values else None
+
+    for what, field, unit, peer, target in TRAFFIC:
+        own, theirs = median("pure", field), median(peer, field)
+        if own is None:
+            left_out(what, "that program is not installed")
+            continue
+        if peers and theirs is None:
+            left_out(f"the peer for {what}", "it needs nginx")
+        yield Line(what, unit, peer, theirs, own, median("compiled", field), target)
+
+
+def _compiled(stack: contextlib.ExitStack) -> Tree | None:
+    if not shutil.which("cc"):
+        left_out("the compiled build", "it needs a C compiler")
+        return None
+    try:
+        with contextlib.redirect_stdout(sys.stderr):
+            return stack.enter_context(tree(compiled=True))
+    except SystemExit as failure:
+        left_out("the compiled build", str(failure))
+        return None
 
 
 def main() -> None:
-    """Print the table."""
-    with tree() as ours:
-        show(rows(ours))
+    """Print the table, row by row."""
+    with contextlib.ExitStack() as stack:
+        pure = stack.enter_context(tree())
+        print(f"Measured on {machine()}.\n\n{HEADER}\n{small_start(pure)}", flush=True)
+        for line in large_starts(pure):
+            print(line, flush=True)
+        for line in traffic(pure, _compiled(stack)):
+            print(line, flush=True)

@@ -60,10 +60,13 @@ class Tree:
         return podwire
 
     @contextlib.contextmanager
-    def cluster(self, nodes: int, *options: str, name: str = "bench") -> Iterator[Podwire]:
-        """A cluster without DNS; entering it is ``podwire up``, leaving it ``podwire down``."""
+    def cluster(
+        self, nodes: int, *options: str, name: str = "bench", dns: bool = False
+    ) -> Iterator[Podwire]:
+        """A cluster; entering it is ``podwire up``, leaving it ``podwire down``."""
         podwire = self.tools(name)
-        up = ("up", "--name", name, "--detach", f"--nodes={nodes}", *self._without_dns, *options)
+        without = () if dns else self._without_dns
+        up = ("up", "--name", name, "--detach", f"--nodes={nodes}", *without, *options)
         try:
             podwire.run([*self._program, *up], timeout_s=WITHIN_S)
             yield podwire

@@ -18,6 +18,7 @@ from tests.bench.net import linux_pods
 from tests.bench.rows import Row, show
 from tests.bench.trees import tree
 from tests.support.harness import wait_for
+from tests.support.programs.nginx_answers import NGINX
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -104,7 +105,7 @@ def of_linux(pods: linux_pods.Pods) -> Figures:
     ping_ms, requests = None, (None, None, None)
     if shutil.which("ping"):
         ping_ms = _median_ms(_output(*pods.client, *PING, linux_pods.ADDRESSES[1]))
-    if shutil.which("nginx"):
+    if NGINX:
         with pods.nginx() as url:
             requests = _requests(url, SECONDS, pods.client)
     return Figures(pods.tcp_mbit(SECONDS), *requests, ping_ms)

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from tests.support.harness import wait_for
+from tests.support.programs import nginx_answers
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -75,7 +76,7 @@ class Pods(NamedTuple):
         with tempfile.TemporaryDirectory(prefix="pw-bench-") as folder:
             Path(folder, "index.html").write_bytes(bytes(PAGE_BYTES))
             Path(folder, "nginx.conf").write_text(NGINX.format(folder))
-            with _started(*self.server, "nginx", "-c", f"{folder}/nginx.conf"):
+            with _started(*self.server, nginx_answers.NGINX, "-c", f"{folder}/nginx.conf"):
                 wait_for("nginx listens", Path(folder, "pid").exists)
                 yield f"http://{ADDRESSES[1]}/"
 

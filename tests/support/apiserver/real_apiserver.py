@@ -19,6 +19,8 @@ from tests.support.harness import wait_for
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+    from tests.support.apiserver.api_servers import Pki
+
 BINARY: Final = CACHE / "podwire-test-peers/kubernetes-server/bin/kube-apiserver"
 ETCD: Final = os.environ.get("PODWIRE_TEST_ETCD", "")
 START_S: Final = 180
@@ -64,11 +66,9 @@ class Client:
         self._connection.close()
 
 
-@contextlib.contextmanager
-def real_api_server(directory: Path) -> Iterator[Client]:
-    """Run kube-apiserver with its defaults and the Service range of ``api_server``."""
-    pki, port, etcd = make_pki(directory), free_port(), RealEtcd(ETCD, directory)
-    tokens, log = directory / "tokens.csv", directory / "kube-apiserver.log"
+def command(directory: Path, pki: Pki, port: int, etcd: RealEtcd) -> list[str]:
+    """Write the token file to ``directory``, and return kube-apiserver's command line."""
+    tokens = directory / "tokens.csv"
     tokens.write_text(f"{TOKEN},tester,1,system:masters\n")
     options = {
         "bind-address": "127.0.0.1",
@@ -84,7 +84,14 @@ def real_api_server(directory: Path) -> Iterator[Client]:
         "service-account-signing-key-file": pki.key,
         "service-cluster-ip-range": "10.96.0.0/12",
     }
-    argv = [str(BINARY), *(f"--{name}={value}" for name, value in options.items())]
+    return [str(BINARY), *(f"--{name}={value}" for name, value in options.items())]
+
+
+@contextlib.contextmanager
+def real_api_server(directory: Path) -> Iterator[Client]:
+    """Run kube-apiserver with its defaults and the Service range of ``api_server``."""
+    pki, port, etcd = make_pki(directory), free_port(), RealEtcd(ETCD, directory)
+    argv, log = command(directory, pki, port, etcd), directory / "kube-apiserver.log"
     with contextlib.ExitStack() as stack:
         stack.callback(etcd.kill)
         etcd.start()

@@ -31,6 +31,11 @@ class RealEtcd:
 
     def start(self) -> None:
         """Start it and wait until it answers."""
+        self.launch()
+        wait_for("etcd answers", lambda: self.ctl("endpoint", "health", check=False)[0] == 0)
+
+    def launch(self) -> None:
+        """Start it without waiting."""
         with (self._directory / "etcd.log").open("ab") as log:
             self._process = subprocess.Popen(
                 [
@@ -50,7 +55,6 @@ class RealEtcd:
                 stdout=log,
                 stderr=log,
             )
-        wait_for("etcd answers", lambda: self.ctl("endpoint", "health", check=False)[0] == 0)
 
     def kill(self) -> None:
         """As kill -9 does."""
