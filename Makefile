@@ -12,7 +12,7 @@ install = index=$(INDEX); $(BIN)/uv pip install --quiet --python $(BIN)/python \
 unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: demo test thorough lint types contracts suite suite-parallel suite-serial coverage unit setup \
-  torture conformance clients bench bench-quick compiled pure wheel clean wording docs docs-serve generate \
+  torture conformance clients bench bench-figures bench-quick compiled pure wheel clean wording docs docs-serve generate \
   python-types dashboard-types screenshots test-chart test-compiled
 
 setup: $(VENV)/.installed
@@ -163,9 +163,13 @@ COMPILED_PATHS = tests/unit/net tests/property/net tests/sim/net
 test-compiled: setup
 	$(BIN)/python -m tests.support.net.compiled_copy --hypothesis-profile quick $(COMPILED_PATHS)
 
-# The table of docs/benchmarks.md.
+# The main table of docs/benchmarks.md, in about five minutes.
 bench: setup
 	$(BIN)/python -m tests.bench
+
+# Its tables of large clusters, pods, Services and etcd: 15 minutes and 10 GB of memory.
+bench-figures: setup
+	$(BIN)/python -m tests.bench figures
 
 # The working tree beside a commit, in two minutes.
 bench-quick: BASE ?= HEAD
