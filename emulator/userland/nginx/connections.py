@@ -117,12 +117,34 @@ def error_response(reply: Response) -> web.Response:
 class ClientConnections:
     """The connections of one nginx that aiohttp has not taken over."""
 
-    __slots__ = ("open", "serve")
+    __slots__ = ("_timer", "loop", "open", "serve")
 
     def __init__(self, serve: Callable[[RequestHead, asyncio.Transport], bool]) -> None:
         """``serve`` responds to a request, or returns False if that needs streaming."""
         self.serve = serve
-        self.open: dict[asyncio.Transport, None] = {}
+        self.loop = asyncio.get_running_loop()
+        # When each was last active, oldest first, so that one timer is enough for all.
+        self.open: dict[asyncio.Transport, float] = {}
+        self._timer: asyncio.TimerHandle | None = None
+
+    def touch(self, transport: asyncio.Transport) -> None:
+        """Start or restart the keep-alive timeout of a connection."""
+        self.open.pop(transport, None)
+        self.open[transport] = now = self.loop.time()
+        if self._timer is None:
+            self._timer = self.loop.call_at(now + KEEPALIVE_S, self._close_idle, now)
+
+    def _close_idle(self, since: float) -> None:
+        self._timer = None
+        while self.open:
+            transport, active_at = next(iter(self.open.items()))
+            if active_at > since:
+                self._timer = self.loop.call_at(
+                    active_at + KEEPALIVE_S, self._close_idle, active_at
+                )
+                return
+            del self.open[transport]
+            transport.close()
 
     def accept(self, streaming: Callable[[], asyncio.Protocol]) -> asyncio.Protocol:
         """Create the protocol of a connection; ``streaming`` creates aiohttp's."""
@@ -130,6 +152,9 @@ class ClientConnections:
 
     def close(self) -> None:
         """Close all of them."""
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
         for transport in [*self.open]:
             transport.close()
 
@@ -142,27 +167,24 @@ def write(transport: asyncio.Transport, encoded: tuple[bytes, bytes], reply: Res
 
 
 class _Connection(asyncio.Protocol):
-    __slots__ = ("_context", "_loop", "_owner", "_served_at", "_streaming", "_timer", "_transport")
+    __slots__ = ("_context", "_owner", "_streaming", "_transport")
 
     def __init__(self, owner: ClientConnections, streaming: Callable[[], asyncio.Protocol]) -> None:
         self._owner = owner
         self._streaming = streaming
-        self._loop = asyncio.get_running_loop()
         # Data arrives in the sender's context.
         self._context = contextvars.copy_context()
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast("asyncio.Transport", transport)
-        self._served_at = self._loop.time()
-        self._timer = self._loop.call_later(KEEPALIVE_S, self._close_if_idle, self._served_at)
-        self._owner.open[self._transport] = None
+        self._owner.touch(self._transport)
 
     def data_received(self, data: bytes) -> None:
         transport = self._transport
         is_ready = len(data) <= MAX_HEAD_BYTES and not transport.get_write_buffer_size()
         head = parse_head(data) if is_ready else None
         if head is not None and self._owner.serve(head, transport):
-            self._served_at = self._loop.time()
+            self._owner.touch(transport)
         else:
             self._context.run(self._hand_over, data)
 
@@ -173,13 +195,5 @@ class _Connection(asyncio.Protocol):
         protocol.connection_made(self._transport)
         protocol.data_received(data)
 
-    def _close_if_idle(self, since: float) -> None:
-        if self._served_at == since:
-            self._transport.close()
-        else:
-            at = self._served_at + KEEPALIVE_S
-            self._timer = self._loop.call_at(at, self._close_if_idle, self._served_at)
-
     def connection_lost(self, exc: Exception | None) -> None:
-        self._timer.cancel()
         self._owner.open.pop(self._transport, None)
