@@ -4,16 +4,19 @@ from __future__ import annotations
 
 import pytest
 
-from podwire.emulator.net.addr import parse_ip
+from podwire.emulator.net.addr import format_ip, parse_ip
 from podwire.emulator.net.stack.sock.tcp import Endpoint
+from podwire.emulator.net.wire import tcp, tcp_segment
 from tests.support.net.joined_kernels import Segment
+from tests.support.networks.calico_kernels import CalicoSegment
 
 SERVICE = Endpoint(parse_ip("10.3.0.1"), 80)
 PORTS = range(40000, 40012)
+PATHS = [(0, Segment), (1, Segment), (1, CalicoSegment)]
 NAT = """*nat
 -A PREROUTING -d 10.3.0.1/32 -p tcp --dport 80 -j DNAT --to-destination {}:8080
 -A PREROUTING -d 10.3.0.1/32 -p tcp --dport 81 -j DNAT --to-destination {}:8081
--A POSTROUTING -d 10.2.0.0/16 -j MASQUERADE --random-fully
+-A POSTROUTING -p tcp -j MASQUERADE --random-fully
 COMMIT
 """
 
@@ -21,15 +24,21 @@ COMMIT
 class Shop:
     """A client, and a server behind a Service."""
 
-    def __init__(self, server_node: int, rules: str = "") -> None:
-        self.net = net = Segment()
+    def __init__(self, server_node: int, rules: str = "", kind: type[Segment] = Segment) -> None:
+        self.net = net = kind()
         self.client, self.server = net.pod(0, 2), net.pod(server_node, 3)
-        address = f"10.2.{1 + server_node}.3"
+        address = format_ip(net.subnet(server_node).host(3))
         for kernel in net.kernels:
-            kernel.root.device("flannel.1").srcport = (50000, 50001)
+            if kind is Segment:
+                kernel.root.device("flannel.1").srcport = (50000, 50001)
             kernel.root.netfilter.restore(NAT.format(address, address))
             kernel.root.netfilter.restore(f"*filter\n{rules}\nCOMMIT\n")
         self.listeners = {port: self.server.sockets.tcp_listen(0, 8000 + port) for port in (80, 81)}
+
+    def without_cache(self) -> Shop:
+        for kernel in self.net.kernels:
+            kernel.capture(kernel.root, "lo", lambda *_: None)
+        return self
 
     def request(self, port: int, service_port: int = 80) -> bytes:
         net, remote = self.net, SERVICE._replace(port=service_port)
@@ -58,7 +67,7 @@ class Shop:
         return found
 
 
-@pytest.mark.parametrize("server_node", [0, 1])
+@pytest.mark.parametrize(("server_node", "kind"), PATHS)
 @pytest.mark.parametrize(
     "rules",
     [
@@ -74,10 +83,10 @@ class Shop:
         "\n".join(f"-A FORWARD -p tcp --dport {port}" for port in PORTS[3:]),
     ],
 )
-def test_results_and_counters_are_those_of_the_slow_path(server_node: int, rules: str) -> None:
-    cached, slow = Shop(server_node, rules), Shop(server_node, rules)
-    for kernel in slow.net.kernels:
-        kernel.capture(kernel.root, "lo", lambda *_: None)
+def test_results_and_counters_are_those_of_the_slow_path(
+    server_node: int, kind: type[Segment], rules: str
+) -> None:
+    cached, slow = Shop(server_node, rules, kind), Shop(server_node, rules, kind).without_cache()
     for port in PORTS:
         service_port = 81 if port % 5 == 4 else 80
         assert cached.request(port, service_port) == slow.request(port, service_port)
@@ -85,11 +94,11 @@ def test_results_and_counters_are_those_of_the_slow_path(server_node: int, rules
     assert not any(kernel.flows.hits for kernel in slow.net.kernels)
 
 
-@pytest.mark.parametrize("server_node", [0, 1])
+@pytest.mark.parametrize(("server_node", "kind"), PATHS)
 def test_later_connections_make_no_entries_and_only_their_syn_takes_the_slow_path(
-    server_node: int,
+    server_node: int, kind: type[Segment]
 ) -> None:
-    shop = Shop(server_node)
+    shop = Shop(server_node, kind=kind)
     for port in range(30000, 30060, 3):
         shop.request(port)
     flows = shop.net.kernels[0].flows
@@ -100,3 +109,26 @@ def test_later_connections_make_no_entries_and_only_their_syn_takes_the_slow_pat
     packets = now.tx_packets + now.rx_packets - sent.tx_packets - sent.rx_packets
     assert flows.hits - hits == packets - 10
     assert len(flows) == entries
+
+
+@pytest.mark.parametrize(
+    ("ahead", "flags"),
+    [(1 << 30, tcp.ACK), (0, tcp.SYN | tcp.FIN | tcp.ACK), (0, tcp.RST | tcp.ACK)],
+)
+def test_conntrack_still_checks_each_segment(ahead: int, flags: int) -> None:
+    rules = "-A FORWARD -m conntrack --ctstate INVALID -j DROP"
+    shops = Shop(1, rules), Shop(1, rules).without_cache()
+    for shop in shops:
+        for port in PORTS:
+            shop.request(port)
+        connection = shop.client.sockets.tcp_connect(SERVICE, Endpoint(0, 50000))
+        shop.net.settle()
+        seq, ack = (connection.snd.nxt + ahead) % 2**32, connection.rcv.next % 2**32
+        odd = tcp_segment.Segment(seq, ack, flags, 100)
+        shop.client.output(
+            tcp_segment.emit_packet(connection.local.ip, SERVICE.ip, 50000, 80, 1, odd)
+        )
+        shop.net.settle()
+        statistics = shop.net.kernels[0].root.netfilter.conntrack.statistics
+        assert bool(statistics.invalid) is not bool(flags & tcp.RST)
+    assert shops[0].observed() == shops[1].observed()

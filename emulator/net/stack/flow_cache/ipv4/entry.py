@@ -416,7 +416,7 @@ class FlowEntry:
         return True
 
     def forward(self, rewritten: bytes, gso_size: int, now: float) -> None:
-        """Count and send a packet; the entry must be ready, and have no steady connection."""
+        """Count and send a packet; the entry must be ready, and have no steady UDP connection."""
         self._account(1, len(rewritten), now)
         self._pass_on(rewritten, gso_size)
 

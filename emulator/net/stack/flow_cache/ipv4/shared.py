@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.net.stack.flow_cache.ipv4.entry import ACK, PSH, FlowEntry
 from podwire.emulator.net.stack.netfilter.conntrack.connection import NAT_MASK
-from podwire.emulator.net.stack.packet import TCP, Packet
+from podwire.emulator.net.stack.packet import TCP, UDP, Packet
 
 if TYPE_CHECKING:
     from podwire.emulator.net.stack.devices.tunnel import Vxlan
@@ -185,9 +185,10 @@ class SharedEntries:
             after = Packet(flow.outputs[0].data)
             inverse = (TCP, after.dst, after.src, after.dport, after.sport)
             is_general &= inverse == (connection.original if reply else connection.reply)
-        # The others are the outer connections of tunnels.
+        # The others are the outer connections of tunnels.  One of UDP with replies may turn into a
+        # stream, which needs the slow path.
         flow.connections = [each for each in flow.connections if each[0].proto != TCP]
-        is_general &= not any(each[0].steady for each in flow.connections)
+        is_general &= not any(each[0].steady and each[0].proto == UDP for each in flow.connections)
         entry = SharedEntry.of(datagram, prefix, flow, outer=outer) if is_general else None
         flow.connections += tracked
         self._count += 1
