@@ -239,11 +239,11 @@ class Kernel:
         self._woken = False
         if self._dirty:
             return self.clock()
-        times = list(self._ns_timers.values())
-        own = self.timers.next_at()
-        if own is not None:
-            times.append(own)
-        return min(times, default=None)
+        first = self.timers.next_at()
+        for at in self._ns_timers.values():
+            if first is None or at < first:
+                first = at
+        return first
 
     def handle_timer(self) -> None:
         """Do what is due: neighbours, reassembly, ageing, conntrack, sockets."""

@@ -91,7 +91,7 @@ class DefaultSite:
         return self._file(head, target, size, modified), ""
 
     def _file(self, head: RequestHead, target: str, size: int, modified: int) -> Response:
-        etag, date, values = f'"{modified:x}-{size:x}"', _http_date(modified), head.values
+        etag, date, values = _etag(modified, size), _http_date(modified), head.values
         validators = (("Last-Modified", date), _connection(head), ("ETag", etag))
         if values.get("if-none-match") == etag or values.get("if-modified-since") == date:
             return self._response(head, 304, validators, b"")
@@ -135,6 +135,11 @@ class DefaultSite:
 
 def _connection(head: RequestHead) -> tuple[str, str]:
     return "Connection", "keep-alive" if head.keep_alive else "close"
+
+
+@functools.lru_cache(maxsize=8)
+def _etag(modified: int, size: int) -> str:
+    return f'"{modified:x}-{size:x}"'
 
 
 @functools.lru_cache(maxsize=8)  # now, and the times of a few files

@@ -132,6 +132,13 @@ class FlowCache:
         self._entries.pop(key, None)
         return False
 
+    def _share_untracked(self, place: object, data: bytes) -> bool:
+        """Try the shared entries first: without conntrack, they are as fast as a flow's own."""
+        if self._shared.run(place, data, 0, 0, self._kernel.clock()) != TAKEN:
+            return False
+        self.hits += 1
+        return True
+
     def _share(
         self, place: object, key: _Key | None, data: bytes, prefix: int, gso_size: int
     ) -> _Miss | None:
@@ -190,6 +197,12 @@ class FlowCache:
         self, dev: Underlay, src_ip: int, payload: bytes, segment_size: int
     ) -> None:
         """Take datagrams of the raw IP tunnel port, ``segment_size`` bytes each."""
+        if (
+            not (segment_size or dev.ns.netfilter.tracking)
+            and self._usable()
+            and self._share_untracked((dev.index, src_ip, b""), payload)
+        ):
+            return
         size = segment_size or len(payload)
         end = len(payload)
         position = 0
@@ -251,6 +264,10 @@ class FlowCache:
         kernel = self._kernel
         if kernel.draining or not self._usable():
             return ns.send(Packet(data, gso_size=gso_size))
+        if not (gso_size or kernel.root.netfilter.tracking) and self._share_untracked(
+            ns.name, data
+        ):
+            return None
         key = None
         if plain_flow(data, 0, len(data)):
             key = (ns.name, header_key(data, 0, 0))

@@ -87,6 +87,9 @@ class Nat:
     def setup_null(self, connection: Connection, *, source: bool) -> None:
         """Keep the address; take another port only if the tuple is taken."""
         reply = connection.reply
+        if self._table.lookup(reply) is None:
+            connection.status |= SRC_NAT_DONE if source else DST_NAT_DONE
+            return
         ip = reply.dst if source else reply.src
         self.setup(connection, NatRange(ip, ip), source=source)
 
