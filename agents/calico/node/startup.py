@@ -6,6 +6,7 @@ EnsureInitialized.
 
 from __future__ import annotations
 
+import contextlib
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
@@ -28,6 +29,7 @@ from podwire.emulator.base.errors import UsageError
 
 if TYPE_CHECKING:
     import random
+    from collections.abc import Mapping
     from pathlib import Path
 
     from podwire.agents.calico.ipam.ipam import Ipam
@@ -63,11 +65,21 @@ async def start_node(
 
     It can run on all nodes concurrently, and runs at every start.
     """
-    await _ensure_cluster_information(resources, rng)
-    await _ensure_felix_configuration(resources)
-    if facts.pool_cidr:
-        await _ensure_pool(facts, resources)
-    node = await _ensure_node(facts, resources)
+    information, felix, pools, nodes = await resources.read_kinds(
+        "ClusterInformation", "FelixConfiguration", "IPPool", "Node"
+    )
+    missing = []
+    if "default" not in information:
+        missing.append(_cluster_information(rng))
+    if "default" not in felix:
+        spec = {"logSeverityScreen": "Info", "reportingInterval": "0s"}
+        missing.append(new_resource("FelixConfiguration", "default", spec))
+    if facts.pool_cidr and not pools:
+        missing.append(_default_pool(facts))
+    for resource in missing:
+        with contextlib.suppress(AlreadyExistsError):
+            await resources.create(resource)
+    node = await _ensure_node(facts, resources, nodes)
     await ipam.mark_host(facts.name)
     path = root_dir / NODENAME_FILE
     path.parent.mkdir(parents=True, exist_ok=True, mode=0o755)
@@ -75,37 +87,17 @@ async def start_node(
     return node
 
 
-async def _ensure_cluster_information(resources: ResourceClient, rng: random.Random) -> None:
-    try:
-        await resources.get("ClusterInformation", "default")
-    except DoesNotExistError:
-        spec = {
-            "clusterGUID": f"{rng.getrandbits(128):032x}",
-            "clusterType": "k8s,bgp",
-            "calicoVersion": VERSION,
-            "datastoreReady": True,
-        }
-        try:
-            await resources.create(new_resource("ClusterInformation", "default", spec))
-        except AlreadyExistsError:
-            return
+def _cluster_information(rng: random.Random) -> Resource:
+    spec = {
+        "clusterGUID": f"{rng.getrandbits(128):032x}",
+        "clusterType": "k8s,bgp",
+        "calicoVersion": VERSION,
+        "datastoreReady": True,
+    }
+    return new_resource("ClusterInformation", "default", spec)
 
 
-async def _ensure_felix_configuration(resources: ResourceClient) -> None:
-    try:
-        await resources.get("FelixConfiguration", "default")
-    except DoesNotExistError:
-        spec = {"logSeverityScreen": "Info", "reportingInterval": "0s"}
-        try:
-            await resources.create(new_resource("FelixConfiguration", "default", spec))
-        except AlreadyExistsError:
-            return
-
-
-async def _ensure_pool(facts: NodeFacts, resources: ResourceClient) -> None:
-    """Create the default pool if the cluster has no pool at all."""
-    if await resources.list("IPPool"):
-        return
+def _default_pool(facts: NodeFacts) -> Resource:
     spec = {
         "cidr": facts.pool_cidr,
         "ipipMode": facts.ipip,
@@ -114,33 +106,30 @@ async def _ensure_pool(facts: NodeFacts, resources: ResourceClient) -> None:
         "blockSize": facts.block_size,
         "nodeSelector": "all()",
     }
-    try:
-        await resources.create(new_resource("IPPool", DEFAULT_POOL, spec))
-    except AlreadyExistsError:
-        return
+    return new_resource("IPPool", DEFAULT_POOL, spec)
 
 
-async def _ensure_node(facts: NodeFacts, resources: ResourceClient) -> Resource:
+async def _ensure_node(
+    facts: NodeFacts, resources: ResourceClient, nodes: Mapping[str, Resource]
+) -> Resource:
     address = facts.ipv4.partition("/")[0]
     read_cidr(facts.ipv4)
-    for other in await resources.list("Node"):
+    for other in nodes.values():
         theirs = (spec_of(other).get("bgp") or {}).get("ipv4Address", "")
         if name_of(other) != facts.name and theirs.partition("/")[0] == address:
             raise UsageError(
                 f"Calico node '{name_of(other)}' is already using the IPv4 address {address}."
             )
+    node = nodes.get(facts.name)
     for _ in range(RETRIES):
+        with contextlib.suppress(AlreadyExistsError, UpdateConflictError, DoesNotExistError):
+            if node is None:
+                return await resources.create(_new_node(facts))
+            return await resources.update(_with_facts(node, facts))
         try:
             node = await resources.get("Node", facts.name)
         except DoesNotExistError:
-            try:
-                return await resources.create(_new_node(facts))
-            except AlreadyExistsError:
-                continue
-        try:
-            return await resources.update(_with_facts(node, facts))
-        except (UpdateConflictError, DoesNotExistError):
-            continue
+            node = None
     raise UpdateConflictError(f"Node({facts.name})")
 
 

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from podwire.agents.calico.ipam.affinity import RETRIES
 from podwire.agents.calico.ipam.assign import AssignRequest
 from podwire.agents.calico.ipam.core.errors import IpamError
+from podwire.agents.calico.ipam.core.pools import read_pools
 from podwire.agents.calico.resources.errors import (
     DatastoreError,
     DoesNotExistError,
@@ -117,14 +118,31 @@ class TunnelAddresses:
         self._log = log
         self._on_change = on_change
         self._reported: dict[Kind, str] = {}
+        # The Node's version and the pools after the last complete reconciliation.
+        self._reconciled: tuple[int, tuple[Pool, ...]] | None = None
+        self._had_conflict = False
 
     async def reconcile(self) -> None:
         """Assign or release addresses once, as needed; raises DatastoreError, EtcdError."""
+        self._reconciled, self._had_conflict = None, False
+        node, pools = await self._resources.get("Node", self._node), await self._ipam.pools()
         for kind in KINDS:
-            address = await self._reconcile(kind)
+            address = await self._wanted_address(kind, node, pools)
+            node = await self._update_node(kind, node, address)
             if self._on_change is not None and self._reported.get(kind, "") != address:
                 self._on_change(kind, address)
             self._reported[kind] = address
+        if not self._had_conflict:
+            self._reconciled = int(node["metadata"]["resourceVersion"]), pools
+
+    def _is_reconciled(self, mirror: Mirror) -> bool:
+        """True if the mirror has the Node and the pools of the last reconciliation."""
+        pool_prefix, node_key = self.prefixes
+        node = mirror.items.get(node_key)
+        pools = read_pools(
+            mirror.items[k] for k in sorted(mirror.items) if k.startswith(pool_prefix)
+        )
+        return node is not None and self._reconciled == (node.revision, pools)
 
     @property
     def prefixes(self) -> tuple[str, ...]:
@@ -147,6 +165,9 @@ class TunnelAddresses:
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(RESYNC_S):
                         await changed.wait()
+                        while self._is_reconciled(mirror):
+                            changed.clear()
+                            await changed.wait()
                 changed.clear()
                 try:
                     await self.reconcile()
@@ -160,30 +181,26 @@ class TunnelAddresses:
                 else:
                     last_error = ""
 
-    async def _reconcile(self, kind: Kind) -> str:
-        node = await self._resources.get("Node", self._node)
-        cidrs = needed_pools(kind, await self._ipam.pools(), node)
+    async def _wanted_address(self, kind: Kind, node: Resource, pools: tuple[Pool, ...]) -> str:
+        cidrs = needed_pools(kind, pools, node)
         address = address_of(kind, node)
         if not cidrs:
-            wanted = await self._release(kind)
-        elif await self._is_ours(kind, address, cidrs):
+            return await self._release(kind)
+        if await self._is_ours(kind, address, cidrs):
             return address
-        else:
-            wanted = await self._assign(kind, cidrs)
-        await self._update_node(kind, node, wanted)
-        return wanted
+        return await self._assign(kind, cidrs)
 
-    async def _update_node(self, kind: Kind, node: Resource, address: str) -> None:
+    async def _update_node(self, kind: Kind, node: Resource, address: str) -> Resource:
         """Write an address into the Node; retries if others write it at the same time."""
         for _ in range(RETRIES):
             if address_of(kind, node) == address:
-                return
+                return node
             try:
-                await self._resources.update(with_address(kind, node, address))
+                return await self._resources.update(with_address(kind, node, address))
             except UpdateConflictError:
                 node = await self._resources.get("Node", self._node)
-            else:
-                return
+                # The other writer may have changed what the addresses depend on.
+                self._had_conflict = True
         raise UpdateConflictError(f"Node({self._node})")
 
     async def _is_ours(self, kind: Kind, address: str, cidrs: tuple[Prefix, ...]) -> bool:

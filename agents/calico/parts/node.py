@@ -23,7 +23,6 @@ from podwire.agents.calico.felix.core.reading import PREFIXES as FELIX_PREFIXES
 from podwire.agents.calico.felix.core.reading import prefixes_alone
 from podwire.agents.calico.felix.core.tables import full_text
 from podwire.agents.calico.felix.daemon import FelixConfig, run_felix
-from podwire.agents.calico.ipam.core import gorand
 from podwire.agents.calico.ipam.ipam import Ipam
 from podwire.agents.calico.network import bird_ctl
 from podwire.agents.calico.node.startup import NodeFacts, start_node
@@ -70,7 +69,6 @@ TIMERS: Final = dataclasses.replace(CALICO_TIMERS, first_delay_s=0.0)
 
 def warm_up(network: Calico) -> None:
     """Compute what is the same on every node, once in the process that they are forked from."""
-    gorand.prepare()
     pool = Pool(network.pod_cidr, network.ipip_mode, network.vxlan_mode, network.nat_outgoing)
     learn_rules(full_text(compute(State("node", pools=(pool,))).tables))
 

@@ -47,6 +47,7 @@ from podwire.agents.calico.store.datastore import Create, Delete, KVPair, Query,
 
 if TYPE_CHECKING:
     import random
+    from collections.abc import Mapping, Sequence
 
     from podwire.agents.calico.store.datastore import Datastore
     from podwire.emulator.base.clock import Clock
@@ -82,6 +83,14 @@ class ResourceClient:
         found = (await self._datastore.read(Query(prefix, prefix=True))).results[0]
         shown = [self._from_datastore(kvp) for kvp in found]
         return [resource for resource in shown if resource is not None]
+
+    async def read_kinds(self, *kinds: str) -> Sequence[Mapping[str, Resource]]:
+        """Read all resources of some cluster-wide kinds in one request, each kind by name."""
+        queries = (Query(resource_prefix(kind), prefix=True) for kind in kinds)
+        return [
+            {name_of(each): each for each in map(self._from_datastore, found) if each is not None}
+            for found in (await self._datastore.read(*queries)).results
+        ]
 
     async def create(self, resource: Resource) -> Resource:
         """Create a resource; raises AlreadyExistsError, ValidationError."""

@@ -27,7 +27,7 @@ from podwire.agents.bird.core.states import State
 RANK: Final = {state: rank for rank, state in enumerate(State)}
 
 
-class Input(enum.Enum):
+class Input(enum.StrEnum):
     """Events of RFC 4271 §8.1 by their names; DELAY_EXPIRES is BIRD's connect delay."""
 
     MANUAL_START = "ManualStart"

@@ -4,7 +4,7 @@ Theory of operation.  The source is x[k] = x[k-607] + x[k-273] mod 2**64.  ``See
 words from a small generator (x' = 48271 x mod 2**31-1) and XORs each with a constant: the state of
 the same recurrence, filled in the same way from seed 1, after 7.8e12 steps.  That state is linear
 in the first 607 values: its coefficients are X**7.8e12 mod X**607 - X**334 - 1 over Z/2**64, which
-43 squarings give.  So no table is kept, and only the words a caller reaches are computed.
+43 squarings give.  Only the words that a caller reaches are computed.
 Source: Go's math/rand/rng.go and gen_cooked.go (what they compute), math/big Int.Rand.
 """
 
@@ -25,16 +25,23 @@ _WARM_UP: Final = 20
 # A slot of a packed polynomial holds a sum of 607 products of 64-bit numbers.
 _SLOT: Final = 144
 
-
-# Draws of 64 bits one block's choice may take: the first, and more where a value is rejected.
-_USUAL_DRAWS: Final = 8
-
-
-def prepare() -> None:
-    """Compute what the first random number needs (0.1 s), once before processes are forked."""
-    source = GoSource(1)
-    for _ in range(2 * _USUAL_DRAWS):
-        source.uint64()
+# ``compute_constant`` for the first 16 draws, which nearly always choose a block.  Computing any
+# constant takes 60 ms.
+# fmt: off
+USUAL_CONSTANTS: Final = {
+    318: 0x8B821C0B10054C75, 319: 0xC444CF11F9840608, 320: 0x2536B7A7602F6B4D,
+    321: 0x331786D5A126F97F, 322: 0xC9A9CD708372DB93, 323: 0xD7E75A07542451DA,
+    324: 0xA4E5A10D28659104, 325: 0x9024EBCBF8B8E6AF, 326: 0x08137C3380F32523,
+    327: 0x32A31118A95E425F, 328: 0xBD640B6140802B1E, 329: 0x967E3CD0F12B1C5F,
+    330: 0x031089E87FBAB9A7, 331: 0xF11BFBB3BA3E0841, 332: 0x3B7FC3AD0D1CD36B,
+    333: 0xBFB2F4D968B759C3, 591: 0x980AAB2FFF6BC784, 592: 0x395C6750AA42E65E,
+    593: 0x287FEA4C9695F3F4, 594: 0x9516361749F6428A, 595: 0xC977D592999F2194,
+    596: 0xC45166D9F6935FF8, 597: 0xA7F503A28F431CA9, 598: 0x51D3A3C351BE10EC,
+    599: 0xF579E080162896E9, 600: 0xE5B5E9385B202824, 601: 0xFBBA1E4A59B0C60C,
+    602: 0xA8DE655829AAB207, 603: 0xE1DE048DC78B382E, 604: 0x74535A96CC7ADFD7,
+    605: 0x7E57A19B735EF03B, 606: 0x39A00A3A31C025C6,
+}
+# fmt: on
 
 
 class GoSource:
@@ -83,7 +90,8 @@ class GoSource:
     def _word(self, index: int) -> int:
         word = self._words.get(index)
         if word is None:
-            word = self._words[index] = _filled(self._seed, index, 40, 20) ^ _constant(index)
+            constant = USUAL_CONSTANTS.get(index) or compute_constant(index)
+            word = self._words[index] = _filled(self._seed, index, 40, 20) ^ constant
         return word
 
 
@@ -98,7 +106,7 @@ def _filled(seed: int, index: int, first_shift: int, second_shift: int) -> int:
 
 
 @functools.cache
-def _constant(index: int) -> int:
+def compute_constant(index: int) -> int:
     """The constant of one index: the recurrence from seed 1 after 7.8e12 steps."""
     # Index i holds the last value written to it: that of the step j with 334 - j = i mod 607.
     # The final state's values are numbers _STEPS … _STEPS + 606 of the sequence, oldest first.

@@ -6,7 +6,7 @@ import itertools
 
 import pytest
 
-from podwire.agents.calico.ipam.core.gorand import GoSource
+from podwire.agents.calico.ipam.core.gorand import USUAL_CONSTANTS, GoSource, compute_constant
 from podwire.agents.calico.ipam.core.order import block_order, fnv1_32
 from podwire.agents.calico.resources.net import read_cidr
 
@@ -20,6 +20,15 @@ def test_the_source_gives_the_numbers_go_programs_print() -> None:
         6129484611666145821,
         4037200794235010051,
     ]
+
+
+def test_the_first_draws_use_stored_constants_that_equal_the_computed_ones() -> None:
+    compute_constant.cache_clear()
+    source = GoSource(1)
+    for _ in range(16):
+        source.uint64()
+    assert compute_constant.cache_info().misses == 0
+    assert {index: compute_constant(index) for index in USUAL_CONSTANTS} == USUAL_CONSTANTS
 
 
 def test_seeds_that_go_folds_together_give_the_same_numbers() -> None:
