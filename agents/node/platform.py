@@ -98,7 +98,9 @@ class ProcessPlatform:
         async with EtcdClient(
             config.etcd_endpoints, access=config.etcd_access, rng=env.rng, notices=env.server(ETCD)
         ) as client:
-            await UnderlayMap(client, own, report, env.log, barrier.reading_nodes).run()
+            await UnderlayMap(
+                client, own, report, env.log, barrier.reading_nodes, in_large_cluster=env.gathers
+            ).run()
 
     def daemon_sockets(self, network: StackNetwork) -> StackNetwork:
         """See ``Platform``."""

@@ -35,6 +35,9 @@ PREFIX: Final = b"/podwire/underlay/"
 # Seconds until a dead node's entry expires: more than a restart takes (about 1 s), but few enough
 # to see the effect in a demonstration.  It is renewed with every other heartbeat of the kubelet.
 LEASE_TTL_S: Final = 30
+# While a large cluster starts, a node may wait many seconds for a CPU, and each expired entry would
+# wake all other nodes twice.  So the first renewals come with every heartbeat.
+EARLY_RENEWALS: Final = 6
 RETRY_S: Final = 0.5
 # Logged bytes of an invalid value; entries are shorter.
 MAX_LOGGED_BYTES: Final = 200
@@ -113,9 +116,12 @@ class UnderlayMap:
         on_change: OnChange,
         log: logging.Logger,
         reading_nodes: Callable[[], AbstractAsyncContextManager[object]] = contextlib.nullcontext,
+        *,
+        in_large_cluster: bool = False,
     ) -> None:
         """For ``reading_nodes`` see ``StartupBarrier``."""
         self._reading_nodes = reading_nodes
+        self._early_renewals = EARLY_RENEWALS if in_large_cluster else 0
         self._client = client
         self._own = own
         self._on_change = on_change
@@ -143,7 +149,9 @@ class UnderlayMap:
                 else:
                     await self._client.lease_keep_alive_once(lease)
                 failing = False
-                await until_tick(LEASE_TTL_S * 2 / 3)
+                thirds = 1 if self._early_renewals else 2
+                self._early_renewals = max(0, self._early_renewals - 1)
+                await until_tick(LEASE_TTL_S * thirds / 3)
             except (EtcdError, OSError) as error:
                 # Keep the lease: it may still exist when etcd works again.
                 if isinstance(error, EtcdError) and error.code is Code.NOT_FOUND:

@@ -163,3 +163,23 @@ def test_an_entry_is_parsed_exactly_or_rejected(broken: dict[str, object]) -> No
     value = json.dumps({**json.loads(OTHER.value()), **broken}).encode()
     with pytest.raises(UsageError, match="ports must be"):
         UnderlayEntry.parse(value)
+
+
+@pytest.mark.parametrize(("in_large_cluster", "early"), [(True, 6), (False, 0)])
+async def test_the_first_renewals_of_a_large_cluster_leave_a_wider_margin(
+    client: EtcdClient, monkeypatch: pytest.MonkeyPatch, in_large_cluster: bool, early: int
+) -> None:
+    periods: list[float] = []
+
+    async def record(period_s: float) -> None:
+        periods.append(period_s)
+        await asyncio.sleep(0)
+
+    monkeypatch.setattr(underlay_map, "until_tick", record)
+    log = logging.getLogger("u")
+    found = UnderlayMap(client, OWN, lambda *_: None, log, in_large_cluster=in_large_cluster)
+    task = asyncio.create_task(found.run())
+    await until(lambda: len(periods) >= 8)
+    task.cancel()
+    await asyncio.wait([task])
+    assert periods[:8] == [10] * early + [20] * (8 - early)
