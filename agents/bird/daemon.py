@@ -52,6 +52,7 @@ class BirdDaemon:
         local_host: str | None = None,
         on_event: Callable[[Event], None] | None = None,
         patience_s: float = 0.0,
+        is_expected: Callable[[str], bool] = lambda host: False,
         emulated: EmulatedTcp | None = None,
         gate: Gate | None = None,
     ) -> None:
@@ -59,14 +60,15 @@ class BirdDaemon:
 
         ``listen`` may be a socket that listens already.  ``patience_s`` is how long a connection of
         a neighbour that is not configured yet is kept open: two nodes learn of each other at
-        different moments.  With 0 it is refused at once, as in BIRD.
+        different moments.  With 0 it is refused at once, as in BIRD.  It waits longer while its
+        host address ``is_expected`` to become known.
         """
         self.speaker = speaker
         self.gate = gate or Gate()
         # The loop everything runs on; make a BirdDaemon on it.
         self.loop = asyncio.get_running_loop()
         self.listen_address = listen
-        self._pending = PendingConnections(patience_s, log)
+        self._pending = PendingConnections(patience_s, log, is_expected)
         self._log = log
         self._resolve = resolve or self._as_it_is
         self._name_of = name_of or parse_ip
@@ -218,6 +220,7 @@ class BirdDaemon:
         """Handle the core's output; to be called after any call of ``speaker``."""
         if self._is_closed or self.gate.holds(self._after):
             return
+        self.speaker.finish_inputs(now=self.loop.time())
         self._drain()
         self._arm()
         if not self._working and self.speaker.has_work:
@@ -246,7 +249,9 @@ class BirdDaemon:
             return
         if not self._after_is_due:
             self._after_is_due = True
-            self.loop.call_soon(self._after)
+            # Unlike call_soon, this runs after the next poll: the OPEN that waits in a connection
+            # that was just accepted is then answered in the same segment as our own.
+            self.loop.call_later(0, self._after)
 
     def _after(self) -> None:
         self._after_is_due = False

@@ -11,17 +11,24 @@ from typing import TYPE_CHECKING, Final
 if TYPE_CHECKING:
     import asyncio
     import logging
+    from collections.abc import Callable
 
     from podwire.agents.bird.transport import TcpConnection
 
 # A route reflector may have as many clients that all start at once.
 MAX_PENDING: Final = 1024
+# How often the timeout is extended for an expected host.  On an overloaded machine, rejecting it
+# would only add its retries to the load.
+MAX_EXTENSIONS: Final = 11
 
 
 class PendingConnections:
-    """Accepted connections by the host address they came from, each for at most ``timeout_s``."""
+    """Accepted connections by the host address they came from, each for ``timeout_s``."""
 
-    def __init__(self, timeout_s: float, log: logging.Logger) -> None:
+    def __init__(
+        self, timeout_s: float, log: logging.Logger, is_expected: Callable[[str], bool]
+    ) -> None:
+        self._is_expected = is_expected
         self._timeout_s = timeout_s
         self._log = log
         self._waiting: dict[TcpConnection, str] = {}
@@ -42,11 +49,16 @@ class PendingConnections:
         if len(self._waiting) >= MAX_PENDING or tcp in self._waiting:
             return
         self._waiting[tcp] = host
-        loop.call_later(self._timeout_s, self._reject, tcp)
+        loop.call_later(self._timeout_s, self._expire, tcp, loop, MAX_EXTENSIONS)
 
-    def _reject(self, tcp: TcpConnection) -> None:
-        host = self._waiting.pop(tcp, None)
-        if host is not None:
+    def _expire(self, tcp: TcpConnection, loop: asyncio.AbstractEventLoop, extensions: int) -> None:
+        host = self._waiting.get(tcp)
+        if host is None:
+            return
+        if extensions and self._is_expected(host):
+            loop.call_later(self._timeout_s, self._expire, tcp, loop, extensions - 1)
+        else:
+            del self._waiting[tcp]
             self._log.info("Unexpected connect from unknown address %s", host)
             tcp.abort()
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 import os
 import socket
 import struct
@@ -57,7 +58,14 @@ async def dial_tcp(dial: Dial, to: tuple[str, int], local: str | None) -> socket
             set_md5(sock, to[0], dial.password)
         if local is not None:
             sock.bind((local, 0))
-        await asyncio.get_running_loop().sock_connect(sock, to)
+        error = sock.connect_ex(to)
+        if error == errno.EINPROGRESS:
+            # On loopback the handshake is already complete, which saves a turn of the loop.
+            error = sock.connect_ex(to)
+        if error == errno.EALREADY:
+            await asyncio.get_running_loop().sock_connect(sock, to)
+        elif error:
+            raise OSError(error, os.strerror(error))
     except BaseException:
         sock.close()
         raise

@@ -342,6 +342,13 @@ class Speaker:
             self.touch(peer)
         self._process_changes(now)
 
+    def finish_inputs(self, *, now: float) -> None:
+        """Do a first slice of the work that the inputs caused, to send it with their replies."""
+        if self._has_changes:
+            self._process_changes(now)
+            if self.has_work:
+                self.work(now=now)
+
     # Outputs
 
     def next_event(self) -> Event | None:

@@ -175,6 +175,8 @@ class NodeBird:
             local_host=self._config.host,
             on_event=self._event,
             patience_s=UNKNOWN_PEER_TIMEOUT_S,
+            # A node whose underlay entry is not read yet, or has expired while it was starved.
+            is_expected=lambda host: host not in self._by_host and self._config.is_node(host),
             emulated=self._emulated,
             gate=env.gate,
         )
@@ -293,10 +295,12 @@ class NodeBird:
     # -- events ------------------------------------------------------------------------------------
 
     def _event(self, event: Event) -> None:
-        if isinstance(event, SessionUp | PeerListChanged):
+        if isinstance(event, SessionUp):
             self._established.set()
-        if isinstance(event, SessionUp) and self._silence is not None:
-            self._silence.peer_added()
+            if self._silence is not None:
+                self._silence.peer_added()
+        elif isinstance(event, PeerListChanged):
+            self._established.set()
         for watcher in (self._notices, self._control, self._bfd, self._bmp, self._mrt):
             if watcher is not None:
                 watcher.event(event)

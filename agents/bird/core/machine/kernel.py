@@ -7,8 +7,7 @@ them.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
 from podwire.agents.bird.core.config import Dest
 from podwire.agents.bird.core.filters.language import Source
@@ -38,8 +37,7 @@ _NOT_ALIEN: Final = frozenset({"kernel", PROTOCOL})
 SYNC_SLICE: Final = 1000
 
 
-@dataclass(frozen=True, slots=True)
-class KernelNextHop:
+class KernelNextHop(NamedTuple):
     """One next hop of a kernel route; ``gateway`` b"" on the link."""
 
     gateway: bytes
@@ -47,8 +45,7 @@ class KernelNextHop:
     onlink: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class KernelRoute:
+class KernelRoute(NamedTuple):
     """A route of table main.  ``protocol`` is the kernel's name for the routing protocol."""
 
     net: Net
@@ -229,7 +226,7 @@ class KernelProtocol:
         if best.dest is not Dest.UNICAST:
             return KernelRoute(net, best.dest, (), metric)
         members = [best]
-        if self.config.merge_paths:
+        if len(paths) > 1 and self.config.merge_paths:
             members += [p for p in paths[1:] if mergeable(best, p)]
         for path in members:
             attrs = first if path is best else self._filtered(net, key, path)
@@ -238,10 +235,9 @@ class KernelProtocol:
             for nexthop in self._nexthops(path, attrs):
                 if nexthop not in nexthops:
                     nexthops.append(nexthop)
-        limit = self.config.merge_paths or 1
-        nexthops = [nexthops[0], *sorted(nexthops[1:], key=lambda w: (w.gateway, w.dev))][:limit]
         if len(nexthops) > 1:
-            nexthops.sort(key=lambda w: (w.gateway, w.dev))
+            # The best route's next hop is kept whatever the limit.
+            nexthops = sorted([nexthops[0], *sorted(nexthops[1:])][: self.config.merge_paths or 1])
         return KernelRoute(net, Dest.UNICAST, tuple(nexthops), metric)
 
     def _trace_rejected(self, why: str, key: bytes, path: Path) -> None:

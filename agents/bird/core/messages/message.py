@@ -65,6 +65,11 @@ class Framer:
         """Add what arrived."""
         self._buffer = self._buffer + data if self._buffer else data
 
+    @property
+    def has_header(self) -> bool:
+        """True if ``take`` may return a message."""
+        return len(self._buffer) >= HEADER_SIZE
+
     def take(self) -> list[tuple[int, bytes]]:
         """The whole messages, in order; BgpPeerError (1/x) at the first bad header.
 

@@ -181,7 +181,7 @@ class Connection:
             return
         self._handling = True
         try:
-            while not self.is_over():
+            while self._framer.has_header and not self.is_over():
                 messages = self._framer.take()
                 if not messages:
                     break

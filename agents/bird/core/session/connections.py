@@ -94,6 +94,8 @@ class Connections:
     @property
     def state(self) -> State:
         """The state of the connection that is furthest."""
+        if self.session is not None and self.outgoing is self.incoming is None:
+            return self.session.state
         return max((c.state for c in self.all()), key=RANK.__getitem__, default=State.IDLE)
 
     @property

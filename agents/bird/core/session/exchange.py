@@ -5,7 +5,8 @@ Routes stay in the channels during a graceful restart; each session gets new exp
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+import operator
+from typing import TYPE_CHECKING, Final
 
 from podwire.agents.bird.core.config import GracefulRestart
 from podwire.agents.bird.core.events import ProtocolLogged
@@ -39,6 +40,10 @@ if TYPE_CHECKING:
     from podwire.agents.bird.core.session.speaker_interface import SpeakerInterface
     from podwire.agents.bird.core.tracing import Trace
 
+# Iterating over an enum is slow.
+_FAMILIES: Final = tuple(Afi)
+_is_busy: Final = operator.attrgetter("busy")
+
 
 class RouteExchange:
     """A BGP protocol's channels and, while there is a session, its receiver and exporters."""
@@ -49,7 +54,7 @@ class RouteExchange:
         """``on_change`` is called when there is something for ``pack_updates`` or ``feed``."""
         self.channels: dict[Afi, Channel] = {
             afi: make_channel(config, speaker, afi)
-            for afi in Afi
+            for afi in _FAMILIES
             if config.channel(afi) is not None
         }
         self.exporters: dict[Afi, BgpExporter] = {}
@@ -200,7 +205,7 @@ class RouteExchange:
     @property
     def busy(self) -> bool:
         """True while ``feed`` has something to do."""
-        return any(exporter.busy for exporter in self.exporters.values())
+        return any(map(_is_busy, self.exporters.values()))
 
     def feed(self) -> None:
         """Let each exporter do a slice of its work."""
@@ -228,6 +233,8 @@ class RouteExchange:
                 name = "import" if channel.limit_hit is channel.import_limit else "receive"
                 reached.append((afi, name, channel.limit_hit))
                 channel.limit_hit = None
+        if not reached:
+            return []
         new = [each for each in reached if each not in self._reached]
         self._reached.update(dict.fromkeys(new))
         return [(name, limit) for _, name, limit in new]

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import functools
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.bird.core.config import AddPaths, GracefulRestart
 from podwire.agents.bird.core.errors import OPEN_ERROR, BgpPeerError
 from podwire.agents.bird.core.messages.capabilities import (
+    MAX_KNOWN,
     RECEIVE,
     SEND,
     Capabilities,
@@ -18,6 +20,9 @@ from podwire.agents.bird.core.net import Afi
 
 if TYPE_CHECKING:
     from podwire.agents.bird.core.config import BgpConfig
+
+# The AFI and the ``add paths`` setting of each channel.
+_Channels = tuple[tuple[int, AddPaths], ...]
 
 _ADD_PATH_BITS: Final = {
     AddPaths.RX: RECEIVE,
@@ -32,36 +37,59 @@ def local_capabilities(
     """What a protocol announces.  ``preserved``: families whose forwarding outlived a restart."""
     if not config.capabilities:
         return Capabilities()
-    afis = [afi for afi in (Afi.IPV4, Afi.IPV6) if config.channel(afi) is not None]
-    restart = long_lived = None
-    if config.graceful_restart is GracefulRestart.AWARE:
-        restart = Restart()
-    elif config.graceful_restart is GracefulRestart.ON:
-        restart = Restart(
-            config.graceful_restart_time_s,
-            restarting,
-            config.notification_restart,
-            tuple((int(afi), afi in preserved) for afi in afis),
-        )
-    if config.long_lived is GracefulRestart.AWARE:
-        long_lived = LongLived()
-    elif config.long_lived is GracefulRestart.ON:
-        stale_s = config.long_lived_stale_time_s
-        long_lived = LongLived(tuple((int(afi), afi in preserved, stale_s) for afi in afis))
-    add_path = []
-    for afi in afis:
-        channel = config.channel(afi)
-        assert channel is not None
-        if channel.add_paths is not AddPaths.OFF:
-            add_path.append((int(afi), _ADD_PATH_BITS[channel.add_paths]))
-    return Capabilities(
-        families=tuple(int(afi) for afi in afis),
+    return _capabilities(
+        _add_paths(config),
+        (config.graceful_restart, config.graceful_restart_time_s, config.notification_restart),
+        (config.long_lived, config.long_lived_stale_time_s),
         route_refresh=config.route_refresh,
         extended_message=config.extended_messages,
-        restart=restart,
         as4=config.local_as if config.as4 else None,
-        add_path=tuple(add_path),
-        enhanced_refresh=config.route_refresh,
+        restarting=restarting,
+        preserved=preserved,
+    )
+
+
+def _add_paths(config: BgpConfig) -> _Channels:
+    ipv4, ipv6 = config.ipv4, config.ipv6
+    first = () if ipv4 is None else ((1, ipv4.add_paths),)
+    return first if ipv6 is None else (*first, (2, ipv6.add_paths))
+
+
+# All sessions of a mesh share the result.
+@functools.lru_cache(maxsize=MAX_KNOWN)
+def _capabilities(
+    channels: _Channels,
+    graceful: tuple[GracefulRestart, int, bool],
+    long_lived_restart: tuple[GracefulRestart, int],
+    *,
+    route_refresh: bool,
+    extended_message: bool,
+    as4: int | None,
+    restarting: bool,
+    preserved: tuple[Afi, ...],
+) -> Capabilities:
+    restart = long_lived = None
+    mode, time_s, notification = graceful
+    if mode is GracefulRestart.AWARE:
+        restart = Restart()
+    elif mode is GracefulRestart.ON:
+        families = tuple((afi, afi in preserved) for afi, _ in channels)
+        restart = Restart(time_s, restarting, notification, families)
+    mode, stale_s = long_lived_restart
+    if mode is GracefulRestart.AWARE:
+        long_lived = LongLived()
+    elif mode is GracefulRestart.ON:
+        long_lived = LongLived(tuple((afi, afi in preserved, stale_s) for afi, _ in channels))
+    return Capabilities(
+        families=tuple(afi for afi, _ in channels),
+        route_refresh=route_refresh,
+        extended_message=extended_message,
+        restart=restart,
+        as4=as4,
+        add_path=tuple(
+            (afi, _ADD_PATH_BITS[paths]) for afi, paths in channels if paths is not AddPaths.OFF
+        ),
+        enhanced_refresh=route_refresh,
         long_lived=long_lived,
     )
 
@@ -70,21 +98,31 @@ def negotiate(
     config: BgpConfig, ours: Capabilities, theirs: Capabilities, peer_hold_s: int
 ) -> Negotiated:
     """Combine two sides; BgpPeerError 2/7 if no family is common."""
+    our_families = ours.families or tuple(afi for afi, _ in _add_paths(config))
+    timers = config.timers.hold_s, config.timers.keepalive_s
+    return _negotiate(our_families, timers, ours, theirs, peer_hold_s)
+
+
+@functools.lru_cache(maxsize=MAX_KNOWN)
+def _negotiate(
+    our_families: tuple[int, ...],
+    timers: tuple[int, int | None],
+    ours: Capabilities,
+    theirs: Capabilities,
+    peer_hold_s: int,
+) -> Negotiated:
     # A speaker that announces no family at all means IPv4 unicast (RFC 4760 §8).
     their_families = theirs.families or (1,)
-    our_families = ours.families or tuple(
-        int(afi) for afi in (Afi.IPV4, Afi.IPV6) if config.channel(afi) is not None
-    )
     families = tuple(Afi(afi) for afi in our_families if afi in their_families)
     if not families:
         raise BgpPeerError(OPEN_ERROR, 7, Capabilities(families=our_families).encode())
     our_paths, their_paths = dict(ours.add_path), dict(theirs.add_path)
-    hold = min(config.timers.hold_s, peer_hold_s)
-    keepalive = config.timers.keepalive_s
+    our_hold_s, keepalive = timers
+    hold = min(our_hold_s, peer_hold_s)
     if keepalive is None:
         keepalive = hold // 3
-    elif config.timers.hold_s:
-        keepalive = keepalive * hold // config.timers.hold_s
+    elif our_hold_s:
+        keepalive = keepalive * hold // our_hold_s
     both_n = (
         ours.restart is not None
         and theirs.restart is not None

@@ -6,33 +6,40 @@ import asyncio
 import contextlib
 import logging
 import random
+import socket
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
 import pytest
 
 from podwire.agents.bird.core.config import SpeakerConfig
-from podwire.agents.bird.core.messages.message import OPEN
+from podwire.agents.bird.core.messages.message import KEEPALIVE_MESSAGE, OPEN, Open, message
 from podwire.agents.bird.core.speaker import Speaker
 from podwire.agents.bird.daemon import BirdDaemon
+from podwire.agents.bird.pending import MAX_EXTENSIONS
 from podwire.agents.bird.transport import TcpConnection
 from podwire.emulator.host.sockets.listener import listen_tcp
 from podwire.emulator.net.addr import parse_ip
 from tests.support.bgp.bgp_speakers import bgp
+from tests.support.waiting import until
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
+    from collections.abc import AsyncIterator, Callable
 
 OURS, THEIRS = "127.44.7.1", "127.44.7.2"
 CONFIG = SpeakerConfig(parse_ip(OURS))
 
 
 @contextlib.asynccontextmanager
-async def daemon(patience_s: float) -> AsyncIterator[BirdDaemon]:
+async def daemon(
+    patience_s: float, is_expected: Callable[[str], bool] = lambda host: False
+) -> AsyncIterator[BirdDaemon]:
     """A speaker without peers."""
     speaker = Speaker(CONFIG, random.Random(1), now=asyncio.get_running_loop().time())
     log = logging.getLogger("podwire.bird")
-    found = BirdDaemon(speaker, log, listen=listen_tcp(OURS, 0), patience_s=patience_s)
+    found = BirdDaemon(
+        speaker, log, listen=listen_tcp(OURS, 0), patience_s=patience_s, is_expected=is_expected
+    )
     started = asyncio.Event()
     async with asyncio.TaskGroup() as group:
         task = group.create_task(found.run(started.set), name="bird")
@@ -92,6 +99,47 @@ async def test_a_pending_connection_is_refused_after_its_timeout() -> None:
     async with asyncio.timeout(30), daemon(0.05) as found, connection(found) as reader:
         assert await nothing(reader)
         assert not found.pending
+
+
+async def test_an_expected_host_waits_longer_but_not_forever() -> None:
+    asked = []
+
+    def is_expected(host: str) -> bool:
+        asked.append(host)
+        return True
+
+    async with (
+        asyncio.timeout(30),
+        daemon(0.001, is_expected) as found,
+        connection(found) as reader,
+    ):
+        assert await nothing(reader)
+    assert asked == [THEIRS] * MAX_EXTENSIONS
+
+
+async def test_a_passive_peer_needs_two_writes_for_its_whole_start(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    writes, write = [], TcpConnection.write
+
+    def record(tcp: TcpConnection, data: bytes) -> None:
+        writes.append(data)
+        write(tcp, data)
+
+    monkeypatch.setattr(TcpConnection, "write", record)
+    peer = bgp("peer", THEIRS, passive=True)
+    opening = Open(peer.peer_as, 90, parse_ip(THEIRS))
+    async with asyncio.timeout(30), daemon(0.0) as found:
+        found.configure(replace(CONFIG, bgp=(peer,)))
+        # It blocks, so the OPEN is there before the daemon accepts the connection.
+        with socket.create_connection((OURS, found.port), source_address=(THEIRS, 0)) as sock:
+            sock.sendall(message(OPEN, opening.body()))
+            await until(lambda: bool(writes))
+            assert writes[0].endswith(KEEPALIVE_MESSAGE)
+            sock.sendall(KEEPALIVE_MESSAGE)
+            await until(lambda: found.speaker.peers["peer"].session is not None and len(writes) > 1)
+            assert not found.speaker.has_work
+            assert len(writes) == 2
 
 
 async def test_without_patience_s_an_unknown_peer_is_refused_at_once() -> None:
