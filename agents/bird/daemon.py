@@ -80,6 +80,8 @@ class BirdDaemon:
         self._second_server: asyncio.Server | None = None
         self._tcp_connections: dict[int, TcpConnection] = {}
         self._dials: dict[int, asyncio.Task[None]] = {}
+        # Dials whose handshake is complete, and that the core learns of in a later iteration.
+        self._completed_dials = 0
         self._md5_keys: dict[str, str] = {}
         # Called when they change, with the key for each neighbor's address on the host.
         self.on_keys: Callable[[dict[str, str]], None] = lambda keys: None
@@ -306,6 +308,10 @@ class BirdDaemon:
             self._timer = self.loop.call_at(at, self._fire)
 
     def _fire(self) -> None:
+        if self._completed_dials:
+            # Otherwise a starved daemon's connect retry timer would close them, again and again.
+            self._timer = self.loop.call_later(0, self._fire)
+            return
         self._timer = self._timer_at = None
         self.do(lambda: self.speaker.handle_timer(now=self.loop.time()))
 
@@ -368,6 +374,7 @@ class BirdDaemon:
         if local is None and self._resolve == self._as_it_is:
             local = format_ip(dial.source_address)
         sock = await dial_tcp(dial, (host, port), local)
+        self._completed_dials += 1
         try:
             _, tcp = await loop.create_connection(
                 lambda: TcpConnection(self, dial.connection), sock=sock
@@ -375,6 +382,8 @@ class BirdDaemon:
         except BaseException:
             sock.close()
             raise
+        finally:
+            self._completed_dials -= 1
         return tcp
 
     def set_silent(self, hosts: Collection[str]) -> None:

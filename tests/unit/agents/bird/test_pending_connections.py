@@ -12,9 +12,10 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.agents.bird.core.config import SpeakerConfig
+from podwire.agents.bird.core.config import SpeakerConfig, Timers
 from podwire.agents.bird.core.messages.message import KEEPALIVE_MESSAGE, OPEN, Open, message
 from podwire.agents.bird.core.speaker import Speaker
+from podwire.agents.bird.core.states import State
 from podwire.agents.bird.daemon import BirdDaemon
 from podwire.agents.bird.pending import MAX_EXTENSIONS
 from podwire.agents.bird.transport import TcpConnection
@@ -140,6 +141,18 @@ async def test_a_passive_peer_needs_two_writes_for_its_whole_start(
             await until(lambda: found.speaker.peers["peer"].session is not None and len(writes) > 1)
             assert not found.speaker.has_work
             assert len(writes) == 2
+
+
+async def test_a_daemon_that_is_slower_than_its_retry_timer_dials_once() -> None:
+    with socket.create_server((THEIRS, 0)) as server:
+        timers = Timers(connect_retry_s=1e-9, first_delay_s=0.0)
+        peer = bgp("peer", THEIRS, neighbor_port=server.getsockname()[1], timers=timers)
+        async with asyncio.timeout(30), daemon(0.0) as found:
+            found.configure(replace(CONFIG, bgp=(peer,)))
+            ours = found.speaker.peers["peer"]
+            first = ours.connections.outgoing
+            await until(lambda: ours.state is State.OPEN_SENT)
+            assert ours.connections.outgoing is first
 
 
 async def test_without_patience_s_an_unknown_peer_is_refused_at_once() -> None:
