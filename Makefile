@@ -160,7 +160,10 @@ test-chart: setup
 	PATH="$(abspath $(BIN)):$$PATH" tests/chart/run python -m pytest -x -v tests/chart/scenario.py
 
 # The packet tests, in a copy of the tree whose packet path is compiled.  It needs a C compiler.
-COMPILED_PATHS = tests/unit/net tests/property/net tests/sim/net
+# These tests do not depend on the real clock, so they may run with a low priority.
+COMPILED_PATHS = $(addprefix tests/unit/net/,stack netfilter sysctl wire test_byte_queue.py) \
+  tests/property/net tests/sim/net/test_batches.py tests/sim/net/test_relay.py \
+  tests/unit/cluster/client/test_packet_path.py
 test-compiled: setup
 	$(BIN)/python -m tests.support.net.compiled_copy --hypothesis-profile quick $(COMPILED_PATHS)
 
