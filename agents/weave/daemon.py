@@ -47,6 +47,7 @@ class MeshDaemon(asyncio.DatagramProtocol):
         self._has_ended = False
         self._mesh = mesh
         mesh.opens_first = addresses.opens_first
+        mesh.is_podwire = addresses.is_node
         self._network = network
         self._addresses = addresses
         self._ip = ip
@@ -219,7 +220,7 @@ class MeshDaemon(asyncio.DatagramProtocol):
     def opened(self, socket: _Socket, connection: Connection) -> None:
         """A connection has its socket."""
         self._sockets[connection] = socket
-        self.update()
+        self.update_soon()
 
     def ended(self, connection: Connection) -> None:
         """The socket of a connection is closed."""

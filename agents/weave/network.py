@@ -45,6 +45,7 @@ class Weave(Network):
     name: ClassVar[str] = "weave"
     default_pod_cidr: ClassVar[str] = "10.32.0.0/12"
     discovers_nodes: ClassVar[bool] = True
+    can_gather: ClassVar[bool] = True
     own_address_reason: ClassVar[str] = "Weave identifies peers by their addresses"
     policy_drops: ClassVar[Mapping[str, str]] = {
         "ingress": "-A FORWARD -o weave -j DROP",

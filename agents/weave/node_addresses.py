@@ -18,6 +18,8 @@ if TYPE_CHECKING:
 _LOOPBACK: Final = Prefix.parse("127.0.0.0/8")
 # Among this node's neighbours on the loopback there are only nodes.
 _NODES_LENGTH: Final = 24
+# Of two nodes whose addresses are at most this far apart, the lower one opens the connection.
+_NEAR: Final = 16
 
 
 class NodeAddresses:
@@ -66,6 +68,10 @@ class NodeAddresses:
                 self.add(found, ip)
         return _replace_ip(address, self._real)
 
+    def is_node(self, address: str) -> bool:
+        """True for the real address of a node."""
+        return address.partition(":")[0] in self._emulated
+
     def is_on_host(self, address: str) -> bool:
         """True for a program on this host that is no node: it is reached from ``host``."""
         ip = address.partition(":")[0]
@@ -88,9 +94,14 @@ class NodeAddresses:
         return self.is_on_host(address) and parse_ip(ip) not in self._neighbours
 
     def opens_first(self, address: str) -> bool:
-        """True if this node opens the connection when both have just started."""
-        ip = address.partition(":")[0]
-        return ip not in self._emulated or parse_ip(self.host) < parse_ip(ip)
+        """True if this node opens the connection when both have just started.
+
+        A peer accepts 20 connections a second, so in a large cluster each node opens about half.
+        """
+        if not self.is_node(address):
+            return True
+        distance = parse_ip(address.partition(":")[0]) - parse_ip(self.host)
+        return (distance > 0) != (abs(distance) > _NEAR and distance % 2 == 1)
 
 
 def _replace_ip(address: str, table: dict[str, str]) -> str:

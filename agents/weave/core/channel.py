@@ -10,13 +10,14 @@ may send from within these calls: what it sends waits in the connections until t
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from functools import cached_property
-from typing import TYPE_CHECKING, NamedTuple, Protocol, Self
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 from podwire.emulator.base.errors import WireError
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Iterator
 
 
 class MeshError(WireError):
@@ -58,16 +59,41 @@ class PeerConnection(NamedTuple):
     is_established: bool
 
 
-class Connections(tuple[PeerConnection, ...]):
-    """All connections of a peer, and what follows from them.
+class Connections(Sequence[PeerConnection]):
+    """All connections of a peer, and what follows from them; equal to a tuple of them.
 
     That is computed once for all who have them: in a simulation every peer knows those of all.
     """
 
-    @classmethod
-    def of(cls, connections: tuple[PeerConnection, ...]) -> Self:
+    def __init__(self, connections: Iterable[PeerConnection]) -> None:
+        self._items = tuple(connections)
+
+    @staticmethod
+    def of(connections: Sequence[PeerConnection]) -> Connections:
         """The same connections, and the same object if it is one of these."""
-        return connections if isinstance(connections, cls) else cls(connections)
+        return connections if isinstance(connections, Connections) else Connections(connections)
+
+    def items(self) -> tuple[PeerConnection, ...]:
+        """Return the connections as a tuple."""
+        return self._items
+
+    def __iter__(self) -> Iterator[PeerConnection]:
+        return iter(self.items())
+
+    def __len__(self) -> int:
+        return len(self.items())
+
+    def __getitem__(self, index: Any) -> Any:
+        return self.items()[index]
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, tuple | Connections) and self.items() == tuple(other)
+
+    def __hash__(self) -> int:
+        return hash(self.items())
+
+    def __repr__(self) -> str:
+        return repr(self.items())
 
     @cached_property
     def listening(self) -> dict[int, str]:
@@ -100,7 +126,7 @@ class Peer(NamedTuple):
     uid: int = 0
     version: int = 0
     short_id: int | None = None
-    connections: tuple[PeerConnection, ...] = ()
+    connections: Sequence[PeerConnection] = ()
 
 
 class Peers(Protocol):

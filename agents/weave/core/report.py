@@ -30,8 +30,13 @@ def make_report(
         "Version": VERSION,
         "VersionCheck": "version check update disabled",
         "Router": _router(mesh, lambda at: _time(wall_time(at))),
-        "IPAM": _ipam(mesh, allocator),
+        "IPAM": ipam_report(mesh, allocator),
     }
+
+
+def connections_report(mesh: Mesh, wall_time: Callable[[float], float]) -> list[dict[str, Any]]:
+    """Return the section ``Router.Connections``; the full report has those of all peers."""
+    return _connections(mesh, lambda at: _time(wall_time(at)))
 
 
 def _time(seconds: float) -> str:
@@ -149,7 +154,8 @@ def _connection(mesh: Mesh, connection: Connection) -> dict[str, Any]:
     }
 
 
-def _ipam(mesh: Mesh, allocator: Allocator) -> dict[str, Any]:
+def ipam_report(mesh: Mesh, allocator: Allocator) -> dict[str, Any]:
+    """Return the section ``IPAM``."""
     vote: Mapping[str, Any] | None = None
     if allocator.is_voting:
         vote = {"Elector": False, "KnownNodes": 0, "Quorum": 0}

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 import hashlib
 import os
 import random
@@ -26,9 +27,10 @@ from podwire.agents.weave.core.mesh.events import (
 )
 from podwire.agents.weave.core.mesh.mesh import Mesh
 from podwire.agents.weave.core.mesh.names import describe, format_name
+from podwire.agents.weave.core.mesh.records import MAX_PEERS
 from podwire.agents.weave.core.mesh.settings import PORT as MESH_PORT
 from podwire.agents.weave.core.mesh.settings import MeshSettings
-from podwire.agents.weave.core.report import EXPOSE, make_report
+from podwire.agents.weave.core.report import EXPOSE, connections_report, ipam_report, make_report
 from podwire.agents.weave.core.status import ipam_status
 from podwire.agents.weave.daemon import MeshDaemon
 from podwire.agents.weave.http_api import PORT as API_PORT
@@ -37,6 +39,7 @@ from podwire.agents.weave.network import IN_ORDER, WEAVE, WEAVE_NPC
 from podwire.agents.weave.node_addresses import NodeAddresses
 from podwire.agents.weave.parts.command import weave_command
 from podwire.agents.weave.parts.dataplane import BRIDGE, Dataplane
+from podwire.agents.weave.parts.forming import INBOUND_S, STALLED_S, form_mesh, until_first_ring
 from podwire.agents.weave.parts.heartbeats import watch_heartbeats
 from podwire.agents.weave.parts.pods import CONF, CONF_FILE, WeavePods
 from podwire.agents.weave.parts.policies import LAYOUT
@@ -79,7 +82,12 @@ def peer_name(node: UnderlayEntry) -> int:
 
     Upstream makes it of the machine's identity; a node's is its name and address.
     """
-    digest = bytearray(hashlib.sha256(f"9oBJ0Jmip-{node.name} {node.ip}".encode()).digest()[:6])
+    return _peer_name(node.name, node.ip)
+
+
+@functools.lru_cache(MAX_PEERS)
+def _peer_name(name: str, ip: str) -> int:
+    digest = bytearray(hashlib.sha256(f"9oBJ0Jmip-{name} {ip}".encode()).digest()[:6])
     digest[0] = digest[0] & 0xFE | 0x02
     return int.from_bytes(digest, "big")
 
@@ -120,6 +128,7 @@ class WeaveNode(NodeNetwork):
         # Set when the ring or an address has changed; with ``inOrder`` also the topology.
         self._changed = asyncio.Event()
         self._has_run = False
+        self._connected = asyncio.Event()
         self._create_router()
         self._is_removed = False
         # Containers that need new addresses; set when there are some.
@@ -247,6 +256,7 @@ class WeaveNode(NodeNetwork):
             self._create_router()
             self._pods.use(self._addresses)
         self._has_run = True
+        is_at_barrier = self._machine.env.gathers and not self._connected.is_set()
         conf = self._machine.config.root / CONF_FILE
         conf.parent.mkdir(parents=True, exist_ok=True)
         conf.write_text(CONF)
@@ -259,7 +269,10 @@ class WeaveNode(NodeNetwork):
             mesh = group.create_task(self._daemon.run(ready.set), name="weave.mesh")
             mesh.add_done_callback(lambda _: heartbeats.close())
             await ready.wait()
+            if is_at_barrier:
+                await self._start_together(env, others)
             self.connect([node.ip for node in others], replace=False)
+            self._mesh.expected = 0
             group.create_task(self._addresses.run(), name="weave.addresses")
             await self._wait_for_others(heard)
             joins_alone = self._machine.config.joins_later
@@ -275,7 +288,28 @@ class WeaveNode(NodeNetwork):
             group.create_task(self._follow_ring(), name="weave.ranges")
             self.expose(address, skip_nat=False)
             env.ready(f"bridge {BRIDGE} is up with address {address}")
+            self._connected.set()
             group.create_task(self._renew_addresses(), name="weave.renewal")
+
+    async def _start_together(self, env: RoleEnv, others: Sequence[UnderlayEntry]) -> None:
+        """Form the mesh after the startup barrier, and let the first node propose the ring."""
+        self._mesh.expected = len(others)
+        self.connected = self._connected
+        self._pods.defer_until(self._connected)
+        env.ready(f"listening on port {MESH_PORT}")
+        async with self._machine.reading_nodes():
+            pass
+        if self._machine.config.joins_later:
+            # The nodes that already run do not know this one, so they open no connections.
+            return
+        opens_first, peers = self._node_addresses.opens_first, {*map(peer_name, others)}
+        self.connect([node.ip for node in others if opens_first(node.underlay)], replace=False)
+        await form_mesh(self._mesh, peers, INBOUND_S)
+        self.connect([node.ip for node in others], replace=False)
+        await form_mesh(self._mesh, peers, STALLED_S)
+        rank = self._nodes.index(self._own)
+        if rank and self._network.joining != IN_ORDER:
+            await until_first_ring(self._allocator, self._changed, rank)
 
     def peers_changed(self, up: list[UnderlayEntry], gone: list[UnderlayEntry]) -> None:
         """See ``NodeNetwork``.  Another node may have the real address of one that was removed."""
@@ -410,11 +444,15 @@ class WeaveNode(NodeNetwork):
         names = [peer_name(node) for node in self._nodes]
         before, routes = {*names[: names.index(self._name)]}, self._mesh.routes
         try:
-            async with asyncio.timeout(TURN_S):
+            async with asyncio.timeout(TURN_S) as limit:
+                owners = 0
                 # A donor that has not yet heard of its range would deny the request.
                 # The ring can arrive before the topology.  A request that cannot be sent to the
                 # chosen donor would go to another one, and the addresses would depend on timing.
                 while not before <= self._allocator.ring.users() & {*routes.gossip_unicast}:
+                    if (count := len(self._allocator.ring.peers())) > owners:
+                        owners = count
+                        limit.reschedule(asyncio.get_running_loop().time() + TURN_S)
                     self._changed.clear()
                     await self._changed.wait()
         except TimeoutError:
@@ -439,8 +477,11 @@ class WeaveNode(NodeNetwork):
 
     def report(self) -> Mapping[str, Any]:
         """See ``http_api.Router``."""
+        return make_report(self._mesh, self._allocator, self._wall_time())
+
+    def _wall_time(self) -> Callable[[float], float]:
         offset = self._env.clock.time() - asyncio.get_running_loop().time()
-        return make_report(self._mesh, self._allocator, lambda at: at + offset)
+        return lambda at: at + offset
 
     def connect(self, peers: Sequence[str], *, replace: bool) -> None:
         """See ``http_api.Router``."""
@@ -498,14 +539,12 @@ class WeaveNode(NodeNetwork):
 
     def status(self) -> dict[str, Any]:
         """The peer's name, its connections and the state of its addresses."""
-        report = self.report()
-        router, ipam = report["Router"], report["IPAM"]
         return {
-            "name": router["Name"],
-            "addresses": ipam_status(ipam),
+            "name": format_name(self._name),
+            "addresses": ipam_status(ipam_report(self._mesh, self._allocator)),
             "connections": [
                 {"address": each["Address"], "state": each["State"], "info": each["Info"]}
-                for each in router["Connections"]
+                for each in connections_report(self._mesh, self._wall_time())
             ],
         }
 
@@ -515,15 +554,17 @@ class WeaveNode(NodeNetwork):
         faults += self._rejections.current(asyncio.get_running_loop().time())
         if self._allocator.conflict:
             faults.append(f"addresses: {self._allocator.conflict}")
-        state = ipam_status(self.report()["IPAM"])
+        state = ipam_status(ipam_report(self._mesh, self._allocator))
         return faults if state in ("ready", "idle") else [*faults, f"addresses: {state}"]
 
     def _fault_of(self, node: UnderlayEntry) -> str:
         """How a node is reached, and why not directly; "" if it is, or has left."""
         name = peer_name(node)
         hop = self._mesh.routes.unicast.get(name)
+        if hop == name:
+            return ""
         owners = self._allocator.ring.peers()
-        if hop == name or (hop is None and owners and name not in owners):
+        if hop is None and owners and name not in owners:
             return ""
         error = self._last_error(node)
         why = f": {error}" if error else ""

@@ -20,6 +20,7 @@ from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
 from podwire.emulator.net.stack.ip.fib import Route
 
 if TYPE_CHECKING:
+    import asyncio
     from collections.abc import Collection
 
     from podwire.agents.kubelet.core.spec import PodSpec
@@ -94,10 +95,15 @@ class WeavePods:
         self._policies = policies
         self._pods: dict[str, PodAddress] = {}
         self._is_ready = False
+        self._connected: asyncio.Event | None = None
 
     def use(self, addresses: Addresses) -> None:
         """Request addresses from a router that has restarted."""
         self._addresses = addresses
+
+    def defer_until(self, connected: asyncio.Event) -> None:
+        """Report readiness at the startup barrier; new pods wait until the mesh has formed."""
+        self._is_ready, self._connected = True, connected
 
     async def reclaim(self) -> None:
         """Claim the addresses of running pods that the router's store has lost."""
@@ -129,6 +135,8 @@ class WeavePods:
         known = self._pods.get(container_id)
         if known is not None:
             return known
+        if self._connected is not None:
+            await self._connected.wait()
         if self._gate.is_dead:
             raise CniError(
                 f'unable to allocate IP address: Post "http://127.0.0.1:{PORT}/ip/{container_id}": '

@@ -298,6 +298,11 @@ class Allocator(Holdings):
         """See ``first_ring.Owner``."""
         return bool(self.ring.entries)
 
+    @property
+    def peer_count(self) -> int:
+        """See ``first_ring.Owner``."""
+        return len([*self._mesh.peers.all()])
+
     def _establish_ring(self) -> None:
         """Begin the vote on the first ring, if there is none."""
         if not self.has_ring:
@@ -342,7 +347,7 @@ class Allocator(Holdings):
         self._requested.clear()
         self._responded.clear()
         if self.is_voting:
-            self._first.propose()
+            self._first.retry()
         if not self.is_voting:
             self._try_waiting()
         self._store()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Final, Protocol
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -10,12 +10,21 @@ if TYPE_CHECKING:
     from podwire.agents.weave.core.ipam.messages import NodeClaims, NodeId
     from podwire.agents.weave.core.ipam.vote import Vote
 
+# A vote of more nodes takes long enough to be interrupted by a retry, or to leave out slow nodes,
+# each of which then requests addresses and causes a broadcast of the ring.
+LARGE_VOTE: Final = 16
+MAX_WAITS: Final = 200
+
 
 class Owner(Protocol):
     """What the vote needs of its allocator."""
 
     @property
     def has_ring(self) -> bool: ...
+
+    @property
+    def peer_count(self) -> int:
+        """The number of reachable peers, including this one."""
 
     def announce(self) -> None:
         """Broadcast the full state."""
@@ -40,7 +49,9 @@ class FirstRing:
         self.is_wanted = False
         self._owner = owner
         self._soon = soon
-        self._is_untold = self._is_undecided = False
+        self._is_untold = self._is_undecided = self._has_progress = False
+        # How often the proposer has postponed its decision.
+        self._waits = 0
 
     def want(self) -> None:
         """A local request needs a ring."""
@@ -49,6 +60,12 @@ class FirstRing:
             # Proposals that compete cost many messages; ``propose`` comes again if that one fails.
             if self.vote is None or not self.vote.has_proposal:
                 self.propose()
+
+    def retry(self) -> None:
+        """Propose again, unless a large vote has made progress since the last call."""
+        has_progress, self._has_progress = self._has_progress, False
+        if not has_progress:
+            self.propose()
 
     def propose(self) -> None:
         """Propose a ring; a peer that does not vote requests one from the voters."""
@@ -61,12 +78,23 @@ class FirstRing:
         """Take in what another peer knows of the vote."""
         if not vote.learn(claims):
             return
+        self._has_progress = len(vote.claims) > LARGE_VOTE
         if vote.proposer != vote.node:
             self._decide()
         elif not self._is_undecided:
             # Who is heard of soon will be in the ring as well.
             self._is_undecided = True
-            self._soon(self._decide)
+            self._soon(self._decide_when_heard)
+
+    def _decide_when_heard(self) -> None:
+        """Wait for the promises of all peers of a large vote, for one moment per peer at most."""
+        peers = self._owner.peer_count
+        heard = 0 if self.vote is None else len(self.vote.claims)
+        if peers > LARGE_VOTE and heard < peers and self._waits < min(peers, MAX_WAITS):
+            self._waits += 1
+            self._soon(self._decide_when_heard)
+        else:
+            self._decide()
 
     def _decide(self) -> None:
         self._is_undecided = False

@@ -12,8 +12,8 @@ if TYPE_CHECKING:
 
     from podwire.agents.weave.core.ipam.messages import NodeClaims, NodeId, RingState
 
-# Peers send the same ring repeatedly: this many are recognized without parsing.
-MAX_KNOWN_RINGS: Final = 64
+# Each of up to 200 peers sends its ring repeatedly: this many are recognized without parsing.
+MAX_KNOWN_RINGS: Final = 512
 
 
 class Payloads:

@@ -12,6 +12,7 @@ from collections import deque
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.weave.core.channel import Connections, MeshError, Peer, PeerConnection
+from podwire.agents.weave.core.mesh.announcer import DENSE, Announcer
 from podwire.agents.weave.core.mesh.carried import Carried, ChannelTable, KnownChannel
 from podwire.agents.weave.core.mesh.connection import Connection, FinalError
 from podwire.agents.weave.core.mesh.dataplane import DataPlane
@@ -50,14 +51,10 @@ GOSSIP_S: Final = 30.0
 # known immediately, and a burst of them costs little more than upstream's second each time.
 FIRST_COLLECT_S: Final = 0.05
 COLLECT_S: Final = 1.0
-# Records of others are passed on after so long, since each peer gets them from several neighbours.
-# Upstream relays each immediately: when 30 peers join, that is 20 times as many messages.
-RELAY_S: Final = 0.1
-# New neighbours get the full state promptly, but no sooner than this after the ones before:
-# with 100 peers that start together, each would write its state 100 times.
-GREET_S: Final = 0.05
 # New addresses are collected for so long before this peer connects to them.
 CHOOSE_S: Final = 0.1
+# A choice examines all connections, so the delay grows in proportion beyond this number.
+CHOOSE_CONNECTIONS: Final = 10
 # Connections whose other end has not identified itself.  Upstream has no limit but its rate of 20 a
 # second, at which this many arrive until the first ones are closed.
 MAX_STRANGERS: Final = 256
@@ -96,6 +93,11 @@ class Mesh:
         # False for an address whose peer opens the connection if both have just found each other.
         # Else there are two, and what was sent over one of them is lost.  Upstream lives with that.
         self.opens_first: Callable[[str], bool] = lambda address: True
+        # False for the address of another implementation, which sends its record to only some of
+        # its neighbours.
+        self.is_podwire: Callable[[str], bool] = lambda address: True
+        # The number of peers that start together with this one, until they are configured.
+        self.expected = 0
         # Called when routes may have changed.
         self.on_topology_changed: Callable[[], None] = _nothing
         uid = rng.getrandbits(64) or 1
@@ -115,14 +117,16 @@ class Mesh:
         self._channels = ChannelTable()
         self._topology_channel = TopologyChannel(self.topology, self._records_changed)
         self._channels.add(self._topology_channel)
-        self._unsent: set[int] = set()
-        self._unrelayed: set[int] = set()
+        self._announcer = Announcer(self, self._topology_channel, self._channels)
         self._settling: Timer | None = None
         self._settled_at, self._pause = -math.inf, COLLECT_S
         self._choosing: Timer | None = None
-        self._newcomers: list[Connection] = []
-        self._greeted_at = -math.inf
-        self.timers.at(now + GOSSIP_S, self._gossip_all)
+        self.timers.at(now + GOSSIP_S, self._begin_gossip)
+
+    @property
+    def size(self) -> int:
+        """The number of neighbours that this peer has or expects."""
+        return max(len(self.connections), len(self.targets.peers), self.expected)
 
     # -- what the shell calls ----------------------------------------------------------------------
 
@@ -252,9 +256,6 @@ class Mesh:
         limit = self.settings.connection_limit
         if limit and len(self.connections) >= limit:
             raise MeshError(f"Connection limit reached ({limit})")
-        is_new = (
-            peer.name not in self.routes.gossip_unicast or known is None or known.uid != peer.uid
-        )
         self.topology.introduce(peer)
         connection.peer = peer
         self.connections[peer.name] = connection
@@ -268,31 +269,10 @@ class Mesh:
             attempt = self._attempts.get(f"{host}:{self.settings.port}")
             if attempt is not None and not attempt.is_open:
                 attempt.close(MeshError("the peer has already connected to this node"))
+        self._announcer.introduced(connection, is_restarted=known is None or known.uid != peer.uid)
         self._update_link(connection)
-        if is_new:
-            self._greet(connection)
-        self._unsent.add(peer.name)
         start_sleeve(self, connection, introduction)
         self._events.append(ConnectionAdded(connection))
-
-    def _greet(self, connection: Connection) -> None:
-        """Send the full state to a new neighbour."""
-        self._newcomers.append(connection)
-        if self.now >= self._greeted_at + GREET_S:
-            self._greet_all()
-        elif len(self._newcomers) == 1:
-            self.timers.at(self._greeted_at + GREET_S, self._greet_all)
-
-    def _greet_all(self) -> None:
-        newcomers, self._newcomers = self._newcomers, []
-        self._greeted_at = self.now
-        for channel in self._channels.all():
-            state = channel.full_state()
-            if state is not None:
-                for connection in newcomers:
-                    connection.outbox.gossip(channel, state)
-        for connection in newcomers:
-            self.has_output(connection)
 
     def _update_link(self, connection: Connection) -> None:
         assert connection.peer is not None
@@ -304,7 +284,7 @@ class Mesh:
                 connection.is_established,
             )
         )
-        self._unsent.add(self._name)
+        self._announcer.changed(self._name)
         self._topology_changed()
 
     def ended(self, connection: Connection, error: MeshError) -> None:
@@ -320,7 +300,8 @@ class Mesh:
             del self.connections[peer.name]
             self.topology.drop_connection(peer.name)
             self.data_plane.remove(peer.name)
-            self._unsent.add(self._name)
+            self._announcer.ended(peer.name)
+            self._announcer.changed(self._name)
             self._topology_changed()
         self._events.append(ConnectionEnded(connection))
         self._choose_soon()
@@ -330,8 +311,9 @@ class Mesh:
         self._ready[connection] = None
 
     def _choose_soon(self) -> None:
-        if self._choosing is None or self._choosing.at > self.now + CHOOSE_S:
-            self._choose_at(self.now + CHOOSE_S)
+        at = self.now + CHOOSE_S * max(1, len(self.connections) / CHOOSE_CONNECTIONS)
+        if self._choosing is None or self._choosing.at > at:
+            self._choose_at(at)
 
     def _choose_at(self, when: float) -> None:
         if self._choosing is not None:
@@ -373,7 +355,8 @@ class Mesh:
         for name, peer in records.items():
             if name != self._name:
                 links = Connections.of(peer.connections)
-                found.update(map(links.listening.__getitem__, links.names & missing))
+                if named := links.names & missing:
+                    found.update(map(links.listening.__getitem__, named))
         port = self.settings.port
         found = {address if ":" in address else f"{address}:{port}" for address in found}
         return {address for address in found if self._can_connect(address)}
@@ -382,6 +365,7 @@ class Mesh:
         """Frames pass in both directions."""
         connection.is_established = True
         self._update_link(connection)
+        self._announcer.established()
         self._events.append(ConnectionEstablished(connection))
 
     # -- gossip ------------------------------------------------------------------------------------
@@ -448,6 +432,15 @@ class Mesh:
             self.connections[name].outbox.gossip(channel, update)
             self.has_output(self.connections[name])
 
+    def _begin_gossip(self) -> None:
+        """Start the periodic gossip; the peers of a dense mesh spread it over the interval."""
+        if self.expected:
+            self.timers.at(self.now + GOSSIP_S, self._begin_gossip)
+        elif self.size > DENSE:
+            self.timers.at(self.now + GOSSIP_S * self._rng.random(), self._gossip_all)
+        else:
+            self._gossip_all()
+
     def _gossip_all(self) -> None:
         for channel in self._channels.all():
             state = channel.full_state()
@@ -460,16 +453,8 @@ class Mesh:
 
     def _records_changed(self, names: Set[int]) -> None:
         """Other peers' records have changed, or a peer has an old one of this peer."""
-        if self._name in names:
-            self._unsent.add(self._name)
-        if not self._unrelayed:
-            self.timers.at(self.now + RELAY_S, self._relay)
-        self._unrelayed |= names
+        self._announcer.received(names)
         self._topology_changed()
-
-    def _relay(self) -> None:
-        names, self._unrelayed = self._unrelayed, set()
-        self.gossip(self._topology_channel, frozenset(names))
 
     def _topology_changed(self) -> None:
         self.routes.topology_changed()
@@ -489,13 +474,11 @@ class Mesh:
             self.data_plane.switch.forget_peer(peer.name)
             self._events.append(PeerGone(peer))
         if self.topology.settle_short_id():
-            self._unsent.add(self._name)
+            self._announcer.changed(self._name)
             gone.append(self.topology.own)
         if gone:
             self.routes.topology_changed()
-        if self._unsent:
-            unsent, self._unsent = self._unsent, set()
-            self.gossip(self._topology_channel, frozenset(unsent))
+        self._announcer.announce()
 
 
 def _nothing() -> None:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import functools
 import re
+from itertools import compress
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
 from weakref import WeakValueDictionary
 
@@ -27,7 +28,7 @@ from podwire.agents.weave.core.gob import (
 from podwire.agents.weave.core.gob.cursor import Cursor, push_octets, push_uint
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping, Set
+    from collections.abc import Callable, Iterator, Mapping, Sequence, Set
 
     from podwire.agents.weave.core.gob import GobType
 
@@ -97,10 +98,15 @@ def _definitions() -> bytes:
 
 # A payload is this and records in any order.
 DEFINITIONS: Final = _definitions()
-# A connection as real peers and this one write it: name, length of the address, address, flags.
-_USUAL_LINK: Final = re.compile(
-    rb"\x01\x06(.{6})\x01(.)([0-9.:]+)((?:[\x01\x02]\x01){0,2})\x00", re.DOTALL
+# A connection as real peers and this one write it: name, length and text of the address, flags.
+_USUAL_ADDRESS: Final = b"|".join(
+    rb"\x%02x[0-9.:]{%d}" % (size, size) for size in range(len("255.255.255.255:65535"), 0, -1)
 )
+_USUAL_LINK: Final = re.compile(
+    rb"\x01\x06(.{6})\x01(%b)(\x01\x01\x01\x01|\x01\x01|\x02\x01|)\x00" % _USUAL_ADDRESS, re.DOTALL
+)
+# The bytes of such a connection other than its name, address and flags.
+_LINK_FRAMING: Final = 4
 # Fields are counted from the one sent before; false ones are omitted.
 _FLAGS: Final = {
     b"": (False, False),
@@ -108,8 +114,7 @@ _FLAGS: Final = {
     b"\2\1": (False, True),
     b"\1\1\1\1": (True, True),
 }
-
-
+_ESTABLISHED: Final = frozenset(octets for octets, flags in _FLAGS.items() if flags[1])
 _FLAG_OCTETS: Final = {flags: octets for octets, flags in _FLAGS.items()}
 # Its length, the number of its type, a 0, and the number of connections.
 _NO_LINKS: Final = _values_only((_LINKS, ()))
@@ -165,7 +170,7 @@ def emit_record(peer: Peer) -> Encoded:
     return _share(_values_only((_SUMMARY, summary)), _emit_links(peer.connections))
 
 
-def _emit_links(connections: tuple[PeerConnection, ...]) -> bytes:
+def _emit_links(connections: Sequence[PeerConnection]) -> bytes:
     """Write connections 10 times as fast as in general, if all are in the usual form."""
     parts = [
         b"\1\6%b\1%c%b%b\0"
@@ -295,16 +300,36 @@ def _usual_links(message: bytes) -> Connections | None:
     for pull in (cursor.pull_uint, cursor.pull_int, cursor.pull_uint):
         pull()
     count, start = cursor.pull_count(), cursor.position
-    links = []
-    for name, length, address, flags in _USUAL_LINK.findall(message, start):
-        if len(address) != length[0] or flags not in _FLAGS:
-            return None
-        start += 11 + len(address) + len(flags)
-        peer, text = int.from_bytes(name, "big"), address.decode("ascii")
-        links.append(PeerConnection(peer, text, *_FLAGS[flags]))
-    return Connections(links) if len(links) == count and start == len(message) else None
+    rows = _USUAL_LINK.findall(message, start)
+    names, addresses, flags = zip(*rows, strict=True) if rows else ((), (), ())
+    size = len(b"".join(names + addresses + flags)) + _LINK_FRAMING * count
+    if len(rows) != count or start + size != len(message):
+        return None
+    return _EncodedLinks(message, start, names, flags)
 
 
+class _EncodedLinks(Connections):
+    """Valid connections in the usual form.  Routes need only names, so the rest stays encoded."""
+
+    def __init__(
+        self, message: bytes, start: int, names: Sequence[bytes], flags: Sequence[bytes]
+    ) -> None:
+        self._message, self._start = message, start
+        self.names = frozenset(map(_name_of, names))
+        is_established = [*map(_ESTABLISHED.__contains__, flags)]
+        self.established = self.names
+        if not all(is_established):
+            self.established = frozenset(map(_name_of, compress(names, is_established)))
+
+    def items(self) -> tuple[PeerConnection, ...]:
+        return tuple(
+            PeerConnection(_name_of(name), address[1:].decode("ascii"), *_FLAGS[flags])
+            for name, address, flags in _USUAL_LINK.findall(self._message, self._start)
+        )
+
+
+# All records share one number for each name.
+@functools.lru_cache(MAX_PEERS)
 def _name_of(octets: bytes) -> int:
     if len(octets) != 6:
         raise MeshError(f"topology: a peer name of {len(octets)} bytes instead of 6")

@@ -21,42 +21,35 @@ if TYPE_CHECKING:
 class _Graph:
     """Who is connected with whom; ``established``: only where both ends report it."""
 
-    def __init__(self, established: bool) -> None:
+    def __init__(self, peers: Mapping[int, Peer], established: bool) -> None:
+        self._peers = peers
         self._established = established
-        self._links: dict[int, tuple[Peer, frozenset[int]]] = {}
-        # Each peer's direct neighbours, computed on demand.
-        self._ends: dict[int, Set[int]] = {}
+        # The connections that each peer advertises, read on demand.
+        self._links: dict[int, frozenset[int]] = {}
 
-    def update(self, peers: Mapping[int, Peer]) -> None:
-        """Take in the records that have changed."""
-        old = self._links
-        self._links = {}
-        self._ends.clear()
-        for name, peer in peers.items():
-            known = old.get(name)
-            if known is None or known[0] is not peer:
-                connections = Connections.of(peer.connections)
-                known = peer, connections.established if self._established else connections.names
-            self._links[name] = known
+    def clear(self) -> None:
+        """Forget what was read from the records."""
+        self._links.clear()
 
     def neighbours(self, name: int) -> frozenset[int]:
         """The connections that a peer advertises."""
-        return self._links[name][1]
+        links = self._links.get(name)
+        if links is None:
+            connections = Connections.of(self._peers[name].connections)
+            links = connections.established if self._established else connections.names
+            self._links[name] = links
+        return links
 
     def next_from(self, name: int, missing: Set[int]) -> Set[int]:
         """Which of the ``missing`` are reached from a peer in one step."""
-        ends = self._ends.get(name)
-        if ends is None:
-            links = self._links
-            ends = links[name][1] & links.keys()
-            if self._established:
-                ends = frozenset([other for other in ends if name in links[other][1]])
-            self._ends[name] = ends
-        return missing & ends
+        ends = missing & self.neighbours(name)
+        if self._established:
+            return {other for other in ends if name in self.neighbours(other)}
+        return ends
 
     def missing(self, reached: Mapping[int, object]) -> Set[int]:
         """All others."""
-        return self._links.keys() - reached.keys()
+        return self._peers.keys() - reached.keys()
 
     def spread(self, start: int, stop: int | None = None) -> dict[int, int] | None:
         """Go out from ``start`` in circles, each in the order of names.
@@ -64,7 +57,7 @@ class _Graph:
         Returns who was reached, and through which neighbour of ``start``; with ``stop`` when its
         turn comes, None if it never does.
         """
-        if start not in self._links:
+        if start not in self._peers:
             return None
         reached = {start: start}
         missing = set(self.missing(reached))
@@ -87,15 +80,15 @@ class _Graph:
 
 
 class _Tables:
-    def __init__(self, own: int, established: bool) -> None:
+    def __init__(self, own: int, peers: Mapping[int, Peer], established: bool) -> None:
         self._own = own
-        self._graph = _Graph(established)
+        self._graph = _Graph(peers, established)
         self._unicast: dict[int, int] | None = None
         self._broadcast: dict[int, tuple[int, ...]] = {}
         self._shares: dict[int, int] | None = None
 
-    def update(self, peers: Mapping[int, Peer]) -> None:
-        self._graph.update(peers)
+    def clear(self) -> None:
+        self._graph.clear()
         self._unicast = self._shares = None
         self._broadcast.clear()
 
@@ -131,45 +124,37 @@ class Routes:
     """The routes of the peer ``own``; ``peers`` is the topology, which may change at any time."""
 
     def __init__(self, own: int, peers: Mapping[int, Peer]) -> None:
-        self._peers = peers
-        self._frames = _Tables(own, established=True)
-        self._gossip = _Tables(own, established=False)
-        self._is_current = False
+        self._frames = _Tables(own, peers, established=True)
+        self._gossip = _Tables(own, peers, established=False)
 
     def topology_changed(self) -> None:
         """Invalidate all routes; they are recomputed on demand."""
-        self._is_current = False
-
-    def _current(self, tables: _Tables) -> _Tables:
-        if not self._is_current:
-            self._is_current = True
-            self._frames.update(self._peers)
-            self._gossip.update(self._peers)
-        return tables
+        self._frames.clear()
+        self._gossip.clear()
 
     @property
     def unicast(self) -> Mapping[int, int]:
         """For frames: the next hop to each peer that can be reached; the own name has itself."""
-        return self._current(self._frames).unicast
+        return self._frames.unicast
 
     @property
     def gossip_unicast(self) -> Mapping[int, int]:
         """The same for gossip."""
-        return self._current(self._gossip).unicast
+        return self._gossip.unicast
 
     @property
     def gossip_shares(self) -> Mapping[int, int]:
         """How many peers are reached through each neighbour, by the routes for gossip."""
-        return self._current(self._gossip).shares
+        return self._gossip.shares
 
     def neighbours(self, name: int) -> frozenset[int]:
         """The connections that a peer advertises, established or not."""
-        return self._current(self._gossip).neighbours(name)
+        return self._gossip.neighbours(name)
 
     def broadcast(self, source: int) -> tuple[int, ...]:
         """For frames: who gets a broadcast of ``source`` from here."""
-        return self._current(self._frames).broadcast(source)
+        return self._frames.broadcast(source)
 
     def gossip_broadcast(self, source: int) -> tuple[int, ...]:
         """The same for gossip."""
-        return self._current(self._gossip).broadcast(source)
+        return self._gossip.broadcast(source)

@@ -72,6 +72,8 @@ class SleeveLink:
     ``reply`` sends a message over TCP, ``on_established`` and ``on_silent`` are called once,
     ``on_output`` when ``take_datagrams`` has something.
     ``address`` is where the neighbour's datagrams come from, None before the first one.
+    In a dense mesh, ``patience_s`` is the minimum wait for the reply to a heartbeat or a full-size
+    probe; otherwise it is 0.
     """
 
     def __init__(
@@ -90,7 +92,9 @@ class SleeveLink:
         on_established: Callable[[], None],
         on_silent: Callable[[], None],
         on_output: Callable[[SleeveLink], None],
+        patience_s: float = 0.0,
     ) -> None:
+        self._patience_s = patience_s
         self._own, self._neighbour = own, neighbour
         self._heartbeat = _OWN_HEADER + uid.to_bytes(8, "big")
         self._key = key is not None
@@ -147,8 +151,17 @@ class SleeveLink:
 
     def _beat(self) -> None:
         self.send(self._own, self._neighbour, self._heartbeat)
-        every = SLOW_HEARTBEAT_S if self.is_established else FAST_HEARTBEAT_S
-        self._arm("heartbeat", every, self._beat)
+        self._arm_heartbeat()
+
+    def _arm_heartbeat(self) -> None:
+        wait_s = SLOW_HEARTBEAT_S
+        if not self.is_established:
+            wait_s = max(FAST_HEARTBEAT_S, self._patience_s)
+        elif self._patience_s:
+            # On whole seconds, many heartbeats share one wakeup of the sender and of the receiver.
+            now = self._clock()
+            wait_s = round(now + wait_s) - now
+        self._arm("heartbeat", wait_s, self._beat)
 
     @property
     def expires_at(self) -> float:
@@ -182,7 +195,10 @@ class SleeveLink:
         frame = bytes(self._tested_mtu + HEADER_LEN)
         self._datagrams.append(self._seal(MeshFrame(self._own, self._neighbour, frame).emit()))
         self._on_output(self)
-        self._arm("size", FIRST_SIZE_WAIT_S * 2**self._tries, self._try_size)
+        wait_s = FIRST_SIZE_WAIT_S * 2**self._tries
+        if self._tested_mtu == self._largest_mtu:
+            wait_s = max(wait_s, self._patience_s)
+        self._arm("size", wait_s, self._try_size)
         self._tries += 1
 
     def _continue_search(self, low: int, high: int) -> None:
@@ -199,7 +215,7 @@ class SleeveLink:
         if tag == ESTABLISHED and not self.is_established:
             self.is_established = True
             if self.address is not None:
-                self._arm("heartbeat", SLOW_HEARTBEAT_S, self._beat)
+                self._arm_heartbeat()
                 self._search_size()
             self._on_established()
         elif tag == SIZE_ARRIVES and message == self._tested_mtu.to_bytes(2, "big") != b"\0\0":

@@ -109,7 +109,7 @@ class Topology:
             own._replace(
                 version=version or own.version + 1,
                 short_id=own.short_id if short_id is None else short_id,
-                connections=Connections([self._links[name] for name in sorted(self._links)]),
+                connections=Connections(map(self._links.__getitem__, sorted(self._links))),
             )
         )
 

@@ -49,6 +49,9 @@ class Wire:
         self.session_key: bytes | None = None
         # True once the other end has sent a header that is accepted.
         self.has_header = False
+        if password is None and is_outbound:
+            # This saves a round trip, and the first UDP heartbeat cannot overtake the features.
+            self._out += self.emit(features)
 
     def take_output(self) -> bytes:
         """The handshake that this end sends before it can send frames."""
@@ -64,7 +67,7 @@ class Wire:
         return frames
 
     def emit(self, body: bytes) -> bytes:
-        """Write a frame; the other end must have sent its header."""
+        """Write a frame; with a password, the other end must have sent its key."""
         if self._sender is not None:
             body = self._sender.seal(body, self._sent)
             self._sent += 1
@@ -110,7 +113,7 @@ class Wire:
         if not flag and self._password is not None:
             raise MeshError("password specified, but peer requested an unencrypted connection")
         self._read = self._read_key if flag else self._read_frame
-        if not flag:
+        if not flag and not self._is_outbound:
             self._out += self.emit(self._features)
         return True
 

@@ -1,0 +1,204 @@
+"""Decides when topology records and full states are sent, and to which neighbours.
+
+Upstream relays each new record to 2 log2(N) neighbours and sends its full state to each new peer.
+A record lists N connections, so one change on every peer costs N³ log N bytes.  Here a peer sends
+its record to all its neighbours.  In a dense mesh, it waits until a burst of new connections has
+ended, and relays a record only to the neighbours that its origin does not reach.  The messages are
+upstream's, and other implementations receive the states and relays that they rely on.
+"""
+
+from __future__ import annotations
+
+import math
+from typing import TYPE_CHECKING, Final
+
+from podwire.agents.weave.core.channel import Connections
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Set
+
+    from podwire.agents.weave.core.mesh.carried import Carried, ChannelTable
+    from podwire.agents.weave.core.mesh.connection import Connection
+    from podwire.agents.weave.core.mesh.mesh import Mesh
+    from podwire.emulator.net.stack.timers import Timer
+
+# A peer with more neighbours than this, connected or expected, is part of a dense mesh.
+DENSE: Final = 8
+# Records of others are relayed after this delay, since each peer gets them from several neighbours.
+# Upstream relays each immediately: when 30 peers join, that is 20 times as many messages.
+RELAY_S: Final = 0.1
+# The minimum interval between two batches of full states for new neighbours.
+GREET_S: Final = 0.05
+# A new neighbour belongs to the same burst as the previous one if it connects within this time.
+BURST_S: Final = 10.0
+# N peers that announce a change send N² messages.  Each message adds this time to the interval
+# between announcements, which is 5 s for 100 peers.
+MESSAGE_S: Final = 0.0005
+# The longest delay of an announcement: the interval of the periodic gossip.
+MAX_DELAY_S: Final = 30.0
+
+
+class Announcer:
+    """Sends the updates of the topology ``channel``, and the full state of all ``channels``."""
+
+    def __init__(self, mesh: Mesh, channel: Carried, channels: ChannelTable) -> None:
+        self._mesh, self._channel, self._channels = mesh, channel, channels
+        self._name = mesh.topology.own.name
+        self._unsent: set[int] = set()
+        self._unsent_since = self._sent_at = self._connected_at = -math.inf
+        self._sending: Timer | None = None
+        self._unrelayed: set[int] = set()
+        self._newcomers: list[Connection] = []
+        self._greeted_at = -math.inf
+        self._burst = 0
+        # New neighbours whose records will show whether they need the full state.
+        self._ungreeted: set[int] = set()
+
+    @property
+    def _is_complete(self) -> bool:
+        own = Connections.of(self._mesh.topology.own.connections)
+        return len(own) >= self._mesh.size and all(each.is_established for each in own)
+
+    @property
+    def _interval(self) -> float:
+        return min(self._mesh.size**2 * MESSAGE_S, MAX_DELAY_S)
+
+    def _forming_until(self) -> float:
+        """Return until when further connections are expected."""
+        if self._mesh.size <= DENSE or self._is_complete:
+            return -math.inf
+        return self._connected_at + self._interval
+
+    # -- new neighbours ----------------------------------------------------------------------------
+
+    def introduced(self, connection: Connection, *, is_restarted: bool) -> None:
+        """Handle a new neighbour, before the own record lists it."""
+        assert connection.peer is not None
+        mesh, name = self._mesh, connection.peer.name
+        self._burst = self._burst + 1 if mesh.now < self._connected_at + BURST_S else 1
+        self._connected_at = mesh.now
+        if max(self._burst, mesh.expected) > DENSE and mesh.is_podwire(connection.address):
+            self._ungreeted.add(name)
+        elif is_restarted or name not in mesh.routes.gossip_unicast:
+            self._greet(connection)
+        if self._mesh.size <= DENSE:
+            self.changed(name)
+
+    def established(self) -> None:
+        """Announce the last connection of a dense mesh immediately."""
+        self._connected_at = self._mesh.now
+        if self._mesh.size > DENSE and self._is_complete:
+            self._send()
+
+    def ended(self, name: int) -> None:
+        """Forget a neighbour."""
+        self._ungreeted.discard(name)
+
+    def _greet(self, connection: Connection) -> None:
+        self._newcomers.append(connection)
+        if self._mesh.now >= self._greeted_at + GREET_S:
+            self._greet_all()
+        elif len(self._newcomers) == 1:
+            self._mesh.timers.at(self._greeted_at + GREET_S, self._greet_all)
+
+    def _greet_all(self) -> None:
+        newcomers, self._newcomers = self._newcomers, []
+        self._greeted_at = self._mesh.now
+        for channel in self._channels.all():
+            state = channel.full_state()
+            if state is not None:
+                for connection in newcomers:
+                    connection.outbox.gossip(channel, state)
+        for connection in newcomers:
+            self._mesh.has_output(connection)
+
+    def _greet_if_needed(self, name: int) -> None:
+        """Greet a peer with few neighbours; in a dense mesh, only its predecessor by name does."""
+        links = self._links_of(name)
+        if self._name in links:
+            self._ungreeted.remove(name)
+            before = max((each for each in links if each < name), default=max(links))
+            if len(links) <= DENSE or before == self._name:
+                self._greet(self._mesh.connections[name])
+
+    def _links_of(self, name: int) -> Set[int]:
+        peer = self._mesh.topology.get(name)
+        return frozenset() if peer is None else Connections.of(peer.connections).names
+
+    # -- the own record ----------------------------------------------------------------------------
+
+    def changed(self, name: int) -> None:
+        """Add a record to the next announcement."""
+        if not self._unsent:
+            self._unsent_since = self._mesh.now
+        self._unsent.add(name)
+
+    def announce(self) -> None:
+        """Send the changed records, as soon as the size of the mesh allows it."""
+        if not self._unsent:
+            return
+        at = -math.inf
+        if self._mesh.size > DENSE:
+            at = max(self._sent_at + self._interval, self._forming_until())
+            at = min(at, self._unsent_since + MAX_DELAY_S)
+        if at <= self._mesh.now:
+            self._send()
+        else:
+            self._cancel()
+            self._sending = self._mesh.timers.at(at, self.announce)
+
+    def _cancel(self) -> None:
+        if self._sending is not None:
+            self._sending.cancel()
+            self._sending = None
+
+    def _send(self) -> None:
+        self._cancel()
+        unsent, self._unsent = frozenset(self._unsent), set()
+        self._sent_at = self._mesh.now
+        self._put(self._mesh.connections.values(), unsent)
+
+    def _put(self, connections: Iterable[Connection], names: Set[int]) -> None:
+        for connection in connections:
+            connection.outbox.gossip(self._channel, names)
+            self._mesh.has_output(connection)
+
+    # -- the records of others ---------------------------------------------------------------------
+
+    def received(self, names: Set[int]) -> None:
+        """Handle new records; the own name means that a peer had one of an earlier run."""
+        if self._name in names:
+            self.changed(self._name)
+        for name in names & self._ungreeted:
+            self._greet_if_needed(name)
+        if not self._unrelayed:
+            self._relay_after(RELAY_S, self._mesh.now + MAX_DELAY_S)
+        self._unrelayed |= names
+
+    def _relay_after(self, seconds: float, deadline: float) -> None:
+        self._mesh.timers.at(self._mesh.now + seconds, lambda: self._relay(deadline))
+
+    def _relay(self, deadline: float) -> None:
+        mesh = self._mesh
+        left = min(self._forming_until(), deadline) - mesh.now
+        if left > 0:
+            self._relay_after(max(left, RELAY_S), deadline)
+            return
+        names, self._unrelayed = self._unrelayed, set()
+        if self._mesh.size > DENSE:
+            names = {name for name in names if not self._relay_for_neighbour(name)}
+        if names:
+            mesh.gossip(self._channel, frozenset(names))
+
+    def _relay_for_neighbour(self, name: int) -> bool:
+        """Relay a record to those its origin misses; False unless the origin sends it to all."""
+        connections = self._mesh.connections
+        origin = connections.get(name)
+        if origin is None or not self._mesh.is_podwire(origin.address):
+            return False
+        links = self._links_of(name)
+        # A record without this connection is outdated, and its successor is on its way.
+        if self._name in links:
+            missed = sorted(connections.keys() - links - {name})
+            self._put(map(connections.__getitem__, missed), frozenset((name,)))
+        return True

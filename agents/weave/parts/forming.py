@@ -1,0 +1,64 @@
+"""The start of a large cluster after its barrier: first the mesh, then one vote on the ring.
+
+Both waits are optimizations.  When one times out, the node continues as in a small cluster.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from typing import TYPE_CHECKING, Final
+
+from podwire.agents.weave.core.channel import Connections
+
+if TYPE_CHECKING:
+    from collections.abc import Set
+
+    from podwire.agents.weave.core.ipam.allocator import Allocator
+    from podwire.agents.weave.core.mesh.mesh import Mesh
+
+# When its topology has not changed for this long, a node opens the connections that the other ends
+# should have opened.  After ``STALLED_S`` it stops waiting for them.
+INBOUND_S: Final = 4.0
+STALLED_S: Final = 10.0
+# The limit of each wait, since a flapping connection changes the topology forever.
+MAX_FORMING_S: Final = 45.0
+# The time for the first node's proposal; each further node waits ``RANK_S`` longer.
+FIRST_RING_S: Final = 20.0
+RANK_S: Final = 0.2
+
+
+async def form_mesh(mesh: Mesh, peers: Set[int], stalled_s: float) -> None:
+    """Wait until this peer has direct routes to all ``peers``, or nothing changes for too long."""
+    changed, notify = asyncio.Event(), mesh.on_topology_changed
+    mesh.on_topology_changed = changed.set
+    try:
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(MAX_FORMING_S):
+                waiting = [*peers]
+                while waiting:
+                    if _is_direct(mesh, waiting[-1]):
+                        waiting.pop()
+                        continue
+                    changed.clear()
+                    async with asyncio.timeout(stalled_s):
+                        await changed.wait()
+    finally:
+        mesh.on_topology_changed = notify
+
+
+def _is_direct(mesh: Mesh, name: int) -> bool:
+    own = mesh.topology.own.name
+    connection = mesh.connections.get(name)
+    if connection is None or not connection.is_established:
+        return False
+    return own in Connections.of(mesh.topology.records[name].connections).established
+
+
+async def until_first_ring(allocator: Allocator, changed: asyncio.Event, rank: int) -> None:
+    """Wait for the ring without proposing one; ``rank`` is the node's place in the cluster file."""
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(FIRST_RING_S + rank * RANK_S):
+            while not allocator.has_ring:
+                changed.clear()
+                await changed.wait()
