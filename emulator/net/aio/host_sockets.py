@@ -91,11 +91,15 @@ class HostServer:
         self._sockets = sockets
         self._listener = listener
         self._factory = factory
-        self._resume()
+        sockets.watch(listener.fileno(), select.EPOLLIN, self._accept)
 
     def _resume(self) -> None:
-        if self._listener.fileno() >= 0:
+        if self._listener.fileno() < 0:
+            return
+        try:
             self._sockets.watch(self._listener.fileno(), select.EPOLLIN, self._accept)
+        except OSError:  # there is no descriptor for epoll either
+            self._sockets.loop.call_later(ACCEPT_RETRY_S, self._resume)
 
     def _accept(self, _: int) -> None:
         for _ in range(BACKLOG):

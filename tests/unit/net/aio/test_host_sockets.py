@@ -4,16 +4,19 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import errno
 import functools
 import logging
 import os
 import random
+import select
 import socket
 import struct
 from typing import TYPE_CHECKING
 
 import pytest
 
+from podwire.emulator.net.aio import host_sockets
 from podwire.emulator.net.aio.host_sockets import HostSockets
 from podwire.emulator.net.aio.relay import Relays
 from tests.support.waiting import DEADLINE_S, until
@@ -75,3 +78,35 @@ async def test_a_reset_is_passed_on(by_client: bool) -> None:
         ending.transport.abort()
         with pytest.raises(ConnectionResetError):
             await other.read()
+
+
+async def test_a_server_resumes_when_there_are_descriptors_again(
+    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    def failing_once(real):
+        failures = [OSError(errno.EMFILE, "Too many open files")]
+
+        def call(*arguments):
+            if failures:
+                raise failures.pop()
+            return real(*arguments)
+
+        return call
+
+    class Closing(asyncio.Protocol):
+        def connection_made(self, transport) -> None:
+            transport.write(b"served")
+            transport.close()
+
+    listener = socket.create_server((HOST, 0))
+    server = HostSockets(asyncio.get_running_loop()).serve(listener, Closing)
+    monkeypatch.setattr(host_sockets, "ACCEPT_RETRY_S", 0.001)
+    monkeypatch.setattr(socket.socket, "accept", failing_once(socket.socket.accept))
+    monkeypatch.setattr(select, "epoll", failing_once(select.epoll))
+    reader, writer = await asyncio.open_connection(*listener.getsockname())
+    async with asyncio.timeout(DEADLINE_S):
+        assert await reader.read() == b"served"
+    writer.close()
+    server.close()
+    assert "out of system resource" in caplog.text
+    caplog.clear()
