@@ -121,18 +121,18 @@ class ResourceId(NamedTuple):
     namespace: str = ""
 
 
+_BY_PLURAL: Final = {kind.plural: kind for kind in KINDS.values()}
+
+
 def parse_key(key: str) -> ResourceId | None:
     """Read a resource's etcd key; None for any other key."""
     if not key.startswith(ROOT):
         return None
     plural, *rest = key[len(ROOT) :].split("/")
-    for kind in KINDS.values():
-        if kind.plural == plural:
-            if kind.namespaced and len(rest) == 2:
-                return ResourceId(kind.name, rest[1], rest[0])
-            if not kind.namespaced and len(rest) == 1:
-                return ResourceId(kind.name, rest[0])
-    return None
+    kind = _BY_PLURAL.get(plural)
+    if kind is None or len(rest) != (2 if kind.namespaced else 1):
+        return None
+    return ResourceId(kind.name, *reversed(rest))
 
 
 def new_resource(

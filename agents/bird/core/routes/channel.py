@@ -136,7 +136,7 @@ class Channel:
         return self._import(keys, path)
 
     def _import(self, keys: Sequence[bytes], path: Path) -> int:
-        if self.import_filter is ACCEPT_ALL:
+        if self.import_filter.body == ACCEPT_ALL.body:
             return self._add_to_table(keys, path)
         outcome = specialise(self.import_filter, path.attrs, filter_context(path))
         if isinstance(outcome, Verdict):
