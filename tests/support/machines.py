@@ -29,7 +29,7 @@ from typing import TYPE_CHECKING, Any, Final, Self
 
 import pytest
 
-from tests.support.harness import COMMAND_TIMEOUT_S, Done, Podwire
+from tests.support.harness import COMMAND_TIMEOUT_S, WARM_PODWIRE, Done, Podwire
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -167,8 +167,15 @@ class Host(Podwire):
     def podwire(self, verb: str, *argv: str, check: bool = True, stdin: str | None = None) -> Done:
         """Run a subcommand.  ``up`` starts no cluster DNS unless ``dns`` is set."""
         without = ["--no-dns"] if verb == "up" and not self.dns else []
-        words = [sys.executable, "-m", "podwire", verb, *without, *argv]
-        return self.run(words, check=check, stdin=stdin)
+        words = [verb, *without, *argv]
+        starts_machine = verb in ("up", "start") or words[:2] == ["machines", "join"]
+        is_benchmark = "PYTEST_CURRENT_TEST" not in os.environ
+        imports_others = self.env.get("PYTHONPATH") != os.environ.get("PYTHONPATH")
+        if starts_machine or is_benchmark or imports_others:
+            return self.run([sys.executable, "-m", "podwire", *words], check=check, stdin=stdin)
+        assert self._init is not None, f"{self.hostname} is not running"
+        ended = WARM_PODWIRE.run(words, self.env, stdin, COMMAND_TIMEOUT_S, beside=self._pid)
+        return self._checked(Done(["podwire", *words], *ended), check=check)
 
     def kubectl(self, *argv: str, check: bool = True, stdin: str | None = None) -> Done:
         if "KUBECONFIG" not in self.env:

@@ -29,6 +29,7 @@ if TYPE_CHECKING:
 
 # Exit code of a command that a signal ended before it could say its own.
 KILLED: Final = -signal.SIGKILL
+_NEWTIME: Final = 0x80
 _READ_SIZE: Final = 1 << 16
 _MAX_REQUEST: Final = 1 << 20
 # The longest wait for a request that was already connected for.
@@ -44,11 +45,21 @@ class WarmPodwire:
         self._process: subprocess.Popen[bytes] | None = None
 
     def start(
-        self, words: Sequence[str], env: Mapping[str, str], stdin: int, stdout: int, stderr: int
+        self,
+        words: Sequence[str],
+        env: Mapping[str, str],
+        stdin: int,
+        stdout: int,
+        stderr: int,
+        *,
+        beside: int = 0,
     ) -> Running:
-        """Start ``podwire WORDS`` with these file descriptors as its standard streams."""
+        """Start ``podwire WORDS`` with these file descriptors as its standard streams.
+
+        With ``beside``, it runs in the namespaces of the process with that ID.
+        """
         ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-        request = msgpack.packb([list(words), dict(env), os.getcwd()])
+        request = msgpack.packb([list(words), dict(env), os.getcwd(), beside])
         with theirs:
             socket.send_fds(self._server(), [b"."], [theirs.fileno()])
             socket.send_fds(ours, [request], [stdin, stdout, stderr])
@@ -56,14 +67,20 @@ class WarmPodwire:
         return Running(words, pid, ours)
 
     def run(
-        self, words: Sequence[str], env: Mapping[str, str], stdin: str | None, timeout_s: float
+        self,
+        words: Sequence[str],
+        env: Mapping[str, str],
+        stdin: str | None,
+        timeout_s: float,
+        *,
+        beside: int = 0,
     ) -> tuple[int, str, str]:
         """Run ``podwire WORDS`` and return its exit code and output, as subprocess.run does."""
         deadline = time.monotonic() + timeout_s
         streams = [os.pipe() for _ in range(3)]
         (their_in, our_in), (our_out, their_out), (our_err, their_err) = streams
         try:
-            running = self.start(words, env, their_in, their_out, their_err)
+            running = self.start(words, env, their_in, their_out, their_err, beside=beside)
         finally:
             for number in (their_in, their_out, their_err):
                 os.close(number)
@@ -189,6 +206,16 @@ def _serve(requests: socket.socket) -> None:
         connection.close()
 
 
+def _enter_namespaces(pid: int) -> None:
+    """Continue in a child in the namespaces of a process, as nsenter does."""
+    process = calls.pidfd_open(pid)
+    calls.setns(process, calls.NEWNET | calls.NEWNS | calls.NEWUTS | calls.NEWPID | _NEWTIME)
+    os.close(process)
+    if child := os.fork():
+        os.waitpid(child, 0)
+        os._exit(0)  # the child has sent the exit code
+
+
 def _run(connection: socket.socket) -> None:
     """Be the command, and end."""
     code = 1
@@ -196,15 +223,17 @@ def _run(connection: socket.socket) -> None:
         signal.signal(signal.SIGCHLD, signal.SIG_DFL)
         connection.settimeout(_REQUEST_S)
         request, streams, _, _ = socket.recv_fds(connection, _MAX_REQUEST, 3)
-        words, env, folder = msgpack.unpackb(request)
+        words, env, folder, beside = msgpack.unpackb(request)
         for target, number in enumerate(streams):
             os.dup2(number, target)
             os.close(number)
         os.environ.clear()
         os.environ.update(env)
-        os.chdir(folder)
         sys.argv = ["podwire", *words]
         connection.send(msgpack.packb([os.getpid()]))
+        if beside:
+            _enter_namespaces(beside)
+        os.chdir(folder)
         try:
             code = main()
         except SystemExit as end:
