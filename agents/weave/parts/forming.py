@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.agents.weave.core.channel import Connections
 
 if TYPE_CHECKING:
-    from collections.abc import Set
+    from collections.abc import Callable, Mapping, Set
 
     from podwire.agents.weave.core.ipam.allocator import Allocator
     from podwire.agents.weave.core.mesh.mesh import Mesh
@@ -26,6 +26,36 @@ MAX_FORMING_S: Final = 45.0
 # The time for the first node's proposal; each further node waits ``RANK_S`` longer.
 FIRST_RING_S: Final = 20.0
 RANK_S: Final = 0.2
+# Connections that all nodes together open at a time.  The nodes share the host's CPUs: with all
+# 4,950 of 100 nodes in progress, ARP requests and handshakes time out and are repeated.
+MAX_OPENING: Final = 200
+# A connection stops counting as in progress after this time; its peer may be down.
+OPENING_S: Final = 3.0
+
+
+async def open_connections(
+    mesh: Mesh, addresses: Mapping[int, str], connect: Callable[[str], None]
+) -> None:
+    """Connect to the peers, given by name, a few at a time."""
+    changed, notify = asyncio.Event(), mesh.on_topology_changed
+    mesh.on_topology_changed = changed.set
+    remaining = iter(addresses.items())
+
+    async def open_each() -> None:
+        for name, address in remaining:
+            connect(address)
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(OPENING_S):
+                    while not ((each := mesh.connections.get(name)) and each.is_established):
+                        changed.clear()
+                        await changed.wait()
+
+    try:
+        async with asyncio.TaskGroup() as group:
+            for _ in range(max(1, MAX_OPENING // (mesh.size + 1))):
+                group.create_task(open_each(), name="weave.opening")
+    finally:
+        mesh.on_topology_changed = notify
 
 
 async def form_mesh(mesh: Mesh, peers: Set[int], stalled_s: float) -> None:

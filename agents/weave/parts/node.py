@@ -39,7 +39,13 @@ from podwire.agents.weave.network import IN_ORDER, WEAVE, WEAVE_NPC
 from podwire.agents.weave.node_addresses import NodeAddresses
 from podwire.agents.weave.parts.command import weave_command
 from podwire.agents.weave.parts.dataplane import BRIDGE, Dataplane
-from podwire.agents.weave.parts.forming import INBOUND_S, STALLED_S, form_mesh, until_first_ring
+from podwire.agents.weave.parts.forming import (
+    INBOUND_S,
+    STALLED_S,
+    form_mesh,
+    open_connections,
+    until_first_ring,
+)
 from podwire.agents.weave.parts.heartbeats import watch_heartbeats
 from podwire.agents.weave.parts.pods import CONF, CONF_FILE, WeavePods
 from podwire.agents.weave.parts.policies import LAYOUT
@@ -303,11 +309,14 @@ class WeaveNode(NodeNetwork):
             # The nodes that already run do not know this one, so they open no connections.
             return
         opens_first, peers = self._node_addresses.opens_first, {*map(peer_name, others)}
-        self.connect([node.ip for node in others if opens_first(node.underlay)], replace=False)
+        rank = self._nodes.index(self._own)
+        # Each node begins with its successor, so that no peer gets all connections at once.
+        rotated = (*others[rank:], *others[:rank])
+        outbound = {peer_name(node): node.ip for node in rotated if opens_first(node.underlay)}
+        await open_connections(self._mesh, outbound, lambda ip: self.connect([ip], replace=False))
         await form_mesh(self._mesh, peers, INBOUND_S)
         self.connect([node.ip for node in others], replace=False)
         await form_mesh(self._mesh, peers, STALLED_S)
-        rank = self._nodes.index(self._own)
         if rank and self._network.joining != IN_ORDER:
             await until_first_ring(self._allocator, self._changed, rank)
 
