@@ -27,6 +27,8 @@ DENSE: Final = 8
 # Records of others are relayed after this delay, since each peer gets them from several neighbours.
 # Upstream relays each immediately: when 30 peers join, that is 20 times as many messages.
 RELAY_S: Final = 0.1
+# How often postponed relays are reconsidered while peers start together.
+START_RELAY_S: Final = 1.0
 # The minimum interval between two batches of full states for new neighbours.
 GREET_S: Final = 0.05
 # A new neighbour belongs to the same burst as the previous one if it connects within this time.
@@ -140,7 +142,8 @@ class Announcer:
         at = -math.inf
         if self._mesh.size > DENSE:
             at = max(self._sent_at + self._interval, self._forming_until())
-            at = min(at, self._unsent_since + MAX_DELAY_S)
+            if not self._mesh.expected:
+                at = min(at, self._unsent_since + MAX_DELAY_S)
         if at <= self._mesh.now:
             self._send()
         else:
@@ -181,6 +184,9 @@ class Announcer:
     def _relay(self, deadline: float) -> None:
         mesh = self._mesh
         left = min(self._forming_until(), deadline) - mesh.now
+        if mesh.expected > DENSE:
+            # Every neighbour would relay a partial record to each peer that it does not list yet.
+            left = START_RELAY_S
         if left > 0:
             self._relay_after(max(left, RELAY_S), deadline)
             return
