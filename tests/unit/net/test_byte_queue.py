@@ -27,13 +27,13 @@ def test_it_agrees_with_a_bytearray(largest: int) -> None:
         assert queue.get(start, stop) == model[start:stop]
 
 
-def test_a_large_write_is_never_copied() -> None:
+def test_large_writes_are_kept_without_a_copy() -> None:
     queue, data = ByteQueue(), bytes(range(256)) * 256
     for _ in range(3):
         queue.append(data)
     queue.drop(len(data))
     queue.append(b"more")
-    assert queue.get(len(data), 2 * len(data)) is data
+    assert [part is data for part in queue._parts] == [True, True, False]
 
 
 def test_small_writes_share_a_part() -> None:
