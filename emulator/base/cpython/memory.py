@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import functools
 import gc
+import os
 import sys
 from typing import Final
 
@@ -75,7 +76,9 @@ def keep_freed_memory() -> None:
     that threshold to twice its size: see "dynamic mmap threshold" in mallopt(3).
     """
     if is_enabled():
-        bytes(MAX_KEPT_BYTES // 2)  # its pages are never touched
+        with contextlib.suppress(OSError):
+            # The failing call allocates a block and frees it; ``bytes`` would also write to it.
+            os.read(-1, MAX_KEPT_BYTES // 2)
 
 
 def use_small_tls_buffers() -> None:
