@@ -39,6 +39,12 @@ if TYPE_CHECKING:
 # Entries of one kernel; an entry costs about 2 kB, so 32 MB at most.  When full, all are forgotten:
 # flows in use come back with their next packet.
 MAX_ENTRIES: Final = 16384
+# Building an entry costs about as much as this many hits save.
+ENTRY_COST: Final = 2
+# When entries have cost this many hits more than they had, a flow must repeat before it gets one.
+# That happens with many slow flows, whose neighbours keep invalidating the cache.
+MAX_DEBT: Final = 64
+PATIENT_PACKETS: Final = 4
 _Key = tuple[object, bytes]
 
 
@@ -59,7 +65,10 @@ _NOTHING_TO_LEARN: Final = _Miss(None, None, None)
 class FlowCache:
     """Entries by (where the packet enters, header bytes)."""
 
-    __slots__ = ("_entries", "_generation", "_kernel", "_seen", "_shared", "hits", "misses")
+    __slots__ = (
+        *("_break_even", "_entries", "_generation", "_kernel", "_repeats", "_seen", "_shared"),
+        *("hits", "misses"),
+    )
 
     def __init__(self, kernel: Kernel) -> None:
         self._kernel = kernel
@@ -67,6 +76,9 @@ class FlowCache:
         self._seen: set[_Key] = set()
         self._shared = SharedEntries()
         self._generation = 0
+        # The value of ``hits`` at which the recent entries have paid for themselves.
+        self._break_even = 0
+        self._repeats: dict[object, int] = {}
         self.hits = 0
         self.misses = 0
 
@@ -79,6 +91,7 @@ class FlowCache:
             self._entries.clear()
             self._seen.clear()
             self._shared.clear()
+            self._repeats.clear()
             self._generation = kernel.generation
         return not kernel.observed
 
@@ -91,12 +104,24 @@ class FlowCache:
         self._seen.add(key)
         return True
 
+    def _is_too_rare(self, place: object, data: bytes, at: int) -> bool:
+        """True for the first packets between two addresses, while entries do not pay off."""
+        if self._break_even - self.hits < MAX_DEBT:
+            return False
+        if len(self._repeats) >= MAX_ENTRIES:
+            self._repeats.clear()
+        pair = (place, data[at + 12 : at + 20])
+        count = self._repeats[pair] = self._repeats.get(pair, 0) + 1
+        return count <= PATIENT_PACKETS
+
     def _learn(self, miss: _Miss, data: bytes, offset: int, *, outer: bool = False) -> None:
         """Make entries from a packet's log, if it can be repeated."""
         flow, key = miss.flow, miss.key
         # Something changed while the packet was handled: part of its log may be outdated.
         if flow is None or self._generation != self._kernel.generation:
             return
+        debt = min(max(self._break_even - self.hits, 0) + ENTRY_COST, 2 * MAX_DEBT)
+        self._break_even = self.hits + debt
         if miss.place is not None:
             self._shared.learn(miss.place, data, offset, flow, outer=outer)
         if key is None or not flow.cacheable or not flow.is_steady or len(flow.outputs) != 1:
@@ -157,7 +182,7 @@ class FlowCache:
             self.misses += 1
             if self._is_new(key, data, prefix):
                 key = None
-        if key is None and place is None:
+        if (key is None and place is None) or self._is_too_rare(place, data, prefix):
             return _NOTHING_TO_LEARN
         return _Miss(key, place, FlowLog(len(data) - prefix))
 
