@@ -112,6 +112,7 @@ class MeshDaemon(asyncio.DatagramProtocol):
         if self._has_ended or self.gate.holds(self.update):
             return
         mesh = self._mesh
+        self._network.set_min_rto(mesh.settings.port, mesh.patience_s)
         while True:
             while (event := mesh.next_event()) is not None:
                 if isinstance(event, ConnectWanted):

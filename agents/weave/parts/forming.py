@@ -12,25 +12,38 @@ from typing import TYPE_CHECKING, Final
 from podwire.agents.weave.core.channel import Connections
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Set
+    from collections.abc import Callable, Iterator, Mapping, Set
 
     from podwire.agents.weave.core.ipam.allocator import Allocator
     from podwire.agents.weave.core.mesh.mesh import Mesh
+    from podwire.emulator.net.stack.netns import NetNs
 
 # When its topology has not changed for this long, a node opens the connections that the other ends
 # should have opened.  After ``STALLED_S`` it stops waiting for them.
-INBOUND_S: Final = 4.0
+INBOUND_S: Final = 8.0
 STALLED_S: Final = 10.0
 # The limit of each wait, since a flapping connection changes the topology forever.
 MAX_FORMING_S: Final = 45.0
 # The time for the first node's proposal; each further node waits ``RANK_S`` longer.
 FIRST_RING_S: Final = 20.0
 RANK_S: Final = 0.2
-# Connections that all nodes together open at a time.  The nodes share the host's CPUs: with all
-# 4,950 of 100 nodes in progress, ARP requests and handshakes time out and are repeated.
-MAX_OPENING: Final = 200
+# Connections that all nodes together open at a time.  The nodes share the host's CPUs: with more,
+# replies take longer than ``Mesh.patience_s``; with fewer, a node wakes up for every packet.
+MAX_OPENING: Final = 5000
 # A connection stops counting as in progress after this time; its peer may be down.
-OPENING_S: Final = 3.0
+OPENING_S: Final = 15.0
+
+
+@contextlib.contextmanager
+def patient_arp(ns: NetNs, nic: str, seconds: float) -> Iterator[None]:
+    """Wait longer for ARP replies inside the block."""
+    name = f"net.ipv4.neigh.{nic}.retrans_time_ms"
+    before = ns.neigh_sysctl("retrans_time_ms", nic)
+    ns.sysctl[name] = max(before, round(seconds * 1000))
+    try:
+        yield
+    finally:
+        ns.sysctl[name] = before
 
 
 async def open_connections(

@@ -44,6 +44,7 @@ from podwire.agents.weave.parts.forming import (
     STALLED_S,
     form_mesh,
     open_connections,
+    patient_arp,
     until_first_ring,
 )
 from podwire.agents.weave.parts.heartbeats import watch_heartbeats
@@ -313,7 +314,10 @@ class WeaveNode(NodeNetwork):
         # Each node begins with its successor, so that no peer gets all connections at once.
         rotated = (*others[rank:], *others[:rank])
         outbound = {peer_name(node): node.ip for node in rotated if opens_first(node.underlay)}
-        await open_connections(self._mesh, outbound, lambda ip: self.connect([ip], replace=False))
+        with patient_arp(self._machine.kernel.root, self._machine.nic, self._mesh.patience_s):
+            await open_connections(
+                self._mesh, outbound, lambda ip: self.connect([ip], replace=False)
+            )
         await form_mesh(self._mesh, peers, INBOUND_S)
         self.connect([node.ip for node in others], replace=False)
         await form_mesh(self._mesh, peers, STALLED_S)

@@ -279,6 +279,10 @@ class StackNetwork(AsyncioNetwork):
 
     # -- TCP -----------------------------------------------------------------------------------
 
+    def set_min_rto(self, port: int, seconds: float) -> None:
+        """Let new TCP connections of a port retransmit and acknowledge later, as both ends must."""
+        self._table.min_rto_s[port] = seconds
+
     async def create_connection(
         self,
         factory: Callable[[], P],

@@ -58,6 +58,10 @@ CHOOSE_CONNECTIONS: Final = 10
 # Connections whose other end has not identified itself.  Upstream has no limit but its rate of 20 a
 # second, at which this many arrive until the first ones are closed.
 MAX_STRANGERS: Final = 256
+# Peers share the host's CPUs, so each one delays the replies of the others by up to this much.
+# Upstream's 10 ms would repeat most MTU probes, and TCP's 200 ms most messages.
+PATIENCE_S: Final = 0.03
+MAX_PATIENCE_S: Final = 5.0
 
 
 def _same(address: str) -> str:
@@ -127,6 +131,11 @@ class Mesh:
     def size(self) -> int:
         """The number of neighbours that this peer has or expects."""
         return max(len(self.connections), len(self.targets.peers), self.expected)
+
+    @property
+    def patience_s(self) -> float:
+        """The least wait for a reply in a dense mesh; 0 in others."""
+        return min(self.size * PATIENCE_S, MAX_PATIENCE_S) if self.size > DENSE else 0.0
 
     # -- what the shell calls ----------------------------------------------------------------------
 

@@ -152,6 +152,10 @@ class SleeveLink:
     def _beat(self) -> None:
         self.send(self._own, self._neighbour, self._heartbeat)
         self._arm_heartbeat()
+        if self._patience_s and not self._tries:
+            # The first probe leaves with the first heartbeat, so that one segment answers both.
+            self._bounds, self._tested_mtu = self._widest_bounds, self._largest_mtu
+            self._send_probe()
 
     def _arm_heartbeat(self) -> None:
         wait_s = SLOW_HEARTBEAT_S
@@ -177,10 +181,13 @@ class SleeveLink:
 
     # -- the MTU -----------------------------------------------------------------------------------
 
+    @property
+    def _widest_bounds(self) -> tuple[int, int]:
+        return min(MIN_MTU, self._largest_mtu), self._largest_mtu + 1
+
     def _search_size(self) -> None:
         """Find the largest size that arrives; until it is known the old one is used."""
-        low = min(MIN_MTU, self._largest_mtu)
-        self._test_size(low, self._largest_mtu + 1, self._largest_mtu)
+        self._test_size(*self._widest_bounds, self._largest_mtu)
 
     def _test_size(self, low: int, high: int, mtu: int) -> None:
         """Find out if ``mtu`` arrives; ``low`` does, ``high`` does not."""
@@ -191,14 +198,17 @@ class SleeveLink:
         if self._tries == SIZE_TRIES:
             self._continue_search(self._bounds[0], self._tested_mtu)
             return
-        self._flush()
-        frame = bytes(self._tested_mtu + HEADER_LEN)
-        self._datagrams.append(self._seal(MeshFrame(self._own, self._neighbour, frame).emit()))
-        self._on_output(self)
         wait_s = FIRST_SIZE_WAIT_S * 2**self._tries
         if self._tested_mtu == self._largest_mtu:
             wait_s = max(wait_s, self._patience_s)
         self._arm("size", wait_s, self._try_size)
+        self._send_probe()
+
+    def _send_probe(self) -> None:
+        self._flush()
+        frame = bytes(self._tested_mtu + HEADER_LEN)
+        self._datagrams.append(self._seal(MeshFrame(self._own, self._neighbour, frame).emit()))
+        self._on_output(self)
         self._tries += 1
 
     def _continue_search(self, low: int, high: int) -> None:
@@ -216,7 +226,10 @@ class SleeveLink:
             self.is_established = True
             if self.address is not None:
                 self._arm_heartbeat()
-                self._search_size()
+                if self._tested_mtu:
+                    self._arm("size", self._patience_s, self._try_size)
+                else:
+                    self._search_size()
             self._on_established()
         elif tag == SIZE_ARRIVES and message == self._tested_mtu.to_bytes(2, "big") != b"\0\0":
             self._continue_search(self._tested_mtu, self._bounds[1])

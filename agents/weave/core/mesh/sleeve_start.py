@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.weave.core.channel import MeshError
-from podwire.agents.weave.core.mesh.announcer import DENSE
 from podwire.agents.weave.core.mesh.messages import Tag
 from podwire.agents.weave.core.mesh.sleeve import SleeveLink
 
@@ -15,10 +14,6 @@ if TYPE_CHECKING:
     from podwire.agents.weave.core.mesh.mesh import Mesh
 
 OVERLAY: Final = "sleeve"
-# Peers share the host's CPUs, so each one that starts delays the replies of the others.  Upstream's
-# 10 ms would repeat most MTU probes, and its 2.5 s in all would lower the MTU of a healthy link.
-PATIENCE_S: Final = 0.03
-MAX_PATIENCE_S: Final = 5.0
 
 
 def start_sleeve(mesh: Mesh, connection: Connection, remote: Introduction) -> None:
@@ -53,7 +48,7 @@ def start_sleeve(mesh: Mesh, connection: Connection, remote: Introduction) -> No
         on_established=lambda: mesh.established(connection),
         on_silent=silent,
         on_output=mesh.data_plane.has_output,
-        patience_s=min(mesh.size * PATIENCE_S, MAX_PATIENCE_S) if mesh.size > DENSE else 0.0,
+        patience_s=mesh.patience_s,
     )
     mesh.data_plane.add(remote.peer.name, link)
     link.start()

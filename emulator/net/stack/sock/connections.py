@@ -52,6 +52,8 @@ class ConnectionTable(ABC):
         """``clock`` gives seconds (the loop's time); ``rng`` ports and sequence numbers."""
         self._ns = ns
         self.settings = SocketSettings()
+        # The minimum retransmission timeout of new connections from or to a port.
+        self.min_rto_s: dict[int, float] = {}
         self._clock = clock
         self._rng = rng
         self._secret = rng.getrandbits(64)
@@ -87,6 +89,8 @@ class ConnectionTable(ABC):
             mss=self._mss(key),
             settings=self.settings,
         )
+        if floors := self.min_rto_s:
+            connection.snd.rtt.raise_floor(floors.get(key[1]) or floors.get(key[3], 0.0))
         connection.schedule = self._touch
         connection.mib = self.mib
         connection.opened_at = self._clock()

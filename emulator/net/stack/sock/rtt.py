@@ -13,13 +13,20 @@ _GRANULARITY_S: Final = 0.001
 class RttEstimator:
     """SRTT, RTTVAR and the RTO with its backoff, all in seconds."""
 
-    __slots__ = ("_base", "backoff", "srtt", "var")
+    __slots__ = ("_base", "backoff", "floor", "srtt", "var")
 
     def __init__(self) -> None:
         self.srtt: float | None = None
         self.var = 0.0
         self.backoff = 0
         self._base = RTO_INITIAL_S
+        # The least wait before any retransmission, if the program has raised it.
+        self.floor = 0.0
+
+    def raise_floor(self, seconds: float) -> None:
+        """Set a minimum timeout, as a route's ``rto_min`` does; it also delays tail loss probes."""
+        self.floor = seconds
+        self._base = max(self._base, seconds)
 
     def sample(self, rtt: float) -> None:
         """Take a round trip measured on a segment sent only once (Karn)."""
@@ -29,7 +36,7 @@ class RttEstimator:
         else:
             self.var = 0.75 * self.var + 0.25 * abs(self.srtt - rtt)
             self.srtt = 0.875 * self.srtt + 0.125 * rtt
-        self._base = max(RTO_MIN_S, self.srtt + max(_GRANULARITY_S, 4 * self.var))
+        self._base = max(RTO_MIN_S, self.floor, self.srtt + max(_GRANULARITY_S, 4 * self.var))
         self.backoff = 0
 
     def rto(self) -> float:

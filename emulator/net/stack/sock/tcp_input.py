@@ -7,7 +7,7 @@ from typing import Final
 
 from podwire.emulator.net.stack.sock.tcp_output import DEFAULT_MSS, TcpOutput
 from podwire.emulator.net.stack.sock.tcp_receive import Receiver
-from podwire.emulator.net.stack.sock.tcp_send import DELAYED_ACK_S
+from podwire.emulator.net.stack.sock.tcp_send import ACK_DELAYS_PER_FLOOR, DELAYED_ACK_S
 from podwire.emulator.net.stack.sock.tcp_state import (
     CLOSED,
     CLOSING,
@@ -242,7 +242,7 @@ class TcpInput(TcpOutput):
             if rcv.scale and self.snd.rtt.srtt is not None:
                 rcv.grow(now, self.snd.rtt.srtt, self.settings.max_receive_buffer)
         elif payload and self._delack_at is None:
-            self._delack_at = now + DELAYED_ACK_S
+            self._delack_at = now + max(DELAYED_ACK_S, self.snd.rtt.floor / ACK_DELAYS_PER_FLOOR)
         if rcv.eof or rcv.queued != before:
             self.notify()
 

@@ -31,6 +31,8 @@ from podwire.emulator.net.wire.tcp import FIN, PSH
 MIN_SEND_BUFFER: Final = 4608  # SOCK_MIN_SNDBUF
 DUP_THRESH: Final = 3  # RFC 5681, RFC 6675
 DELAYED_ACK_S: Final = 0.04  # TCP_DELACK_MIN
+# With a raised minimum timeout, ACKs wait longer for data to travel with: this part of it.
+ACK_DELAYS_PER_FLOOR: Final = 3
 # Added to the probe timeout.  Linux adds 2 ms; here the peer is a process that may wait for a CPU.
 PROBE_SLACK_S: Final = 0.01
 # A super-segment leaves the host as one send of VXLAN datagrams: at most 65,507 bytes (UDP over
@@ -269,7 +271,7 @@ class Sender:
             self.probe_at = now + self.rtt.rto() if self.rto_at is None else self.rto_at
         elif srtt is not None and self.recovery is not Recovery.LOSS:
             delay_s = DELAYED_ACK_S if flight < 2 * self.mss else 0.0
-            self.probe_at = now + 2 * srtt + PROBE_SLACK_S + delay_s
+            self.probe_at = now + max(2 * srtt + PROBE_SLACK_S + delay_s, self.rtt.floor)
 
     def _detect_loss(self) -> None:
         if self.sack_ok:
