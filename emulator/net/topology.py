@@ -17,14 +17,19 @@ from podwire.emulator.net.addr import Prefix, format_ip, format_mac, parse_ip, p
 from podwire.emulator.net.faults import Fault, Impairment, from_json, to_json
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Mapping, Sequence
 
 # A machine's first interface, and Ethernet's default MTU.
 NIC: Final = "eth0"
 MTU: Final = 1500
+# In a routed network, the segment of the gateway and the servers.
+MANAGEMENT: Final = "_management"
+_PROPERTIES: Final = ("delay_s", "jitter_s", "loss", "rate")
 
 # "machine" is an entry of ``nodes`` without a kubelet; "server" is etcd or the control plane.
-Kind = Literal["node", "machine", "client", "server", "gateway"]
+Kind = Literal["node", "machine", "client", "router", "server", "gateway"]
+# A router's place in a network of racks.
+Role = Literal["", "tor", "spine", "border"]
 State = Literal["starting", "running", "stopping", "crashed", "powered-off", "hung"]
 
 
@@ -86,12 +91,15 @@ class Interface:
 
 @dataclass(frozen=True, slots=True)
 class Machine:
-    """A node, client, server or gateway.
+    """A node, client, router, server or gateway.
 
     ``gateways`` are the next hops of its default routes.  A server that shares another machine's
     address has no interface; ``runs_on`` names that machine.  Addresses are integers, which
     ``ipaddress.ip_address`` converts.  ``podwire.networks.Machine`` is a different class: a node as
     a pod network's code sees it.
+
+    ``asn`` is the AS number of a router, or of a node's rack.  A router with ``speaks_bgp`` runs
+    Podwire's BGP speaker.  ``loopback`` is the address on ``lo`` of a node with two routers.
     """
 
     name: str
@@ -101,6 +109,11 @@ class Machine:
     zone: str = ""
     state: State = "running"
     runs_on: str = ""
+    rack: str = ""
+    role: Role = ""
+    asn: int = 0
+    speaks_bgp: bool = False
+    loopback: int = 0
 
     @property
     def nic(self) -> Interface:
@@ -112,7 +125,15 @@ class Machine:
         """The first address of the first interface."""
         return self.interfaces[0].addresses[0].ip
 
+    @property
+    def addresses(self) -> tuple[int, ...]:
+        """The addresses of all interfaces, and ``loopback``."""
+        own = (address.ip for interface in self.interfaces for address in interface.addresses)
+        return (*own, self.loopback) if self.loopback else (*own,)
+
     def to_json(self) -> dict[str, Any]:
+        routed = {"rack": self.rack, "role": self.role, "as": self.asn, "bgp": self.speaks_bgp}
+        routed["loopback"] = self.loopback and format_ip(self.loopback)
         return {
             "name": self.name,
             "kind": self.kind,
@@ -121,6 +142,7 @@ class Machine:
             "interfaces": [interface.to_json() for interface in self.interfaces],
             "gateways": [format_ip(ip) for ip in self.gateways],
             "runs_on": self.runs_on,
+            **{name: value for name, value in routed.items() if value},
         }
 
     @classmethod
@@ -133,22 +155,51 @@ class Machine:
             value["zone"],
             value["state"],
             value["runs_on"],
+            value.get("rack", ""),
+            value.get("role", ""),
+            value.get("as", 0),
+            value.get("bgp", False),
+            parse_ip(value["loopback"]) if "loopback" in value else 0,
         )
 
 
 @dataclass(frozen=True, slots=True)
 class Segment:
-    """An Ethernet broadcast domain, and the ranges that its addresses are taken from."""
+    """An Ethernet broadcast domain, and the ranges that its addresses are taken from.
+
+    The other fields apply to each direction, as in ``Impairment``.  They are not faults.
+    """
 
     name: str
     prefixes: tuple[Prefix, ...]
+    delay_s: float = 0.0
+    jitter_s: float = 0.0
+    loss: float = 0.0
+    rate: int = 0
 
     def to_json(self) -> dict[str, Any]:
-        return {"name": self.name, "prefixes": [str(prefix) for prefix in self.prefixes]}
+        return {
+            "name": self.name,
+            "prefixes": [str(prefix) for prefix in self.prefixes],
+            **{name: value for name in _PROPERTIES if (value := getattr(self, name))},
+        }
 
     @classmethod
     def from_json(cls, value: Mapping[str, Any]) -> Segment:
-        return cls(value["name"], tuple(map(Prefix.parse, value["prefixes"])))
+        properties = {name: value[name] for name in _PROPERTIES if name in value}
+        return cls(value["name"], tuple(map(Prefix.parse, value["prefixes"])), **properties)
+
+
+class Port(NamedTuple):
+    """An interface, with its machine."""
+
+    machine: Machine
+    interface: Interface
+
+    @property
+    def ip(self) -> int:
+        """The interface's first address."""
+        return self.interface.addresses[0].ip
 
 
 @dataclass(frozen=True, slots=True)
@@ -219,12 +270,21 @@ class Topology:
     @functools.cached_property
     def by_address(self) -> Mapping[int, Machine]:
         """The machines, by each address of their interfaces."""
-        return {
-            address.ip: machine
-            for machine in self.machines
-            for interface in machine.interfaces
-            for address in interface.addresses
-        }
+        return {ip: machine for machine in self.machines for ip in machine.addresses}
+
+    @functools.cached_property
+    def ports(self) -> Mapping[str, Sequence[Port]]:
+        """The interfaces on each segment, by its name."""
+        found: dict[str, list[Port]] = {segment.name: [] for segment in self.segments}
+        for machine in self.machines:
+            for interface in machine.interfaces:
+                found[interface.segment].append(Port(machine, interface))
+        return found
+
+    @property
+    def is_routed(self) -> bool:
+        """Whether the cluster has racks or links, instead of one segment with a gateway."""
+        return len(self.segments) > 1
 
     def of_kind(self, *kinds: Kind) -> tuple[Machine, ...]:
         """Return the machines of these kinds, in order."""
@@ -245,7 +305,25 @@ class Topology:
         for name in (source, target):
             if name not in self.by_name:
                 raise UsageError(f"unknown machine {name!r}; Topology.by_name lists the machines")
-        return self._delay_s(source, target)
+        return (self._path_delay_s if self.is_routed else self._delay_s)(source, target)
+
+    def _path_delay_s(self, source: str, target: str) -> float:
+        """Return the least delay among the paths with the fewest links; 0 if there is none."""
+        source, target = (self.by_name[name].runs_on or name for name in (source, target))
+        delays = {segment.name: segment.delay_s for segment in self.segments}
+        reached, edge = {source}, {source: 0.0}
+        while edge and target not in edge:
+            found: dict[str, float] = {}
+            for name, so_far in edge.items():
+                forwards = name == source or self.by_name[name].kind == "router"
+                for interface in self.by_name[name].interfaces if forwards else ():
+                    total = so_far + delays[interface.segment]
+                    for other, _ in self.ports[interface.segment]:
+                        if other.name not in reached:
+                            found[other.name] = min(total, found.get(other.name, total))
+            reached.update(found)
+            edge = found
+        return edge.get(target, 0.0)
 
     def _delay_s(self, source: str, target: str) -> float:
         if not self.links:

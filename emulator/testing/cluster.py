@@ -38,6 +38,8 @@ class Cluster(ClusterHostPrograms, ClusterChaos):
     with the fields of the cluster file, such as ``{"notReadyAfter": "2s", "evictAfter": "1s"}`` and
     ``{"unknown": "stand-in"}``.
 
+    ``racks`` is the number of racks, each with a router, or the cluster file's list of racks.
+
     ``name`` is the name for ``podwire --name``; the default is a random one, available as the
     attribute ``name``.  The cluster file's ``name`` is not used, so that tests can share a file.
     An existing cluster of that name is never deleted or reused.

@@ -10,10 +10,11 @@ from typing import TYPE_CHECKING, Any, Literal, Self
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.textfile import read_text_file
+from podwire.emulator.cluster.spec.fabric.reading import read_layout
 from podwire.emulator.cluster.spec.fields import TOP, Fields
 from podwire.emulator.cluster.spec.image_settings import read_image_settings
 from podwire.emulator.cluster.spec.timings import read_timings
-from podwire.emulator.cluster.spec.zones import read_zones
+from podwire.emulator.cluster.spec.zones import NO_ZONES, read_zones
 from podwire.emulator.testing.backends.processes import Processes
 from podwire.emulator.testing.blocks import check_switches, reject_plain_with
 from podwire.emulator.testing.connection import Connection
@@ -21,11 +22,17 @@ from podwire.emulator.testing.journal import Journal
 from podwire.emulator.testing.search.plan import ChaosPlan
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Callable, Mapping, Sequence
     from pathlib import Path
 
     from podwire.emulator.testing.backends.machines import Machines
     from podwire.emulator.testing.objects import Objects
+
+
+def _racks_option(racks: object) -> str:
+    """Return the option of ``podwire up`` for a value of ``racks``; raises UsageError."""
+    read_layout(Fields({}, TOP), racks, NO_ZONES)
+    return f"--racks={json.dumps(racks)}"
 
 
 def _zones_option(zones: int | Mapping[str, Any]) -> str:
@@ -71,6 +78,7 @@ class ClusterLife:
         rbac: bool = False,
         clients: int | None = None,
         zones: int | Mapping[str, Any] | None = None,
+        racks: int | Sequence[str | Mapping[str, Any]] | None = None,
         system_pods: bool = False,
         timings: Mapping[str, Any] | None = None,
         images: Mapping[str, Any] | None = None,
@@ -92,6 +100,7 @@ class ClusterLife:
                 era=era,
                 clients=clients,
                 zones=zones,
+                racks=racks,
                 dns=None if dns else False,
                 rbac=rbac,
                 system_pods=system_pods,
@@ -104,6 +113,7 @@ class ClusterLife:
             options = {"nodes": nodes, "network": network, "era": era, "clients": clients}
             words = [f"--{key}={value}" for key, value in options.items() if value is not None]
             words += [] if zones is None else [_zones_option(zones)]
+            words += [] if racks is None else [_racks_option(racks)]
             words += [] if dns else ["--no-dns"]
             words += ["--rbac"] if rbac else []
             words += ["--system-pods"] if system_pods else []

@@ -83,13 +83,14 @@ class SyncCluster:
         rbac: bool = False,
         clients: int | None = None,
         zones: int | Mapping[str, Any] | None = None,
+        racks: int | Sequence[str | Mapping[str, Any]] | None = None,
         system_pods: bool = False,
         timings: Mapping[str, Any] | None = None,
         images: Mapping[str, Any] | None = None,
         cluster: Cluster | None = None,
     ) -> None:
         """Prepare a new cluster, or wrap the running ``cluster``."""
-        settings = (file, nodes, network, name, era, clients, zones, timings, images)
+        settings = (file, nodes, network, name, era, clients, zones, racks, timings, images)
         is_configured = any(each is not None for each in settings) or rbac or not dns
         if cluster is not None and (is_configured or system_pods):
             raise UsageError(
@@ -107,6 +108,7 @@ class SyncCluster:
             rbac=rbac,
             clients=clients,
             zones=zones,
+            racks=racks,
             system_pods=system_pods,
             timings=timings,
             images=images,

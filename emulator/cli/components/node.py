@@ -19,7 +19,7 @@ from podwire.emulator.cli.components.foreground import (
 )
 from podwire.emulator.cli.components.host_identity import address_towards, host_name
 from podwire.emulator.cluster.client.status import RESPONSE_TIMEOUT_S
-from podwire.emulator.cluster.spec.cluster_file import NodeSpec, check_node_name
+from podwire.emulator.cluster.spec.node_spec import NodeSpec, check_node_name
 from podwire.emulator.host.control.client import ServerClient
 from podwire.emulator.net.addr import IP_MAX, format_ip, is_multicast, parse_ip
 

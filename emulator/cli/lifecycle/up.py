@@ -44,6 +44,13 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--nodes", type=int, metavar="N", help="number of nodes (default: the cluster file's, or 3)"
     )
     parser.add_argument(
+        "--racks",
+        type=_racks,
+        metavar="N",
+        help="number of racks, each with a router, below two spines; or the cluster file's list "
+        "as JSON (default: the cluster file's, or none)",
+    )
+    parser.add_argument(
         "--clients",
         type=int,
         metavar="N",
@@ -142,6 +149,13 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_lifetime_options(parser)
 
 
+def _racks(text: str) -> int | list[Any]:
+    try:
+        return list(json.loads(text)) if text.startswith("[") else int(text)
+    except ValueError:
+        raise argparse.ArgumentTypeError(f"expected N or a JSON list, got {text!r}") from None
+
+
 def _zones(text: str) -> int | dict[str, Any]:
     count, colon, delay = text.partition(":")
     try:
@@ -209,6 +223,7 @@ def request_of(args: argparse.Namespace) -> tuple[Request, ClusterSpec]:
         args.control_traffic,
         args.clients,
         args.zones,
+        racks=args.racks,
         system_pods=args.system_pods,
         timings=args.timings,
         images=args.images,

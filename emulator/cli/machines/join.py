@@ -14,9 +14,9 @@ from podwire.emulator.base.files.textfile import read_text_file
 from podwire.emulator.base.interrupts import interrupts_deferred
 from podwire.emulator.base.open_files import check_limit
 from podwire.emulator.cluster.multihost.core.admission import check_machine_name
-from podwire.emulator.cluster.spec.cluster_file import MAX_NODES
 from podwire.emulator.cluster.spec.fields import Fields
 from podwire.emulator.cluster.spec.image_settings import read_image_settings
+from podwire.emulator.cluster.spec.node_spec import MAX_NODES
 from podwire.emulator.cluster.spec.plan import loopback_is_routable
 
 if TYPE_CHECKING:

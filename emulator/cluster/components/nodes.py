@@ -16,7 +16,7 @@ from podwire.agents.node.garbage import collect_by_need, collect_when_idle
 from podwire.agents.node.underlay_map import UnderlayEntry, expect
 from podwire.emulator.cluster.components.control_plane_process import kubeconfig
 from podwire.emulator.cluster.faults.stores import FileStore
-from podwire.emulator.cluster.spec.cluster_file import MAX_NODES, NodeSpec
+from podwire.emulator.cluster.spec.node_spec import MAX_NODES, NodeSpec
 from podwire.emulator.cluster.spec.plan import CARRIER_PORT, KUBELET_PORT, NodePlan
 from podwire.emulator.cluster.spec.zones import ZONE_LABEL
 from podwire.emulator.cluster.state.credentials import ADMIN, KUBELET_CLIENT, NODE, Credentials

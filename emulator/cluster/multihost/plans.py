@@ -11,7 +11,7 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.replace_file import replace_file
 from podwire.emulator.cluster.multihost.core.roster import MACHINE_LABEL, Roster
 from podwire.emulator.cluster.multihost.gateway.core.services import supervisor_of
-from podwire.emulator.cluster.spec.cluster_file import NodeSpec
+from podwire.emulator.cluster.spec.node_spec import NodeSpec
 from podwire.emulator.cluster.spec.plan import (
     CARRIER_PORT,
     KUBELET_PORT,

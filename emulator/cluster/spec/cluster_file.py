@@ -8,7 +8,7 @@ JSON Schema and the reference.
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents import networks
@@ -24,18 +24,20 @@ from podwire.emulator.cluster.spec.default_networks import (
     with_default_pod_cidr,
 )
 from podwire.emulator.cluster.spec.external_dns import read_external_dns
+from podwire.emulator.cluster.spec.fabric.reading import read_layout
 from podwire.emulator.cluster.spec.fields import PREFIX_PATTERN, TOP, Fields, type_name
 from podwire.emulator.cluster.spec.image_settings import read_image_settings
 from podwire.emulator.cluster.spec.names import CLUSTER_NAME, MAX_NAME, ROLES, check_cluster_name
-from podwire.emulator.cluster.spec.node_fields import (
-    read_files,
-    read_images,
-    read_labels_and_taints,
-    read_published,
+from podwire.emulator.cluster.spec.node_spec import (
+    MAX_NODES,
+    NODE_NAME,
+    NodeSpec,
+    read_node,
+    read_nodes,
 )
 from podwire.emulator.cluster.spec.proxy_mode import read_mode
 from podwire.emulator.cluster.spec.timings import DEFAULT_TIMINGS, Timings, read_timings
-from podwire.emulator.cluster.spec.zones import NO_ZONES, Zones, read_zone, read_zones
+from podwire.emulator.cluster.spec.zones import NO_ZONES, Zones, read_zones
 from podwire.emulator.net.addr import Prefix, format_ip
 from podwire.emulator.net.topology import Address
 from podwire.etcd.core.access import NO_ACCESS, EtcdAccess
@@ -44,59 +46,23 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from podwire.agents.kubeproxy.core.model import Mode
-    from podwire.agents.node.core.published import PublishedPort
     from podwire.agents.pod_network import Network
     from podwire.emulator.base.eras import Era
+    from podwire.emulator.cluster.spec.fabric.layout import Fabric
 
 API_VERSION: Final = "podwire.dev/v1alpha1"
 
 DEFAULT_NODE_COUNT: Final = 3
-# Each node is a process with about 10 MB and a few file descriptors.  On a laptop, a larger number
-# is most likely a typing error.
-MAX_NODES: Final = 1000
 # Up to so many nodes, control traffic is emulated by default.  It takes a tenth of a second of
 # CPU time per node, so that a cluster of 5 starts 0.2 s later, and one of 100 would 4 s.
 MAX_EMULATED_CONTROL: Final = 5
 CONTROL_TRAFFIC: Final = ("auto", "emulated", "host")
-MAX_NODE_NAME: Final = 63
-# RFC 1123 labels.
-_NODE_NAME: Final = re.compile(r"[a-z0-9]([-a-z0-9.]*[a-z0-9])?")
 # The processes that each machine of a cluster with ``--listen`` has in addition to ROLES.
 SPANNING_ROLES: Final = ("gateway", "hub")
 _ETCD_ENDPOINT: Final = re.compile(r"(https?://)?[^\s/,]+:[0-9]{1,5}/?")
 
 # What Kubernetes calls a node: its host name, or its address as CoreOS' scripts have it.
 NODE_NAMES: Final = ("hostname", "address")
-
-
-@dataclass(frozen=True, slots=True)
-class NodeSpec:
-    """A node or a client: its name, and its emulated address, subnet and default gateway.
-
-    A machine without a kubelet is not a Kubernetes node, but users can log in to it.
-    """
-
-    name: str
-    ip: int
-    network: Prefix
-    gateway: int
-    labels: dict[str, str] = field(default_factory=dict)
-    taints: tuple[dict[str, str], ...] = ()
-    is_schedulable: bool = True
-    has_kubelet: bool = True
-    # Ports of the host that lead to it.
-    published: tuple[PublishedPort, ...] = ()
-    # What is on its disk when it first boots: texts by name, in its user's home, and images.
-    files: dict[str, str] = field(default_factory=dict)
-    images: tuple[str, ...] = ()
-    # It joins when the pods of cluster DNS are on other nodes.
-    joins_last: bool = False
-    zone: str = ""
-    is_client: bool = False
-
-    @property
-    def takes_pods(self) -> bool:
-        return self.has_kubelet and self.is_schedulable
 
 
 @dataclass(frozen=True, slots=True)
@@ -147,15 +113,21 @@ class ClusterSpec:
     has_stand_ins: bool = False
     # Other machines can join; ``nodes`` are this machine's, and there may be none.
     spans_machines: bool = False
+    # None if all machines share one segment.  Otherwise ``node_network`` is the management network,
+    # which has only the gateway and the servers.
+    fabric: Fabric | None = None
+    routers: tuple[NodeSpec, ...] = ()
+    # How the addresses of ``balancer_pool`` are announced: "l2" or "bgp".
+    balancer_mode: str = "l2"
 
     @property
     def machines(self) -> tuple[NodeSpec, ...]:
-        """The nodes and the clients; each has an emulated kernel."""
-        return (*self.nodes, *self.clients)
+        """The nodes, clients and routers; each has an emulated kernel."""
+        return (*self.nodes, *self.clients, *self.routers)
 
     def node_name(self, node: NodeSpec) -> str:
         """The name of the Node object."""
-        return node.name if self.node_names == "hostname" else format_ip(node.ip)
+        return node.name if self.node_names == "hostname" else format_ip(node.loopback or node.ip)
 
     def components(self) -> tuple[str, ...]:
         """The names of all its processes."""
@@ -179,6 +151,7 @@ def load_spec(
     control_traffic: str | None = None,
     clients: int | None = None,
     zones: int | Mapping[str, Any] | None = None,
+    racks: int | Sequence[Any] | None = None,
     system_pods: bool = False,
     timings: Mapping[str, Any] | None = None,
     images: Mapping[str, Any] | None = None,
@@ -202,6 +175,12 @@ def load_spec(
     cluster_name = name or name_in_file
     check_cluster_name(cluster_name)
     listed = top.get("nodes", DEFAULT_NODE_COUNT)
+    zone_spec = read_zones(top, zones)
+    layout = read_layout(top, racks, zone_spec)
+    if layout is not None and spans_machines:
+        raise UsageError("--listen: racks, routers and links on many machines are not emulated")
+    if layout is not None and "nodes" not in top:
+        listed = layout.node_count(listed)
     asked = listed if nodes is None else nodes
     size = SPANNING_NODES if spans_machines else asked
     network_spec = _network(top.get("network", {}), network, pod_cidr, size)
@@ -237,17 +216,35 @@ def load_spec(
     image_settings = read_image_settings(top.overridden("images", images))
     behaviors = find_era(era or era_in_file)
     proxy_mode = read_mode(Fields(top.get("kubeProxy", {}), "kubeProxy"), behaviors)
-    zone_spec = read_zones(top, zones)
-    has_none = spans_machines and asked in (0, []) and asked is not False
-    asked_specs = () if has_none else _nodes(asked, node_network, gateway, zone_spec)
-    node_specs = asked_specs
-    if changed_nodes:
-        node_specs = _nodes(list(changed_nodes), node_network, gateway, zone_spec)
-    machines = [gateway, control_plane_ip, etcd_ip, *(node.ip for node in node_specs)]
-    pool = read_pool(top, node_network, machines, by_default=behaviors.has_default_balancer_pool)
-    addons = read_addons(Fields(top.get("addons", {}), "addons"))
+    client_count = read_client_count(top, clients)
     client_specs: tuple[NodeSpec, ...] = ()
-    if client_count := read_client_count(top, clients):
+    routers: tuple[NodeSpec, ...] = ()
+    fabric = None
+    if layout is None:
+        has_none = spans_machines and asked in (0, []) and asked is not False
+        asked_specs = () if has_none else read_nodes(asked, node_network, gateway, zone_spec)
+        node_specs = asked_specs
+        if changed_nodes:
+            node_specs = read_nodes(list(changed_nodes), node_network, gateway, zone_spec)
+    else:
+        from podwire.emulator.cluster.spec.fabric.machines import Site, routed_machines
+
+        ranges = _ranges(network_spec, service_cidr, node_network, docker_bridge)
+        site = Site(node_network, gateway, zone_spec, client_count, ranges)
+        node_specs, client_specs, routers, fabric = routed_machines(
+            layout, site, asked, changed_nodes
+        )
+    machines = [gateway, control_plane_ip, etcd_ip]
+    machines += [ip for each in (*node_specs, *client_specs, *routers) for ip in each.addresses]
+    mode, pool = read_pool(
+        top,
+        node_network if fabric is None else node_specs[0].network,
+        machines,
+        layout,
+        by_default=behaviors.has_default_balancer_pool,
+    )
+    addons = read_addons(Fields(top.get("addons", {}), "addons"))
+    if client_count and layout is None:
         # Clients keep their addresses when nodes of the file are removed.
         every_node = (*node_specs, *asked_specs)
         taken = {*machines, *(ip for node in every_node for ip in (node.ip, node.gateway))}
@@ -289,6 +286,9 @@ def load_spec(
         system_pods or system_pods_in_file,
         image_settings.has_stand_ins,
         spans_machines,
+        fabric,
+        routers,
+        mode,
     )
     _check_conflicts(spec)
     return spec
@@ -303,7 +303,7 @@ def _declare_custom_fields(top: Fields, etcd: Fields) -> None:
     top.declare("nodes", type=("integer", "array"), minimum=1, maximum=MAX_NODES)
     top.declare("nodes", minItems=1, maxItems=MAX_NODES)
     # A string in the list is a node's name.
-    top.declare("nodes", items={"type": ("string", "object"), "pattern": _NODE_NAME.pattern})
+    top.declare("nodes", items={"type": ("string", "object"), "pattern": NODE_NAME.pattern})
     endpoint = {"type": "string", "pattern": _ETCD_ENDPOINT.pattern}
     etcd.declare("endpoints", type="array", items=endpoint)
 
@@ -341,11 +341,11 @@ def _reject_other_tools(document: Any) -> None:
     )
 
 
-def with_node(spec: ClusterSpec, name: str, ip: str) -> ClusterSpec:
+def with_node(spec: ClusterSpec, name: str, ip: str, rack: str = "") -> ClusterSpec:
     """The cluster with one more node; empty values are chosen as for a cluster file.
 
-    After ``kube-1`` comes ``kube-2``, in the zone with the fewest nodes.  Raises UsageError if the
-    name or the address is taken.
+    After ``kube-1`` comes ``kube-2``, in the rack or zone with the fewest nodes.  Raises
+    UsageError if the name or the address is taken.
     """
     taken = {node.name for node in spec.machines}
     addresses = {node.ip for node in spec.machines}
@@ -359,26 +359,24 @@ def with_node(spec: ClusterSpec, name: str, ip: str) -> ClusterSpec:
     ):
         index += 1
     entry = {"name": name or f"{begin}{index}"} | ({"ip": ip} if ip else {})
-    if zone := spec.zones.emptiest(node.zone for node in spec.nodes):
-        entry["zone"] = zone
+    entry |= {"rack": rack} if rack else {}
     try:
-        node = _node(entry, index, spec.node_network, spec.gateway, spec.zones)
+        if spec.fabric is None:
+            if zone := spec.zones.emptiest(node.zone for node in spec.nodes):
+                entry["zone"] = zone
+            node = read_node(entry, index, spec.node_network, spec.gateway, spec.zones)
+        else:
+            from podwire.emulator.cluster.spec.fabric.machines import Site, add_node
+
+            ranges = _ranges(spec.network, spec.service_cidr, spec.node_network, spec.docker_bridge)
+            site = Site(spec.node_network, spec.gateway, spec.zones, len(spec.clients), ranges)
+            node = add_node(spec.fabric.layout, site, spec.nodes, entry)
         wanted = replace(spec, nodes=(*spec.nodes, node))
         _check_conflicts(wanted)
     except UsageError as error:
         raise UsageError(str(error).replace(f"nodes[{index}].", "").replace(
             f"nodes[{len(spec.nodes)}].", "")) from None  # fmt: skip
     return wanted
-
-
-def check_node_name(name: str, where: str) -> None:
-    """Raise UsageError if ``name`` cannot be the host name of a node and the name of its files."""
-    if len(name) > MAX_NODE_NAME or not _NODE_NAME.fullmatch(name):
-        raise UsageError(
-            f"{where}: {name!r} is not a valid node name (lower-case letters, digits, '-' and '.')"
-        )
-    if name in ROLES:
-        raise UsageError(f"{where}: {name!r} is the name of another process; choose another")
 
 
 def _network(
@@ -428,59 +426,16 @@ def _endpoints(listed: object, override: tuple[str, ...]) -> tuple[str, ...]:
     return override or tuple(listed)
 
 
-def _nodes(value: object, network: Prefix, gateway: int, zones: Zones) -> tuple[NodeSpec, ...]:
-    if isinstance(value, bool) or not isinstance(value, (int, list)):
-        raise UsageError(f"nodes: expected a number or a list, found {type_name(value)}")
-    count = value if isinstance(value, int) else len(value)
-    if count < 1:
-        raise UsageError("nodes: a cluster needs at least 1 node")
-    if count > MAX_NODES:
-        raise UsageError(f"nodes: at most {MAX_NODES} are supported on one host, got {count}")
-    items = [{}] * count if isinstance(value, int) else value
-    return tuple(_node(item, at, network, gateway, zones) for at, item in enumerate(items))
-
-
-def _node(item: object, index: int, network: Prefix, gateway: int, zones: Zones) -> NodeSpec:
-    where = f"nodes[{index}]"
-    fields = Fields({"name": item} if isinstance(item, str) else item, where)
-    name = fields.text("name", f"node-{index}")
-    fields.declare("name", pattern=_NODE_NAME.pattern, maxLength=MAX_NODE_NAME)
-    check_node_name(name, f"{where}.name")
-    offset = FIRST_NODE_OFFSET + index
-    if offset >= network.size - 1 and "ip" not in fields:
-        raise UsageError(
-            f"nodeNetwork.cidr: {network} has no address for node number {index + 1}; "
-            "use a shorter prefix"
-        )
-    ip, length = fields.interface("ip", network.network + offset, network.length)
-    own = Prefix.of(ip, length)
-    own_gateway = fields.ip("gateway", gateway if gateway in own else own.network + 1)
-    if own_gateway not in own:
-        raise UsageError(
-            f"{where}.gateway: {format_ip(own_gateway)} is not in {own}, the network of "
-            f"{format_ip(ip)}/{length}"
-        )
-    labels, taints = read_labels_and_taints(fields)
-    is_schedulable = fields.boolean("schedulable", default=True)
-    has_kubelet = fields.boolean("kubelet", default=True)
-    published = read_published(fields)
-    node = NodeSpec(
-        name,
-        ip,
-        own,
-        own_gateway,
-        labels,
-        taints,
-        is_schedulable,
-        has_kubelet,
-        published,
-        files=read_files(fields),
-        images=read_images(fields),
-        joins_last=fields.boolean("joinsLast", default=False),
-        zone=read_zone(fields, zones, index, labels),
-    )
-    fields.refuse_unknown()
-    return node
+def _ranges(
+    network: Network, services: Prefix, nodes: Prefix, docker_bridge: Address | None
+) -> list[tuple[str, Prefix]]:
+    """Return the address ranges that must not overlap, with their fields."""
+    ranges = [
+        ("network.podCIDR", network.pod_cidr),
+        ("serviceCIDR", services),
+        ("nodeNetwork.cidr", nodes),
+    ]
+    return ranges if docker_bridge is None else [*ranges, ("dockerBridge", docker_bridge.subnet)]
 
 
 def _check_conflicts(spec: ClusterSpec) -> None:
@@ -490,7 +445,7 @@ def _check_conflicts(spec: ClusterSpec) -> None:
     addresses |= {
         node.gateway: f"nodes[{index}].gateway"
         for index, node in enumerate(spec.nodes)
-        if node.gateway != spec.gateway
+        if node.gateway != spec.gateway and not node.interfaces
     }
     addresses |= {client.ip: f"the address of {client.name}" for client in spec.clients}
     clients = {client.name for client in spec.clients}
@@ -512,17 +467,13 @@ def _check_conflicts(spec: ClusterSpec) -> None:
                 f"nodes[{index}].ip: {format_ip(node.ip)} is already {addresses[node.ip]}"
             )
         addresses[node.ip] = f"nodes[{index}].ip"
-        if node.ip not in spec.node_network:
+        if node.rack and not node.interfaces:
+            raise UsageError(f"nodes[{index}].rack: the cluster has no racks; set racks")
+        if node.ip not in spec.node_network and not node.interfaces:
             raise UsageError(
                 f"nodes[{index}].ip: {format_ip(node.ip)} is not in nodeNetwork {spec.node_network}"
             )
-    ranges = [
-        ("network.podCIDR", spec.network.pod_cidr),
-        ("serviceCIDR", spec.service_cidr),
-        ("nodeNetwork.cidr", spec.node_network),
-    ]
-    if spec.docker_bridge is not None:
-        ranges.append(("dockerBridge", spec.docker_bridge.subnet))
+    ranges = _ranges(spec.network, spec.service_cidr, spec.node_network, spec.docker_bridge)
     for index, (name, prefix) in enumerate(ranges):
         for other_name, other in ranges[index + 1 :]:
             if prefix.overlaps(other):

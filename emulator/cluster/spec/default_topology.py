@@ -1,10 +1,15 @@
-"""Derives a cluster's topology from its cluster file: one segment with a gateway."""
+"""Derives a cluster's topology from its cluster file.
+
+Without ``fabric``, it is one segment with a gateway.  With it, that segment is the management
+network, which has only the gateway and the servers.
+"""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.net.topology import (
+    MANAGEMENT,
     MTU,
     NIC,
     Address,
@@ -19,7 +24,8 @@ from podwire.emulator.net.topology import (
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from podwire.emulator.cluster.spec.cluster_file import ClusterSpec, NodeSpec
+    from podwire.emulator.cluster.spec.cluster_file import ClusterSpec
+    from podwire.emulator.cluster.spec.node_spec import NodeSpec
     from podwire.emulator.net.topology import Kind
 
 SEGMENT: Final = "nodes"
@@ -33,13 +39,14 @@ def default_topology(spec: ClusterSpec, members: Sequence[NodeSpec] = ()) -> Top
     """
     members = members or spec.machines
     machines = [_machine(node) for node in members]
-    names = {machine.ip: machine.name for machine in machines}
+    names = {ip: each.name for each in machines for ip in each.addresses}
+    segment = SEGMENT if spec.fabric is None else MANAGEMENT
     # The gateway stack serves the gateway's and the servers' addresses from one NIC.
     mac = mac_of(spec.gateway)
     gateways = {spec.gateway: spec.node_network.length}
-    for node in members:
+    for node in members if spec.fabric is None else ():
         gateways.setdefault(node.gateway, node.network.length)
-    nic = Interface(NIC, mac, MTU, tuple(map(Address._make, gateways.items())), SEGMENT)
+    nic = Interface(NIC, mac, MTU, tuple(map(Address._make, gateways.items())), segment)
     # A node may be called "gateway", but its name cannot contain an underscore.
     others = [Machine(f"_{GATEWAY}" if GATEWAY in names.values() else GATEWAY, "gateway", (nic,))]
     for name, ip in (("controlplane", spec.control_plane_ip), ("etcd", spec.etcd_ip)):
@@ -47,13 +54,27 @@ def default_topology(spec: ClusterSpec, members: Sequence[NodeSpec] = ()) -> Top
             others.append(Machine(name, "server", (), runs_on=names[ip]))
         else:
             length = spec.node_network.length if ip in spec.node_network else 32
-            nic = Interface(NIC, mac, MTU, (Address(ip, length),), SEGMENT)
+            nic = Interface(NIC, mac, MTU, (Address(ip, length),), segment)
             others.append(Machine(name, "server", (nic,), (spec.gateway,)))
+    shared = Segment(segment, (spec.node_network,))
+    if spec.fabric is not None:
+        return Topology((*others, *machines), (shared, *spec.fabric.segments))
     links = (Link(*spec.zones),) if spec.zones.delay_s else ()
-    return Topology((*others, *machines), (Segment(SEGMENT, (spec.node_network,)),), links)
+    return Topology((*others, *machines), (shared,), links)
 
 
 def _machine(node: NodeSpec) -> Machine:
     kind: Kind = "node" if node.has_kubelet else "client" if node.is_client else "machine"
     nic = Interface(NIC, mac_of(node.ip), MTU, (Address(node.ip, node.network.length),), SEGMENT)
-    return Machine(node.name, kind, (nic,), (node.gateway,), node.zone)
+    return Machine(
+        node.name,
+        "router" if node.is_router else kind,
+        node.interfaces or (nic,),
+        () if node.is_router else (node.gateway, *node.other_gateways),
+        node.zone,
+        rack=node.rack,
+        role=node.role,
+        asn=node.asn,
+        speaks_bgp=node.speaks_bgp,
+        loopback=node.loopback,
+    )

@@ -20,6 +20,19 @@ DESCRIPTIONS: Final = {
         "The number of machines outside the cluster, on the nodes' network: `client-0`, "
         "`client-1` and so on, at the free addresses from address 10 of that network."
     ),
+    "racks": (
+        "The number of racks, or a list with a name or a mapping for each. Each rack has a "
+        "router, and nodes are assigned to racks in turn."
+    ),
+    "spines": "The number of routers above the racks, in each zone.",
+    "routers": (
+        "Routers for `links`: a name or a mapping for each. An entry with the name of a router of "
+        "the racks changes that router."
+    ),
+    "links": (
+        "The links between nodes, clients and routers: a list of machines or a mapping for each. "
+        "A machine's interfaces are `eth0`, `eth1` and so on, in the order of its links."
+    ),
     "zones": (
         "The number of availability zones, or a mapping. Nodes are assigned to `zone-0`, `zone-1` "
         "and so on in turn, and get the label `topology.kubernetes.io/zone`."
@@ -42,7 +55,8 @@ DESCRIPTIONS: Final = {
     ),
     "loadBalancerMode": (
         "How machines outside the cluster find the node behind a LoadBalancer address: `l2`, "
-        "by ARP, as with MetalLB's layer 2 mode."
+        "by ARP, as with MetalLB's layer 2 mode, or `bgp`, by routes that nodes announce to their "
+        "routers. The default is `bgp` with `racks`, and otherwise `l2`."
     ),
     "nodeNetwork": "The emulated network that connects the nodes.",
     "nodeNetwork.cidr": "The range of node addresses.",
@@ -141,6 +155,7 @@ DESCRIPTIONS: Final = {
     "nodes[].zone": (
         "The node's zone: one of those that `zones` defines, or any name if there is no `zones`."
     ),
+    "nodes[].rack": "The name of the node's rack.",
     "nodes[].taints": "The Node's taints.",
     "nodes[].taints[].key": "The taint's key.",
     "nodes[].taints[].value": "The taint's value.",
@@ -163,4 +178,27 @@ DESCRIPTIONS: Final = {
     "nodes[].joinsLast": (
         "Join the cluster only after the cluster DNS pods are scheduled on other nodes."
     ),
+    "racks[].name": (
+        "The rack's name, and the value of its nodes' label `rack`: by default, `rack-0`, "
+        "`rack-1` and so on. The router of `rack-0` is `tor-0`, and that of `a` is `tor-a`."
+    ),
+    "racks[].nodes": "The number of nodes in the rack: by default, its share of `nodes`.",
+    "racks[].routers": "With `2`, each node of the rack is connected to two routers.",
+    "racks[].zone": (
+        "The zone of the rack and its nodes: one of those that `zones` defines, or any name if "
+        "there is no `zones`."
+    ),
+    "routers[].name": "The router's hostname.",
+    "routers[].as": "The router's AS number: by default, 64800 plus its index in `routers`.",
+    "routers[].bgp": "With `false`, the router only forwards packets, and you add its routes.",
+    "links[].ends": "The names of the machines on the link.",
+    "links[].cidr": (
+        "The link's subnet: by default, a /31 between two routers and otherwise a /24, from "
+        "172.24.0.0/16."
+    ),
+    "links[].mtu": "The MTU of the link's interfaces.",
+    "links[].delay": "The latency in each direction, such as `20ms`; at most `5s`.",
+    "links[].jitter": "The random variation of `delay`.",
+    "links[].loss": "The share of packets that are lost in each direction, such as `1%`.",
+    "links[].rate": "The bandwidth in each direction, such as `100mbit`.",
 }

@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
     from podwire.agents.node.core.published import PublishedPort
-    from podwire.emulator.cluster.spec.cluster_file import NodeSpec
     from podwire.emulator.cluster.spec.fields import Fields
 
 
@@ -70,21 +68,3 @@ def read_labels_and_taints(fields: Fields) -> tuple[dict[str, str], tuple[dict[s
     from podwire.emulator.cluster.spec.node_labels import read_labels, read_taints
 
     return read_labels(labels, fields.path("labels")), read_taints(taints, fields.path("taints"))
-
-
-def node_entry(node: NodeSpec) -> dict[str, Any]:
-    """A node as in a cluster file."""
-    return {
-        "name": node.name,
-        "ip": f"{format_ip(node.ip)}/{node.network.length}",
-        "gateway": format_ip(node.gateway),
-        "labels": node.labels,
-        "ports": [str(port) for port in node.published],
-        "taints": list(node.taints),
-        "schedulable": node.is_schedulable,
-        "kubelet": node.has_kubelet,
-        "files": node.files,
-        "images": list(node.images),
-        "joinsLast": node.joins_last,
-        **({"zone": node.zone} if node.zone else {}),
-    }

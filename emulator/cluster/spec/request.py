@@ -15,7 +15,7 @@ from podwire.emulator.cluster.spec.cluster_file import ClusterSpec, load_spec
 from podwire.etcd.core.access import NO_ACCESS, EtcdAccess
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Mapping, Sequence
 
 # The layout of a cluster's directory.  Directories without a record are of the first one, too.
 FORMAT: Final = 1
@@ -51,6 +51,8 @@ class Request(NamedTuple):
     listen: str | None = None
     first: str | None = None
 
+    racks: int | Sequence[Any] | None = None
+
     def spec(self) -> ClusterSpec:
         """The cluster that is asked for; raises UsageError."""
         return load_spec(
@@ -68,6 +70,7 @@ class Request(NamedTuple):
             control_traffic=self.control_traffic,
             clients=self.clients,
             zones=self.zones,
+            racks=self.racks,
             system_pods=self.system_pods,
             timings=self.timings,
             images=self.images,

@@ -28,6 +28,11 @@ if TYPE_CHECKING:
 DRAFT: Final = "http://json-schema.org/draft-07/schema#"
 # It has one entry in each list of mappings, and a second node to reveal defaults that differ.
 _SAMPLE: Final = {"nodes": [{"taints": [{"key": "sample"}]}, {}], "zones": {"count": 1}}
+_ROUTED_SAMPLE: Final = {
+    "racks": [{}, {}],
+    "routers": ["r1", "r2"],
+    "links": [{"ends": ["r1", "r2"]}],
+}
 # Reveals defaults and ranges that depend on a network's podCIDR.
 _OTHER_POD_CIDR: Final = "100.64.0.0/10"
 # These are omitted if they differ between two reads of a field.
@@ -69,6 +74,7 @@ class Declarations:
 def cluster_schema(network_names: Sequence[str]) -> Schema:
     """Return the schema of cluster files with one of these pod networks."""
     declared = Declarations()
+    declared.read(_ROUTED_SAMPLE)
     declared.read(_SAMPLE)
     top = _mapping(declared, "", DESCRIPTIONS)
     top["properties"]["network"] = _network_field(network_names)

@@ -55,6 +55,10 @@ IGNORED: Final = frozenset(
         "clients",
         # The zone of each node is part of ``nodes``; the delay can change.
         "zones",
+        # The interfaces of each node are part of ``nodes``; routers store nothing.
+        "fabric",
+        "routers",
+        "balancer_mode",
     }
 )
 # The longest name of a cluster.

@@ -26,7 +26,8 @@ from podwire.agents.kubelet.core.spec import PodSpec
 from podwire.agents.pod_network import ControlPlane
 from podwire.emulator.cluster.components.control_plane_process import kubeconfig
 from podwire.emulator.cluster.components.nodes import node_config, node_configs, nodes_of
-from podwire.emulator.cluster.spec.cluster_file import NodeSpec, load_spec
+from podwire.emulator.cluster.spec.cluster_file import load_spec
+from podwire.emulator.cluster.spec.node_spec import NodeSpec
 from podwire.emulator.cluster.state.credentials import CONTROLLERS
 from podwire.emulator.cluster.virtual.hosts import Component, NodeHost, Site, etcd_host
 from podwire.emulator.cluster.virtual.plan import seeded_credentials, simulated_plan

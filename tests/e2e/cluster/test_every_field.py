@@ -21,7 +21,8 @@ from aiohttp import web
 
 import podwire
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cluster.spec.cluster_file import ClusterSpec, NodeSpec, load_spec
+from podwire.emulator.cluster.spec.cluster_file import ClusterSpec, load_spec
+from podwire.emulator.cluster.spec.node_spec import NodeSpec
 from podwire.emulator.cluster.spec.schema import cluster_schema
 from podwire.emulator.cluster.virtual.unsupported import UNSUPPORTED
 from podwire.emulator.kube.client.errors import ApiError

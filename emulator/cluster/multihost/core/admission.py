@@ -13,13 +13,9 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.multihost.core.roster import Member, Roster, RosterNode
-from podwire.emulator.cluster.spec.cluster_file import (
-    DEFAULT_NODE_COUNT,
-    MAX_NODES,
-    SPANNING_ROLES,
-    check_node_name,
-)
+from podwire.emulator.cluster.spec.cluster_file import DEFAULT_NODE_COUNT, SPANNING_ROLES
 from podwire.emulator.cluster.spec.default_networks import FIRST_NODE_OFFSET
+from podwire.emulator.cluster.spec.node_spec import MAX_NODES, check_node_name
 from podwire.emulator.cluster.spec.plan import (
     MAX_ADDED,
     MAX_JOINED,
@@ -32,7 +28,8 @@ from podwire.emulator.net.addr import format_ip, parse_ip
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Sequence
 
-    from podwire.emulator.cluster.spec.cluster_file import ClusterSpec, NodeSpec
+    from podwire.emulator.cluster.spec.cluster_file import ClusterSpec
+    from podwire.emulator.cluster.spec.node_spec import NodeSpec
 
 # A machine's name is a label value and a file name.
 _MACHINE_NAME: Final = re.compile(r"[a-z0-9]([-a-z0-9.]{0,61}[a-z0-9])?")

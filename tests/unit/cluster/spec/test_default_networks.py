@@ -6,7 +6,7 @@ import pytest
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.cluster.spec.node_fields import node_entry
+from podwire.emulator.cluster.spec.node_spec import node_entry
 from podwire.emulator.cluster.spec.request import Request
 
 

@@ -1,0 +1,1 @@
+"""The routed network of a cluster file with ``racks``, ``routers`` or ``links``."""

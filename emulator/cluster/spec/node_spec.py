@@ -1,0 +1,170 @@
+"""Reads the entries of ``nodes`` in the cluster file."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any, Final
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cluster.spec.default_networks import FIRST_NODE_OFFSET
+from podwire.emulator.cluster.spec.fields import Fields, type_name
+from podwire.emulator.cluster.spec.names import ROLES
+from podwire.emulator.cluster.spec.node_fields import (
+    read_files,
+    read_images,
+    read_labels_and_taints,
+    read_published,
+)
+from podwire.emulator.cluster.spec.zones import read_zone
+from podwire.emulator.net.addr import Prefix, format_ip
+
+if TYPE_CHECKING:
+    from podwire.agents.node.core.published import PublishedPort
+    from podwire.emulator.cluster.spec.zones import Zones
+    from podwire.emulator.net.topology import Interface, Role
+
+# Each node is a process with about 10 MB and a few file descriptors.  On a laptop, a larger number
+# is most likely a typing error.
+MAX_NODES: Final = 1000
+MAX_NODE_NAME: Final = 63
+NODE_NAME: Final = re.compile(r"[a-z0-9]([-a-z0-9.]*[a-z0-9])?")
+
+
+@dataclass(frozen=True, slots=True)
+class NodeSpec:
+    """A node, client or router: its name, and its emulated address, subnet and default gateway.
+
+    A machine without a kubelet is not a Kubernetes node, but users can log in to it.
+    """
+
+    name: str
+    ip: int
+    network: Prefix
+    gateway: int
+    labels: dict[str, str] = field(default_factory=dict)
+    taints: tuple[dict[str, str], ...] = ()
+    is_schedulable: bool = True
+    has_kubelet: bool = True
+    # Ports of the host that lead to it.
+    published: tuple[PublishedPort, ...] = ()
+    # What is on its disk when it first boots: texts by name, in its user's home, and images.
+    files: dict[str, str] = field(default_factory=dict)
+    images: tuple[str, ...] = ()
+    # It joins when the pods of cluster DNS are on other nodes.
+    joins_last: bool = False
+    zone: str = ""
+    is_client: bool = False
+    # The rest is set only in a routed network (``fabric/``); ``Machine`` describes the fields.
+    interfaces: tuple[Interface, ...] = ()
+    other_gateways: tuple[int, ...] = ()
+    loopback: int = 0
+    rack: str = ""
+    asn: int = 0
+    is_router: bool = False
+    role: Role = ""
+    speaks_bgp: bool = False
+
+    @property
+    def addresses(self) -> list[int]:
+        """The addresses of all its interfaces."""
+        on_links = [address.ip for each in self.interfaces for address in each.addresses]
+        return [*(on_links or [self.ip]), *([self.loopback] if self.loopback else [])]
+
+    @property
+    def takes_pods(self) -> bool:
+        return self.has_kubelet and self.is_schedulable
+
+
+def check_node_name(name: str, where: str, kind: str = "node") -> None:
+    """Raise UsageError if ``name`` cannot be the host name of a node and the name of its files."""
+    if len(name) > MAX_NODE_NAME or not NODE_NAME.fullmatch(name):
+        raise UsageError(
+            f"{where}: {name!r} is not a valid {kind} name (lower-case letters, digits, "
+            "'-' and '.')"
+        )
+    if name in ROLES:
+        raise UsageError(f"{where}: {name!r} is the name of another process; choose another")
+
+
+def node_entries(value: object) -> list[Any]:
+    """Return the value of ``nodes`` as a list."""
+    if isinstance(value, bool) or not isinstance(value, (int, list)):
+        raise UsageError(f"nodes: expected a number or a list, found {type_name(value)}")
+    count = value if isinstance(value, int) else len(value)
+    if count < 1:
+        raise UsageError("nodes: a cluster needs at least 1 node")
+    if count > MAX_NODES:
+        raise UsageError(f"nodes: at most {MAX_NODES} are supported on one host, got {count}")
+    return [{}] * count if isinstance(value, int) else value
+
+
+def read_nodes(value: object, network: Prefix, gateway: int, zones: Zones) -> tuple[NodeSpec, ...]:
+    """Read ``nodes``; ``network`` and ``gateway`` supply the default addresses."""
+    items = enumerate(node_entries(value))
+    return tuple(read_node(item, at, network, gateway, zones) for at, item in items)
+
+
+def read_node(item: object, index: int, network: Prefix, gateway: int, zones: Zones) -> NodeSpec:
+    """Read one entry of ``nodes``."""
+    where = f"nodes[{index}]"
+    fields = Fields({"name": item} if isinstance(item, str) else item, where)
+    name = fields.text("name", f"node-{index}")
+    fields.declare("name", pattern=NODE_NAME.pattern, maxLength=MAX_NODE_NAME)
+    check_node_name(name, f"{where}.name")
+    offset = FIRST_NODE_OFFSET + index
+    if offset >= network.size - 1 and "ip" not in fields:
+        raise UsageError(
+            f"nodeNetwork.cidr: {network} has no address for node number {index + 1}; "
+            "use a shorter prefix"
+        )
+    ip, length = fields.interface("ip", network.network + offset, network.length)
+    own = Prefix.of(ip, length)
+    own_gateway = fields.ip("gateway", gateway if gateway in own else own.network + 1)
+    if own_gateway not in own:
+        raise UsageError(
+            f"{where}.gateway: {format_ip(own_gateway)} is not in {own}, the network of "
+            f"{format_ip(ip)}/{length}"
+        )
+    labels, taints = read_labels_and_taints(fields)
+    is_schedulable = fields.boolean("schedulable", default=True)
+    has_kubelet = fields.boolean("kubelet", default=True)
+    published = read_published(fields)
+    node = NodeSpec(
+        name,
+        ip,
+        own,
+        own_gateway,
+        labels,
+        taints,
+        is_schedulable,
+        has_kubelet,
+        published,
+        files=read_files(fields),
+        images=read_images(fields),
+        joins_last=fields.boolean("joinsLast", default=False),
+        zone=read_zone(fields, zones, index, labels),
+        rack=fields.text("rack", ""),
+    )
+    fields.refuse_unknown()
+    return node
+
+
+def node_entry(node: NodeSpec) -> dict[str, Any]:
+    """A node as in a cluster file."""
+    length = "" if node.interfaces else f"/{node.network.length}"
+    return {
+        "name": node.name,
+        "ip": format_ip(node.ip) + length,
+        "gateway": format_ip(node.gateway),
+        "labels": node.labels,
+        "ports": [str(port) for port in node.published],
+        "taints": list(node.taints),
+        "schedulable": node.is_schedulable,
+        "kubelet": node.has_kubelet,
+        "files": node.files,
+        "images": list(node.images),
+        "joinsLast": node.joins_last,
+        **({"zone": node.zone} if node.zone else {}),
+        **({"rack": node.rack} if node.rack else {}),
+    }
