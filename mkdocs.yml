@@ -61,6 +61,7 @@ nav:
       - routing.md
   - Guides:
       - Docker Compose: containers.md
+      - Racks and routers: racks.md
       - Many machines: machines.md
       - terminals.md
       - Integration tests: testing.md
