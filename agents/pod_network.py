@@ -360,6 +360,9 @@ class NodeNetwork:
     # For a network that ``can_gather`` and whose nodes then connect to each other: ``podwire up``
     # waits until it is set.
     connected: asyncio.Event | None = None
+    # True if the network's own BGP sessions announce LoadBalancer addresses to the routers.
+    # Otherwise MetalLB's speaker does.
+    peers_with_routers: bool = False
 
     async def run(self, daemon_env: DaemonEnv) -> None:
         """Run the daemons until cancelled."""

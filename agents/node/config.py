@@ -125,6 +125,9 @@ class NodeConfig:
     others: Mapping[str, KubeConfig] = field(default_factory=dict)
     # The kubeconfig of the cluster's user, which the machine's own is made from.
     admin_kubeconfig: Path | None = None
+    # The cluster file's ``loadBalancerMode`` and ``loadBalancerPool``.
+    balancer_mode: str = "l2"
+    balancer_pool: Prefix | None = None
 
     @property
     def machine(self) -> Machine:

@@ -37,6 +37,7 @@ KUBELET: Final = "kubelet"
 FLANNELD: Final = "flanneld"
 BIRD: Final = "bird"
 FELIX: Final = "felix"
+SPEAKER: Final = "speaker"
 DNS: Final = "dns"
 _DNS_PORT: Final = 53
 

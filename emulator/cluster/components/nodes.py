@@ -211,6 +211,8 @@ def node_config(
         era=plan.spec.era,
         proxy_mode=plan.spec.proxy_mode,
         system_pods=plan.spec.system_pods,
+        balancer_mode=plan.spec.balancer_mode,
+        balancer_pool=plan.spec.balancer_pool,
         relays=tuple(relays),
         labels=node.spec.labels,
         taints=node.spec.taints,
