@@ -1,0 +1,5 @@
+"""MetalLB's configuration objects and their meaning; pure.
+
+``objects`` parses them, ``allocation`` chooses a Service's address, and ``advertising`` decides how
+a node announces it.  ``definitions`` and ``validation`` are for the API server.
+"""
