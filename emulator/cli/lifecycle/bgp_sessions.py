@@ -22,9 +22,9 @@ MAX_LINES: Final = 20
 
 
 async def add_bgp_sessions(nodes: Iterable[ComponentStatus]) -> None:
-    """Give each responding node that has a BGP speaker its ``bgp_sessions``."""
-    speakers = (node for node in nodes if "bgp" in node and node.get("responding", True))
-    await asyncio.gather(*map(_add, speakers))
+    """Give each responding node or router that has a BGP speaker its ``bgp_sessions``."""
+    speakers = (node for node in nodes if "bgp" in node or node.get("bird_ctl"))
+    await asyncio.gather(*(_add(node) for node in speakers if node.get("responding", True)))
 
 
 async def _add(node: ComponentStatus) -> None:
@@ -51,6 +51,22 @@ def bgp_lines(nodes: Iterable[ComponentStatus]) -> list[str]:
     lines = [f"BGP sessions: {len(ends) - len(down)} of {len(ends)} established", *down[:MAX_LINES]]
     if len(down) > MAX_LINES:
         lines.append(f"  and {len(down) - MAX_LINES} more (podwire status -o json)")
+    return lines
+
+
+def router_lines(routers: Iterable[ComponentStatus]) -> list[str]:
+    """Describe each router: its AS, and how many of its sessions are established."""
+    lines = []
+    for router in routers:
+        sessions = router.get("bgp_sessions")
+        if not router.get("bird_ctl"):
+            state = "no BGP speaker (bgp: false)"
+        elif sessions is None:
+            state = "not responding"
+        else:
+            up = sum(each["up"] for each in sessions)
+            state = f"{up} of {len(sessions)} BGP sessions established"
+        lines.append(f"router {router['name']}: AS {router['as']}, {state}")
     return lines
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
+    from podwire.emulator.cluster.spec.cluster_file import ClusterSpec
     from podwire.emulator.cluster.spec.plan import ClusterPlan
     from podwire.emulator.cluster.supervisor.lifetime import Lifetime
     from podwire.emulator.host.control.supervisor_messages import ComponentStatus
@@ -18,12 +19,41 @@ def warn_about_daemons(plan: ClusterPlan, nodes: list[ComponentStatus]) -> None:
         warn_about_nodes([node.copy() for node in nodes])
 
 
+def _counted(count: int, word: str) -> str:
+    return f"{count} {word}{'s' * (count != 1)}"
+
+
+def _shape(spec: ClusterSpec) -> str:
+    """Return a text such as "4 nodes in 2 racks, 5 routers and 1 client"."""
+    sizes = {"node": len(spec.nodes), "router": len(spec.routers), "client": len(spec.clients)}
+    parts = [_counted(count, word) for word, count in sizes.items() if count] or ["0 nodes"]
+    if spec.fabric is not None and spec.fabric.layout.racks:
+        parts[0] += f" in {_counted(len(spec.fabric.layout.racks), 'rack')}"
+    return " and ".join(filter(None, (", ".join(parts[:-1]), parts[-1])))
+
+
+def _router_steps(plan: ClusterPlan, name: str) -> str:
+    """Suggest commands for the first router, and for the first link between it and another."""
+    steps = [
+        f"podwire shell{name} {router.name}   # bgp: false; add its routes with 'ip route add'"
+        for router in plan.spec.routers
+        if not router.speaks_bgp
+    ][:1]
+    for router in [each for each in plan.spec.routers if each.speaks_bgp][:1]:
+        steps.append(f"podwire exec{name} {router.name} -- birdc show protocols")
+        ends = (end for each in router.interfaces for end, _ in plan.topology.ports[each.segment])
+        peers = [end.name for end in ends if end.kind == "router" and end.name != router.name]
+        steps += [
+            f"podwire cut{name} {router.name} {peer}   # and 'podwire heal{name}' restores the link"
+            for peer in peers[:1]
+        ]
+    return "".join(f"  {step}\n" for step in steps)
+
+
 def next_steps(plan: ClusterPlan, lifetime: Lifetime, took_s: float) -> str:
     from podwire.emulator.cluster.client import kubectl_lookup
 
     name = "" if plan.spec.name == "podwire" else f" --name {plan.spec.name}"
-    sizes = {"node": len(plan.spec.nodes), "client": len(plan.spec.clients)}
-    count = " and ".join(f"{n} {word}{'s' * (n != 1)}" for word, n in sizes.items() if n)
     network = plan.spec.network
     on_node = hints = joining = ""
     for first in plan.nodes[:1]:
@@ -43,14 +73,14 @@ def next_steps(plan: ClusterPlan, lifetime: Lifetime, took_s: float) -> str:
     if plan.member is not None and not plan.member.is_first:
         result = f"Machine {plan.member.name!r} has joined cluster {plan.spec.name!r}"
     return (
-        f"{result}: {count or '0 nodes'} in {took_s:.2f} s.\n\n"
+        f"{result}: {_shape(plan.spec)} in {took_s:.2f} s.\n\n"
         f'  eval "$(podwire env{name})"\n'
         f"  {kubectl} get nodes -o wide\n"
         f"  {kubectl} create deployment web --image=nginx --replicas=3\n"
         f"  {kubectl} expose deployment web --port=80 --type=NodePort\n"
         f"{on_node}"
         f"  etcdctl get --prefix {network.etcd_prefix}\n"
-        f"{hints}"
+        f"{hints}{_router_steps(plan, name)}"
         f"  podwire ui{name}   # opens a live map of the network\n"
         f"  podwire stop{name}   # and 'podwire start{name}' resumes it\n"
         f"  podwire down{name}\n{notes}"

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.commands import for_cluster
 from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.emulator.cli.lifecycle.bgp_sessions import add_bgp_sessions, bgp_lines
+from podwire.emulator.cli.lifecycle.bgp_sessions import add_bgp_sessions, bgp_lines, router_lines
 from podwire.emulator.cli.lifecycle.health import check_etcd_writes, check_health, disk_faults
 from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async
 from podwire.emulator.cluster.client.status import LOSS_REPORT_S, lost_machines, machines_of
@@ -29,8 +29,8 @@ from podwire.emulator.host.control.gateway import GatewayClient, lost_text
 from podwire.emulator.kube.apimachinery.times import human_duration
 from podwire.emulator.net import events
 from podwire.emulator.net.addr import format_ip
-from podwire.emulator.net.faults import machine_faults, to_json
-from podwire.emulator.net.topology import ActiveFault, Topology
+from podwire.emulator.net.faults import Impairment, machine_faults, to_json
+from podwire.emulator.net.topology import MTU, ActiveFault, Topology
 
 if TYPE_CHECKING:
     import argparse
@@ -51,8 +51,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "component",
         nargs="*",
         metavar="COMPONENT",
-        help="show only these components (etcd, controlplane, nodes or clients), and exit with 1 "
-        "unless all of them are ready (default: show all)",
+        help="show only these components (etcd, controlplane, nodes, clients or routers), and exit "
+        "with 1 unless all of them are ready (default: show all)",
     )
     parser.add_argument(
         "-o",
@@ -133,7 +133,7 @@ async def _status(args: argparse.Namespace) -> ClusterStatus:
         status = await _checked(args, status)
         sockets = ClusterDirectory(status["name"]).sockets
         await check_etcd_writes(status["etcd"], sockets / ETCD_SOCKET)
-    await add_bgp_sessions(status["nodes"])
+    await add_bgp_sessions(machines_of(status))
     status["faults"] = disk_faults(status["directory"])
     active = await active_faults(status)
     status["cuts"] = [to_json(each.fault, each.pods) for each in active]
@@ -196,9 +196,10 @@ def _print_table(status: ClusterStatus, components: list[ComponentStatus]) -> No
     table = Table(box=None, pad_edge=False, header_style="bold")
     topology = Topology.from_json(status["topology"])
     zone = ["ZONE"] if any(machine.zone for machine in topology.machines) else []
+    rack = ["RACK"] if any(machine.rack for machine in topology.machines) else []
     host = ["MACHINE"] if "machine" in status else []
     process = ("PID", "READY", "RESTARTS", "LAST EXIT")
-    for column in ("COMPONENT", "IP", *zone, *host, "UNDERLAY", *process):
+    for column in ("COMPONENT", "IP", *zone, *rack, *host, "UNDERLAY", *process):
         table.add_column(column, no_wrap=True)
     for entry in components:
         if "pid" in entry:
@@ -212,6 +213,7 @@ def _print_table(status: ClusterStatus, components: list[ComponentStatus]) -> No
             cells = ["-", "external", "-", "-"]
         where = entry.get("underlay") or ",".join(entry.get("endpoints", ()))
         cells = [*(entry.get("machine", "-") for _ in host), where or "-", *cells]
+        cells = [*(entry.get("rack") or "-" for _ in rack), *cells]
         cells = [*(topology.zone_of(entry["name"]) or "-" for _ in zone), *cells]
         table.add_row(entry["name"], entry.get("ip") or "-", *map(str, cells))
     width = None if sys.stdout.isatty() else WIDE
@@ -235,7 +237,9 @@ def _print_table(status: ClusterStatus, components: list[ComponentStatus]) -> No
             instead = "" if service.startswith(DNS_SERVICE) else f", which replaced {DNS_SERVICE}"
             print(f"cluster DNS: Service {service}{instead}")
     services = _external_services(components, topology)
-    for line in (*bgp_lines(components), *_network(topology), *services, *_lifetime(status)):
+    routers = router_lines(entry for entry in components if "as" in entry)
+    network = (*routers, *bgp_lines(components), *_network(topology))
+    for line in (*network, *services, *_lifetime(status)):
         print(line)
 
 
@@ -243,6 +247,14 @@ def _network(topology: Topology) -> Iterator[str]:
     """Describe the links of the topology, which the table lacks."""
     for link in topology.links:
         yield f"latency between {', '.join(link.ends)}: {link.delay_s * 1000:g} ms each way"
+    for segment in topology.segments:
+        ports = topology.ports[segment.name]
+        settings = Impairment(
+            segment.loss, delay_s=segment.delay_s, jitter_s=segment.jitter_s, rate=segment.rate
+        )
+        mtus = {f"has MTU {port.interface.mtu}" for port in ports if port.interface.mtu != MTU}
+        if text := ", ".join(filter(None, (settings.describe(), *mtus))):
+            yield f"the link of {', '.join(port.machine.name for port in ports)} {text}"
 
 
 def _external_services(components: Iterable[ComponentStatus], topology: Topology) -> Iterator[str]:

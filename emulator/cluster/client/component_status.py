@@ -66,6 +66,7 @@ async def status_of_components(
     etcd = {"name": "etcd", "endpoints": endpoints, **await _etcd_process(endpoints, timeout_s)}
     topology = _topology_of(etcd, plane, nodes)
     clients = {machine.name for machine in topology.of_kind("client")}
+    routers = {machine.name for machine in topology.of_kind("router")}
     empty = {"name": "controlplane", "ip": "", "underlay": "", "server": "", "pid": 0}
     document = {
         "name": name,
@@ -79,8 +80,9 @@ async def status_of_components(
         **Lifetime().status(),
         "etcd": etcd,
         "controlplane": {**empty, "ready": False, **counted, **plane},
-        "nodes": [node for node in nodes if node["name"] not in clients],
+        "nodes": [node for node in nodes if node["name"] not in clients | routers],
         "clients": [node for node in nodes if node["name"] in clients],
+        "routers": [node for node in nodes if node["name"] in routers],
         **topology_fields(topology),
     }
     return cast("ClusterStatus", document)

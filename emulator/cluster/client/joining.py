@@ -137,8 +137,9 @@ def _nodes(cluster: str) -> tuple[list[Path], dict[str, str]]:
     """Return the sockets of this machine's nodes, and the machine of each other node."""
     directory = cluster_directory(cluster)
     if (directory / ROSTER).exists():
-        status = _status(cluster)
-        entries = [*status["nodes"], *status.get("clients", ())]
+        from podwire.emulator.cluster.client.status import machines_of
+
+        entries = machines_of(_status(cluster))
         remote = {each["name"]: each["machine"] for each in entries if "remote_pid" in each}
         return [Path(each["control"]) for each in entries if each["name"] not in remote], remote
     try:

@@ -20,6 +20,7 @@ from podwire.emulator.cluster.state.stored import how_to_go_on
 from podwire.emulator.cluster.supervisor.watched_process import is_suspended
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.host.control.supervisor import SupervisorClient
+from podwire.emulator.host.control.supervisor_messages import machines_of as machines_of
 from podwire.emulator.host.control.transport import UNIX_SOCKETS
 
 if TYPE_CHECKING:
@@ -91,13 +92,9 @@ async def fetch_status(name: str) -> ClusterStatus:
         from podwire.emulator.cluster.supervisor.status_document import topology_fields
         from podwire.emulator.net.topology import Topology
 
-        return cast("ClusterStatus", {**status, "clients": [], **topology_fields(Topology())})
+        status = cast("ClusterStatus", {**status, "clients": [], **topology_fields(Topology())})
+    status.setdefault("routers", [])
     return status
-
-
-def machines_of(status: ClusterStatus) -> list[ComponentStatus]:
-    """Return the entries of all machines with an emulated kernel: nodes, then clients."""
-    return [*status["nodes"], *status.get("clients", ())]
 
 
 def lost_machines(status: ClusterStatus) -> list[str]:
@@ -185,7 +182,7 @@ async def node_socket(cluster: str, node: str, *, hint: str = "") -> str:
         if entry["name"] == node:
             await check_node(entry)
             # The supervisor tells the laptop about nodes that were added since its last command.
-            if node != LAPTOP or entry in status["nodes"] or status["supervisor"] is None:
+            if node != LAPTOP or entry not in status["clients"] or status["supervisor"] is None:
                 return str(entry["control"])
     if node == LAPTOP:
         if status["supervisor"] is None:
@@ -194,4 +191,10 @@ async def node_socket(cluster: str, node: str, *, hint: str = "") -> str:
             return await supervisor.laptop()
     names = [entry["name"] for entry in nodes]
     shown = ", ".join(names[:10]) + (f" and {len(names) - 10} more" if len(names) > 10 else "")
+    if in_rack := [entry["name"] for entry in nodes if node and entry.get("rack") == node]:
+        hint = f"; {node} is a rack: name one of its machines, such as {in_rack[-1]}"
+    elif not hint and status.get("routers"):
+        from difflib import get_close_matches
+
+        hint = "".join(f"; did you mean {each}?" for each in get_close_matches(node, names, 1))
     raise UsageError(f"unknown node {node!r} (available: {shown or 'none yet'}){hint}")

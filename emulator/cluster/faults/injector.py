@@ -12,6 +12,7 @@ from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cluster.faults.planner import Planner, entries_of, host_of
 from podwire.emulator.cluster.faults.resetting import reset_connections
 from podwire.emulator.host.control.node import NodeClient
+from podwire.emulator.host.control.supervisor_messages import machines_of
 from podwire.emulator.net.faults import (
     HANG,
     MACHINE,
@@ -77,8 +78,7 @@ class Injector(Planner):
             if target.kind == MACHINE:
                 self.check_reachable(target.name)
         silent = self._silent()
-        entries = [*self._status["nodes"], *self._status.get("clients", ())]
-        addresses = {each["name"]: each.get("control", "") for each in entries}
+        addresses = {each["name"]: each.get("control", "") for each in machines_of(self._status)}
         working = {name: each for name, each in addresses.items() if each and each not in silent}
         return await reset_connections(link, working, self._store.connector)
 

@@ -20,6 +20,7 @@ from podwire.emulator.cluster.faults.targets import (
     readings,
     split_names,
 )
+from podwire.emulator.host.control.supervisor_messages import machines_of
 from podwire.emulator.net.faults import (
     DNS,
     DNS_PODS,
@@ -48,7 +49,7 @@ if TYPE_CHECKING:
 
 def entries_of(status: ClusterStatus) -> list[ComponentStatus]:
     """Return the entries of all machines in a status document, the nodes first."""
-    return [*status["nodes"], *status.get("clients", ()), *(status[name] for name in SERVERS)]
+    return [*machines_of(status), *(status[name] for name in SERVERS)]
 
 
 def host_of(status: ClusterStatus, name: str) -> str:

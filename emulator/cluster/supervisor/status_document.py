@@ -6,15 +6,16 @@ import os
 from typing import TYPE_CHECKING, Any, cast
 
 from podwire.emulator.net.addr import format_ip
+from podwire.emulator.net.topology import MANAGEMENT
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Iterator, Mapping
 
     from podwire.emulator.cluster.spec.plan import ClusterPlan, NodePlan
     from podwire.emulator.cluster.supervisor.component_state import ComponentState
     from podwire.emulator.cluster.supervisor.lifetime import Lifetime
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
-    from podwire.emulator.net.topology import Topology
+    from podwire.emulator.net.topology import Machine, Topology
 
 
 def status_document(
@@ -52,7 +53,8 @@ def status_document(
             "carrier_port": node.carrier_port,
             "kubelet_port": node.kubelet_port,
             "control": str(plan.socket(modeled.name)),
-            **({} if modeled.kind == "client" else plan.network_status(node)),
+            **(_routed_fields(plan, modeled) if topology.is_routed else {}),
+            **({} if modeled.kind in ("client", "router") else plan.network_status(node)),
             **process(modeled.name),
         }
 
@@ -61,6 +63,10 @@ def status_document(
         etcd |= {"ip": format_ip(plan.spec.etcd_ip), "underlay": plan.etcd_host}
         etcd |= process("etcd")
     etcd |= plan.spec.etcd_access.shown()
+    entries: dict[str, list[dict[str, Any]]] = {"nodes": [], "clients": [], "routers": []}
+    for node in plan.all_nodes:
+        group = "routers" if node.spec.is_router else "clients" if node.spec.is_client else "nodes"
+        entries[group].append(machine(node))
     document = {
         "name": plan.spec.name,
         "up": is_up,
@@ -80,14 +86,45 @@ def status_document(
             "server": plan.server,
             **process("controlplane"),
         },
-        "nodes": [machine(node) for node in plan.all_nodes if not node.spec.is_client],
-        "clients": [machine(node) for node in plan.all_nodes if node.spec.is_client],
+        **entries,
         **topology_fields(topology),
     }
     return cast("ClusterStatus", document)
 
 
+def _routed_fields(plan: ClusterPlan, machine: Machine) -> dict[str, Any]:
+    """Return the fields that a machine has only in a cluster with racks or links."""
+    addresses = [str(address) for each in machine.interfaces for address in each.addresses]
+    if machine.loopback:
+        addresses.append(f"{format_ip(machine.loopback)}/32")
+    fields: dict[str, Any] = {"rack": machine.rack, "addresses": addresses}
+    if machine.kind == "router":
+        bird_ctl = plan.socket(machine.name).with_suffix(".bird.ctl")
+        fields |= {"role": machine.role, "as": machine.asn}
+        fields["bird_ctl"] = str(bird_ctl) if machine.speaks_bgp else ""
+    return fields
+
+
 def topology_fields(topology: Topology) -> dict[str, Any]:
     """Return the fields of the status document that describe the topology."""
     document = topology.to_json()
-    return {"links": document["links"], "topology": document}
+    links = [*document["links"], *(_wires(topology) if topology.is_routed else ())]
+    return {"links": links, "topology": document}
+
+
+def _wires(topology: Topology) -> Iterator[dict[str, Any]]:
+    """Describe the links of a routed network; ``interfaces`` has one entry for each end."""
+    for segment in topology.segments:
+        if segment.name != MANAGEMENT and (ports := topology.ports[segment.name]):
+            yield {
+                "kind": "link",
+                "name": segment.name,
+                "ends": [port.machine.name for port in ports],
+                "interfaces": [port.interface.name for port in ports],
+                "cidr": str(segment.prefixes[0]),
+                "mtu": ports[0].interface.mtu,
+                "delay_s": segment.delay_s,
+                "jitter_s": segment.jitter_s,
+                "loss": segment.loss,
+                "rate": segment.rate,
+            }

@@ -11,8 +11,12 @@ if TYPE_CHECKING:
     from podwire.emulator.host.control.node_state import Session
 
 
-class ComponentStatus(TypedDict, total=False):
-    """etcd, the control plane, a node or a client; a node's pod network may add fields."""
+# A router's AS number; the key is a keyword of Python.
+_AsNumber = TypedDict("_AsNumber", {"as": int}, total=False)
+
+
+class ComponentStatus(_AsNumber, total=False):
+    """etcd, the control plane, a node, client or router; a node's pod network may add fields."""
 
     name: str
     ip: str
@@ -44,13 +48,19 @@ class ComponentStatus(TypedDict, total=False):
     key: str
     # The control plane.
     server: str
-    # Nodes and clients.  ``node_name`` is "" for a machine that is not a Kubernetes node.
+    # Nodes, clients and routers.  ``node_name`` is "" for a machine that is not a Kubernetes node.
     node_name: str
     zone: str
     control: str
     vxlan_port: int
     carrier_port: int
     kubelet_port: int
+    # Only in a cluster with racks or links.  ``addresses`` have their prefix lengths.
+    rack: str
+    addresses: list[str]
+    # Routers.  ``bird_ctl`` is BIRD's control socket, "" with ``bgp: false``.
+    role: str
+    bird_ctl: str
 
     # Added by the health check of ``podwire status``; see ``NodeStatus``.
     responding: bool
@@ -111,6 +121,7 @@ class ClusterStatus(TypedDict):
     controlplane: ComponentStatus
     nodes: list[ComponentStatus]
     clients: NotRequired[list[ComponentStatus]]
+    routers: NotRequired[list[ComponentStatus]]
     # Only in a cluster on many machines: this machine's name, and all machines, from the first.
     machine: NotRequired[str]
     machines: NotRequired[list[MachineStatus]]
@@ -123,3 +134,8 @@ class ClusterStatus(TypedDict):
     cuts: NotRequired[list[dict[str, Any]]]
     # Added by ``podwire status``: separately started nodes and clients that were stopped.
     stopped: NotRequired[list[ComponentStatus]]
+
+
+def machines_of(status: ClusterStatus) -> list[ComponentStatus]:
+    """Return the entries of all machines with an emulated kernel: nodes, clients, then routers."""
+    return [*status["nodes"], *status.get("clients", ()), *status.get("routers", ())]
