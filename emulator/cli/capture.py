@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_name_option(parser)
-    parser.add_argument("node", metavar="NODE", help="the node or client to capture on")
+    parser.add_argument("node", metavar="NODE", help="the node, client or router to capture on")
     parser.add_argument(
         "interface", metavar="IFACE", help="the interface, such as eth0, flannel.1 or cni0"
     )

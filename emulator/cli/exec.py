@@ -44,7 +44,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "-i", "--stdin", action="store_true", help="pass standard input to the command"
     )
     parser.add_argument(
-        "node", metavar="NODE", help=f"the node or client that runs the command, or {POD_HELP}"
+        "node",
+        metavar="NODE",
+        help=f"the node, client or router that runs the command, or {POD_HELP}",
     )
     parser.add_argument("argv", metavar="CMD", nargs="+", help="the command and its arguments")
 
@@ -52,7 +54,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(args: argparse.Namespace) -> int:
     if args.namespace or names_pod(args.node):
         if args.style:
-            raise UsageError("--style applies only to nodes and clients")
+            raise UsageError("--style applies only to nodes, clients and routers")
         return run_kubectl(args, args.node, "exec", *["-i"] * args.stdin, "--", *args.argv)
     return run_async(_run(args))
 

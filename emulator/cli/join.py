@@ -32,7 +32,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "target",
         metavar="POD|NODE",
-        help="the pod or node whose network the program joins; deploy/NAME selects one of its pods",
+        help="the pod, node or router whose network the program joins; deploy/NAME selects one of "
+        "its pods",
     )
     parser.add_argument(
         "argv",

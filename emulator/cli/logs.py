@@ -24,7 +24,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "component",
         nargs="?",
         metavar="COMPONENT",
-        help=f"supervisor, etcd, controlplane, a node, or {POD_HELP} "
+        help=f"supervisor, etcd, controlplane, a node, a router, or {POD_HELP} "
         "(default: all logs, merged by time)",
     )
     parser.add_argument(

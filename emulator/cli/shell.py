@@ -46,7 +46,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "node",
         metavar="NODE",
-        help=f"a node, 'laptop' for an emulated machine outside the cluster, or {POD_HELP}",
+        help=f"a node, client or router, 'laptop' for an emulated machine outside the cluster, "
+        f"or {POD_HELP}",
     )
 
 
@@ -57,7 +58,7 @@ def run(args: argparse.Namespace) -> int:
     """
     if args.namespace or names_pod(args.node):
         if args.style:
-            raise UsageError("--style applies only to nodes and clients")
+            raise UsageError("--style applies only to nodes, clients and routers")
         has_terminal = sys.stdin is not None and sys.stdin.isatty()
         return run_kubectl(args, args.node, "exec", "-it" if has_terminal else "-i", "--", "sh")
     path = run_async(node_socket(args, args.node, hint="; for a pod, use 'kubectl exec -it'"))

@@ -127,8 +127,9 @@ class ClusterFaults(ClusterObjects):
         """Partition nodes or pods during an ``async with`` block, like ``podwire cut``.
 
         ``near`` and ``far`` are the two sides of the link.  Each is a comma-separated list of
-        machines (nodes, ``controlplane``, ``etcd``) or of pods: a pod's name, a workload such as
-        ``deployment/web``, ``service/web``, or a label selector such as ``app=web``.  These are
+        machines (nodes, clients, routers, racks, zones, ``controlplane``, ``etcd``) or of pods: a
+        pod's name, a workload such as ``deployment/web``, ``service/web``, or a label selector such
+        as ``app=web``.  These are
         looked up in ``namespace`` unless they start with ``NAMESPACE/``, and the fault also applies
         to pods that match later.  Without ``far``, ``near`` is isolated from everything.  With
         ``one_way=True``, only packets from ``near`` to ``far`` are dropped.
@@ -250,7 +251,8 @@ class ClusterFaults(ClusterObjects):
         Its connections are reset.  ``machine`` is a node, ``controlplane``, ``etcd``, or a program:
         ``kube-proxy`` (on all nodes), ``node-1/kube-proxy`` (on one node) or ``dns``.
         A node's other daemons are named like ``node-1/kubelet``: ``flanneld``, ``felix``, ``bird``,
-        ``weave``, ``weave-npc`` and ``gossip``, depending on the network.
+        ``weave``, ``weave-npc`` and ``gossip``, depending on the network.  A client, a router, its
+        daemon (``tor-0/bird``) and all machines of a rack or zone can fail too.
 
         Pods are named as for ``cut``, in ``namespace``.  Their containers exit with code 137.  A
         workload, Service or selector means all its pods, including later ones; with ``one=True``
@@ -265,8 +267,8 @@ class ClusterFaults(ClusterObjects):
     def poweroff(self, machine: str) -> AbstractAsyncContextManager[None]:
         """Power off a node or server, and restart it when the ``async with`` block exits.
 
-        It stops responding without resetting its connections.  ``machine`` is a node,
-        ``controlplane`` or ``etcd``.
+        It stops responding without resetting its connections.  ``machine`` is a node, a client, a
+        router, a rack, a zone, ``controlplane`` or ``etcd``.
 
         Raises ``UsageError`` for any other name, and ``PodwireError`` if the restarted process is
         not ready within 60 seconds.

@@ -225,6 +225,11 @@ class ClusterLife:
         return tuple(client["name"] for client in self._machines.initial_status["clients"])
 
     @property
+    def routers(self) -> tuple[str, ...]:
+        """The names of the routers; raises ``UsageError`` if the cluster is not running."""
+        return tuple(router["name"] for router in self._machines.initial_status["routers"])
+
+    @property
     def _api(self) -> Objects:
         """The API server, for the loop that runs; there can be several, one after the other."""
         loop = asyncio.get_running_loop()

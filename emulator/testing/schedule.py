@@ -245,10 +245,10 @@ def _impairment(options: Mapping[str, Any]) -> Impairment:
     return impairment_of({name: options[name] for name in options if name not in OPTIONS["cut"]})
 
 
-def _targets(entry: Entry, canonical: Callable[[str], str]) -> set[str]:
+def _targets(entry: Entry) -> set[str]:
     """Return the names that an entry affects; ``NODE/kube-proxy`` counts as its node."""
     names = (name.removeprefix("node/") for place in entry.places for name in split_names(place))
-    return {canonical(name.partition("/")[0] if is_program(name) else name) for name in names}
+    return {name.partition("/")[0] if is_program(name) else name for name in names}
 
 
 def _sorted(entries: Iterable[Entry]) -> list[Entry]:
@@ -256,15 +256,20 @@ def _sorted(entries: Iterable[Entry]) -> list[Entry]:
 
 
 def _predecessors(
-    entries: list[Entry], canonical: Callable[[str], str], is_machine: Callable[[str], bool]
+    entries: list[Entry],
+    canonical: Callable[[str], str],
+    is_machine: Callable[[str], bool],
+    members: Callable[[str], list[str]] = lambda name: [name],
 ) -> list[list[int]]:
     """Return for each of the sorted entries the indexes of those that must have ended before it.
 
-    Raises UsageError if faults of one machine overlap.
+    ``members`` expands zones and racks.  Raises UsageError if faults of one machine overlap.
     """
-    targets = [_targets(entry, canonical) for entry in entries]
+    targets = [
+        {canonical(each) for name in _targets(entry) for each in members(name)} for entry in entries
+    ]
     stops_machine = [
-        entry.fault in MACHINES and (name in SERVERS or is_machine(name))
+        entry.fault in MACHINES and (name in SERVERS or is_machine(members(name)[0]))
         for entry in entries
         for name in [entry.places[0].removeprefix("node/")]
     ]
@@ -332,7 +337,7 @@ async def keep_schedule(
     first = await injector()
     unresolved = await _check_in_advance(first, entries)
     entries = _sorted(entries)
-    predecessors = _predecessors(entries, canonical, first.is_machine)
+    predecessors = _predecessors(entries, canonical, first.is_machine, first.members)
     over, healed = asyncio.Event(), [asyncio.Event() for _ in entries]
 
     async def wait(seconds: float | None) -> None:

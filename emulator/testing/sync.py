@@ -188,6 +188,11 @@ class SyncCluster:
         """The names of the clients."""
         return self._cluster.clients
 
+    @property
+    def routers(self) -> tuple[str, ...]:
+        """The names of the routers."""
+        return self._cluster.routers
+
     def topology(self) -> Topology:
         """Return the current topology; see ``Cluster.topology``."""
         return self._do(self._cluster.topology())

@@ -36,7 +36,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "nodes",
         metavar="NODE",
         nargs="+",
-        help="nodes, clients, 'controlplane' or 'etcd'; except for poweroff, also the programs "
+        help="nodes, clients, routers, racks, zones, 'controlplane' or 'etcd'; except for "
+        "poweroff, also the programs "
         "'dns', 'kube-proxy' and 'NODE/DAEMON', where DAEMON is kube-proxy, kubelet, flanneld, "
         "felix, bird, weave, weave-npc or gossip, and pods, as POD, KIND/NAME (such as "
         "deployment/web or service/web) or a label selector (such as app=web)",

@@ -23,8 +23,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "machines",
         metavar="NAME[,NAME…]",
         nargs="?",
-        help="restore only these nodes, clients, zones, pods, workloads, selectors, programs or "
-        "incidents, and their links (default: everything)",
+        help="restore only these nodes, clients, routers, racks, zones, pods, workloads, "
+        "selectors, programs or incidents, and their links (default: everything)",
     )
     parser.add_argument(
         "others",

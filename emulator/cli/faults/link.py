@@ -38,9 +38,9 @@ def add_sides(parser: argparse.ArgumentParser, effect: str) -> None:
     parser.add_argument(
         "machines",
         metavar="NAME[,NAME…]",
-        help="one side of the link: nodes, clients, zones, 'controlplane' or 'etcd'; or pods, as "
-        "POD, KIND/NAME (such as deployment/web or service/web) or a label selector (such as "
-        "app=web)",
+        help="one side of the link: nodes, clients, routers, racks, zones, 'controlplane' or "
+        "'etcd'; or pods, as POD, KIND/NAME (such as deployment/web or service/web) or a label "
+        "selector (such as app=web)",
     )
     parser.add_argument(
         "others",

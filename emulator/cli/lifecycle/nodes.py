@@ -15,7 +15,8 @@ from podwire.emulator.cluster.client.status import supervisor_of
 from podwire.emulator.net.addr import format_ip, parse_ip
 
 if TYPE_CHECKING:
-    from podwire.emulator.host.control.supervisor import SupervisorClient
+    from collections.abc import Coroutine
+
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
 
 # A node starts within a second or two, many on a busy host take longer.
@@ -40,6 +41,11 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--ip",
         default="",
         help="emulated address of the new node; for a single node only (default: a free address)",
+    )
+    add.add_argument(
+        "--rack",
+        default="",
+        help="rack of the new nodes, in a cluster with racks (default: the one with the fewest)",
     )
     add.add_argument(
         "--machine",
@@ -77,12 +83,15 @@ async def _add(args: argparse.Namespace) -> int:
     async with supervisor_of(status) as supervisor:
         names = args.nodes or [""]
         machine = status.get("machine") if args.machine is None else args.machine
+        if args.rack and not any(each["rack"] for each in status["routers"]):
+            raise UsageError("--rack: this cluster has no racks; see 'podwire up --racks'")
         if fault := await write_fault(status):
             raise PodwireError(f"{fault}; no node was added")
         for index, wanted in enumerate(names):
             following = names[index + 1 :]
             try:
-                name = await _join(supervisor, status, wanted, args.ip, following, machine)
+                adding = supervisor.add_node(wanted, args.ip, following, machine, args.rack)
+                name = await _join(status, adding)
             except PodwireError as error:
                 if isinstance(error, UsageError) and not index:
                     raise UsageError(f"{error}; no node was added") from None
@@ -98,16 +107,9 @@ async def _add(args: argparse.Namespace) -> int:
     return 0
 
 
-async def _join(
-    supervisor: SupervisorClient,
-    status: ClusterStatus,
-    name: str,
-    ip: str,
-    following: list[str],
-    machine: str | None,
-) -> str:
+async def _join(status: ClusterStatus, adding: Coroutine[None, None, str]) -> str:
     """Add a node and return its name; raises PodwireError as soon as it cannot become ready."""
-    call = asyncio.create_task(supervisor.add_node(name, ip, following, machine), name="nodes.add")
+    call = asyncio.create_task(adding, name="nodes.add")
     try:
         async with asyncio.timeout(START_TIMEOUT_S):
             while True:
@@ -150,6 +152,10 @@ async def _remove(args: argparse.Namespace) -> int:
             raise UsageError(
                 f"{name} is a client, not a node; to change the number of clients, run 'podwire "
                 "stop', then repeat your 'podwire up' command with another --clients"
+            )
+        if any(router["name"] == name for router in status.get("routers", ())):
+            raise UsageError(
+                f"{name} is a router, not a node; 'podwire poweroff {name}' turns it off"
             )
         if name not in known:
             raise UsageError(f"unknown node {name!r} (available: {', '.join(known)})")

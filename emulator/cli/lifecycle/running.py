@@ -90,7 +90,8 @@ def check_size(spec: ClusterSpec) -> None:
     """Warn, or raise UsageError, if this host is too small for its nodes."""
     check_limit(len(spec.machines))
     count = len(spec.nodes)
-    lack = shortage(len(spec.machines), find_capacity(), spec.network.mesh_bytes(count))
+    mesh_bytes = spec.network.mesh_bytes(count)
+    lack = shortage(len(spec.machines), find_capacity(), mesh_bytes, len(spec.routers))
     for warning in filter(None, (spec.network.size_warning(count), lack)):
         print(f"podwire: {warning}", file=sys.stderr, flush=True)
 

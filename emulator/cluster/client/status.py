@@ -193,8 +193,10 @@ async def node_socket(cluster: str, node: str, *, hint: str = "") -> str:
     shown = ", ".join(names[:10]) + (f" and {len(names) - 10} more" if len(names) > 10 else "")
     if in_rack := [entry["name"] for entry in nodes if node and entry.get("rack") == node]:
         hint = f"; {node} is a rack: name one of its machines, such as {in_rack[-1]}"
-    elif not hint and status.get("routers"):
+    elif routers := [entry["name"] for entry in status.get("routers", ())]:
         from difflib import get_close_matches
 
-        hint = "".join(f"; did you mean {each}?" for each in get_close_matches(node, names, 1))
+        # The list of a large cluster ends before its routers.
+        close = get_close_matches(node, routers, 1)
+        hint = f"; did you mean {close[0]}?" if close else hint
     raise UsageError(f"unknown node {node!r} (available: {shown or 'none yet'}){hint}")

@@ -24,6 +24,7 @@ from podwire.emulator.cluster.state.home import image_directory
 from podwire.emulator.cluster.state.sockets import PORT_LISTS
 from podwire.emulator.host.oci.node_images import node_names
 from podwire.emulator.net.addr import Prefix, format_ip, format_mac
+from podwire.emulator.net.topology import Interface
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine, Mapping, Sequence
@@ -96,6 +97,16 @@ def _added(plan: ClusterPlan, fields: Mapping[str, Any]) -> NodePlan:
         zone=zone,
         is_client=is_client,
     )
+    if routed := fields.get("routed"):
+        spec = replace(
+            spec,
+            interfaces=tuple(map(Interface.from_json, routed["interfaces"])),
+            other_gateways=tuple(routed["other_gateways"]),
+            loopback=routed["loopback"],
+            rack=routed["rack"],
+            asn=routed["asn"],
+            labels=routed["labels"],
+        )
     ports = (plan.spec.network.ports.vxlan, CARRIER_PORT, KUBELET_PORT)
     return NodePlan(spec, fields["host"], False, *ports)
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from podwire.agents import networks
 from podwire.emulator.base.errors import PodwireError, UsageError
@@ -41,10 +41,15 @@ from podwire.emulator.net.faults import (
 )
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from podwire.agents.node.fault_store import Faults, FaultStore
     from podwire.emulator.cluster.faults.targets import Listings, ListObjects
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus, ComponentStatus
     from podwire.emulator.net.faults import Fault
+
+# The only daemon of a router.
+ROUTER_DAEMON: Final = "bird"
 
 
 def entries_of(status: ClusterStatus) -> list[ComponentStatus]:
@@ -55,7 +60,12 @@ def entries_of(status: ClusterStatus) -> list[ComponentStatus]:
 def host_of(status: ClusterStatus, name: str) -> str:
     """Return the machine whose link carries a machine's packets: a server may run on a node."""
     ip = next((status[server].get("ip") for server in SERVERS if server == name), None)
-    return next((node["name"] for node in status["nodes"] if ip and node["ip"] == ip), name)
+    hosts = (node["name"] for node in status["nodes"] if ip and ip in _addresses(node))
+    return next(hosts, name)
+
+
+def _addresses(machine: ComponentStatus) -> list[str]:
+    return [machine["ip"], *(each.partition("/")[0] for each in machine.get("addresses", ()))]
 
 
 class Planner:
@@ -66,11 +76,14 @@ class Planner:
         self._store = store
         self._machines = [each["name"] for each in entries_of(status)]
         self._hosts = {each.get("node_name"): each["name"] for each in status["nodes"]}
-        self._zones: dict[str, list[str]] = {}
+        self._routers = {each["name"]: each for each in status.get("routers", ())}
+        # The machines of each zone and rack, with their routers.
+        self._groups: dict[str, list[str]] = {}
         for each in entries_of(status):
-            if (zone := each.get("zone")) and zone not in self._machines:
-                self._zones.setdefault(zone, []).append(each["name"])
-        self._resolver = Resolver([*self._machines, *self._zones], list_objects)
+            for group in dict.fromkeys((each.get("zone"), each.get("rack"))):
+                if group and group not in self._machines:
+                    self._groups.setdefault(group, []).append(each["name"])
+        self._resolver = Resolver(self.places, list_objects)
         self._failed = {fault.machine: fault for fault in machine_faults(entries_of(status))}
         self._resolver.is_api_down = self._is_api_down
         self._remembers = False
@@ -81,8 +94,12 @@ class Planner:
 
     @property
     def places(self) -> list[str]:
-        """The names of the machines and zones."""
-        return [*self._machines, *self._zones]
+        """The names of the machines, zones and racks."""
+        return [*self._machines, *self._groups]
+
+    def members(self, name: str) -> list[str]:
+        """Return the machines of a zone or rack; any other name stands for itself."""
+        return self._groups.get(name, [name])
 
     def is_machine(self, name: str) -> bool:
         """Return whether a name is that of a machine or its Node object."""
@@ -120,8 +137,9 @@ class Planner:
     ) -> LinkFault:
         """Return the fault between two comma-separated lists of targets; raises UsageError."""
         check_impairment(impairment)
-        one = await self._side(near, namespace, impairment.port)
-        two = () if far is None else await self._side(far, namespace, impairment.port)
+        first = await self._side(near, namespace, impairment.port)
+        second = [] if far is None else await self._side(far, namespace, impairment.port)
+        one, two = self._ends(first, second, impairment), self._ends(second, first, impairment)
         # The pods of one workload or selector can be separated from each other.
         if both := [each for each in one if each in two and each.kind in (MACHINE, POD)]:
             raise UsageError(f"link: {both[0]} is on both sides of the link")
@@ -149,7 +167,7 @@ class Planner:
                 )
         return link
 
-    async def _side(self, text: str, namespace: str, port: int) -> tuple[Target, ...]:
+    async def _side(self, text: str, namespace: str, port: int) -> list[Target]:
         found = [await self._resolver.resolve(name, namespace, port) for name in self._names(text)]
         if not found:
             raise UsageError(
@@ -161,7 +179,27 @@ class Planner:
                 f"link: {named[0].name!r} is a node or server, but other names on its side are "
                 "pods; do not mix them on one side"
             )
-        return tuple(dict.fromkeys(each for target in found for each in self._at_link(target)))
+        return found
+
+    def _ends(
+        self, side: Sequence[Target], other: Sequence[Target], impairment: Impairment
+    ) -> tuple[Target, ...]:
+        """Return the targets of one side, with the machines in place of each zone and rack.
+
+        A cut takes all of them.  Any other fault must affect a packet only once, so it takes their
+        routers if the ``other`` side names only routers, and otherwise their nodes.
+        """
+        faces_routers = bool(other) and all(
+            each.kind == MACHINE and each.name in self._routers for each in other
+        )
+        found: list[Target] = []
+        for target in side:
+            meant = self._at_link(target)
+            if target.name in self._groups and impairment.loss != 100:
+                chosen = (each for each in meant if (each.name in self._routers) == faces_routers)
+                meant = (*chosen,) or meant
+            found += meant
+        return tuple(dict.fromkeys(found))
 
     def _by_host_name(self, name: str) -> str:
         """Replace the name of a Node object, such as an address, by its machine's name."""
@@ -171,10 +209,10 @@ class Planner:
         return [*map(self._by_host_name, split_names(text))]
 
     def _at_link(self, target: Target) -> tuple[Target, ...]:
-        """Replace a zone by its machines, and a server by the node that it runs on."""
+        """Replace a zone or rack by its machines, and a server by the node that it runs on."""
         if target.kind != MACHINE:
             return (target,)
-        return machines(*self._zones.get(target.name, [host_of(self._status, target.name)]))
+        return machines(*self._groups.get(target.name, [host_of(self._status, target.name)]))
 
     async def plan_process(
         self,
@@ -185,7 +223,7 @@ class Planner:
         namespace: str = "default",
         one: bool = False,
     ) -> tuple[ProcessFault, ...]:
-        """Return the faults that let a machine, a program or pods fail; raises UsageError.
+        """Return the faults that let machines, a program or pods fail; raises UsageError.
 
         With ``one``, a single pod of a workload, Service or selector fails.
         """
@@ -193,27 +231,36 @@ class Planner:
         name = self._by_host_name(name)
         if name.startswith("node/") and name.removeprefix("node/") in self._machines:
             name = name.removeprefix("node/")
-        if one and (name in self._machines or is_program(name)):
+        if one and (name in self.places or is_program(name)):
             raise UsageError(f"{kind}: 'one' selects one of several pods, but {name} is not a pod")
-        if name in self._machines:
-            self.check_reachable(name)
-            return (ProcessFault(kind, name, delay_s=delay_s),)
+        if name in self.places:
+            for each in self.members(name):
+                self.check_reachable(each)
+                # Otherwise the machines before it would fail, and the others would not.
+                if each != name and each in self._failed:
+                    raise UsageError(f"{kind} {name}: {self._failed[each].with_remedy()}")
+            return tuple(ProcessFault(kind, each, delay_s=delay_s) for each in self.members(name))
         nodes = [each["name"] for each in self._status["nodes"] if each.get("node_name", True)]
         network = self._status.get("network", "")
         units = networks.find(network).units if network in networks.NAMES else ()
         daemons = (KUBELET, KUBE_PROXY, *units)
         places = {DNS: [""], KUBE_PROXY: nodes}
         places |= {f"{node}/{daemon}": [node] for node in nodes for daemon in daemons}
+        speakers = [router for router, each in self._routers.items() if each.get("bird_ctl")]
+        places |= {f"{router}/{ROUTER_DAEMON}": [router] for router in speakers}
         if name not in places:
             node, _, daemon = name.partition("/")
+            if node in self._routers:
+                why = f"available: {ROUTER_DAEMON}" if node in speakers else "it has bgp: false"
+                raise UsageError(f"{kind}: the router {node} has no daemon {daemon!r} ({why})")
             if node in nodes:
                 raise UsageError(
                     f"{kind}: {node} has no daemon {daemon!r} with the network {network} "
                     f"(available: {available(daemons)})"
                 )
             known = available([*self._machines, KUBE_PROXY, DNS])
-            hint = "; only 'cut' and 'impair' accept zones" if name in self._zones else ""
-            if name in daemons:
+            hint = ""
+            if name in daemons or (name == ROUTER_DAEMON and speakers):
                 hint = f"; name its node too, as in NODE/{name}"
             if not hint:
                 pods = await self._failing_pods(name, kind, namespace, one=one)
@@ -267,6 +314,11 @@ class Planner:
         check_incident(name, probability)
         known = [each["name"] for each in self._status["nodes"]]
         names = known if nodes is None else self._names(nodes) or [nodes]
+        names = [
+            node
+            for each in names
+            for node in [member for member in self.members(each) if member in known] or [each]
+        ]
         for node in names:
             if node not in known:
                 raise UsageError(f"incident: unknown node {node!r} (available: {available(known)})")
@@ -285,8 +337,7 @@ class Planner:
         targets = [target for link in links for target in link.targets]
         targets += [each.pods for each in processes if each.pods is not None]
         known = [
-            *self._machines,
-            *self._zones,
+            *self.places,
             *(each.name for each in incidents),
             *(each for p in processes if p.pods is None for each in (p.program, p.place)),
         ]
@@ -306,7 +357,8 @@ class Planner:
                 found |= meant
             return found
 
-        one, names = side(near), {*self._names(near)}
+        one = side(near)
+        names = {each for name in self._names(near) for each in self.members(name)}
         if far is None:
             nodes = names & {each["name"] for each in self._status["nodes"]}
             return (

@@ -55,7 +55,7 @@ IGNORED: Final = frozenset(
         "clients",
         # The zone of each node is part of ``nodes``; the delay can change.
         "zones",
-        # The interfaces of each node are part of ``nodes``; routers store nothing.
+        # The interfaces of each node are part of ``nodes``; see also ``_routed_differences``.
         "fabric",
         "routers",
         "balancer_mode",
@@ -115,11 +115,35 @@ def differences(stored: ClusterSpec, wanted: ClusterSpec) -> tuple[str, ...]:
         )
         if stored.zones.names != wanted.zones.names:
             return ("zones",)
+    if found := _routed_differences(stored, wanted):
+        # They change the nodes' addresses, and the pod network's defaults.
+        return found
     return tuple(
         FIELDS[field.name]
         for field in dataclasses.fields(wanted)
         if field.name not in IGNORED and getattr(stored, field.name) != getattr(wanted, field.name)
     )
+
+
+def _routed_differences(stored: ClusterSpec, wanted: ClusterSpec) -> tuple[str, ...]:
+    """Return the differing fields of a routed network that stored objects depend on.
+
+    The nodes' BGP peers and the announced pool are objects.  Spines, other routers and the
+    properties of links can change.
+    """
+
+    def fields(spec: ClusterSpec) -> dict[str, object]:
+        racks = () if spec.fabric is None else spec.fabric.layout.racks
+        return {
+            "racks": [(rack.name, rack.routers) for rack in racks],
+            "links": spec.fabric is not None,
+            "loadBalancerMode": spec.balancer_mode,
+            "loadBalancerPool": spec.balancer_pool if spec.balancer_mode == "bgp" else None,
+        }
+
+    old, new = fields(stored), fields(wanted)
+    # Each field changes the defaults of the following ones.
+    return tuple(name for name in old if old[name] != new[name])[:1]
 
 
 def _differences_of_traces(stored: Traces, wanted: ClusterSpec) -> tuple[str, ...]:

@@ -27,8 +27,11 @@ class Capacity(NamedTuple):
     processes: int | None
 
 
-def shortage(nodes: int, capacity: Capacity, mesh_bytes: int = 0) -> str | None:
-    """Return one line with the required and available resources; None if they fit."""
+def shortage(nodes: int, capacity: Capacity, mesh_bytes: int = 0, routers: int = 0) -> str | None:
+    """Return one line with the required and available resources; None if they fit.
+
+    ``routers`` of the ``nodes`` are routers, which take as much.
+    """
     needed = SERVERS_BYTES + nodes * (NODE_BYTES + nodes * PEER_BYTES) + mesh_bytes
     lacks = []
     if capacity.memory_bytes is not None and needed > capacity.memory_bytes:
@@ -40,6 +43,8 @@ def shortage(nodes: int, capacity: Capacity, mesh_bytes: int = 0) -> str | None:
     if not lacks:
         return None
     takes = "1 node needs" if nodes == 1 else f"{nodes} nodes need"
+    if routers:
+        takes = f"{nodes} machines, {routers} of them routers, need"
     return f"{takes} about {' and '.join(lacks)}; starting anyway"
 
 

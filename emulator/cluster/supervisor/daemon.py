@@ -342,11 +342,13 @@ class Supervisor:
 
         On a real node the kernel lives on and resets them.
         """
-        ips = [node.spec.ip for node in self.plan.nodes if node.spec.name == name]
+        ips = [
+            ip for each in self.plan.nodes if each.spec.name == name for ip in each.spec.addresses
+        ]
         if not ips or not self._up:
             return
         task = asyncio.create_task(
-            reset_connections(self.node_sockets(), ips[0], time.monotonic()), name=f"{name}.died"
+            reset_connections(self.node_sockets(), ips, time.monotonic()), name=f"{name}.died"
         )
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)

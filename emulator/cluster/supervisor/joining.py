@@ -24,6 +24,7 @@ from podwire.emulator.cluster.supervisor.process_faults import (
     give_back,
     introduce_nodes,
 )
+from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
     import logging
@@ -68,8 +69,9 @@ class Joining:
             raise UsageError("--machine: this cluster was started without --listen")
         wanted, ip = call.param("node", str), call.param("ip", str)
         following = [(str(name), "") for name in call.param("following", list, [])]
-        self._check_additions([(wanted, ip), *following])
-        plan = add_node(supervisor.plan, wanted, ip)
+        rack = call.param("rack", str, "")
+        self._check_additions([(wanted, ip), *following], rack)
+        plan = add_node(supervisor.plan, wanted, ip, rack)
         name = plan.nodes[-1].spec.name
         supervisor.plan = plan
         state = supervisor.components[name] = ComponentState(name)
@@ -82,7 +84,7 @@ class Joining:
         await supervisor.until_started(state, SERVERS)
         return name
 
-    def _check_additions(self, additions: list[tuple[str, str]]) -> None:
+    def _check_additions(self, additions: list[tuple[str, str]], rack: str = "") -> None:
         """Raise UsageError unless nodes with these names and addresses can all be added."""
         plan = self._supervisor.plan
         for name, ip in additions:
@@ -94,7 +96,10 @@ class Joining:
                     "kubelets' certificate lists their addresses; 'podwire stop' and "
                     "'podwire start' renew it"
                 )
-            plan = plan_with_node(plan, name, ip)
+            plan = plan_with_node(plan, name, ip, rack)
+            laptop = self._supervisor.laptop
+            if laptop is not None and laptop.spec.ip in plan.nodes[-1].spec.addresses:
+                raise UsageError(f"ip: {format_ip(laptop.spec.ip)} is the address of the {LAPTOP}")
 
     async def _start_laptop(self, call: Call) -> str:
         """Start the laptop if it does not run yet; returns its control socket."""
@@ -123,7 +128,8 @@ class Joining:
     async def _leave(self, name: str, volumes: list[str]) -> str | None:
         supervisor = self._supervisor
         async with self._removing:
-            nodes = {n.spec.name: n for n in supervisor.plan.nodes if not n.spec.is_client}
+            names = {node.name for node in supervisor.plan.spec.nodes}
+            nodes = {n.spec.name: n for n in supervisor.plan.nodes if n.spec.name in names}
             if name not in nodes:
                 raise UsageError(f"unknown node {name!r} (available: {', '.join(nodes)})")
             remove_node(supervisor.plan, name)  # raises for the last node

@@ -6,6 +6,7 @@ Its files persist like those of nodes.
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
@@ -18,9 +19,11 @@ from podwire.emulator.cluster.spec.plan import (
     loopback_is_routable,
 )
 from podwire.emulator.host.control.node import NodeClient
+from podwire.emulator.net.topology import Address, mac_of
 
 if TYPE_CHECKING:
     from podwire.emulator.cluster.spec.plan import ClusterPlan
+    from podwire.emulator.net.addr import Prefix
 
 # The last part of its real address 127.X.0.N; those of nodes begin at 127.X.1.1.
 HOST_OFFSET: Final = 201
@@ -34,20 +37,40 @@ def plan_laptop(plan: ClusterPlan) -> NodePlan:
             "not provide"
         )
     spec = plan.spec
-    taken = {spec.gateway, spec.control_plane_ip, spec.etcd_ip}
-    taken |= {address for node in plan.all_nodes for address in (node.spec.ip, node.spec.gateway)}
-    network = spec.node_network
-    free = [ip for ip in range(network.broadcast - 1, network.network, -1) if ip not in taken]
-    pool = spec.balancer_pool
-    ip = next((ip for ip in free if not (pool and ip in pool)), free[0] if free else None)
-    if ip is None:
-        raise UsageError(f"nodeNetwork.cidr: {network} has no address left for a laptop")
-    laptop = NodeSpec(LAPTOP, ip, network, spec.gateway, has_kubelet=False, is_client=True)
+    laptop = _on_shared_segment(plan) if spec.fabric is None else _on_link(plan)
     host = f"127.{plan.loopback_range}.0.{HOST_OFFSET}"
     machine = "" if plan.member is None else plan.member.name
     return NodePlan(
         laptop, host, False, spec.network.ports.vxlan, CARRIER_PORT, KUBELET_PORT, machine
     )
+
+
+def _free_address(plan: ClusterPlan, network: Prefix) -> int | None:
+    """Return the highest free address, if possible one outside the LoadBalancers' pool."""
+    spec = plan.spec
+    taken = {spec.gateway, spec.control_plane_ip, spec.etcd_ip}
+    taken |= {ip for node in plan.all_nodes for ip in (*node.spec.addresses, node.spec.gateway)}
+    free = [ip for ip in range(network.broadcast - 1, network.network, -1) if ip not in taken]
+    pool = spec.balancer_pool
+    return next((ip for ip in free if not (pool and ip in pool)), free[0] if free else None)
+
+
+def _on_shared_segment(plan: ClusterPlan) -> NodeSpec:
+    network = plan.spec.node_network
+    if (ip := _free_address(plan, network)) is None:
+        raise UsageError(f"nodeNetwork.cidr: {network} has no address left for a laptop")
+    return NodeSpec(LAPTOP, ip, network, plan.spec.gateway, has_kubelet=False, is_client=True)
+
+
+def _on_link(plan: ClusterPlan) -> NodeSpec:
+    """Connect the laptop like the first client, or else the first node, whose link has room."""
+    for other in (*plan.spec.clients, *plan.spec.nodes):
+        if (ip := _free_address(plan, other.network)) is not None:
+            address = Address(ip, other.network.length)
+            nic = replace(other.interfaces[0], mac=mac_of(ip), addresses=(address,))
+            laptop = NodeSpec(LAPTOP, ip, other.network, other.gateway, has_kubelet=False)
+            return replace(laptop, is_client=True, interfaces=(nic,))
+    raise UsageError("links: no first link of a client or node has an address left for a laptop")
 
 
 async def introduce_to_laptop(plan: ClusterPlan) -> None:

@@ -27,16 +27,16 @@ if TYPE_CHECKING:
 RELEASE_TIMEOUT_S: Final = 30.0
 
 
-def plan_with_node(plan: ClusterPlan, name: str, ip: str) -> ClusterPlan:
+def plan_with_node(plan: ClusterPlan, name: str, ip: str, rack: str = "") -> ClusterPlan:
     """The plan with one more node, the last one; raises UsageError.  Nothing is stored."""
-    spec = with_node(plan.spec, name, ip)
+    spec = with_node(plan.spec, name, ip, rack)
     node = plan_added_node(plan, spec.nodes[-1])
     return replace(plan, spec=spec, nodes=(*plan.nodes, node))
 
 
-def add_node(plan: ClusterPlan, name: str, ip: str) -> ClusterPlan:
+def add_node(plan: ClusterPlan, name: str, ip: str, rack: str = "") -> ClusterPlan:
     """Like ``plan_with_node``, but create the node's directory and store the plan."""
-    changed = plan_with_node(plan, name, ip)
+    changed = plan_with_node(plan, name, ip, rack)
     (plan.directory / "nodes" / changed.nodes[-1].spec.name).mkdir(parents=True, exist_ok=True)
     _store(changed)
     return changed
@@ -62,7 +62,9 @@ async def release_node(plan: ClusterPlan, node: NodePlan) -> str | None:
             asyncio.timeout(RELEASE_TIMEOUT_S),
             EtcdClient(plan.etcd_endpoints, access=plan.spec.etcd_access) as etcd,
         ):
-            await plan.spec.network.release_node(etcd, node.spec.ip)
+            # The pod network may have chosen any of the node's interfaces.
+            for ip in node.spec.addresses:
+                await plan.spec.network.release_node(etcd, ip)
     except (EtcdError, OSError, UsageError) as error:
         cause, prefix = str(error) or "timeout", plan.spec.network.etcd_prefix
         return (
@@ -121,7 +123,16 @@ def changes(before: ClusterPlan, plan: ClusterPlan) -> dict[str, Any] | None:
 def zygote_fields(node: NodePlan) -> dict[str, Any]:
     """Describe a machine that is not in the zygote's plan."""
     spec = node.spec
+    routed = {
+        "interfaces": [interface.to_json() for interface in spec.interfaces],
+        "other_gateways": [*spec.other_gateways],
+        "loopback": spec.loopback,
+        "rack": spec.rack,
+        "asn": spec.asn,
+        "labels": spec.labels,
+    }
     return {
+        **({"routed": routed} if spec.interfaces else {}),
         "name": spec.name,
         "ip": spec.ip,
         "length": spec.network.length,

@@ -64,11 +64,16 @@ def kill_with_programs(pid: int) -> None:
         os.kill(pid, signal.SIGKILL)
 
 
-async def reset_connections(control_sockets: Iterable[Path], ip: int, died_at: float) -> None:
+async def reset_connections(
+    control_sockets: Iterable[Path], ips: Collection[int], died_at: float
+) -> None:
     """Have nodes reset their TCP connections with a node that died at this monotonic time."""
-    await asyncio.gather(
-        *(_call(path, lambda peer: peer.reset_connections(ip, died_at)) for path in control_sockets)
-    )
+
+    async def reset(peer: NodeClient) -> None:
+        for ip in ips:
+            await peer.reset_connections(ip, died_at)
+
+    await asyncio.gather(*(_call(path, reset) for path in control_sockets))
 
 
 async def introduce_nodes(control_sockets: Iterable[Path], nodes: Iterable[NodePlan]) -> None:

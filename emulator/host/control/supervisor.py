@@ -50,14 +50,24 @@ class SupervisorClient(TypedClient):
     # Membership
 
     async def add_node(
-        self, node: str, ip: str, following: Sequence[str] = (), machine: str | None = None
+        self,
+        node: str,
+        ip: str,
+        following: Sequence[str] = (),
+        machine: str | None = None,
+        rack: str = "",
     ) -> str:
-        """Start a node and return its name when it is ready; an empty name or address is chosen.
+        """Start a node and return its name when it is ready; empty values are chosen.
 
         ``following`` names the nodes to be added next: if one would be rejected, none is added.
         """
         name = await self._call(
-            SupervisorMethod.ADD_NODE, node=node, ip=ip, following=[*following], machine=machine
+            SupervisorMethod.ADD_NODE,
+            node=node,
+            ip=ip,
+            following=[*following],
+            machine=machine,
+            rack=rack,
         )
         return cast("str", name)
 

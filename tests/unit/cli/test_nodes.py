@@ -146,5 +146,5 @@ async def test_adding_nodes_names_a_full_disk_and_what_remains(
     monkeypatch.setattr(nodes, "supervisor_of", lambda _: supervisor)
     monkeypatch.setattr(health, "_etcd_faults", etcd_faults)
     with pytest.raises(PodwireError, match=message):
-        await nodes._add(argparse.Namespace(nodes=wanted, ip="", machine=None))
+        await nodes._add(argparse.Namespace(nodes=wanted, ip="", machine=None, rack=""))
     assert supervisor.names[1:] == added

@@ -90,7 +90,7 @@ class Sharing:
                 died, self._died = self._died, set()
                 for ip in died:
                     sockets = self._supervisor.node_sockets()
-                    group.create_task(reset_connections(sockets, ip, time.monotonic()))
+                    group.create_task(reset_connections(sockets, [ip], time.monotonic()))
 
     def _links_changed(self) -> None:
         # During a join, machines are in the roster before there is a route to them.

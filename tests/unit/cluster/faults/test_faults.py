@@ -213,8 +213,8 @@ async def test_a_zone_means_its_machines() -> None:
     assert fault.link == "node-0,node-2 ↔ node-1"
     await cluster.add([fault])
     assert cluster.select("zone-b", "zone-a") == cluster.select("zone-a") == (fault,)
-    with pytest.raises(UsageError, match="only 'cut' and 'impair' accept zones"):
-        await cluster.plan_process("zone-a", CRASH)
+    crashes = await cluster.plan_process("zone-a", CRASH)
+    assert crashes == (ProcessFault(CRASH, "node-0"), ProcessFault(CRASH, "node-2"))
 
 
 async def test_healing_selects_what_it_names() -> None:
