@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from podwire.agents.node.config import NodeConfig
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.net.aio.stack import StackNetwork
+    from podwire.emulator.net.stack.netns import NetNs
     from podwire.emulator.userland.shell.context import Command
 
 DOCKER_BRIDGE: Final = "docker0"
@@ -64,6 +65,20 @@ def boot(config: NodeConfig, env: RoleEnv, mtu: int = MTU) -> Kernel:
     kernel = Kernel(config.name, clock=env.clock.monotonic, rng=env.rng)
     root = kernel.root
     root.sysctl.update(NEIGHBOUR_THRESHOLDS)
+    if config.topology.is_routed:
+        from podwire.agents.node.fabric.interfaces import configure
+
+        configure(root, config)
+    else:
+        _add_nic(root, config, mtu)
+    if config.docker_bridge is not None and config.machine.kind != "router":
+        root.link_add(DOCKER_BRIDGE, "bridge", mac=mac_of(config.docker_bridge[0]))
+        root.addr_add(DOCKER_BRIDGE, *config.docker_bridge)
+        root.link_set(DOCKER_BRIDGE, up=True)
+    return kernel
+
+
+def _add_nic(root: NetNs, config: NodeConfig, mtu: int) -> None:
     vxlan_port = config.pod_network.ports.vxlan
     nic = config.machine.nic
     mtu = max(MIN_MTU, min(nic.mtu, mtu))
@@ -72,11 +87,6 @@ def boot(config: NodeConfig, env: RoleEnv, mtu: int = MTU) -> Kernel:
         root.addr_add(nic.name, *address)
     root.link_set(nic.name, up=True)
     root.route_replace(Route(Prefix(0, 0), dev=nic.name, gateway=config.gateway))
-    if config.docker_bridge is not None:
-        root.link_add(DOCKER_BRIDGE, "bridge", mac=mac_of(config.docker_bridge[0]))
-        root.addr_add(DOCKER_BRIDGE, *config.docker_bridge)
-        root.link_set(DOCKER_BRIDGE, up=True)
-    return kernel
 
 
 def prepare_disk(config: NodeConfig) -> None:

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from podwire.emulator.base.eras import MODERN
+from podwire.emulator.net.topology import MANAGEMENT
 from podwire.etcd.core.access import NO_ACCESS, EtcdAccess
 
 if TYPE_CHECKING:
@@ -136,21 +137,25 @@ class NodeConfig:
 
     @property
     def ip(self) -> int:
-        return self.machine.ip
+        """The address by which Kubernetes knows the machine."""
+        return self.machine.loopback or self.machine.ip
 
     @property
     def network(self) -> Prefix:
-        """The subnet of ``ip``."""
+        """The subnet of the first NIC."""
         return self.machine.nic.addresses[0].subnet
 
     @property
     def gateway(self) -> int:
+        """The gateway stack's address; in a routed cluster, the one on the management network."""
+        if self.topology.is_routed:
+            return next(each.ip for each in self.topology.machines if each.kind == "gateway")
         return self.machine.gateways[0]
 
     @property
     def site(self) -> Prefix:
-        """The range that contains the addresses of all machines on the node's segment."""
-        name = self.machine.nic.segment
+        """The range that contains the addresses of all machines on the gateway's segment."""
+        name = MANAGEMENT if self.topology.is_routed else self.machine.nic.segment
         return next(each.prefixes[0] for each in self.topology.segments if each.name == name)
 
     @property

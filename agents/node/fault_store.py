@@ -136,5 +136,5 @@ async def distribute(store: FaultStore, silent: Collection[str] = ()) -> None:
     message = faults_message(version, faults)
     has_pods = bool(pod_links(faults))
     reports = await broadcast(store, {**message, "preliminary": has_pods}, silent=silent)
-    if has_pods or any(report["machine"] for report in reports):
+    if has_pods or any(report["machine"] or report["members"] for report in reports):
         await broadcast(store, {**message, "reports": reports}, silent=silent)

@@ -44,6 +44,7 @@ if TYPE_CHECKING:
     from podwire.emulator.host.control.node_messages import FaultMessage, PodReport
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.host.sockets.control import Call
+    from podwire.emulator.net.faults import LinkFault
     from podwire.emulator.net.stack.kernel import Kernel
 
 # How long programs get to stop; it must be less than the sender's RESPONSE_TIMEOUT_S.
@@ -59,7 +60,9 @@ class NodeFaults:
         self._kernel = kernel
         self._links = links
         self.programs = ProgramFaults(config.name, env.clock.time)
-        self._state = FaultState()
+        self._state = FaultState(is_routed=config.topology.is_routed)
+        # The faults that this node's report is for.
+        self._reported: tuple[LinkFault, ...] = ()
         self._kubelet: Kubelet | None = None
         # The running nodes know neither the zone of one that joins nor, without etcd, the laptop.
         is_unknown = config.is_laptop or (config.joins_later and bool(config.topology.links))
@@ -193,7 +196,7 @@ class NodeFaults:
     def pods_changed(self) -> None:
         """Match the node's pods again, and report a change to the other nodes."""
         self._apply_to_containers()
-        if self._kernel.pod_impairments is None or not self._update_members():
+        if not self._reported or not self._update_members():
             return
         if self._announcing is None or self._announcing.done():
             self._announcing = asyncio.create_task(self._announce(), name="node.faults")
@@ -243,6 +246,8 @@ class NodeFaults:
         if faults != (() if applied is None else applied.faults):
             kernel.pod_impairments = PodImpairments(kernel, faults) if faults else None
             kernel.invalidate_flows()
+        if state.reported_links != self._reported:
+            self._reported = state.reported_links
             # The sender of the faults passes this report on.
             self._set_members(tuple(self._members()))
         self._set_endpoints()
@@ -274,7 +279,7 @@ class NodeFaults:
     def _members(self) -> Iterator[Member]:
         """Yield the addresses on this node that match a target; a node includes its pods."""
         name, root = self._config.name, self._kernel.root
-        faults = pod_links(self._state.faults)
+        faults = self._state.reported_links
         targets = dict.fromkeys(target for fault in faults for target in fault.targets)
         own = tuple(target for target in targets if target == Target(MACHINE, name))
         for address in root.addrs() if own else ():
@@ -310,6 +315,13 @@ class NodeFaults:
         return self._service(f"{service.namespace}/{service.name}").get("selector")
 
     def _set_endpoints(self) -> None:
+        if self._config.topology.is_routed:
+            self._links.reported = {
+                parse_ip(address): target.name
+                for address, member in self._state.members().items()
+                for target in member.targets
+                if target.kind == MACHINE
+            }
         applied = self._kernel.pod_impairments
         if applied is None:
             return

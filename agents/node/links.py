@@ -33,6 +33,7 @@ class Links:
         self._own_ip = config.ip
         # The API server and etcd have no names in DNS: a pod must not take them for its Services.
         self._servers = {relay.name for relay in config.relays}
+        self._planned = config.topology.by_name
         self._env = env
         self._eth0 = eth0
         self._gateway = gateway
@@ -40,6 +41,8 @@ class Links:
         owners = config.topology.by_address.items()
         self._machines = {ip: each.name for ip, each in owners if each.kind != "gateway"}
         self._faults: tuple[LinkFault, ...] = ()
+        # In a routed cluster: the machines of further addresses, such as pods', that faults name.
+        self.reported: Mapping[int, str] = {}
         # None unless the topology has links, whose properties add to the faults.
         self._topology: Topology | None = None
         # By the names of source and destination; "" is everything outside the cluster.
@@ -92,6 +95,15 @@ class Links:
         """Return the name of the machine with an address; "" if it is not one of the cluster's."""
         return self._machines.get(ip, "")
 
+    def owner_of(self, ip: int) -> str:
+        """Like ``name_of``, but also for the ``reported`` addresses."""
+        return self._machines.get(ip) or self.reported.get(ip, "")
+
+    @property
+    def link_faults(self) -> tuple[LinkFault, ...]:
+        """The faults between machines."""
+        return self._faults
+
     @property
     def machines(self) -> Mapping[int, str]:
         """The names of all known machines, by address."""
@@ -105,6 +117,8 @@ class Links:
         """The address of this node or another machine, but not of a server; "" if there is none."""
         if name == self._own:
             return format_ip(self._own_ip)
+        if (known := self._planned.get(name)) is not None and known.loopback:
+            return format_ip(known.loopback)
         return "" if name in self._servers else self.address_of(name)
 
     async def until_up(self, ip: int) -> None:
@@ -170,8 +184,12 @@ def server_network(config: NodeConfig, network: StackNetwork, links: Links) -> S
         Server(each.host, each.host_port, format_ip(each.ip), each.port, each.socket, each.via)
         for each in config.relays
     ]
+    # Until the user configures the routers without BGP, nodes could not start through them.
+    routers = config.topology.of_kind("router") if config.topology.is_routed else ()
+    has_routes = bool(routers) and all(each.speaks_bgp for each in routers)
+    in_fabric = {format_ip(each.ip) for each in config.shared_relays} if has_routes else ()
     return ServerNetwork(
         network,
         servers,
-        lambda ip: config.emulates_control or links.are_impaired(parse_ip(ip)),
+        lambda ip: config.emulates_control or ip in in_fabric or links.are_impaired(parse_ip(ip)),
     )

@@ -75,7 +75,7 @@ class Peers:
 
     def learn(self, source: Address, payload: bytes) -> None:
         """Add the unknown sender of a datagram as a peer, so that a joining node gets replies."""
-        ip = _sender_of(payload)
+        ip = sender_of(payload)
         config = self._config
         known = {*self._own, *(peer.ip for peer in self._driver.peers())}
         if ip not in config.site or ip in known:
@@ -99,7 +99,7 @@ class Peers:
             self._driver.del_peer(ip)
 
 
-def _sender_of(payload: bytes) -> int:
+def sender_of(payload: bytes) -> int:
     """Return the sending machine of a frame, or the source of a packet; 0 if it is invalid."""
     if not payload.startswith(marked_frame.MARK):
         return ipv4.source(payload) if ipv4.has_header(payload) else 0

@@ -26,9 +26,9 @@ if TYPE_CHECKING:
     from podwire.agents.node.underlay_map import OnChange, UnderlayEntry
     from podwire.emulator.host.control.transport import ControlTransport
     from podwire.emulator.host.role import RoleEnv
+    from podwire.emulator.net.aio.kernel_driver import TimedKernel
     from podwire.emulator.net.aio.stack import StackNetwork
     from podwire.emulator.net.link import Address, LinkDevice, LinkTransport
-    from podwire.emulator.net.stack.kernel import Kernel
 
 
 class Platform(Protocol):
@@ -40,11 +40,12 @@ class Platform(Protocol):
 
     def link(
         self,
-        kernel: Kernel,
+        kernel: TimedKernel,
         device: LinkDevice,
         on_unknown_source: Callable[[Address, bytes], None],
+        ports: tuple[int, int],
     ) -> LinkTransport:
-        """Create the transport between the node's NIC and the other machines."""
+        """Create a transport to the other machines, with this VXLAN port and raw IP tunnel port."""
 
     async def find_peers(
         self, own: UnderlayEntry, report: OnChange, barrier: StartupBarrier
@@ -70,9 +71,10 @@ class ProcessPlatform:
 
     def link(
         self,
-        kernel: Kernel,
+        kernel: TimedKernel,
         device: LinkDevice,
         on_unknown_source: Callable[[Address, bytes], None],
+        ports: tuple[int, int],
     ) -> LinkTransport:
         """See ``Platform``."""
         config = self._config
@@ -80,8 +82,8 @@ class ProcessPlatform:
             kernel,
             device,
             config.host,
-            vxlan_port=config.vxlan_port,
-            carrier_port=config.carrier_port,
+            vxlan_port=ports[0],
+            carrier_port=ports[1],
             shared_host=config.shared_host,
             on_unknown_source=on_unknown_source,
             shares_ports=bool(config.cluster_range),

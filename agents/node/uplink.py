@@ -18,12 +18,14 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import format_ip, format_mac
 from podwire.emulator.net.aio.stack import StackNetwork
 from podwire.emulator.net.stack.devices.underlay import Underlay
+from podwire.emulator.net.topology import MANAGEMENT_NIC
 
 if TYPE_CHECKING:
     from podwire.agents.node.config import NodeConfig
     from podwire.agents.node.platform import Platform
     from podwire.agents.node.underlay_map import OnChange
     from podwire.emulator.host.role import RoleEnv
+    from podwire.emulator.net.link import LinkTransport
     from podwire.emulator.net.stack.kernel import Kernel
 
 
@@ -36,14 +38,12 @@ class Uplink:
         self._config = config
         self._platform = platform
         self._early_ports = EarlyPorts(config.root, config.host, env.log, env.guard)
-        eth0 = kernel.root.device(config.machine.nic.name)
+        is_routed = config.topology.is_routed
+        eth0 = kernel.root.device(MANAGEMENT_NIC if is_routed else config.machine.nic.name)
         assert isinstance(eth0, Underlay)
-        self._eth0 = eth0
         self._gateway = GatewayStack(config, env, eth0, lambda name: self.links.node_address(name))
         self.links: Links = Links(config, env, eth0, self._gateway)
-        self.transport = platform.link(
-            kernel, self._gateway.segment, lambda source, packet: self.peers.learn(source, packet)
-        )
+        self.transport = self._connect_fabric(env, kernel) if is_routed else self._connect(kernel)
         own = {config.ip, *self._gateway.own_addresses}
         self.peers: Peers = Peers(config, env, self.transport, self.links, own)
         # Also receives the changes of peers.
@@ -70,6 +70,24 @@ class Uplink:
             self.node_ports.on_applied = listed.write
         self.host_ports = HostPorts(self.node_ports, self._early_ports)
 
+    def _connect(self, kernel: Kernel) -> LinkTransport:
+        return self._platform.link(
+            kernel,
+            self._gateway.segment,
+            lambda source, packet: self.peers.learn(source, packet),
+            (self._config.vxlan_port, self._config.carrier_port),
+        )
+
+    def _connect_fabric(self, env: RoleEnv, kernel: Kernel) -> LinkTransport:
+        from podwire.agents.node.fabric.impairing import Impairing
+        from podwire.agents.node.fabric.switchboard import Switchboard
+
+        switchboard = Switchboard(self._config, self._platform, kernel, self._gateway.segment)
+        impairing = Impairing(self._config, env.rng, switchboard.nics, self.links)
+        impairing.update()
+        self.links.on_change.append(impairing.update)
+        return switchboard
+
     async def start(self) -> None:
         """Start the link transport, the gateway and the published ports; raise UsageError."""
         config = self._config
@@ -95,8 +113,8 @@ class Uplink:
             if not config.pod_network.discovers_nodes:
                 own = UnderlayEntry(
                     config.name,
-                    format_ip(config.ip),
-                    format_mac(self._eth0.mac),
+                    format_ip(config.machine.ip),
+                    format_mac(config.machine.nic.mac),
                     config.host,
                     self.transport.vxlan_port,
                     self.transport.carrier_port,

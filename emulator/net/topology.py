@@ -24,6 +24,8 @@ NIC: Final = "eth0"
 MTU: Final = 1500
 # In a routed network, the segment of the gateway and the servers.
 MANAGEMENT: Final = "_management"
+# The NIC by which each of its machines reaches that segment; it has no address.
+MANAGEMENT_NIC: Final = "mgmt0"
 _PROPERTIES: Final = ("delay_s", "jitter_s", "loss", "rate")
 
 # "machine" is an entry of ``nodes`` without a kubelet; "server" is etcd or the control plane.

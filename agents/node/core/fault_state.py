@@ -20,6 +20,7 @@ from podwire.emulator.net.faults import (
     Target,
     from_json,
     machine,
+    machine_links,
     pod_links,
     to_json,
 )
@@ -118,16 +119,25 @@ def faults_message(version: float, faults: Iterable[Fault]) -> FaultMessage:
 class FaultState:
     """The newest list of faults, and the newest report of each machine."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, is_routed: bool = False) -> None:
+        self._is_routed = is_routed
         self._version = float("-inf")
         self.faults: tuple[Fault, ...] = ()
         self.reports: dict[str, Report] = {}
+
+    @property
+    def reported_links(self) -> tuple[LinkFault, ...]:
+        """The faults whose targets report their addresses.
+
+        Routers need them for faults between machines too, to recognize the packets of their pods.
+        """
+        return pod_links(self.faults) + (machine_links(self.faults) if self._is_routed else ())
 
     def merge(self, message: FaultMessage) -> None:
         """Take what is new in a message; raises UsageError."""
         if "faults" in message and message["version"] >= self._version:
             self._version, self.faults = message["version"], from_json(message["faults"])
-            if not pod_links(self.faults):
+            if not self.reported_links:
                 self.reports = {
                     name: each._replace(members=())
                     for name, each in self.reports.items()

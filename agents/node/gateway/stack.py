@@ -6,6 +6,9 @@ connections it relays to their real sockets.  A server that runs on a machine of
 only its port here; on that machine, the node's own kernel relays it.  As a router, the stack only
 sends ICMP time exceeded: ``segment.py`` forwards packets to other subnets, and packets to the
 Internet are dropped.
+
+In a routed cluster, the stack is on the management network instead, behind the NIC ``mgmt0``, and
+servers on other machines are reached through the routers.
 """
 
 from __future__ import annotations
@@ -41,7 +44,12 @@ class GatewayStack:
     ) -> None:
         """``machine`` returns a machine's address by its name, or "" if there is none."""
         self._targets = config.relays
-        self._node_ip = config.ip
+        self._node_ips = config.machine.addresses
+        is_routed = config.topology.is_routed
+        subnet = config.site if is_routed else config.network
+        shared = config.shared_relays
+        if is_routed:
+            self._targets, shared = tuple(each for each in config.relays if each not in shared), ()
         self._servers: list[asyncio.AbstractServer] = []
         # The node's clients log unreachable servers themselves.
         self._relays = Relays(env.log, logging.DEBUG)
@@ -52,14 +60,16 @@ class GatewayStack:
         root.sysctl["net.ipv4.conf.all.arp_announce"] = 2
         nic = config.topology.of_kind("gateway")[0].nic
         root.link_add(nic.name, "underlay", mac=nic.mac)
-        servers = {relay.ip for relay in config.relays} - {config.ip}
+        servers = {relay.ip for relay in self._targets} - {*self._node_ips}
         # Addresses of other machines, which have more ports than those of the servers there.
-        self.shared_addresses = frozenset(relay.ip for relay in config.shared_relays)
+        self.shared_addresses = frozenset(relay.ip for relay in shared)
         self.own_addresses = (config.gateway, *sorted(servers - self.shared_addresses))
         for ip in (*self.own_addresses, *sorted(self.shared_addresses)):
-            root.addr_add(nic.name, ip, config.network.length if ip in config.network else 32)
+            root.addr_add(nic.name, ip, subnet.length if ip in subnet else 32)
         root.link_set(nic.name, up=True)
-        if config.site != config.network:
+        for ip in self._node_ips if is_routed else ():
+            root.route_replace(Route(Prefix(ip, 32), dev=nic.name))
+        if config.site != subnet:
             root.link_add("wan", "dummy")
             root.link_set("wan", up=True)
             root.route_replace(Route(config.site, dev="wan", scope="link"))
@@ -68,13 +78,14 @@ class GatewayStack:
         assert isinstance(device, Underlay)
         self.device = device
         eth0.machine_ip = config.ip
-        eth0.table.subnet = config.network
-        eth0.table.is_planned = lambda ip: ip in config.topology.by_address
+        if not is_routed:
+            eth0.table.subnet = subnet
+            eth0.table.is_planned = lambda ip: ip in config.topology.by_address
         eth0.table.all_send_frames = config.has_local_peers
         self.segment = Segment(eth0, device)
         for ip in self.own_addresses:
             self.segment.add_local(ip)
-        for relay in config.shared_relays:
+        for relay in shared:
             self.segment.add_server(
                 relay.ip, relay.port, config.topology.by_address[relay.ip].nic.mac
             )
@@ -96,7 +107,7 @@ class GatewayStack:
             host, port = (target.host, target.host_port) if target.via is None else target.via[:2]
             dial = functools.partial(connect, host=host, port=port)
             serve = self._relays.factory(dial, f"relay to {host}:{port}")
-            if target.ip == self._node_ip:
+            if target.ip in self._node_ips:
                 server = await node.create_server(serve, "0.0.0.0", target.port)
             else:
                 server = await self.network.create_server(serve, format_ip(target.ip), target.port)

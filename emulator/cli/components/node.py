@@ -65,6 +65,11 @@ def run(args: argparse.Namespace) -> int:
     if not args.wait >= 0:
         raise UsageError(f"--wait must be a non-negative number of seconds, got {args.wait:g}")
     plan = cluster_plan(args)
+    if plan.spec.fabric is not None:
+        raise UsageError(
+            "racks, routers and links are not emulated for separately started nodes; start this "
+            "cluster with 'podwire up'"
+        )
     node = place(plan, args)
     plan = replace(plan, nodes=all_nodes(plan, node))
     with join_cluster(plan, node.spec.name, node.host, plan.api_host) as (plan, directory):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import functools
+import importlib
 import itertools
 import os
 from dataclasses import replace
@@ -50,6 +51,10 @@ def components_of(plan: ClusterPlan, credentials: Credentials) -> dict[str, Comp
     configs = node_configs(plan, credentials)
     expect(configs[0].nodes if configs else ())
     _ = plan.topology.by_address  # computed before the fork, so that the nodes share it
+    if plan.topology.is_routed:
+        _ = plan.topology.ports
+        for module in ("interfaces", "impairing", "switchboard"):
+            importlib.import_module(f"podwire.agents.node.fabric.{module}")
     return {config.name: functools.partial(_run_node, config, niceness) for config in configs}
 
 

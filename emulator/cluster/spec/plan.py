@@ -8,6 +8,7 @@ there, a cluster takes a range of ports instead.
 from __future__ import annotations
 
 import functools
+import itertools
 import os
 import sys
 import zlib
@@ -268,6 +269,18 @@ def plan_added_node(plan: ClusterPlan, spec: NodeSpec) -> NodePlan:
     return NodePlan(spec, host, False, vxlan_port, CARRIER_PORT, KUBELET_PORT)
 
 
+def _check_single_links(spec: ClusterSpec) -> None:
+    """Raise UsageError if two machines have several links, whose ports would have to differ."""
+    seen: dict[tuple[str, ...], str] = {}
+    for node in spec.machines:
+        for pair in itertools.combinations(sorted(nic.segment for nic in node.interfaces), 2):
+            if (other := seen.setdefault(pair, node.name)) != node.name:
+                raise UsageError(
+                    f"links: {other} and {node.name} share several links, which requires a "
+                    "separate loopback address for each machine; this host does not provide that"
+                )
+
+
 def make_plan(
     spec: ClusterSpec, directory: Path, loopback_range: int, sockets: Path | None = None
 ) -> ClusterPlan:
@@ -296,6 +309,8 @@ def make_plan(
             f"network: {network.name} needs a loopback address for every node: "
             f"{network.own_address_reason}"
         )
+    if spec.fabric is not None and not spread:
+        _check_single_links(spec)
     nodes = []
     for index, node in enumerate(spec.machines):
         offset = _node_offset(index)

@@ -27,10 +27,10 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.spec.plan import ClusterPlan
     from podwire.emulator.host.control.transport import ControlTransport
     from podwire.emulator.host.role import RoleEnv
+    from podwire.emulator.net.aio.kernel_driver import TimedKernel
     from podwire.emulator.net.aio.stack import StackNetwork
     from podwire.emulator.net.link import Address, LinkDevice, LinkTransport
     from podwire.emulator.net.sim.world import World
-    from podwire.emulator.net.stack.kernel import Kernel
 
     Run = Callable[[RoleEnv], Coroutine[Any, Any, None]]
 
@@ -151,9 +151,10 @@ class NodeHost(Component):
 
     def link(
         self,
-        kernel: Kernel,
+        kernel: TimedKernel,
         device: LinkDevice,
         on_unknown_source: Callable[[Address, bytes], None],
+        ports: tuple[int, int],
     ) -> LinkTransport:
         """See ``Platform``."""
         return SimTransport(
@@ -162,8 +163,8 @@ class NodeHost(Component):
             kernel,
             device,
             self.config.host,
-            vxlan_port=self.config.vxlan_port,
-            carrier_port=self.config.carrier_port,
+            vxlan_port=ports[0],
+            carrier_port=ports[1],
             on_unknown_source=on_unknown_source,
         )
 

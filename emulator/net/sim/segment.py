@@ -12,11 +12,11 @@ from podwire.emulator.net.link import CARRIER_PORT, VXLAN_PORT, LinkCounters, Pe
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from podwire.emulator.net.aio.kernel_driver import TimedKernel
     from podwire.emulator.net.link import Address, LinkDevice
     from podwire.emulator.net.sim.host import SimHost
     from podwire.emulator.net.sim.world import World
     from podwire.emulator.net.stack.devices.underlay import Egress
-    from podwire.emulator.net.stack.kernel import Kernel
 
 
 class Segment:
@@ -40,7 +40,7 @@ class SimTransport(PeerTable):
         self,
         segment: Segment,
         machine: SimHost,
-        kernel: Kernel,
+        kernel: TimedKernel,
         device: LinkDevice,
         host: str,
         *,

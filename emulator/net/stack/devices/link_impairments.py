@@ -30,11 +30,13 @@ class LinkImpairments:
         gateway: Collection[int] = (),
         incoming: bool = False,
         return_links: Callable[[int], tuple[Impairment, ...]] | None = None,
+        by_packet: Callable[[Egress], tuple[Impairment, ...]] | None = None,
     ) -> None:
         """``links`` returns the impairments for an address, ``return_links`` those of the way back.
 
         A packet to a neighbour with an address in ``gateway`` is for the machine in its header.
         With ``incoming`` the device receives the packets, and their source address counts.
+        ``by_packet`` returns further impairments, which depend on the packets of a batch.
         """
         self._impairments = links
         self._return_links = return_links
@@ -42,11 +44,12 @@ class LinkImpairments:
         self._links: dict[Impairment, ImpairedLink] = {}
         self._gateway = frozenset(gateway)
         self._incoming = incoming
+        self._by_packet = by_packet
         self._rng = rng
 
     def affects(self, ip: int) -> bool:
         """Return whether packets to a neighbour may be impaired."""
-        return ip in self._gateway or bool(self._impairments(ip))
+        return self._by_packet is not None or ip in self._gateway or bool(self._impairments(ip))
 
     def _link(self, impairment: Impairment) -> ImpairedLink:
         link = self._links.get(impairment)
@@ -63,7 +66,10 @@ class LinkImpairments:
 
     def carry(self, item: Egress, now: float) -> list[tuple[float, Egress]] | Drop:
         """Return when the datagrams of a batch arrive, or a Drop if none does."""
-        links = [self._link(each) for each in self._impairments(self._machine(item))]
+        found = self._impairments(self._machine(item))
+        if self._by_packet is not None:
+            found = self._by_packet(item) + found
+        links = [self._link(each) for each in found]
         if not links:
             return [(now, item)]
         payload, size = item.payload, item.segment_size or len(item.payload)

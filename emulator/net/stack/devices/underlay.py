@@ -13,7 +13,7 @@ packet stays unsegmented if ``takes_gso`` allows it for the peer and no link is 
 from __future__ import annotations
 
 from functools import partial
-from typing import TYPE_CHECKING, ClassVar, Final, NamedTuple
+from typing import TYPE_CHECKING, ClassVar, Final, NamedTuple, Protocol
 
 from podwire.emulator.base.errors import WireError
 from podwire.emulator.net.addr import ZERO_MAC, format_mac
@@ -43,6 +43,18 @@ MAX_GSO_BYTES: Final = 65507 - 8
 _MAX_HEADERS: Final = 180  # two IPv4 headers and one of TCP, with options
 # How long a peer for which ``needs_proxy`` is true may take to reply to ARP itself.
 PROXY_DELAY_S: Final = 0.05
+# The frames of a ``Cable`` (IEEE 802 local experimental); no namespace or capture sees them.
+ETHERTYPE_CARRIER: Final = 0x88B5
+
+
+class Cable(Protocol):
+    """Sets ``has_signal`` at both ends of a link between two machines."""
+
+    def changed(self) -> None:
+        """The NIC may have gone up or down."""
+
+    def receive(self, payload: bytes) -> None:
+        """Take a frame of the other end."""
 
 
 class Egress(NamedTuple):
@@ -120,6 +132,19 @@ class Underlay(Device):
         self.takes_gso: Callable[[int], bool] = _never
         # Sends an item immediately if ``egress`` is empty and batching is not worthwhile.
         self.send_now: Callable[[Egress | GsoPacket], bool] = _never
+        # None if the NIC is connected to a switch.
+        self.cable: Cable | None = None
+        self.has_signal = True
+
+    @property
+    def carrier(self) -> bool:
+        """Both ends of the cable are up."""
+        return self.up and self.has_signal
+
+    def on_change(self) -> None:
+        """See ``Device``."""
+        if self.cable is not None:
+            self.cable.changed()
 
     # -- peers -----------------------------------------------------------------------------------
 
@@ -206,6 +231,8 @@ class Underlay(Device):
             super()._tap(skb, outbound)
 
     def _xmit(self, skb: Skb) -> Drop | None:
+        if not self.has_signal:
+            return Drop(DropReason.DEVICE_DOWN, f"dev {self.name} has no carrier")
         is_ipv4 = skb.ethertype == ETHERTYPE_IPV4 and len(skb.data) >= ipv4.HEADER_LEN
         if is_ipv4 and skb.src == self.permanent_mac:
             peer = self.table.owner_of(skb.dst)
@@ -383,6 +410,10 @@ class Underlay(Device):
         sender, kernel = src_ip or sender, self.ns.kernel
         if frame.ethertype == ETHERTYPE_CLAIM:
             self._claims.receive(sender, frame)
+            return
+        if frame.ethertype == ETHERTYPE_CARRIER and frame.dst == ZERO_MAC:
+            if self.cable is not None:
+                self.cable.receive(frame.payload)
             return
         if ethernet.is_group(frame.dst):
             self.table.join(sender)

@@ -52,6 +52,8 @@ class Lookups:
 
     def __init__(self) -> None:
         self._last_route = _CachedRoute(0, -1, None, None)
+        # Varies the choice among next hops from machine to machine.
+        self.hash_seed = 0
 
     def forwards(self, dev: str) -> bool:
         """True if packets that arrive by ``dev`` may be forwarded."""
@@ -128,8 +130,12 @@ class Lookups:
             if packet.flow is not None:
                 packet.flow.is_general = False
             more = packet.proto << 32 | packet.sport << 16 | packet.dport
-            return path_hash(packet.src, packet.dst, more)
-        return path_hash(packet.src, packet.dst)
+            return self.flow_hash(packet.src, packet.dst, more)
+        return self.flow_hash(packet.src, packet.dst)
+
+    def flow_hash(self, src: int, dst: int, more: int = 0) -> int:
+        """This namespace's path_hash of a flow."""
+        return path_hash(src, dst, more ^ self.hash_seed)
 
     def source_address(self, dst: int) -> int | None:
         """The source address of a packet to ``dst``; None if there is no route."""

@@ -358,10 +358,11 @@ class NeighbourTable:
             raise UsageError("RTNETLINK answers: No such file or directory")
         self._remove(entry)
 
-    def flush_device(self, dev: Device) -> None:
-        """Remove a device's neighbours, also permanent ones, because it is down or removed."""
+    def flush_device(self, dev: Device, *, keeps_permanent: bool = False) -> None:
+        """Remove the neighbours of a device that is down, removed or without a carrier."""
         for entry in [e for e in self._entries.values() if e.dev is dev]:
-            self._remove(entry)
+            if not (keeps_permanent and entry.state is NeighState.PERMANENT):
+                self._remove(entry)
 
     def _remove(self, entry: Neighbour) -> None:
         if entry.timer is not None:

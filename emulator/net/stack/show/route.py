@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Literal
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import format_ip
-from podwire.emulator.net.stack.ip.fib import RouteType, path_hash
+from podwire.emulator.net.stack.ip.fib import RouteType
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable
@@ -122,11 +122,11 @@ def lookup_route(ns: NetNs, dst: int, src: int | None, iif: str, oif: str, mark:
         if not is_delivered and not ns.forwards(iif):
             raise UsageError("RTNETLINK answers: No route to host")
         if route is not None:
-            route = route.path(path_hash(src or 0, dst))
+            route = route.path(ns.flow_hash(src or 0, dst))
     elif src and not ns.is_local(src):
         route = None
     else:
-        route = ns.route_output(dst, oif, path_hash(src, dst) if src else 0, src or 0, mark)
+        route = ns.route_output(dst, oif, ns.flow_hash(src, dst) if src else 0, src or 0, mark)
     if route is None:
         raise UsageError("RTNETLINK answers: Network is unreachable")
     if route.type in _ROUTE_ERRORS:
