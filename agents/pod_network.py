@@ -177,6 +177,10 @@ class Network:
         """
         return ()
 
+    def bfd_settings(self) -> tuple[float, int] | None:
+        """Return the interval in seconds and the multiplier of the routers' BFD; None for none."""
+        return None
+
     def node_status(self, host: str, control_socket: Path) -> dict[str, Any]:
         """Return extra fields of a node for ``podwire status -o json``, even if it is not running.
 

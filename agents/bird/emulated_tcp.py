@@ -24,12 +24,15 @@ class EmulatedTcp:
     TCP's MD5 signatures and TTL security are the host's: sessions with these do not come this way.
     """
 
-    def __init__(self, network: StackNetwork, reaches: Callable[[int], bool]) -> None:
+    def __init__(
+        self, network: StackNetwork, reaches: Callable[[int], bool], *, listens: bool = True
+    ) -> None:
+        self._listens = listens
         self._network = network
         self._reaches = reaches
         self._port = BGP_PORT
         # Connections wait here until a speaker runs.
-        self._listener: TcpListener | None = self._listen()
+        self._listener: TcpListener | None = self._listen() if listens else None
         self._server: StackServer | None = None
 
     def _listen(self) -> TcpListener:
@@ -40,7 +43,7 @@ class EmulatedTcp:
         if port != self._port:
             self.close()
             self._port = port
-        if self._server is None:
+        if self._server is None and self._listens:
             listener, self._listener = self._listener or self._listen(), None
             self._server = self._network.serve(listener, factory, port)
 

@@ -157,6 +157,10 @@ class Calico(Network):
         bfd = () if self.bfd is None else BFD_PORTS
         return Ports(vxlan.PORT_IANA if tunnels else vxlan.PORT_LINUX, self.bgp_port, bfd)
 
+    def bfd_settings(self) -> tuple[float, int] | None:
+        """``network.bfd`` applies to the routers too."""
+        return None if self.bfd is None else (self.bfd.interval_s, self.bfd.multiplier)
+
     def node_status(self, host: str, control_socket: Path) -> dict[str, Any]:
         """The address of its BGP speaker and the path of BIRD's control socket."""
         return {

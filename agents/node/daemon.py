@@ -75,6 +75,8 @@ class Node:
             laptop_commands(config) if services.pods is None else services.pods.commands
         )
         commands |= container_commands(services.kubelet, config.era.kubelet)
+        if services.router is not None:
+            commands |= services.router.commands
         if services.units:
             from podwire.agents.node.units.commands import unit_commands  # few nodes get a shell
 

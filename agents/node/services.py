@@ -21,7 +21,7 @@ from podwire.agents.node.speaker import Speaker
 from podwire.agents.pod_network import LEAVE_S, Machine
 from podwire.emulator.base.notices import ETCD
 from podwire.emulator.net.addr import format_ip
-from podwire.emulator.net.faults import KUBE_PROXY, KUBELET
+from podwire.emulator.net.faults import BIRD, CRASH, KUBE_PROXY, KUBELET
 from podwire.emulator.userland.shell.options import OptionError
 from podwire.emulator.userland.shell.processes import Processes
 from podwire.etcd.client import EtcdClient
@@ -38,6 +38,7 @@ if TYPE_CHECKING:
     from podwire.agents.node.system_pods.pods import SystemPods
     from podwire.agents.node.uplink import Uplink
     from podwire.agents.pod_network import DaemonEnv, NodeNetwork
+    from podwire.agents.router.daemon import RouterBird
     from podwire.emulator.host.linux.host_namespaces import HostNamespaces
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.net.faults import ProcessFault
@@ -50,7 +51,7 @@ SYSTEM_PODS: Final = "system-pods"
 
 
 class Services:
-    """The daemons of one node; a machine without a kubelet has none."""
+    """The daemons of one node; without a kubelet, only a router has one."""
 
     def __init__(
         self, config: NodeConfig, env: RoleEnv, platform: Platform, kernel: Kernel, uplink: Uplink
@@ -83,6 +84,12 @@ class Services:
         names = config.pod_network.units if config.has_kubelet else ()
         if self.waiting_for:
             names = (KUBELET, KUBE_PROXY, *names)
+        self.router: RouterBird | None = None
+        if config.machine.speaks_bgp:
+            from podwire.agents.router.daemon import RouterBird
+
+            self.router = RouterBird(config, kernel, uplink.network, uplink.links.name_of)
+            names = (BIRD,)
         self.units = {name: self.faults.programs.unit(name) for name in names}
         uplink.links.on_change.append(self._report_annotations)
 
@@ -104,6 +111,9 @@ class Services:
     async def run(self) -> None:
         """Run the uplink and the daemons until cancelled; report readiness once all are ready."""
         config, env = self._config, self._env
+        if self.router is not None:
+            await self._run_router(self.router)
+            return
         if not config.has_kubelet:
             self.is_ready = True
             env.ready(f"machine {config.name}")
@@ -132,6 +142,18 @@ class Services:
             finally:
                 daemons.cancel()
                 await asyncio.wait([daemons])
+
+    async def _run_router(self, router: RouterBird) -> None:
+        def before_kill() -> None:
+            # Unless it crashes, bird notifies its neighbors and removes its routes.
+            if (fault := self.units[BIRD].fault) is not None and fault.kind == CRASH:
+                router.prepare_kill()
+
+        self.waiting_for.add(BIRD)
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._uplink.run(), name="node.uplink")
+            env = self._daemon_env(BIRD)
+            await self.faults.programs.supervise(BIRD, env, router.run, before_kill)
 
     def _create_network(self, machine: Machine) -> tuple[NodeNetwork, RunNetwork]:
         network = self._config.pod_network
@@ -199,7 +221,7 @@ class Services:
             # Restarts of daemons are not reported again.
             if not self.waiting_for and not self.is_ready:
                 self.is_ready = True
-                self._env.ready(f"node {self._config.name}")
+                self._env.ready(f"{self._config.machine.kind} {self._config.name}")
 
         return dataclasses.replace(self._env.child(name), on_ready=ready)
 

@@ -38,6 +38,7 @@ class NodeMethod(StrEnum):
     UNTIL_APPLIED = auto()
     ALL_ARE_THERE = auto()
     UNTIL_CONNECTED = auto()
+    UNTIL_SETTLED = auto()
     KNOW_NODES = auto()
     FORGET_NODE = auto()
     GIVE_BACK = auto()

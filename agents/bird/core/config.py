@@ -244,6 +244,8 @@ class BgpConfig:
     as4: bool = True
     capabilities: bool = True
     bfd: BfdOptions | None = None
+    # `check link`: there is no session while the interface to the neighbor has no carrier.
+    check_link: bool = False
     disabled: bool = False
     # The text sent to the peer in a Cease when this protocol is disabled (RFC 9003).
     shutdown_message: str = ""

@@ -138,6 +138,8 @@ class Speaker:
 
     def _add_peer(self, config: BgpConfig, now: float) -> None:
         peer = Peer(config, self, now)
+        if config.check_link:
+            peer.set_link(now, is_up=self.local.has_link_to(config.neighbor))
         self.peers[config.name] = peer
         self._by_neighbor.setdefault(config.neighbor, []).append(peer)
         if not any(left.config.neighbor == config.neighbor for left in self._removed_peers):
@@ -315,7 +317,10 @@ class Speaker:
         self.now = now
         scan_at = self.local.scan_at
         if scan_at is not None and now >= scan_at:
+            before = self.local.interfaces
             self.local.scan_if_changed(now)
+            if self.local.interfaces != before:
+                self._check_links(now)
         if self.recovery_until is not None and now >= self.recovery_until:
             self._recovered()
         for peer in self._schedule.due(now):
@@ -323,6 +328,12 @@ class Speaker:
             peer.settle(now)
             self.touch(peer)
         self._process_changes(now)
+
+    def _check_links(self, now: float) -> None:
+        for peer in self.peers.values():
+            if peer.config.check_link:
+                peer.set_link(now, is_up=self.local.has_link_to(peer.config.neighbor))
+                self._note_input(peer, now)
 
     def touch(self, peer: Peer) -> None:
         """Note that a peer changed."""

@@ -132,7 +132,7 @@ class NodeBird:
 
     def wants(self) -> Wants:
         """Return bird's routes and sessions."""
-        from podwire.agents.calico.parts.wants import bird_sessions, bird_wants
+        from podwire.agents.bird.wants import bird_sessions, bird_wants
 
         if self._daemon is None:
             return bird_wants(self._last_exporter, [])

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.base.notices import API_SERVER, ETCD
 from podwire.emulator.host.control.wants import WantedDevice, Wants, session
 from podwire.emulator.net.addr import format_ip, parse_ip
-from podwire.emulator.net.faults import KUBELET
+from podwire.emulator.net.faults import BIRD, KUBELET
 from podwire.emulator.net.stack.ip.fib import RouteType
 
 if TYPE_CHECKING:
@@ -30,6 +30,8 @@ def all_wants(services: Services) -> list[Wants]:
     found = [Wants("node", devices=[nic], sessions=_server_sessions(services))]
     if services.pods is not None:
         found += services.pods.wants()
+    if services.router is not None:
+        found.append(services.router.wants(BIRD))
     if services.proxier is not None:
         found.append(services.proxier.wants())
     return found

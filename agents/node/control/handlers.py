@@ -93,6 +93,7 @@ class Handlers:
                 NodeMethod.UNTIL_APPLIED: self._until_applied,
                 NodeMethod.ALL_ARE_THERE: self._all_are_there,
                 NodeMethod.UNTIL_CONNECTED: self._until_connected,
+                NodeMethod.UNTIL_SETTLED: self._until_settled,
                 **Observer(self._kernel, self._env).handlers(),
                 **Tracer(self._kernel, self._env, self._services).handlers(),
             },
@@ -151,6 +152,12 @@ class Handlers:
             await pods.connected.wait()
         if self._services.system_pods is not None:
             await self._services.system_pods.until_ready()
+
+    async def _until_settled(self, call: Call) -> int:
+        router, units = self._services.router, self._services.units.values()
+        if router is None:
+            return 0
+        return await router.until_settled(lambda: not all(each.gate.is_open for each in units))
 
     # -- faults ------------------------------------------------------------------------------------
 

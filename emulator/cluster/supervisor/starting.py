@@ -86,6 +86,7 @@ class Start:
         self._limit: asyncio.Timeout | None = None
         self._steps: set[str] = set()
         self._is_joining = False
+        self._is_converging = False
         waits_for_others = any(node.spec.joins_last for node in plan.nodes)
         # Nodes that are forked now wait at the startup barrier.
         self.is_at_barrier = (
@@ -147,6 +148,11 @@ class Start:
             self.is_at_barrier = False
             await self._introduce()
             await self._until_ready(begun)
+        if self._plan.topology.is_routed:
+            from podwire.emulator.cluster.client.convergence import until_converged
+
+            self._is_converging = True
+            await self._until_done(until_converged(self._plan.topology, self._control))
 
     async def _until_joined(self, machines: OtherMachines) -> bool:
         """Wait until nodes can reach the servers and the other machines."""
@@ -240,6 +246,8 @@ class Start:
             pending[0] += f" ({', '.join(lacks)})"
         if not pending and (alone := self._alone()):
             pending = [f"the routes of {len(alone)} nodes"]
+        if not pending and self._is_converging:
+            pending = ["the routers' BGP sessions"]
         self._on_step(Step(ready, len(nodes), _named(pending, 1)))
 
     async def _keep_reporting(self) -> None:

@@ -35,6 +35,7 @@ from podwire.emulator.cluster.virtual.hosts import Component, NodeHost, Site, et
 from podwire.emulator.cluster.virtual.plan import seeded_credentials, simulated_plan
 from podwire.emulator.cluster.virtual.supervisor import VirtualSupervisor
 from podwire.emulator.cluster.virtual.unsupported import check_supported
+from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.host.control.supervisor import SupervisorClient
 from podwire.emulator.kube.client.rest import RestClient
 
@@ -89,11 +90,21 @@ class VirtualCluster:
                 for component in group:
                     component.start()
                 await until_ready(world, group)
+            if cluster.plan.topology.is_routed:
+                await cluster._until_converged()
         except BaseException:
             await cluster.stop()
             cluster.leave_world()
             raise
         return cluster
+
+    async def _until_converged(self) -> None:
+        from podwire.emulator.cluster.client.convergence import until_converged
+
+        plan = self.plan
+        await until_converged(
+            plan.topology, lambda name: NodeClient(plan.socket(name), self.control)
+        )
 
     async def _run_control_plane(self, env: RoleEnv) -> None:
         plan = self.plan

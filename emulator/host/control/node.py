@@ -281,6 +281,10 @@ class NodeClient(TypedClient):
         """Wait until the pod network has connected to its peers."""
         await self._call(NodeMethod.UNTIL_CONNECTED)
 
+    async def until_settled(self) -> int:
+        """Wait until a router's BGP sessions are idle; return a count that each update changes."""
+        return int(await self._call(NodeMethod.UNTIL_SETTLED))
+
     async def know_nodes(self, nodes: Sequence[NodeAddress]) -> None:
         """Give a machine outside the cluster the names and addresses of the nodes."""
         await self._call(NodeMethod.KNOW_NODES, nodes=list(nodes))

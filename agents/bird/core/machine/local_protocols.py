@@ -193,6 +193,11 @@ class LocalProtocols:
                     return interface.name
         return ""
 
+    def has_link_to(self, address: int) -> bool:
+        """Whether an IPv4 address is on the network of an interface that has a carrier."""
+        name = self.interface_to(address)
+        return any(each.running for each in self.interfaces if each.name == name)
+
     def scan_soon(self, now: float) -> None:
         """Scan at once instead of after the interval."""
         if self._port is not None:

@@ -74,6 +74,7 @@ class Peer:
         self.since = now
         self.enabled = not config.disabled
         self.removed = False
+        self.has_link = True
         # The deadline in the speaker's ``PeerSchedule``.
         self.scheduled_at: float | None = None
         self.last_error = ("", "")
@@ -142,7 +143,7 @@ class Peer:
 
     def _begin(self, now: float) -> None:
         self.error_wait.until = None
-        if self.config.passive:
+        if self.config.passive or not self.has_link:
             return
         delay: float | None = self.config.timers.connect_delay_s
         if self._first_start and self.config.timers.first_delay_s is not None:
@@ -196,6 +197,18 @@ class Peer:
             self.last_error = ("Error: ", "BFD session down")
             return
         self.stop(now, CEASE_BFD_DOWN, ("Error: ", "BFD session down"))
+
+    def set_link(self, now: float, *, is_up: bool) -> None:
+        """The interface to the neighbor lost its carrier, or has it again."""
+        if is_up == self.has_link:
+            return
+        self.has_link = is_up
+        if not is_up:
+            self.stop(now, CEASE_ADMIN_RESET, ("Error: ", "Link down"))
+            return
+        self._first_start, self.error_wait.delay_s = True, 0.0
+        if self.proto_state is ProtoState.START:
+            self._begin(now)
 
     def hang_up_silently(self, now: float) -> None:
         """Close without a NOTIFICATION, so that peers keep our routes (``graceful restart``)."""
@@ -257,6 +270,7 @@ class Peer:
             self.proto_state is ProtoState.START
             and self.error_wait.until is None
             and connections.outgoing is None
+            and self.has_link
             and not self.config.passive
             and (
                 connections.incoming is None or connections.incoming.state is not State.OPEN_CONFIRM
@@ -298,6 +312,7 @@ class Peer:
         """An incoming connection of this neighbour, from its ``port``; None to refuse it."""
         if (
             self.proto_state not in (ProtoState.START, ProtoState.UP)
+            or not self.has_link
             or self.error_wait.until is not None
             or self.connections.incoming is not None
         ):

@@ -1,0 +1,1 @@
+"""The BGP daemon of the routers in a cluster with racks or links."""
