@@ -32,7 +32,13 @@ class End:
     """A link, and what it has told its neighbour over TCP."""
 
     def __init__(
-        self, own: bytes, neighbour: bytes, *, opener: bool, key: bytes | None = None
+        self,
+        own: bytes,
+        neighbour: bytes,
+        *,
+        opener: bool,
+        key: bytes | None = None,
+        patience_s: float = 0,
     ) -> None:
         self.now = 0.0
         self.timers = Timers(lambda: None)
@@ -52,6 +58,7 @@ class End:
             on_established=lambda: self.events.append("established"),
             on_silent=lambda: self.events.append("silent"),
             on_output=lambda link: None,
+            patience_s=patience_s,
         )
 
     def advance(self, to: float) -> None:
@@ -265,3 +272,24 @@ def test_addresses_are_forgotten() -> None:
     assert a.macs
     a.forget_peer(NUMBERS[2])
     assert not a.macs
+
+
+@pytest.mark.parametrize("path_mtu", [1500, 1000])
+def test_in_a_dense_mesh_the_first_probe_leaves_with_the_first_heartbeat(path_mtu: int) -> None:
+    near, far = End(A, B, opener=True, patience_s=3), End(B, A, opener=False, patience_s=3)
+    near.link.start()
+    rounds = []
+    while near.now < 200:
+        datagrams = near.link.take_datagrams()
+        for datagram in datagrams:
+            if len(datagram) + 28 <= path_mtu:
+                far.link.receive_datagram(datagram, HERE)
+        answers, far.answers = far.answers, []
+        for answer in answers:
+            near.link.receive_reply(*answer)
+        rounds.append([len(datagram) + 28 for datagram in datagrams])
+        near.advance(near.now + 0.005)
+    assert rounds[0] == [70, 1500]
+    assert near.link.mtu == path_mtu - 62
+    probes = [size for sizes in rounds for size in sizes if size != 70]
+    assert (len(probes) == 1) == (path_mtu == 1500)

@@ -132,3 +132,25 @@ def test_conntrack_still_checks_each_segment(ahead: int, flags: int) -> None:
         statistics = shop.net.kernels[0].root.netfilter.conntrack.statistics
         assert bool(statistics.invalid) is not bool(flags & tcp.RST)
     assert shops[0].observed() == shops[1].observed()
+
+
+def test_entries_that_keep_being_invalidated_are_made_only_for_busy_flows() -> None:
+    shop = Shop(0)
+    kernel = shop.net.kernels[0]
+
+    def hits_of_a_request(port: int) -> int:
+        before = kernel.flows.hits
+        assert shop.request(port).startswith(b"GET")
+        return kernel.flows.hits - before
+
+    kernel.invalidate_flows()
+    eager = hits_of_a_request(30000)
+    pinger = shop.client.sockets.tcp_connect(SERVICE, Endpoint(0, 29999))
+    for _ in range(100):
+        kernel.invalidate_flows()
+        pinger.send(b"x")
+        shop.net.advance(0.1)
+    assert shop.listeners[80].accept() is not None
+    kernel.invalidate_flows()
+    assert hits_of_a_request(30003) < eager
+    assert [hits_of_a_request(port) for port in range(30006, 30060, 3)][-1] > eager

@@ -339,3 +339,16 @@ def test_ss_and_netstat_print_what_the_real_ones_print(ns: Namespace) -> None:
         "Netid State  Recv-Q Send-Q Local Address:Port Peer Address:Port Process",
         "udp   UNCONN 0      0            0.0.0.0:53        0.0.0.0:*           ",
     ]
+
+
+@pytest.mark.parametrize(("port", "first_retry_s"), [(80, 1), (6783, 3)])
+def test_a_port_can_have_a_higher_minimum_timeout(
+    ns: Namespace, port: int, first_retry_s: int
+) -> None:
+    ns.table.min_rto_s[6783] = 3.0
+    ns.table.tcp_connect(Endpoint(THEM, port), Endpoint(0, 40000))
+    (syn,) = ns.segments()
+    ns.now += first_retry_s - 0.01
+    assert not ns.segments()
+    ns.now += 0.02
+    assert [each.seq for each in ns.segments()] == [syn.seq]
