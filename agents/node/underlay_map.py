@@ -36,8 +36,8 @@ PREFIX: Final = b"/podwire/underlay/"
 # to see the effect in a demonstration.  It is renewed with every other heartbeat of the kubelet.
 LEASE_TTL_S: Final = 30
 # While a large cluster starts, a node may wait many seconds for a CPU, and each expired entry would
-# wake all other nodes twice.  So the first renewals come with every heartbeat.
-EARLY_RENEWALS: Final = 6
+# wake all other nodes twice.  So for four minutes, renewals come with every heartbeat.
+EARLY_RENEWALS: Final = 24
 RETRY_S: Final = 0.5
 # Logged bytes of an invalid value; entries are shorter.
 MAX_LOGGED_BYTES: Final = 200

@@ -144,7 +144,9 @@ async def _run_node(config: NodeConfig, niceness: int, env: RoleEnv) -> None:
         with contextlib.suppress(OSError):
             os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))
     collect_by_need(in_large_cluster=env.gathers)
-    after_s = min(len(config.nodes), MAX_NODES) * START_OF_A_NODE_S if env.gathers else 0.0
+    # Machines that join later may share this host.
+    size = MAX_NODES if config.cluster_range else min(len(config.nodes), MAX_NODES)
+    after_s = size * START_OF_A_NODE_S if env.gathers else 0.0
     collecting = asyncio.create_task(collect_when_idle(after_s=after_s), name="node.garbage")
     try:
         await run_node(config, env)
