@@ -52,6 +52,13 @@ class ChosenRoute(TypedDict):
     protocol: str
 
 
+class Hop(TypedDict):
+    """One next hop of a multipath route."""
+
+    via: str
+    device: str
+
+
 class Facts(TypedDict, total=False):
     """What the code that records a step knows about it; see ``Step`` for the fields."""
 
@@ -63,3 +70,4 @@ class Facts(TypedDict, total=False):
     mtu: int
     rule: MatchedRule
     route: ChosenRoute
+    next_hops: list[Hop]

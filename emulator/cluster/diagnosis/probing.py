@@ -11,7 +11,6 @@ from podwire.emulator.cluster.diagnosis.core.attempt import Attempt, Lookup
 from podwire.emulator.cluster.diagnosis.core.exchanges import (
     Probed,
     arrival,
-    is_dropped,
     probed,
     summarize,
 )
@@ -57,7 +56,7 @@ class Options(NamedTuple):
 
     timeout_s: float | None = None
     insecure: bool = False
-    # Whether an injected fault delays or loses some packets; either only makes probing longer.
+    # Whether a fault or a link delays or loses some packets; either only makes probing longer.
     has_delay: bool = False
     has_loss: bool = False
 
@@ -71,6 +70,7 @@ class Prober:
         self._patience_s = options.timeout_s or PATIENT_TIMEOUT_S
         self.probes: list[Probed] = []
         self.notes: list[str] = []
+        self._mtus: dict[tuple[str, int], None] = {}
 
     async def attempt(self, target: Target) -> Attempt:
         """Probe a target; if its lookup fails, the API's addresses are still tried."""
@@ -90,7 +90,17 @@ class Prober:
             if is_open and destination.scheme:
                 destination = await self._request(target, summary.probes)
         exchanges = tuple(each.exchange for each in self.probes)
-        return Attempt(client, destination, lookup, exchanges, sent, len(losses), tuple(losses))
+        return Attempt(
+            client,
+            destination,
+            lookup,
+            exchanges,
+            sent,
+            len(losses),
+            tuple(losses),
+            self._sender.routers,
+            tuple(self._mtus),
+        )
 
     # The lookup
 
@@ -125,9 +135,9 @@ class Prober:
         if found["source"] == "dns" and found["servers"]:
             is_silent = found["error"] == "timeout"
             queries = await self._query(found, LOSS_PROBES if is_silent else 1, self._timeout_s)
-            is_blocked = all(q.exchange.failed and is_dropped(q.exchange.steps) for q in queries)
+            is_blocked = all(q.exchange.failed and q.has_ended for q in queries)
             if is_silent and not (is_blocked and len(found["servers"]) == 1):
-                is_lossy = any(is_dropped(each.exchange.steps) for each in queries)
+                is_lossy = any(each.has_ended for each in queries)
                 for _ in range(MAX_LOOKUPS if is_lossy and not is_blocked else 1):
                     found = await resolve(self._options.timeout_s or LOOKUP_TIMEOUT_S) or found
                     if found["error"] != "timeout":
@@ -214,10 +224,10 @@ class Prober:
     def _may_be_delayed(self, probe: Probed) -> bool:
         steps = probe.exchange.steps
         is_held = self._options.has_delay or any(step["event"] == "queue" for step in steps)
-        return is_held and probe.exchange.result == "timeout" and not is_dropped(steps)
+        return is_held and probe.exchange.result == "timeout" and not probe.has_ended
 
     def _may_be_lossy(self, probe: Probed) -> bool:
-        is_lost = probe.exchange.result == "timeout" and is_dropped(probe.exchange.steps)
+        is_lost = probe.exchange.result == "timeout" and probe.has_ended
         is_queued = any(step["event"] == "queue" for step in probe.exchange.steps)
         return is_lost or is_queued or self._options.has_loss
 
@@ -281,6 +291,8 @@ class Prober:
                 return None
             result = probed("full-size", plan, outcome, steps)
             limits = [step["mtu"] for step in steps if step["mtu"]]
+            at_routers = (s for s in steps if s["mtu"] and s["node"] in self._sender.routers)
+            self._mtus |= dict.fromkeys((step["node"], step["mtu"]) for step in at_routers)
             if outcome["ok"] and limits and arrival(steps) is None:
                 mtu = min(limits)
             elif not outcome["ok"] and not limits and timeout_s < self._patience_s / 2:

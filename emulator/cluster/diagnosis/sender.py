@@ -8,10 +8,15 @@ from typing import TYPE_CHECKING, Final, Self, TypeVar
 
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.client.status import check_node, machines_of
-from podwire.emulator.cluster.diagnosis.core.exchanges import RETRANSMITTED_S, is_dropped, probed
+from podwire.emulator.cluster.diagnosis.core.exchanges import (
+    RETRANSMITTED_S,
+    is_dropped,
+    probed,
+    with_directions,
+)
 from podwire.emulator.cluster.diagnosis.core.ordering import Offset, in_causal_order, unreceived
 from podwire.emulator.host.control.node import NodeClient
-from podwire.emulator.net.addr import format_mac
+from podwire.emulator.net.addr import format_ip, format_mac
 from podwire.emulator.net.topology import Topology
 
 if TYPE_CHECKING:
@@ -27,6 +32,8 @@ T = TypeVar("T")
 
 # A larger cluster is traced on the machines that the probe is expected or seen to reach.
 MAX_MACHINES_TRACED_FIRST: Final = 8
+# Each further machine repeats the probes, so up to this many routers take part from the start.
+MAX_ROUTERS_TRACED_FIRST: Final = 24
 
 
 class Sender:
@@ -37,6 +44,8 @@ class Sender:
         self._machines = {each["name"]: each for each in machines_of(status)}
         self._topology = Topology.from_json(status.get("topology") or Topology().to_json())
         self._nics = {nic.name for each in self._topology.machines for nic in each.interfaces}
+        self.routers = frozenset(each.name for each in self._topology.of_kind("router"))
+        self._owners = {format_ip(ip): each.name for ip, each in self._topology.by_address.items()}
         # The real machine of each node, and what is known about the clocks of those machines.
         self._hosts = {name: each.get("machine", "") for name, each in self._machines.items()}
         self._offsets: dict[str, Offset] = {}
@@ -47,9 +56,12 @@ class Sender:
         self.silent: dict[str, str] = {}
 
     async def __aenter__(self) -> Self:
-        is_small = len(self._machines) <= MAX_MACHINES_TRACED_FIRST
+        is_small = len(self._machines) - len(self.routers) <= MAX_MACHINES_TRACED_FIRST
+        first = [*self._machines.keys() - self.routers] if is_small else [self.client.node]
+        if len(self.routers) <= MAX_ROUTERS_TRACED_FIRST:
+            first += self.routers
         try:
-            await self.include(self._machines if is_small else [self.client.node])
+            await self.include(first)
             if self.client.node not in self.nodes:
                 unknown = f"{self.client.node} is not a machine of this cluster"
                 raise PodwireError(self.silent.get(self.client.node, unknown))
@@ -68,7 +80,7 @@ class Sender:
 
     async def include(self, names: Iterable[str]) -> bool:
         """Record steps on these machines too, given by name or address; True if one is new."""
-        wanted = {*names}
+        wanted = {each for name in names for each in (name, self._owners.get(name, name))}
         new = [
             name
             for name, machine in self._machines.items()
@@ -116,13 +128,18 @@ class Sender:
             if is_shared:
                 times = [each.get("round_trip_s", 0.0) for each in outcomes]
                 is_even = max(times) - min(times) < RETRANSMITTED_S
-                if not is_even or len({each["ok"] for each in outcomes}) > 1:
+                if not is_even or len({(each["ok"], each["answered"]) for each in outcomes}) > 1:
                     are_alike = False
                     continue
                 steps *= len(plans)
             found = [probed(purpose, *each) for each in zip(plans, outcomes, steps, strict=True)]
             if not await self._widen(found):
-                return found
+                return [each._replace(is_stranded=self._is_stranded(each)) for each in found]
+
+    def _is_stranded(self, probe: Probed) -> bool:
+        hops = (self._owners.get(step["next_hop"]) for step in probe.exchange.steps)
+        # A node that a router still takes for a next hop loses only some flows, too.
+        return bool(self.routers) and any(name in self.silent for name in hops)
 
     async def _widen(self, found: Sequence[Probed]) -> bool:
         """Include the machines on which steps may be missing; True if there are any."""
@@ -168,5 +185,7 @@ class Sender:
 
     def _in_order(self, steps: Sequence[Step]) -> list[Step]:
         if self._offsets:
-            return in_causal_order(steps, self._hosts, self._offsets, self._nics)
-        return sorted(steps, key=lambda step: step["at"])
+            ordered = in_causal_order(steps, self._hosts, self._offsets, self._nics)
+        else:
+            ordered = sorted(steps, key=lambda step: step["at"])
+        return with_directions(ordered, self.routers) if self.routers else ordered

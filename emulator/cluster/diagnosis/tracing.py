@@ -27,7 +27,7 @@ from podwire.emulator.kube.client.errors import ApiUnreachableError
 from podwire.emulator.net.faults import SLOW, Incident, LinkFault, ProcessFault
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Container, Sequence
+    from collections.abc import AsyncIterator, Container, Iterator, Sequence
 
     from podwire.emulator.cluster.diagnosis.core.evidence import Evidence
     from podwire.emulator.cluster.diagnosis.core.exchanges import Probed
@@ -73,7 +73,7 @@ async def trace(
     probes: Sequence[Probed] = ()
     if client.ip:
         async with Sender(status, transport, client) as sender:
-            prober = Prober(sender, targets, _options(injector, timeout_s, insecure))
+            prober = Prober(sender, targets, _options(injector, status, timeout_s, insecure))
             attempt, probes, notes = await prober.attempt(wanted), prober.probes, prober.notes
         reached = {*sender.nodes, *sender.silent}
     if client.ip and Traced(attempt, probes, {}, None).delivered:
@@ -96,6 +96,7 @@ async def trace(
     if client.ip and not any(each.purpose == "connect" for each in attempt.exchanges):
         await _check_that_it_exists(targets, wanted, attempt, finding)
     notes += [each async for each in _unseen_faults(injector, attempt)]
+    notes += _smaller_mtus(attempt)
     hidden = networks.find(status["network"]).hidden_comments if status["network"] else ""
     return Traced(attempt, probes, pods, finding, hidden, notes, evidence)
 
@@ -128,10 +129,15 @@ class _NoApi:
     list = get
 
 
-def _options(injector: Injector, timeout_s: float | None, insecure: bool) -> Options:
+def _options(
+    injector: Injector, status: ClusterStatus, timeout_s: float | None, insecure: bool
+) -> Options:
     links = [each.impairment for each in injector.faults() if isinstance(each, LinkFault)]
     has_delay = any(each.delay_s or each.rate for each in links)
     has_loss = any(0 < each.loss < 100 or each.corrupt for each in links)
+    for segment in status["topology"]["segments"] if "topology" in status else ():
+        has_delay |= bool(segment.get("delay_s") or segment.get("rate"))
+        has_loss |= bool(segment.get("loss"))
     return Options(timeout_s, insecure, has_delay, has_loss)
 
 
@@ -140,6 +146,7 @@ def _with_only(status: ClusterStatus, machines: Container[str]) -> ClusterStatus
         **status,
         "nodes": [each for each in status["nodes"] if each["name"] in machines],
         "clients": [each for each in status.get("clients", ()) if each["name"] in machines],
+        "routers": [each for each in status.get("routers", ()) if each["name"] in machines],
     }
 
 
@@ -180,6 +187,13 @@ async def _check_that_it_exists(
         f"{laptop_hint(name)}"
         + (f"\nCause:  {finding.cause}\nRemedy: {finding.remedy}" if finding and is_known else "")
     )
+
+
+def _smaller_mtus(attempt: Attempt) -> Iterator[str]:
+    """Describe the routers at which path MTU discovery succeeded."""
+    if not any(each.failed for each in attempt.exchanges):
+        for router, mtu in attempt.mtus:
+            yield f"{router} forwards at most {mtu} bytes; its ICMP error makes TCP send less"
 
 
 async def _unseen_faults(injector: Injector, attempt: Attempt) -> AsyncIterator[str]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Literal, NamedTuple, NotRequired, TypedDict, final
 
 if TYPE_CHECKING:
-    from podwire.emulator.net.steps import ChosenRoute, Header, MatchedRule
+    from podwire.emulator.net.steps import ChosenRoute, Header, Hop, MatchedRule
 
 
 class NodeStatus(TypedDict):
@@ -198,6 +198,10 @@ class Step(TypedDict):
     # The rule that matched, or that dropped the packet.
     rule: MatchedRule | None
     route: ChosenRoute | None
+    # The device on which the packet arrived; "" for one that was sent here.
+    in_device: str
+    # All live next hops of a multipath route; ``route`` has the one that the flow's hash chose.
+    next_hops: list[Hop]
 
 
 class PodReport(TypedDict):

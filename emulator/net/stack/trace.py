@@ -12,7 +12,7 @@ from podwire.emulator.net.wire.describe import VXLAN_PORTS, describe_packet
 
 if TYPE_CHECKING:
     from podwire.emulator.net.stack.kernel import Kernel
-    from podwire.emulator.net.steps import ChosenRoute, Facts, Header, MatchedRule
+    from podwire.emulator.net.steps import ChosenRoute, Facts, Header, Hop, MatchedRule
 
 # Steps of one trace: a probe and its replies through ten nodes are some hundreds.
 MAX_STEPS: Final = 4096
@@ -54,6 +54,8 @@ class TraceStep(NamedTuple):
     mtu: int
     rule: MatchedRule | None
     route: ChosenRoute | None
+    in_device: str
+    next_hops: list[Hop]
 
 
 class Trace(Protocol):
@@ -213,6 +215,8 @@ class TraceBuffer:
                 mtu=known.get("mtu", 0),
                 rule=rule,
                 route=known.get("route"),
+                in_device=packet.in_dev,
+                next_hops=known.get("next_hops", []),
             )
         )
 

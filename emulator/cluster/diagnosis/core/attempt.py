@@ -95,6 +95,7 @@ class Attempt:
 
     ``lookup`` is None if the target is an address.  ``sent`` and ``lost`` count the repeated probes
     that measure partial loss; ``losses`` are the lost ones, which are not among ``exchanges``.
+    ``routers`` are the names of the cluster's routers.
     """
 
     client: Client
@@ -104,3 +105,6 @@ class Attempt:
     sent: int = 0
     lost: int = 0
     losses: tuple[Exchange, ...] = ()
+    routers: frozenset[str] = frozenset()
+    # The routers that rejected a full-size packet, each with the MTU that it reported.
+    mtus: tuple[tuple[str, int], ...] = ()

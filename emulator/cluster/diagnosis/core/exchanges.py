@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, cast
 from podwire.emulator.cluster.diagnosis.core.attempt import Exchange
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Container, Sequence
 
     from podwire.emulator.cluster.diagnosis.core.attempt import Protocol, Purpose, Result
     from podwire.emulator.host.control.node_messages import PlannedProbe, ProbeOutcome, Step
@@ -24,6 +24,13 @@ class Probed(NamedTuple):
     exchange: Exchange
     # An ICMP error or a RST counts, too.
     answered: bool
+    # Whether a packet was sent to a next hop that does not run, and so left no drop.
+    is_stranded: bool = False
+
+    @property
+    def has_ended(self) -> bool:
+        """Whether the probe or its reply is known to be lost, and not just late."""
+        return self.is_stranded or is_dropped(self.exchange.steps)
 
 
 class Summary(NamedTuple):
@@ -46,6 +53,24 @@ def arrival(steps: Sequence[Step]) -> Step | None:
         if step["event"] == "deliver" and step["direction"] == "request" and not is_tunnelled:
             return step
     return None
+
+
+def with_directions(steps: Sequence[Step], routers: Container[str]) -> list[Step]:
+    """Correct the steps of routers that saw only the reply, because the request went elsewhere."""
+    clients = {
+        (step["header"]["src"], step["header"]["sport"])
+        for step in steps
+        if step["direction"] == "request" and step["node"] not in routers
+    }
+    return [
+        {**step, "direction": "reply"}
+        if step["node"] in routers
+        and step["direction"] == "request"
+        and step["header"]["protocol"] != "icmp"
+        and (step["header"]["dst"], step["header"]["dport"]) in clients
+        else step
+        for step in steps
+    ]
 
 
 def probed(
@@ -104,8 +129,8 @@ def summarize(probes: Sequence[Probed]) -> Summary:
             fastest = min(
                 filter(None, (each.exchange.round_trip_s for each in passed)), default=0.0
             )
-            late = [each for each in group if _is_lost(each.exchange, fastest)]
-            first = next(each for each in passed if not _is_lost(each.exchange, fastest))
+            late = [each for each in group if _is_lost(each, fastest)]
+            first = next(each for each in passed if not _is_lost(each, fastest))
             # The first probe also waits for ARP.
             time = None if first.exchange.round_trip_s is None else fastest
             chosen.append(first._replace(exchange=replace(first.exchange, round_trip_s=time)))
@@ -122,6 +147,7 @@ def _works(probes: Sequence[Probed], address: str) -> bool:
     return any(each.exchange.address == address and not each.exchange.failed for each in probes)
 
 
-def _is_lost(exchange: Exchange, fastest_s: float) -> bool:
+def _is_lost(probe: Probed, fastest_s: float) -> bool:
+    exchange = probe.exchange
     is_late = (exchange.round_trip_s or 0.0) > fastest_s + RETRANSMITTED_S
-    return (exchange.failed or is_late) and is_dropped(exchange.steps)
+    return (exchange.failed or is_late) and probe.has_ended

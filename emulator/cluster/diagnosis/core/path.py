@@ -13,7 +13,6 @@ from podwire.emulator.cluster.diagnosis.core.journey import (
     place_of,
     source_of,
 )
-from podwire.emulator.net.topology import NIC
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
@@ -21,7 +20,7 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.diagnosis.core.attempt import Attempt, Exchange, Lookup
     from podwire.emulator.cluster.diagnosis.core.journey import Journey
     from podwire.emulator.host.control.node_messages import Step
-    from podwire.emulator.net.steps import ChosenRoute, Header, MatchedRule
+    from podwire.emulator.net.steps import ChosenRoute, Header, Hop, MatchedRule
 
 TUNNELS: Final = {"vxlan": "VXLAN", "ipip": "IP in IP", "sleeve": "sleeve"}
 _PACKETS: Final = {"S": "SYN", "S.": "SYN-ACK", "R": "RST", "R.": "RST"}
@@ -34,6 +33,9 @@ _DROP_STAGES: Final = {
     **dict.fromkeys(("underlay_unknown_peer", "not_for_us", "fdb_miss", "too_big"), "wire"),
     **dict.fromkeys(("bad_vni", "bad_checksum"), "tunnel"),
 }
+# The stages that show a route.
+_ROUTED: Final = ("route", "router", "wire", "delivery")
+_NIC: Final = re.compile(r"eth\d+")
 # kube-proxy names a Service in the comment of a rule, or in the name of an nftables chain.
 _SERVICE: Final = re.compile(r"(?:^|^endpoint-\w+-)([a-z0-9-]+/[a-z0-9-]+)(?:[:/]|$)")
 # The notes on the chain of one policy, and on the chain that consults a pod's policies.
@@ -47,10 +49,12 @@ _NOTABLE_DELAY_S: Final = 0.02
 class Stage(TypedDict):
     """One stage of a probe's way."""
 
-    # lookup, send, service, route, policy, filter, masquerade, tunnel, wire, delivery, reply,
-    # error (an ICMP error), full-size or request.
+    # lookup, send, service, route, policy, filter, masquerade, tunnel, wire, router, delivery,
+    # reply, error (an ICMP error), full-size or request.
     kind: str
     summary: str
+    # "request", "reply" or "error".
+    direction: str
     node: str
     # "" outside of pods.
     pod: str
@@ -58,6 +62,10 @@ class Stage(TypedDict):
     machines: list[str]
     rule: MatchedRule | None
     route: ChosenRoute | None
+    # Of a router or a route: the device on which the packet arrived, and all next hops if there are
+    # several.  ``route`` has the one that the flow's hash chose.
+    in_device: str
+    next_hops: list[Hop]
     before: Header | None
     after: Header | None
     # The tunnel's header, while the packet is in one.
@@ -79,13 +87,13 @@ def short_path(attempt: Attempt, pods: Mapping[str, str]) -> list[Stage]:
         stages.append(_lookup(attempt, attempt.lookup, queries))
         lost = [each for each in queries if each.failed]
         if attempt.lookup.error and lost:
-            return stages + _Builder(lost[0], pods).stages()
+            return stages + _Builder(lost[0], pods, attempt.routers).stages()
     if not probes:
         return stages
     shown = next((each for each in probes if each.failed), probes[0])
     if shown.purpose == "connect" or journey_of(shown).end is not None:
-        return stages + _Builder(shown, pods).stages()
-    stages += _Builder(probes[0], pods).stages()
+        return stages + _Builder(shown, pods, attempt.routers).stages()
+    stages += _Builder(probes[0], pods, attempt.routers).stages()
     return [*stages, _at_client(attempt, shown.purpose, shown.text, shown.steps, shown.failed)]
 
 
@@ -109,11 +117,14 @@ def _at_client(
     return {
         "kind": kind,
         "summary": summary,
+        "direction": "request",
         "node": attempt.client.node,
         "pod": attempt.client.pod,
         "machines": [attempt.client.node],
         "rule": None,
         "route": None,
+        "in_device": "",
+        "next_hops": [],
         "before": None,
         "after": None,
         "outer": None,
@@ -125,9 +136,11 @@ def _at_client(
 class _Builder:
     """Divides a journey into stages; each ends with the step that gives it its name."""
 
-    def __init__(self, exchange: Exchange, pods: Mapping[str, str]) -> None:
+    def __init__(
+        self, exchange: Exchange, pods: Mapping[str, str], routers: frozenset[str]
+    ) -> None:
         self._journey: Journey = journey_of(exchange)
-        self._pods = pods
+        self._pods, self._routers = pods, routers
         self._stages: list[Stage] = []
         self._pending: list[Step] = []
 
@@ -142,6 +155,10 @@ class _Builder:
                 self._add(*self._loss(step), step, dropped=True)
         if self._stages:
             self._stages[-1]["steps"] += self._pending
+        self._pending = []
+        # The last stage has all steps of the reply.
+        for step in filter(self._is_forwarding, self._journey.going("reply")):
+            self._add("router", f"reply: {_forwarding(step)}", step)
         self._pending = self._journey.going("reply")
         if self._pending:
             self._add_reply(self._pending[0], self._pending[-1])
@@ -149,6 +166,12 @@ class _Builder:
         if self._pending:
             self._add_error(self._pending[0], self._pending[-1])
         return self._stages
+
+    def _is_forwarding(self, step: Step) -> bool:
+        """Whether a step is a router's choice of the next hop for another machine's packet."""
+        route = step["route"]
+        is_onward = route is not None and route["type"] == "unicast"
+        return is_onward and step["node"] in self._routers and bool(step["in_device"])
 
     def _milestones(self, steps: Sequence[Step], index: int) -> Iterator[tuple[str, str]]:
         """Yield the kind and summary of the stage that a step of the request completes."""
@@ -160,19 +183,22 @@ class _Builder:
         previous = steps[index - 1]
         if step["node"] != previous["node"] or _is_back(previous, step):
             yield "wire", self._wire(previous, step)
+        elif self._is_forwarding(step):
+            yield "router", _forwarding(step)
         elif outer is not None and previous["outer"] is None:
             name = TUNNELS[outer["tunnel"]] + (f" (VNI {outer['vni']})" if outer["vni"] else "")
             device = step["device"] or previous["device"]
             yield "tunnel", f"{device} wraps it in {name} to {destination_of(outer)}"
         elif outer is not None:
-            return
+            if step["route"] and step.get("next_hops"):
+                yield "route", _choice(step)
         elif event == "dnat":
             yield "service", self._rewrite(previous, step, steps[index:])
         elif event == "snat":
             yield "masquerade", f"source {previous['header']['src']} becomes {header['src']}"
         elif event == "route" and step["route"] and _is_onward(steps[index:]):
             _, mark, note = step["detail"].partition("  # ")
-            yield "route", route_text(step["route"]) + mark + note
+            yield "route", _choice(step) + mark + note
         elif event == "rule" and _policy_of(step) and _is_admitted(steps[index + 1 :]):
             policy = _policy_of(step)
             yield "policy", f"{policy} admits it"
@@ -210,7 +236,7 @@ class _Builder:
                 return "wire", f"no ARP reply from {step['next_hop']} on {step['device']}"
             hops = [s["next_hop"] for s in self._journey.steps if s["event"] == "neigh"]
             if step["event"] == "transmit":
-                target = f" for {hops[-1]}" if hops and step["device"] == NIC else ""
+                target = f" for {hops[-1]}" if hops and _is_nic(step) else ""
                 return "wire", f"leaves by {step['device']}{target} and is not seen again"
             return "wire", f"last seen: {step['detail']}"
         kind, rule = _DROP_STAGES.get(step["reason"], "route"), step["rule"]
@@ -253,11 +279,14 @@ class _Builder:
             {
                 "kind": kind,
                 "summary": summary,
+                "direction": step["direction"],
                 "node": step["node"],
                 "pod": self._pod(step),
                 "machines": _machines(own),
                 "rule": step["rule"] or (rules[-1] if rules and has_rule else None),
-                "route": routes[-1] if routes and kind in ("route", "wire", "delivery") else None,
+                "route": routes[-1] if routes and kind in _ROUTED else None,
+                "in_device": step.get("in_device", "") if step["route"] else "",
+                "next_hops": step.get("next_hops", []),
                 "before": own[0]["header"],
                 "after": step["header"],
                 "outer": step["outer"],
@@ -270,10 +299,31 @@ class _Builder:
         return "" if step["netns"] == ROOT else self._pods.get(step["netns"], step["netns"][:16])
 
 
+def _forwarding(step: Step) -> str:
+    return f"in {step['in_device']}, {_choice(step)}"
+
+
+def _choice(step: Step) -> str:
+    """Return a step's route, and the next hops that the flow's hash did not choose."""
+    route = step["route"]
+    assert route is not None
+    chosen = route["via"], route["device"]
+    others = [
+        f"{hop['via']} dev {hop['device']}".strip()
+        for hop in step.get("next_hops", ())
+        if (hop["via"], hop["device"]) != chosen
+    ]
+    return route_text(route) + (f" (by hash; also {', '.join(others)})" if others else "")
+
+
+def _is_nic(step: Step) -> bool:
+    return _NIC.fullmatch(step["device"]) is not None
+
+
 def _is_back(previous: Step, step: Step) -> bool:
     """Whether the packet left the machine by its NIC and came back."""
     events = previous["event"], step["event"]
-    is_nic = previous["device"] == step["device"] == NIC and step["netns"] == ROOT
+    is_nic = previous["device"] == step["device"] and _is_nic(step) and step["netns"] == ROOT
     return events == ("transmit", "receive") and is_nic and previous["netns"] == ROOT
 
 

@@ -41,7 +41,8 @@ def render(
             title = f"== {each.purpose}, {each.protocol.upper()} {each.address}{port}: {each.text}"
             steps = trace_text.render(each.steps, pods)
             blocks.append([title, steps.rstrip("\n")] if each.steps else [title])
-    blocks.append([*_lines(short_path(attempt, pods), hidden_comments)])
+    stages = [each for each in short_path(attempt, pods) if not _is_implied(each, attempt)]
+    blocks.append([*_lines(stages, hidden_comments)])
     ending = {"Result": result + measurements(attempt), "Cause": cause, "Remedy": remedy}
     blocks.append([f"Note:   {note}" for note in notes])
     blocks.append([f"{name + ':':<7} {text}" for name, text in ending.items() if text])
@@ -62,6 +63,13 @@ def _lines(stages: Sequence[Stage], hidden_comments: str) -> Iterator[str]:
         mark, rule = "✗" if stage["dropped"] else " ", stage["rule"]
         comments = trace_text.comments(rule, hidden_comments) if rule and stage["dropped"] else ""
         yield f"{mark} {stage['kind']:<{kinds}}  {place:<{width}}  {stage['summary']}{comments}"
+
+
+def _is_implied(stage: Stage, attempt: Attempt) -> bool:
+    """Whether a stage is a link without delay, to which a router's line already leads."""
+    is_delayed = stage["summary"].endswith((" ms", " s"))
+    is_from_router = stage["summary"].partition(" → ")[0] in attempt.routers
+    return _is_between(stage) and is_from_router and not is_delayed
 
 
 def _is_between(stage: Stage) -> bool:

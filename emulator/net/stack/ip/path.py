@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.devices.base import Device
     from podwire.emulator.net.stack.ip.family import Family
     from podwire.emulator.net.stack.netns import NetNs
-    from podwire.emulator.net.steps import Facts
+    from podwire.emulator.net.steps import Facts, Hop
 
 # Route types that reject packets: the drop reason, and the ICMP error when forwarding.
 REJECTING_ROUTES: Final = {
@@ -157,7 +157,7 @@ class IpPath(ABC):
         if route is not None and route.type in (RouteType.LOCAL, RouteType.BROADCAST):
             if packet.trace is not None:
                 packet.trace.step(
-                    ns.name, "route", f"{format_ip(dst)} is {route.type}", packet, _facts(route)
+                    ns.name, "route", f"{format_ip(dst)} is {route.type}", packet, _facts(ns, route)
                 )
             return self._deliver(dev, packet)
         if not ns.forwards(dev.name):
@@ -269,7 +269,7 @@ class IpPath(ABC):
             return self._rejection(packet, route)
         if packet.trace is not None:
             packet.trace.step(
-                ns.name, "route", ns.route_text(route, packet.dst), packet, _facts(route)
+                ns.name, "route", ns.route_text(route, packet.dst), packet, _facts(ns, route)
             )
         if packet.ttl <= 1:
             return Drop(
@@ -400,7 +400,7 @@ class IpPath(ABC):
             out = self._out_device(route)
         if packet.trace is not None:
             packet.trace.step(
-                ns.name, "route", ns.route_text(route, packet.dst), packet, _facts(route)
+                ns.name, "route", ns.route_text(route, packet.dst), packet, _facts(ns, route)
             )
         if route.type is RouteType.LOCAL:
             return self._loop_back(out, packet)
@@ -450,10 +450,19 @@ class IpPath(ABC):
         return lo.transmit(skb)
 
 
-def _facts(route: Route) -> Facts:
-    """Describe a route for a trace."""
+def _facts(ns: NetNs, route: Route) -> Facts:
+    """Describe a route, or one path of a multipath route, for a trace."""
+    table = ns.tables().get(route.table)
+    hops: list[Hop] = []
+    for whole in table.at(route.dst) if table is not None else []:
+        if any(path is route for _, path in whole.paths):
+            hops = [
+                {"via": "" if path.gateway is None else format_ip(path.gateway), "device": path.dev}
+                for _, path in whole.paths
+            ]
     return {
         "device": route.dev,
+        "next_hops": hops,
         "route": {
             "dst": f"{format_ip(route.dst.network)}/{route.dst.length}",
             "via": "" if route.gateway is None else format_ip(route.gateway),
