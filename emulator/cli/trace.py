@@ -66,18 +66,20 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         help="probe the namespace's Services and pods from each of its pods; takes no FROM or TO",
     )
     parser.add_argument(
-        "--nodes", action="store_true", help="with --matrix, probe between the nodes and clients"
+        "--nodes",
+        action="store_true",
+        help="with --matrix, probe between the nodes, clients and routers",
     )
     source = parser.add_argument(
         "source",
         metavar="FROM",
-        help="the node, client, pod or deployment/NAME that sends the probe",
+        help="the node, client, router, pod or deployment/NAME that sends the probe",
     )
     target = parser.add_argument(
         "target",
         metavar="TO[:PORT]",
         help="the destination: an IP address, a pod, SERVICE or SERVICE.NAMESPACE, another DNS "
-        "name, deployment/NAME, ingress/NAME, an http or https URL, a node, a client, or etcd;"
+        "name, deployment/NAME, ingress/NAME, an http or https URL, a node, client or router, or etcd;"
         " without a port, the probe is a ping",
     )
     # With nargs="?", argparse would reject an option between the two.

@@ -57,6 +57,10 @@ def blocked(
     ``machines`` are the names of all machines by address.
     """
     config = services.config
+    if config.machine.kind == "router" and kernel.root.netfilter.made_tables:
+        from podwire.agents.node.control.transit import blocked_by_router
+
+        return blocked_by_router(config, kernel.root)
     if not config.has_kubelet:
         return []
     pods = _pod_ports(kernel)
@@ -99,6 +103,7 @@ def _needs(
         for ip, name in machines.items()
         if name != config.name and (name not in known or known[name].kind == "node")
     }
+    is_routed = config.topology.is_routed
     for relay in config.relays if config.emulates_control else ():
         if relay.name in _SERVERS and not (relay.name == "etcd" and network.discovers_nodes):
             server = {relay.ip: relay.name}
@@ -110,7 +115,7 @@ def _needs(
             callers = nodes or {config.gateway: ""}
             yield _Need("node ports", "node-ports", protocol, port, "translated", callers)
     for each in network.traffic():
-        if each.carries_pods or config.emulates_control or network.discovers_nodes:
+        if each.carries_pods or config.emulates_control or network.discovers_nodes or is_routed:
             affects = "pods" if each.carries_pods else "routes"
             yield _Need(each.purpose, affects, each.protocol, each.port, "peer", nodes)
     used = {route.dev for route in kernel.root.routes()}

@@ -45,7 +45,7 @@ async def trace_matrix(
     timeout_s: float | None = None,
     transport: Connector = UNIX_SOCKETS,
 ) -> Matrix:
-    """Probe the Services and pods of a namespace from its pods, or the machines from each other."""
+    """Probe the Services and pods of a namespace from its pods, or all machines from each other."""
     machines = {each["name"]: each for each in machines_of(status)}
     notes = []
     if nodes:

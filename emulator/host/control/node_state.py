@@ -238,7 +238,8 @@ class Blocked(TypedDict):
 
     # Such as "BGP" or "flannel's VXLAN".
     purpose: str
-    # What fails without it: "pods", "forwarding", "routes", "api", "kubelet" or "node-ports".
+    # What fails without it: "pods", "forwarding", "routes", "api", "kubelet", "node-ports", or
+    # "transit" for what a router forwards.
     affects: str
     protocol: str
     port: int

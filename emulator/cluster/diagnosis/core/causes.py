@@ -25,7 +25,7 @@ from podwire.emulator.cluster.diagnosis.core.policies.ineffective import (
 )
 from podwire.emulator.cluster.diagnosis.core.policies.ports import check_ports
 from podwire.emulator.cluster.diagnosis.core.routing import consequences
-from podwire.emulator.cluster.diagnosis.core.routing.reach import obstacles
+from podwire.emulator.cluster.diagnosis.core.routing.reach import obstacles, survey
 from podwire.emulator.cluster.diagnosis.core.services.checks import check as check_services
 from podwire.emulator.cluster.diagnosis.core.services.explainer import explain as explain_services
 
@@ -41,6 +41,14 @@ def _explain_lookup(attempt: Attempt, evidence: Evidence) -> Finding | None:
     return explain_lookup(attempt, evidence, explain)
 
 
+def _explain_in_fabric(attempt: Attempt, evidence: Evidence) -> Finding | None:
+    if not evidence.topology.is_routed or not (fabric := survey(evidence)[0]):
+        return None
+    from podwire.emulator.cluster.diagnosis.core.fabric.explain import explain_in_fabric
+
+    return explain_in_fabric(attempt, fabric)
+
+
 # Each returns the cause of a failed or degraded attempt, or None if it is not in its layer.
 EXPLAINERS: Final[tuple[Callable[[Attempt, Evidence], Finding | None], ...]] = (
     explain_race,
@@ -48,6 +56,7 @@ EXPLAINERS: Final[tuple[Callable[[Attempt, Evidence], Finding | None], ...]] = (
     explain_reset,
     _explain_lookup,
     explain_drop,
+    _explain_in_fabric,
     explain_services,
     explain_not_blocked,
     explain_loss,
@@ -84,7 +93,12 @@ def diagnose(evidence: Evidence) -> list[Finding]:
 
     Some may be transient; see ``lasting``.
     """
-    roots, others = obstacles(evidence), []
+    fabric, roots = survey(evidence)
+    others: list[Finding] = []
+    if fabric is not None:
+        from podwire.emulator.cluster.diagnosis.core.fabric.balancers import unreachable_balancers
+
+        others += unreachable_balancers(fabric)
     for finding in (finding for check in CHECKS for finding in check(evidence)):
         if (root := consequences.root_of(finding, evidence, roots)) is not None:
             root.add_effects([finding.cause])

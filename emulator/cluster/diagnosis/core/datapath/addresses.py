@@ -5,7 +5,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.emulator.cluster.diagnosis.core.datapath import routes
-from podwire.emulator.cluster.diagnosis.core.datapath.places import place_at, place_with
+from podwire.emulator.cluster.diagnosis.core.datapath.places import (
+    is_router,
+    nics_of,
+    place_at,
+    place_with,
+)
 from podwire.emulator.cluster.diagnosis.core.finding import Depth
 from podwire.emulator.cluster.diagnosis.core.path import route_text
 from podwire.emulator.cluster.diagnosis.core.services.objects import listed
@@ -22,13 +27,18 @@ if TYPE_CHECKING:
     from podwire.emulator.host.control.node_state import Route
 
 
+def _nics(evidence: Evidence, name: str) -> list[str]:
+    return [*nics_of(evidence, name)] or [NIC]
+
+
 def _on_nics(evidence: Evidence) -> dict[str, dict[str, str]]:
-    """Return for each address the machines whose NIC has it, and its form with a prefix length."""
+    """Return for each address the machines with it on a NIC, as "ADDRESS/LENGTH dev NIC"."""
     found: dict[str, dict[str, str]] = {}
     for name, node in evidence.nodes.items():
+        nics = _nics(evidence, name)
         for device in node["namespaces"][0]["devices"]:
-            for each in device["addresses"] if device["name"] == NIC and device["up"] else ():
-                found.setdefault(each.partition("/")[0], {})[name] = each
+            for each in device["addresses"] if device["name"] in nics and device["up"] else ():
+                found.setdefault(each.partition("/")[0], {})[name] = f"{each} dev {device['name']}"
     return found
 
 
@@ -43,7 +53,7 @@ def duplicates(evidence: Evidence) -> dict[str, Finding]:
                 f"{listed(sorted(owners))} have the same address {address}, so clients reach "
                 "the one whose ARP reply they accepted"
             )
-            line = place.command(f"ip addr del {owners[name]} dev {NIC}")
+            line = place.command(f"ip addr del {owners[name]}")
             remedy = f"Keep it on one machine: {line}"
             found[address] = place.finding("duplicate-address", Depth.KERNEL, cause, remedy)
     return found
@@ -59,7 +69,11 @@ def explain_duplicate(attempt: Attempt, evidence: Evidence) -> Finding | None:
 def wrong_link(place: Place, route: Route, address: str, evidence: Evidence) -> Finding | None:
     """Describe a route that looks for another machine's address behind a local device."""
     owners = _on_nics(evidence).get(address, {})
-    is_local = route["type"] == "unicast" and not route["via"] and route["device"] != NIC
+    is_local = (
+        route["type"] == "unicast"
+        and not route["via"]
+        and route["device"] not in _nics(evidence, place.node)
+    )
     if not (place.is_machine and is_local and owners) or place.node in owners:
         return None
     owner = min(owners)
@@ -80,6 +94,12 @@ def reverse_path(place: Place, source: str, device: str, evidence: Evidence) -> 
         f"they arrive on {device}, but the route back leads {way}"
     )
     remedy = f"Correct the route, so that replies leave by {device}: {place.command('ip route')}"
+    if is_router(evidence, place.node):
+        names = (f"net.ipv4.conf.{each}.rp_filter" for each in ("all", device))
+        strict = " ".join(f"{name}=0" for name in names if place.state["sysctls"].get(name))
+        remedy = (
+            f"Correct the route, or allow asymmetric paths: {place.command(f'sysctl -w {strict}')}"
+        )
     return place.finding("rp-filter", Depth.KERNEL, cause, remedy, owner.node if owner else "")
 
 
@@ -91,5 +111,9 @@ def filtered_sources(place: Place, evidence: Evidence) -> Iterator[Finding]:
         return
     for address, owners in _on_nics(evidence).items():
         back = [] if place.node in owners else routes.routes_to(place, address)
-        if back and back[0]["type"] == "unicast" and back[0]["device"] != NIC:
+        if (
+            back
+            and back[0]["type"] == "unicast"
+            and back[0]["device"] not in _nics(evidence, place.node)
+        ):
             yield reverse_path(place, address, NIC, evidence)

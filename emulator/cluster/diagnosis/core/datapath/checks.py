@@ -12,7 +12,12 @@ from podwire.emulator.cluster.diagnosis.core.datapath import (
     routes,
     settings,
 )
-from podwire.emulator.cluster.diagnosis.core.datapath.places import is_in, is_node, places
+from podwire.emulator.cluster.diagnosis.core.datapath.places import (
+    is_in,
+    is_node,
+    is_router,
+    places,
+)
 from podwire.emulator.cluster.diagnosis.core.finding import Depth
 from podwire.emulator.cluster.diagnosis.core.services.objects import listed
 
@@ -116,15 +121,25 @@ def _black_hole(place: Place, carriers: Sequence[Device], evidence: Evidence) ->
     return place.finding("mtu-black-hole", Depth.FIREWALL, cause, remedy)
 
 
+def _is_comparable(device: Device, evidence: Evidence) -> bool:
+    """Whether all machines should have the same MTU on a device; links can differ by design."""
+    topology = evidence.topology
+    if not topology.is_routed:
+        return True
+    mtus = {nic.mtu for each in topology.of_kind("node") for nic in each.interfaces}
+    return device["kind"] != "underlay" and len(mtus) == 1
+
+
 def _of_machine(
     place: Place, mtus: Mapping[str, int], evidence: Evidence
 ) -> Iterator[Finding | None]:
     carriers = devices.carriers(place.state)
     for device in carriers:
-        if device["mtu"] != mtus[device["name"]]:
+        if device["mtu"] != mtus[device["name"]] and _is_comparable(device, evidence):
             yield devices.unequal_mtu(place, device, mtus[device["name"]])
     yield _black_hole(place, carriers, evidence)
-    yield from addresses.filtered_sources(place, evidence)
+    if not is_router(evidence, place.node):
+        yield from addresses.filtered_sources(place, evidence)
     if not is_node(evidence, place.node):
         return
     if any(device["kind"] == "veth" for device in place.state["devices"]):

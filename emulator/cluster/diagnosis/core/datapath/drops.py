@@ -13,7 +13,9 @@ from podwire.emulator.cluster.diagnosis.core.datapath import (
 )
 from podwire.emulator.cluster.diagnosis.core.datapath.places import (
     is_node,
+    is_router,
     machine_with,
+    nics_of,
     place_at,
     place_with,
 )
@@ -97,8 +99,10 @@ def _firewall(place: Place, drop: Step, journey: Journey, evidence: Evidence) ->
 
 def _not_forwarding(place: Place, drop: Step, _: Journey, evidence: Evidence) -> Finding | None:
     # Pods and clients do not forward: the route that led to them is wrong.
-    is_router = place.is_machine and is_node(evidence, place.node)
-    return settings.not_forwarding(place, drop["device"]) if is_router else None
+    routes = is_router(evidence, place.node)
+    if not place.is_machine or not (routes or is_node(evidence, place.node)):
+        return None
+    return settings.not_forwarding(place, drop["device"], is_router=routes)
 
 
 def _too_big(place: Place, drop: Step, journey: Journey, evidence: Evidence) -> Finding | None:
@@ -113,7 +117,12 @@ def _too_big(place: Place, drop: Step, journey: Journey, evidence: Evidence) -> 
         limit, where = int(stated[1]), f"a link of {place}"
     cause = f"Packets over {limit} bytes are dropped at {where}"
     remedy = "Make the MTUs on the path equal"
-    if device is not None:
+    nics = nics_of(evidence, place.node) if place.is_machine and evidence.topology.is_routed else {}
+    if device is not None and (nic := nics.get(device["name"])):
+        remedy = f"Restore the MTU: {place.command(f'ip link set {nic.name} mtu {nic.mtu}')}"
+        if nic.mtu <= limit:
+            remedy = "Raise the link's 'mtu' in the cluster file, or lower the pod network's MTU"
+    elif device is not None:
         usual = devices.usual_mtus(evidence).get(device["name"], 0) if place.is_machine else 0
         line = f"ip link set {device['name']} mtu {usual if usual > limit else length}"
         remedy = f"Raise the MTU: {place.command(line)}"

@@ -203,7 +203,7 @@ class _Loss:
         if found and has_crossed and is_idle_daemon(found):
             return None
         if found and self._end["direction"] == "reply":
-            cause = _lowered(found.cause)
+            cause = as_clause(found.cause)
             lack = next(filter(None, self._missing_routes()), None)
             if lack and lack.kind == "route-missing":
                 cause = f"{lack.node} has no route back: {cause}"
@@ -300,7 +300,11 @@ def _short(prefix: str) -> str:
     return str(Prefix.parse(prefix))
 
 
-def _lowered(sentence: str) -> str:
+def as_clause(sentence: str) -> str:
     """Return a sentence as a clause; names and abbreviations keep their capitals."""
     first, space, rest = sentence.partition(" ")
-    return (first.lower() if first in ("The", "A", "An", "No", "Pod") else first) + space + rest
+    return (
+        (first.lower() if first in ("The", "A", "An", "No", "Pod", "Router", "Packets") else first)
+        + space
+        + rest
+    )

@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.diagnosis.core.evidence import Evidence, Object
     from podwire.emulator.cluster.diagnosis.core.finding import Depth
     from podwire.emulator.host.control.node_state import Device, NamespaceState
+    from podwire.emulator.net.topology import Interface
 
 
 @dataclass(frozen=True)
@@ -96,6 +97,18 @@ def machine_with(evidence: Evidence, address: str) -> str:
 def is_in(address: str, prefix: str) -> bool:
     """Whether an address is in a range, which may be ""."""
     return bool(prefix) and parse_ip(address) in Prefix.parse(prefix)
+
+
+def is_router(evidence: Evidence, name: str) -> bool:
+    """Whether a machine is a router."""
+    machine = evidence.topology.by_name.get(name)
+    return machine is not None and machine.kind == "router"
+
+
+def nics_of(evidence: Evidence, name: str) -> dict[str, Interface]:
+    """Return a machine's interfaces as the cluster file configures them, by name."""
+    machine = evidence.topology.by_name.get(name)
+    return {each.name: each for each in machine.interfaces} if machine else {}
 
 
 def is_node(evidence: Evidence, name: str) -> bool:

@@ -12,6 +12,7 @@ from podwire.emulator.cluster.diagnosis.core.datapath.places import (
 )
 from podwire.emulator.cluster.diagnosis.core.finding import Depth
 from podwire.emulator.cluster.diagnosis.core.path import route_text
+from podwire.emulator.cluster.diagnosis.core.routing.machines import default_route
 from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
@@ -139,7 +140,7 @@ def no_gateway(machine: Place, evidence: Evidence) -> Finding | None:
             f"it does not answer its pods' ARP requests for their gateway {gateway}, and they "
             "can send nothing"
         )
-    line = f"ip route replace default via {format_ip(known.gateways[0])}"
+    (line,) = default_route(known)
     cause = f"{machine} has no default route, so {effect}"
     remedy = f"Restore it: {machine.command(line)}"
     return machine.finding("no-default-route", Depth.KERNEL, cause, remedy)

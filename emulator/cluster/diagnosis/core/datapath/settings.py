@@ -16,7 +16,7 @@ _CONNTRACK_MAX: Final = "net.netfilter.nf_conntrack_max"
 _AMPLE_CONNTRACK_MAX: Final = 131072
 
 
-def not_forwarding(place: Place, device: str) -> Finding | None:
+def not_forwarding(place: Place, device: str, *, is_router: bool = False) -> Finding | None:
     """Describe a machine that does not forward what arrives on a device, or return None."""
     sysctls, own = place.state["sysctls"], f"net.ipv4.conf.{device}.forwarding"
     everywhere = sysctls.get(_FORWARD, 0)
@@ -26,7 +26,10 @@ def not_forwarding(place: Place, device: str) -> Finding | None:
     if everywhere:
         name = f"net.ipv4.conf.{device.replace('.', '/')}.forwarding"
         what = f"does not forward packets from {device}"
-    cause = f"{place} {what}, because {name} is 0, so its pods are cut off from other nodes"
+    effect = (
+        "the flows routed to it are lost" if is_router else "its pods are cut off from other nodes"
+    )
+    cause = f"{place} {what}, because {name} is 0, so {effect}"
     remedy = f"Enable forwarding: {place.command(f'sysctl -w {name}=1')}"
     return place.finding("not-forwarding", Depth.KERNEL, cause, remedy)
 

@@ -27,6 +27,7 @@ if TYPE_CHECKING:
 _EFFECTS: Final = {
     "pods": (Breaks.PODS, "no traffic passes between its pods and those on {peers}"),
     "forwarding": (Breaks.NOTHING, "connections to or from its pods fail"),
+    "transit": (Breaks.NOTHING, "such packets are lost if their path leads through it"),
     "api": (Breaks.SERVICES | Breaks.KUBELET, "its rules for Services and its pods are outdated"),
     "routes": (Breaks.ROUTES, "it cannot reliably exchange routes with {peers}"),
     "node-ports": (Breaks.NOTHING, "clients cannot reach Services at this node's address"),
@@ -38,8 +39,21 @@ _CHAIN: Final = re.compile(r"(?:-t (\w+) )?-[AP] (\S+)")
 def blocking_firewalls(evidence: Evidence) -> Iterator[Obstacle]:
     """Yield an obstacle for each group of related rules; nodes with equal rules share it."""
     alike: dict[str, tuple[list[str], list[Blocked]]] = {}
+    tunnels = {
+        ("udp" if each["port"] else each["kind"], each["port"])
+        for node in evidence.nodes.values()
+        for each in node["tunnels"]
+    }
     for name, node in evidence.nodes.items():
-        for group in _related(node["blocked"]):
+        # A router does not know which tunnels the nodes use.
+        needed = [
+            each
+            for each in node["blocked"]
+            if each["affects"] != "transit"
+            or each["protocol"] == "tcp"
+            or (each["protocol"], each["port"]) in tunnels
+        ]
+        for group in _related(needed):
             alike.setdefault(repr(group), ([], group))[0].append(name)
     for names, group in alike.values():
         yield _obstacle(evidence, names, group)
@@ -107,7 +121,8 @@ def _obstacle(evidence: Evidence, names: Sequence[str], group: list[Blocked]) ->
     breaks = Breaks.NOTHING
     for each in group:
         breaks |= _EFFECTS[each["affects"]][0]
-    return Obstacle(finding, breaks, frozenset(names), frozenset(peers))
+    is_transit = any(each["affects"] == "transit" for each in group)
+    return Obstacle(finding, breaks, frozenset(names), frozenset(peers), filters_transit=is_transit)
 
 
 def _peers(evidence: Evidence, blocked: Blocked) -> Sequence[str]:

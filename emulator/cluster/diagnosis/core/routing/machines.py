@@ -18,6 +18,7 @@ from podwire.emulator.cluster.diagnosis.core.routing.obstacle import (
 from podwire.emulator.net.addr import format_ip
 from podwire.emulator.net.faults import MACHINE, LinkFault, impairments
 from podwire.emulator.net.faults import machine as endpoint
+from podwire.emulator.net.topology import MANAGEMENT
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -42,6 +43,7 @@ _DAEMONS: Final = {
     "kubelet": (Breaks.KUBELET, "no pod starts there and the node becomes NotReady"),
 }
 _NETWORK_DAEMON: Final = (Breaks.ROUTES, "the node's pod network is not kept up to date")
+_ROUTER_DAEMON: Final = (Breaks.ROUTES, "the router neither learns nor announces routes")
 
 
 def failed_machines(evidence: Evidence) -> Iterator[Obstacle]:
@@ -59,6 +61,8 @@ def failed_machines(evidence: Evidence) -> Iterator[Obstacle]:
         if name in evidence.slow or (name in evidence.starting and name not in _SERVERS):
             continue
         label, consequence = _SERVERS.get(name, (name, "it and its pods are unreachable"))
+        if name in known and known[name].kind == "router":
+            label, consequence = f"Router {name}", "it forwards no packets"
         cause = f"{label} {_STATES.get(state, 'does not respond')}, so {consequence}."
         remedy = f"Restore it: podwire heal {name}"
         if state not in _STATES or name not in evidence.healable:
@@ -97,11 +101,13 @@ def failed_links(evidence: Evidence, failed: frozenset[str]) -> Iterator[Obstacl
     pairs: dict[tuple[str, bool], list[tuple[str, str]]] = {}
     for name, node in evidence.nodes.items():
         machine = evidence.topology.by_name.get(name)
+        # A machine with several links is not cut off by one of them.
+        machine = None if machine is None or is_multihomed(machine) else machine
         nic = machine.nic.name if machine is not None and machine.interfaces else ""
         root = node["namespaces"][0]
         if machine is not None and any(d["name"] == nic and not d["up"] for d in root["devices"]):
             cause = f"{name}'s {nic} is down, so the node and its pods reach no other machine."
-            command = on_node(name, [f"ip link set {nic} up", *_default_route(machine)])
+            command = on_node(name, [f"ip link set {nic} up", *default_route(machine)])
             remedy = f"Set it up, and restore the default route that Linux removed: {command}"
             subject = Subject("Machine", name)
             finding = Finding("nic-down", Depth.LINK, cause, remedy, subject, node=name)
@@ -176,9 +182,16 @@ def _one_way(evidence: Evidence, near: frozenset[str], far: frozenset[str]) -> s
     return ways[0] if len(ways) == 1 else ""
 
 
-def _default_route(machine: Machine) -> list[str]:
+def is_multihomed(machine: Machine) -> bool:
+    """Whether a machine is a router, or has several links."""
+    return machine.kind == "router" or sum(e.segment != MANAGEMENT for e in machine.interfaces) > 1
+
+
+def default_route(machine: Machine) -> list[str]:
     """Return the command that restores a machine's default route, if it has a gateway."""
-    return [f"ip route replace default via {format_ip(each)}" for each in machine.gateways[:1]]
+    word = "nexthop via" if machine.gateways[1:] else "via"
+    hops = " ".join(f"{word} {format_ip(each)}" for each in machine.gateways)
+    return [f"ip route replace default {hops}"] if hops else []
 
 
 def _lost_addresses(machine: Machine, root: NamespaceState) -> Iterator[Obstacle]:
@@ -190,7 +203,7 @@ def _lost_addresses(machine: Machine, root: NamespaceState) -> Iterator[Obstacle
                 f"{name}'s {nic.name} has lost its address {address}, so no other machine reaches "
                 "the node or its pods."
             )
-            commands = [f"ip addr add {address} dev {nic.name}", *_default_route(machine)]
+            commands = [f"ip addr add {address} dev {nic.name}", *default_route(machine)]
             remedy, subject = f"Restore it: {on_node(name, commands)}", Subject("Machine", name)
             finding = Finding("nic-address", Depth.LINK, cause, remedy, subject, node=name)
             yield Obstacle(finding, Breaks.EVERYTHING, frozenset([name]))
@@ -198,13 +211,15 @@ def _lost_addresses(machine: Machine, root: NamespaceState) -> Iterator[Obstacle
 
 def failed_daemons(evidence: Evidence) -> Iterator[Obstacle]:
     """Yield the daemons that do not work; nodes with the same fault share a finding."""
-    groups: dict[tuple[str, str, float], list[str]] = {}
+    routers = {each.name for each in evidence.topology.of_kind("router")}
+    groups: dict[tuple[str, str, float, bool], list[str]] = {}
     for name, node in evidence.nodes.items():
         if name not in evidence.starting:
             for each in node["daemon_faults"]:
-                groups.setdefault((each["daemon"], each["state"], each["delay_s"]), []).append(name)
-    for (daemon, state, delay_s), names in groups.items():
-        breaks, consequence = _DAEMONS.get(daemon, _NETWORK_DAEMON)
+                key = each["daemon"], each["state"], each["delay_s"], name in routers
+                groups.setdefault(key, []).append(name)
+    for (daemon, state, delay_s, is_router), names in groups.items():
+        breaks, consequence = _ROUTER_DAEMON if is_router else _DAEMONS.get(daemon, _NETWORK_DAEMON)
         predicate = _DAEMON_STATES.get(state, f"is slow by {delay_s:g} s")
         if state == "slow":
             breaks, consequence = Breaks.NOTHING, "changes take effect late"

@@ -6,8 +6,10 @@ from dataclasses import dataclass, replace
 from enum import Flag, auto
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.cluster.diagnosis.core.finding import Depth
+
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Iterator
+    from collections.abc import Callable, Collection, Iterable, Iterator
 
     from podwire.emulator.cluster.diagnosis.core.finding import Finding
 
@@ -37,7 +39,8 @@ class Obstacle:
     """A fault between ``nodes`` and ``peers``; without peers, between them and all machines.
 
     ``daemon`` is set if the fault is a daemon's, and ``pods`` are the namespaces and names of the
-    pods that cannot start because of it.
+    pods that cannot start because of it.  ``segment`` limits it to one link, and ``lies_between``
+    tells whether it is on the way between two machines that are not its own ends.
     """
 
     finding: Finding
@@ -46,9 +49,24 @@ class Obstacle:
     peers: frozenset[str] = frozenset()
     daemon: str = ""
     pods: frozenset[tuple[str, str]] = frozenset()
+    segment: str = ""
+    # Whether it is a router's firewall that drops packets of other machines.
+    filters_transit: bool = False
+    lies_between: Callable[[tuple[str, str]], bool] | None = None
+
+    @property
+    def is_physical(self) -> bool:
+        """Whether a machine or a link has failed."""
+        return self.finding.depth <= Depth.LINK
 
     def separates(self, one: str, other: str) -> bool:
         """Return whether it lies between two machines."""
+        if self.adjoins(one, other):
+            return True
+        return one != other and self.lies_between is not None and self.lies_between((one, other))
+
+    def adjoins(self, one: str, other: str) -> bool:
+        """Return whether two machines are its own ends."""
         return one != other and any(
             near in self.nodes and (not self.peers or far in self.peers)
             for near, far in ((one, other), (other, one))

@@ -16,20 +16,32 @@ from podwire.emulator.cluster.diagnosis.core.routing.obstacle import API_SERVER,
 
 if TYPE_CHECKING:
     from podwire.emulator.cluster.diagnosis.core.evidence import Evidence
+    from podwire.emulator.cluster.diagnosis.core.fabric.paths import Fabric
     from podwire.emulator.cluster.diagnosis.core.finding import Finding
     from podwire.emulator.cluster.diagnosis.core.routing.obstacle import Obstacle
 
 
 def obstacles(evidence: Evidence) -> list[Obstacle]:
     """Return the root causes of this layer with their effects, the most fundamental first."""
+    return survey(evidence)[1]
+
+
+def survey(evidence: Evidence) -> tuple[Fabric | None, list[Obstacle]]:
+    """Return the fabric of a routed cluster, and ``obstacles``."""
     roots = list(machines.failed_machines(evidence))
     roots += machines.failed_links(evidence, frozenset().union(*(each.nodes for each in roots)))
     roots += firewalls.blocking_firewalls(evidence)
     roots += machines.failed_daemons(evidence)
     roots += settings.misconfigurations(evidence)
     roots += settings.unconnected_pods(evidence)
-    found = [*kernels.mismatches(evidence, roots), *sessions.failed_sessions(evidence, roots)]
-    return sorted([*roots, *found], key=lambda each: each.finding.depth)
+    fabric = None
+    if evidence.topology.is_routed:
+        from podwire.emulator.cluster.diagnosis.core.fabric.checks import examine
+
+        fabric, roots = examine(evidence, roots)
+    else:
+        roots += [*kernels.mismatches(evidence, roots), *sessions.failed_sessions(evidence, roots)]
+    return fabric, sorted(roots, key=lambda each: each.finding.depth)
 
 
 def why_unreachable(evidence: Evidence, near: str, far: str) -> Finding | None:

@@ -26,12 +26,21 @@ if TYPE_CHECKING:
 _SERVERS: Final = {"API": Breaks.SERVICES | Breaks.KUBELET, "etcd": Breaks.ROUTES}
 
 
-def failed_sessions(evidence: Evidence, roots: Sequence[Obstacle]) -> Iterator[Obstacle]:
-    """Add the sessions that are down to the effects of ``roots``, and yield the unexplained."""
+def failed_sessions(
+    evidence: Evidence, roots: Sequence[Obstacle], *, with_routers: bool = False
+) -> Iterator[Obstacle]:
+    """Add the sessions that are down to the effects of ``roots``, and yield the unexplained.
+
+    It examines either the sessions that have a router at one end, or the others.
+    """
+    routers = {each.name: each for each in evidence.topology.of_kind("router")}
     failed: dict[str, dict[tuple[str, str], Session]] = {}
     for name, node in evidence.nodes.items():
         for each in node["sessions"]:
-            if each["up"]:
+            if each["up"] or (name in routers or each["peer"] in routers) != with_routers:
+                continue
+            # A router offers a session to a neighbor that may have only static routes.
+            if name in routers and each["peer"] in routers and not routers[each["peer"]].speaks_bgp:
                 continue
             # A peer that is only configured has no pods to which routes could be missing.
             is_planned = _is_absent(each, evidence) and not evidence.get("Node", each["peer"])
@@ -44,8 +53,12 @@ def failed_sessions(evidence: Evidence, roots: Sequence[Obstacle]) -> Iterator[O
         candidates = [
             root
             for root in roots
-            if root.daemon in ("", daemon)
-            and (breaks & root.breaks or protocol.lower() in root.finding.cause.lower())
+            if (root.daemon in ("", daemon) or root.nodes <= routers.keys())
+            and (
+                breaks & root.breaks
+                or (root.filters_transit and not with_routers)
+                or protocol.lower() in root.finding.cause.lower()
+            )
         ]
         by_root: dict[int, list[tuple[str, str]]] = {}
         for pair in sessions:

@@ -43,16 +43,19 @@ def is_within(ip: str, cidr: str) -> bool:
 def is_outside(client: Client, evidence: Evidence) -> bool:
     """Whether the client is a machine that is not a node."""
     machine = evidence.topology.by_name.get(client.node)
-    return machine is not None and machine.kind == "client"
+    return machine is not None and machine.kind in ("client", "router")
 
 
 def node_at(ip: str, evidence: Evidence) -> str:
     """Return the node that has an address in its root namespace, or ""."""
     owner = evidence.owners.get(ip)
+    if owner is None and evidence.topology.is_routed:
+        nodes = evidence.topology.of_kind("node")
+        return next((each.name for each in nodes if format_ip(each.loopback) == ip), "")
     if owner is None or owner.namespace is not evidence.nodes[owner.node]["namespaces"][0]:
         return ""
     machine = evidence.topology.by_name.get(owner.node)
-    return "" if machine and machine.kind == "client" else owner.node
+    return "" if machine and machine.kind in ("client", "router") else owner.node
 
 
 def services_at(ip: str, evidence: Evidence) -> list[Object]:
@@ -182,12 +185,12 @@ def _host_port_pods(number: int, protocol: str, evidence: Evidence) -> list[Obje
 
 def is_unused(ip: str, evidence: Evidence) -> bool:
     """Whether no pod, machine or Service has an address."""
-    machines = evidence.topology.by_name.values()
+    machines = evidence.topology.machines
     return not (
         ip in evidence.owners
         or ip in evidence.pods_by_address
         or services_at(ip, evidence)
-        or any(format_ip(a.ip) == ip for m in machines for i in m.interfaces for a in i.addresses)
+        or any(format_ip(own) == ip for each in machines for own in each.addresses)
     )
 
 

@@ -84,7 +84,12 @@ def _of_exchange(attempt: Attempt, exchange: Exchange, evidence: Evidence) -> Fi
         return _of_response(attempt, exchange, evidence)
     if exchange.purpose != "connect" or exchange.result == "not-sent":
         return None
-    if found := addresses.not_routed(attempt.client, exchange.address, evidence):
+    # Routers can learn these ranges by BGP.
+    nodes = {each.name for each in evidence.topology.of_kind("node")}
+    is_routed = evidence.topology.is_routed and any(s["node"] in nodes for s in exchange.steps)
+    if not is_routed and (
+        found := addresses.not_routed(attempt.client, exchange.address, evidence)
+    ):
         return found
     if evidence.api_error:
         # Without the objects, only a refusal by a pod can be explained.

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from podwire.emulator.cluster.diagnosis.core.datapath.places import is_router
 from podwire.emulator.cluster.diagnosis.core.services.addresses import (
     is_outside,
     is_within,
@@ -36,7 +37,8 @@ def proxy_node(client: Client, exchange: Exchange, evidence: Evidence) -> str:
         return node if node in seen else ""
     if not is_outside(client, evidence):
         return client.node
-    return next((each for each in seen if each != client.node and each in evidence.nodes), "")
+    others = (each for each in seen if each != client.node and not is_router(evidence, each))
+    return next((each for each in others if each in evidence.nodes), "")
 
 
 def source_not_allowed(frontend: Frontend, client: Client, address: str) -> Finding | None:

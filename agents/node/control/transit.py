@@ -1,0 +1,96 @@
+"""Finds the traffic that a router's firewall would drop: ``NodeState.blocked`` of a router."""
+
+from __future__ import annotations
+
+from itertools import permutations
+from typing import TYPE_CHECKING, Final
+
+from podwire.agents.node.control.dry_run import FORWARDED, INCOMING, OUTGOING, DryRun, Flow
+from podwire.emulator.net.stack.packet import IPIP, TCP, UDP
+from podwire.emulator.net.wire import sleeve
+from podwire.emulator.net.wire.describe import VXLAN_PORTS
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from podwire.agents.node.config import NodeConfig
+    from podwire.emulator.host.control.node_state import Blocked
+    from podwire.emulator.net.stack.netns import NetNs
+
+# Forwarding is evaluated between one host of each of this many links.
+MAX_LINKS: Final = 12
+_BGP_PORT: Final = 179
+_EPHEMERAL: Final = 49152
+# No rule is likely to name this port, so what blocks it blocks connections in general.
+_ANY_PORT: Final = 47811
+_NAMES: Final = {TCP: "tcp", UDP: "udp", IPIP: "ipip"}
+_TRANSIT: Final = (
+    ("forwarded packets", TCP, 0),
+    *(("VXLAN", UDP, port) for port in sorted(VXLAN_PORTS)),
+    ("IP in IP", IPIP, 0),
+    ("the sleeve tunnel", UDP, sleeve.PORT),
+)
+
+
+def blocked_by_router(config: NodeConfig, ns: NetNs) -> list[Blocked]:
+    """Evaluate the router's BGP sessions, and the packets between hosts that it forwards."""
+    run = DryRun(ns.netfilter)
+    found: dict[tuple[str, int, str], Blocked] = {}
+    general = set()
+    for purpose, port, peer, flow in (*_sessions(config, ns), *_transit(config, ns)):
+        verdict = run.verdict(flow)
+        if verdict is None or (flow.proto != TCP and verdict.text in general):
+            continue
+        if not peer and flow.proto == TCP:
+            general.add(verdict.text)
+        entry = found.setdefault(
+            (purpose, port, verdict.text),
+            {
+                "purpose": purpose,
+                "affects": "routes" if peer else "transit",
+                "protocol": _NAMES[flow.proto],
+                "port": port,
+                "direction": ("in" if flow.in_dev else "out") if peer else "forward",
+                "peers": [],
+                "rule": verdict.text,
+                "repair": verdict.repair,
+            },
+        )
+        if peer and peer not in entry["peers"]:
+            entry["peers"].append(peer)
+    return [*found.values()]
+
+
+def _sessions(config: NodeConfig, ns: NetNs) -> Iterator[tuple[str, int, str, Flow]]:
+    for nic in config.machine.interfaces if config.machine.speaks_bgp else ():
+        own, name = nic.addresses[0].ip, nic.name
+        for port in config.topology.ports[nic.segment] if name in ns.devices else ():
+            peer, ip = port.machine, port.ip
+            if peer.name == config.name or not peer.speaks_bgp:
+                continue
+            for ours, theirs, is_ours in (
+                (_BGP_PORT, _EPHEMERAL, False),
+                (_EPHEMERAL, _BGP_PORT, True),
+            ):
+                incoming = Flow(INCOMING, TCP, ip, own, theirs, ours, name, "", is_ours)
+                outgoing = Flow(OUTGOING, TCP, own, ip, ours, theirs, "", name, not is_ours)
+                yield from (("BGP", _BGP_PORT, peer.name, each) for each in (incoming, outgoing))
+
+
+def _transit(config: NodeConfig, ns: NetNs) -> Iterator[tuple[str, int, str, Flow]]:
+    hosts = {each.nic.segment: each for each in config.topology.of_kind("client", "node")}
+    routed = [
+        (host, route.dev)
+        for host in hosts.values()
+        if (route := ns.route_output(host.ip)) is not None and route.dev
+    ]
+    # The hosts on the router's own links come first.
+    own = {nic.segment for nic in config.machine.interfaces}
+    routed.sort(key=lambda each: each[0].nic.segment not in own)
+    for (source, in_dev), (target, out_dev) in permutations(routed[:MAX_LINKS], 2):
+        # Only nodes have tunnels.
+        kinds = _TRANSIT if source.kind == target.kind == "node" else _TRANSIT[:1]
+        for purpose, proto, port in kinds if in_dev != out_dev else ():
+            ports = _EPHEMERAL, port or _ANY_PORT
+            flow = Flow(FORWARDED, proto, source.ip, target.ip, *ports, in_dev, out_dev)
+            yield purpose, port, "", flow

@@ -1,0 +1,92 @@
+"""Addresses of LoadBalancer Services to which the routers have no route."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from podwire.emulator.cluster.diagnosis.core.finding import Depth, Finding
+from podwire.emulator.cluster.diagnosis.core.routing.obstacle import listed, on_node
+from podwire.emulator.cluster.diagnosis.core.services.objects import (
+    endpoints_of,
+    label,
+    machine_of,
+    subject,
+)
+from podwire.emulator.kube.apimachinery.objects import items
+from podwire.emulator.net.addr import format_ip, parse_ip
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from podwire.emulator.cluster.diagnosis.core.evidence import Object
+    from podwire.emulator.cluster.diagnosis.core.fabric.paths import Fabric
+    from podwire.emulator.cluster.diagnosis.core.routing.obstacle import Obstacle
+
+
+def unreachable_balancers(fabric: Fabric) -> Iterator[Finding]:
+    """Yield the addresses that clients cannot reach; an obstacle gets them as effects."""
+    known = fabric.topology.by_name
+    clients = [name for name in fabric.groups() if known[name].kind == "client"]
+    for service in fabric.evidence.all("Service") if clients else ():
+        entries = items(service, "status", "loadBalancer", "ingress")
+        if not endpoints_of(service, None, fabric.evidence):
+            continue
+        for ip in (parse_ip(each["ip"]) for each in entries if "." in each.get("ip", "")):
+            ends = (end for name in clients for end in fabric.walk(name, ip).dead_ends)
+            router = next((end.path[-1] for end in ends if end.kind == "no-route"), "")
+            if router and (root := silenced_by(fabric, router, service, ip)):
+                root.add_effects([f"{router} has no route to {_address(service, ip)}."])
+            elif router:
+                yield unannounced(fabric, router, service, ip)
+
+
+def _address(service: Object, ip: int) -> str:
+    return f"{format_ip(ip)}, the address of Service {label(service)}"
+
+
+def _announcers(fabric: Fabric, service: Object) -> list[str]:
+    """Return the nodes that may announce a Service."""
+    if service["spec"].get("externalTrafficPolicy") != "Local":
+        return [each.name for each in fabric.topology.of_kind("node")]
+    endpoints = endpoints_of(service, None, fabric.evidence)
+    return [machine_of(each.node, fabric.evidence) for each in endpoints if each.node]
+
+
+def silenced_by(fabric: Fabric, router: str, service: Object, ip: int) -> Obstacle | None:
+    """Return the obstacle that keeps all announcements of an address from a router, or None."""
+    if ip in dict(fabric.topology.floating):
+        return None
+    names = _announcers(fabric, service)
+    cuts = [fabric.cut_set(router, name, needs_sessions=True) for name in names]
+    return cuts[0][0] if cuts and all(cuts) else None
+
+
+def unannounced(fabric: Fabric, router: str, service: Object, ip: int) -> Finding:
+    """Describe why a router has no route to a Service's address, although the fabric works."""
+    address, owner = _address(service, ip), dict(fabric.topology.floating).get(ip, "")
+    informed = [name for name in fabric.routers if fabric.lookup(name, ip)]
+    if owner:
+        kind, subnet = "layer-2-behind-router", fabric.nics(owner)[0].addresses[0].subnet
+        cause = (
+            f"{owner} announces {address}, by ARP (layer 2), which reaches only its own link; "
+            f"{router} has no route to it"
+        )
+        remedy = (
+            "Announce it by BGP (loadBalancerMode: bgp, or a BGPAdvertisement), or take the "
+            f"address from the subnet of the nodes ({subnet})"
+        )
+    elif informed:
+        kind = "route-missing"
+        cause = (
+            f"{router} has no route to {address}; only {listed(informed, 'routers')} can route it"
+        )
+        remedy = f"Add a route there, or see what BGP brings: {on_node(router, ['ip route'])}"
+    else:
+        kind = "not-announced"
+        cause = f"No node announces {address}, by BGP, so {router} has no route to it"
+        remedy = (
+            "Check that a BGP advertisement covers the address, that nodes peer with their "
+            "routers, and that they lack the label "
+            "node.kubernetes.io/exclude-from-external-load-balancers"
+        )
+    return Finding(kind, Depth.SERVICE, f"{cause}.", remedy, subject("Service", service))
