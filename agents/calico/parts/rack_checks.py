@@ -1,0 +1,120 @@
+"""Finds the BGPPeers and AS numbers that keep a node from peering with its rack's routers."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from podwire.agents.calico.resources.selector import parse_selector
+from podwire.agents.calico.resources.validation.fields import parse_as
+from podwire.agents.pod_network import Misconfiguration
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import format_ip
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Mapping
+
+    from podwire.agents.node.config import NodeConfig
+    from podwire.emulator.net.topology import Port
+
+    Spec = Mapping[str, Any]
+
+
+def rack_misconfigurations(
+    config: NodeConfig,
+    labels: Mapping[str, str],
+    own_as: int,
+    peers: Mapping[str, Spec],
+    *,
+    needs_routers: bool,
+) -> Iterator[Misconfiguration]:
+    """Yield the problems of a node's sessions with routers; ``peers`` are all BGPPeers by name.
+
+    With ``needs_routers``, pods in other racks are reachable only by the routes of these sessions.
+    """
+    own = {key: spec for key, spec in peers.items() if _selects(spec, config, labels)}
+    # With route reflectors, another node may speak for this one.
+    needs_routers = needs_routers and not any(spec.get("peerSelector") for spec in own.values())
+    for nic in config.machine.interfaces:
+        for port in config.topology.ports[nic.segment]:
+            if port.machine.kind != "router" or not port.machine.speaks_bgp:
+                continue
+            matching = {key: spec for key, spec in own.items() if _leads_to(spec, port)}
+            if matching:
+                yield from _wrong_numbers(config, port, own_as, matching)
+            elif needs_routers:
+                yield _no_peer(config, port, own, peers)
+
+
+def _selects(spec: Spec, config: NodeConfig, labels: Mapping[str, str]) -> bool:
+    if spec.get("node"):
+        return bool(spec["node"] == config.kubernetes_name)
+    try:
+        return parse_selector(spec.get("nodeSelector") or "all()").matches(labels)
+    except UsageError:
+        return False
+
+
+def _leads_to(spec: Spec, port: Port) -> bool:
+    return str(spec.get("peerIP")).partition(":")[0] == format_ip(port.ip)
+
+
+def _patch(kind: str, name: str, spec: str) -> str:
+    return f"podwire calicoctl patch {kind} {name} -p '{{\"spec\":{spec}}}'"
+
+
+def _wrong_numbers(
+    config: NodeConfig, port: Port, own_as: int, matching: Mapping[str, Spec]
+) -> Iterator[Misconfiguration]:
+    router, name = port.machine, config.kubernetes_name
+    key, spec = min(matching.items())
+    wanted = parse_as(spec.get("asNumber"))
+    if wanted != router.asn:
+        yield Misconfiguration(
+            "wrong-as-number",
+            f"BGPPeer {key} expects AS {wanted} at {format_ip(port.ip)}, but {router.name} is in "
+            f"AS {router.asn}, so its nodes exchange no routes with it.",
+            "Correct the number: " + _patch("bgppeer", key, f'{{"asNumber":{router.asn}}}'),
+            (router.name,),
+            is_local=False,
+            needs_failed_session=True,
+        )
+    elif own_as != router.asn:
+        yield Misconfiguration(
+            "wrong-as-number",
+            f"{name} is in AS {own_as}, but {router.name} expects its nodes in AS {router.asn}, so "
+            "they exchange no routes.",
+            "Correct the number: " + _patch("node", name, f'{{"bgp":{{"asNumber":{router.asn}}}}}'),
+            (router.name,),
+            needs_failed_session=True,
+        )
+
+
+def _no_peer(
+    config: NodeConfig, port: Port, own: Mapping[str, Spec], peers: Mapping[str, Spec]
+) -> Misconfiguration:
+    router, address = port.machine, format_ip(port.ip)
+    effect = "no routes to pods are exchanged with that router"
+    kind, is_local = "no-bgp-peers", False
+    cause = f"No BGPPeer has the address of {router.name} ({address}), so {effect}."
+    remedy = (
+        f"Create a BGPPeer with peerIP {address}, asNumber {router.asn} and nodeSelector "
+        f"rack == '{config.machine.rack}'."
+    )
+    if router.name in own:
+        kind = "wrong-bgp-peer"
+        cause = (
+            f"BGPPeer {router.name} has the peerIP {own[router.name].get('peerIP')}, but "
+            f"{router.name} has {address}, so {effect}."
+        )
+        remedy = "Correct it: " + _patch("bgppeer", router.name, f'{{"peerIP":"{address}"}}')
+    elif key := next((key for key, spec in sorted(peers.items()) if _leads_to(spec, port)), ""):
+        kind, is_local = "wrong-bgp-peer", True
+        selector = peers[key].get("node") or peers[key].get("nodeSelector")
+        cause = (
+            f"BGPPeer {key} ({selector}) does not select {config.kubernetes_name}, so it exchanges "
+            f"no routes to pods with {router.name}."
+        )
+        remedy = (
+            f"Correct its nodeSelector or the node's labels; the node is in {config.machine.rack}."
+        )
+    return Misconfiguration(kind, cause, remedy, (router.name,), is_local)
