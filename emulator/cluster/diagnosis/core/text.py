@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from itertools import pairwise
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.cluster.client import trace_text
@@ -41,7 +42,8 @@ def render(
             title = f"== {each.purpose}, {each.protocol.upper()} {each.address}{port}: {each.text}"
             steps = trace_text.render(each.steps, pods)
             blocks.append([title, steps.rstrip("\n")] if each.steps else [title])
-    stages = [each for each in short_path(attempt, pods) if not _is_implied(each, attempt)]
+    path = short_path(attempt, pods)
+    stages = path[:1] + [each for last, each in pairwise(path) if not _is_implied(last, each)]
     blocks.append([*_lines(stages, hidden_comments)])
     ending = {"Result": result + measurements(attempt), "Cause": cause, "Remedy": remedy}
     blocks.append([f"Note:   {note}" for note in notes])
@@ -65,11 +67,10 @@ def _lines(stages: Sequence[Stage], hidden_comments: str) -> Iterator[str]:
         yield f"{mark} {stage['kind']:<{kinds}}  {place:<{width}}  {stage['summary']}{comments}"
 
 
-def _is_implied(stage: Stage, attempt: Attempt) -> bool:
+def _is_implied(previous: Stage, stage: Stage) -> bool:
     """Whether a stage is a link without delay, to which a router's line already leads."""
     is_delayed = stage["summary"].endswith((" ms", " s"))
-    is_from_router = stage["summary"].partition(" → ")[0] in attempt.routers
-    return _is_between(stage) and is_from_router and not is_delayed
+    return _is_between(stage) and previous["kind"] == "router" and not is_delayed
 
 
 def _is_between(stage: Stage) -> bool:

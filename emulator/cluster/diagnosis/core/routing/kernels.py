@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.cluster.diagnosis.core.datapath.places import is_router
 from podwire.emulator.cluster.diagnosis.core.finding import Depth, Finding, Subject
 from podwire.emulator.cluster.diagnosis.core.routing.obstacle import (
     MAX_NAMES,
@@ -56,6 +57,8 @@ def mismatches(evidence: Evidence, roots: Sequence[Obstacle]) -> Iterator[Obstac
         own = [root for root in roots if name in root.nodes or name in root.peers]
         groups: dict[tuple[str, str], list[Mismatch]] = {}
         for each in node["mismatches"]:
+            if each["subject"] == "net.ipv4.ip_forward" and is_router(evidence, name):
+                continue  # reported with the paths that it breaks
             root = next((root for root in own if _explains(root, name, each)), None)
             if root is not None and each["daemon"] == "node":
                 continue  # the obstacle itself
@@ -94,7 +97,9 @@ def _obstacle(evidence: Evidence, name: str, group: Sequence[Mismatch]) -> Obsta
     pod = evidence.pods_by_address.get(first["pod"], {}).get("metadata", {})
     pod_name = pod.get("name", first["pod"])
     breaks, consequence = Breaks.PODS, "its pods and those on other nodes cannot communicate"
-    if daemon == "kube-proxy" and key == "rules":
+    if is_router(evidence, name):
+        breaks, consequence = Breaks.NOTHING, "it does not forward packets as intended"
+    elif daemon == "kube-proxy" and key == "rules":
         breaks, consequence = Breaks.SERVICES, "connections to Services fail there"
     elif key in _CONSEQUENCES:
         breaks, consequence = Breaks.NOTHING, _CONSEQUENCES[key].format(pod=pod_name)
