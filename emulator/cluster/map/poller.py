@@ -263,7 +263,8 @@ class Poller:
         loop_times = {name: each.read_at for name, (each, _) in self._machines.items()}
         self._traffic.update(evidence, reports, now, loop_times)
         shown = tuple(with_last_known(findings, evidence, last))
-        snapshot = Snapshot(evidence, shown, self._traffic.flows(), self._traffic.loads())
+        traffic = self._traffic
+        snapshot = Snapshot(evidence, shown, traffic.flows(), traffic.loads(), traffic.nic_loads())
         components = (status["etcd"], status["controlplane"], *machines_of(status))
         self._events.observe(snapshot, {c["name"]: c.get("restarts", 0) for c in components}, now)
         running = timers(evidence, read_at, status.get("not_ready_after_s", 0.0), now)

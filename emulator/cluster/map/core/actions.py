@@ -6,6 +6,7 @@ import shlex
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.commands import DEFAULT_CLUSTER
+from podwire.emulator.cluster.map.core.scene.fabric.tiers import neighbors
 from podwire.emulator.net.faults import MACHINE, LinkFault, ProcessFault
 
 if TYPE_CHECKING:
@@ -45,7 +46,11 @@ def machine_actions(name: str, topology: Topology) -> list[Json]:
         return found
     if machine.interfaces:
         found.append(action("Partition from all", "cut", name))
-        peers = [each.name for each in topology.of_kind("node", "machine") if each.name != name]
+        routers = [each.name for each in neighbors(machine, topology) if each.kind == "router"]
+        routers = [*dict.fromkeys(routers)][:MAX_PEERS]
+        found += [action(f"Cut the link to {each}", "cut", name, each) for each in routers]
+        nodes = topology.of_kind("node", "machine") if machine.kind != "router" else ()
+        peers = [each.name for each in nodes if each.name != name]
         found += [action(f"Partition from {each}", "cut", name, each) for each in peers[:MAX_PEERS]]
     return found + [action(label, verb, name) for verb, label in _STOPS.items()]
 
@@ -59,6 +64,16 @@ def link_actions(one: str, other: str, topology: Topology) -> list[Json]:
         if isinstance(each.fault, LinkFault) and {one, other} <= _machines_of(each.fault):
             return [action("Heal", "heal", one, other), *found]
     return found
+
+
+def segment_actions(name: str, topology: Topology) -> list[Json]:
+    """Return the faults of a routed cluster's link: a cut between a router and the other ends."""
+    machines = [each.machine for each in topology.ports[name]]
+    return [
+        action(f"Disconnect {router}", "cut", router, others)
+        for router in [each.name for each in machines if each.kind == "router"][:MAX_PEERS]
+        if (others := ",".join(each.name for each in machines if each.name != router))
+    ]
 
 
 def faults(topology: Topology) -> list[Json]:

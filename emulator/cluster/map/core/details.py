@@ -8,7 +8,10 @@ from podwire.emulator.base.commands import for_cluster
 from podwire.emulator.cluster.diagnosis.core.services import objects
 from podwire.emulator.cluster.map.core import actions
 from podwire.emulator.cluster.map.core.keys import finding_key
+from podwire.emulator.cluster.map.core.link_facts import nic_state, properties
+from podwire.emulator.cluster.map.core.scene.traffic import byte_rate
 from podwire.emulator.net.addr import format_ip
+from podwire.emulator.net.topology import MANAGEMENT
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Sequence
@@ -39,7 +42,14 @@ def details(
         title, tables = f"Service {objects.label(service)}", _service(service, evidence)
     elif kind == "link" and first != second and {first, second} <= topology.by_name.keys():
         title, tables = f"Link between {first} and {second}", _link(first, second, evidence)
+        own = {each.segment for each in topology.by_name[first].interfaces}
+        for nic in topology.by_name[second].interfaces if topology.is_routed else ():
+            if nic.segment in own:
+                tables += _routed_segment(nic.segment, snapshot, (first, second))
         offered = actions.link_actions(first, second, topology)
+    elif kind == "segment" and topology.is_routed and name in topology.ports:
+        title = "Management network" if name == MANAGEMENT else f"Segment {name}"
+        tables, offered = _routed_segment(name, snapshot), actions.segment_actions(name, topology)
     elif kind == "segment" and (found := [s for s in topology.segments if s.name == name]):
         attached = [m for m in topology.machines if name in (i.segment for i in m.interfaces)]
         title = f"Segment {name}"
@@ -92,6 +102,9 @@ def _machine(machine: Machine, evidence: Evidence, cluster: str) -> list[Json]:
         "Runs on": machine.runs_on,
         "Machine": evidence.hosts.get(name, ""),
         "Zone": machine.zone,
+        "Rack": machine.rack,
+        "AS": machine.asn if machine.kind == "router" else 0,
+        "Loopback": machine.loopback and format_ip(machine.loopback),
         "Gateway": ", ".join(map(format_ip, machine.gateways)),
         "Pod range": ", ".join(state["subnets"]) if state else "",
     }
@@ -219,6 +232,30 @@ def _link(one: str, other: str, evidence: Evidence) -> list[Json]:
         facts[f"{near} to {far}"] = "; ".join(ways)
         sessions += [(f"{near} to {far}", s) for s in state["sessions"] if s["peer"] == far]
     return [_facts(facts), _sessions(sessions)]
+
+
+def _routed_segment(name: str, snapshot: Snapshot, only: Collection[str] = ()) -> list[Json]:
+    topology = snapshot.evidence.topology
+    segment = next(each for each in topology.segments if each.name == name)
+    rates = {each[:2]: byte_rate(each.bytes_per_s) for each in snapshot.nic_loads}
+    facts = {
+        "Subnet": ", ".join(map(str, segment.prefixes)),
+        "Properties": ", ".join(properties(segment, topology)),
+    }
+    rows = (
+        (
+            f"{each.machine.name} {each.interface.name}",
+            format_ip(each.ip),
+            nic_state(each, snapshot.evidence) or each.machine.state,
+            rates.get((each.machine.name, each.interface.name), ""),
+        )
+        for each in topology.ports[name]
+        if not only or each.machine.name in only
+    )
+    return [
+        _table("Link", ("Property", "Value"), (each for each in facts.items() if each[1])),
+        _table("Interfaces", ("Name", "Address", "State", "Load"), rows),
+    ]
 
 
 def _traffic(snapshot: Snapshot, selected: str) -> Json:

@@ -111,7 +111,7 @@ def _endpoints(evidence: Evidence, namespace: str) -> Json:
     pods = [{"key": object_key("pod", each), "label": objects.label(each)} for each in running]
     machines = [
         {"key": key("machine", each.name), "label": each.name}
-        for each in evidence.topology.of_kind("node", "machine", "client")
+        for each in evidence.topology.of_kind("node", "machine", "client", "router")
     ]
     services = [
         {"key": object_key("service", each), "label": label}

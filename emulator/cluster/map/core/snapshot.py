@@ -42,6 +42,14 @@ class Load(NamedTuple):
     drops_per_s: float
 
 
+class NicLoad(NamedTuple):
+    """The recent rate of one interface in a routed cluster, in both directions."""
+
+    machine: str
+    interface: str
+    bytes_per_s: float
+
+
 @dataclass(frozen=True)
 class Snapshot:
     """A cluster at one moment, with its diagnosis and traffic."""
@@ -50,6 +58,7 @@ class Snapshot:
     findings: tuple[Finding, ...] = ()
     flows: tuple[Flow, ...] = ()
     loads: tuple[Load, ...] = ()
+    nic_loads: tuple[NicLoad, ...] = ()
 
 
 @dataclass(frozen=True)

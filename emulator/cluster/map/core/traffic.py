@@ -7,8 +7,9 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.cluster.diagnosis.core.services import objects
 from podwire.emulator.cluster.map.core.keys import object_key
-from podwire.emulator.cluster.map.core.snapshot import Flow, Load, key
+from podwire.emulator.cluster.map.core.snapshot import Flow, Load, NicLoad, key
 from podwire.emulator.host.control.node_state import ROUTINE_DROPS
+from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -23,6 +24,9 @@ IDLE_S: Final = 10.0
 # The flows that are remembered, and those that are shown; flows with drops come first.
 MAX_KNOWN_FLOWS: Final = 2000
 MAX_FLOWS: Final = 100
+
+# BGP and BFD, which the control plane's layer shows.
+_ROUTING_PORTS: Final = (179, 3784)
 
 # The fields of ``Flow`` before its rates.
 _Ident = tuple[str, str, str, str, int]
@@ -58,6 +62,8 @@ class Traffic:
         self._flows: dict[_Ident, _Rates] = {}
         self._loads: dict[str, _Rates] = {}
         self._counters: dict[str, tuple[int, int, float]] = {}
+        # By machine and interface: the rates, the last count of bytes, and its time.
+        self._nics: dict[tuple[str, str], tuple[_Rates, int, float]] = {}
 
     def update(
         self,
@@ -90,6 +96,29 @@ class Traffic:
                 # The counters of a machine that has restarted begin at 0.
                 added = (0, max(0, octets - old[0]), max(0, drops - old[1]))
                 self._loads[name].add(added, at - old[2])
+        if evidence.topology.is_routed:
+            self._update_nics(evidence)
+
+    def _update_nics(self, evidence: Evidence) -> None:
+        before, self._nics = self._nics, {}
+        for name, state in evidence.nodes.items():
+            machine, at = evidence.topology.by_name.get(name), self._counters[name][2]
+            nics = {each.name for each in machine.interfaces} if machine else set()
+            for device in state["namespaces"][0]["devices"]:
+                if device["name"] in nics:
+                    ident, octets = (name, device["name"]), device["rx_bytes"] + device["tx_bytes"]
+                    rates, old, old_at = before.get(ident) or (_Rates(), octets, at)
+                    if at > old_at:
+                        rates.add((0, max(0, octets - old), 0), at - old_at)
+                    self._nics[ident] = rates, octets, at
+
+    def nic_loads(self) -> tuple[NicLoad, ...]:
+        """Return the loads of a routed cluster's interfaces that are not idle."""
+        return tuple(
+            NicLoad(*ident, rates.rounded()[1])
+            for ident, (rates, _, _) in self._nics.items()
+            if rates.idle_s < IDLE_S and any(rates.values)
+        )
 
     def flows(self) -> tuple[Flow, ...]:
         """Return the most notable flows, in an order that does not depend on their rates."""
@@ -149,10 +178,7 @@ class _Names:
     def __init__(self, evidence: Evidence) -> None:
         self._evidence = evidence
         self._machines = {
-            str(address).partition("/")[0]: machine.name
-            for machine in evidence.topology.machines
-            for nic in machine.interfaces
-            for address in nic.addresses
+            format_ip(ip): machine.name for ip, machine in evidence.topology.by_address.items()
         }
         self._services = {
             address: object_key("service", service)
@@ -189,10 +215,12 @@ class _Names:
         return *ends, service, each["protocol"], each["port"]
 
     def is_routine(self, each: Conversation) -> bool:
-        """Whether it is the control plane's scrape of a node, or a kubelet's check of a pod."""
+        """Whether it is the control plane's scrape of a node, or a kubelet's check, or BGP."""
         client = self._evidence.topology.by_name.get(self._machines.get(each["client"], ""))
         if client is not None and client.kind == "server" and each["server"] in self._machines:
             return True
+        if self._evidence.topology.is_routed and each["port"] in _ROUTING_PORTS:
+            return client is not None and each["server"] in self._machines
         pod = self._evidence.pods_by_address.get(each["address"])
         if pod is None or self._key(each["client"]) != key("machine", self._home(each["address"])):
             return False

@@ -35,8 +35,9 @@ export function applyEvent(topology, { type, topology: snapshot, machine, fault,
 /** Returns a machine's first address, or "". */
 export const addressOf = (machine) => machine.interfaces[0]?.addresses[0].split("/")[0] ?? "";
 
-/** Returns the machines by their first address; a Node's name may differ from its machine's. */
-export const byAddress = ({ machines }) => new Map(machines.map((each) => [addressOf(each), each]));
+/** Returns the machines by their Node's address; a Node's name may differ from its machine's. */
+export const byAddress = ({ machines }) =>
+  new Map(machines.map((each) => [each.loopback ?? addressOf(each), each]));
 
 /** Returns `{level, text, why}` of a machine that is not running, else null. */
 export function machineStatus(machine) {

@@ -7,10 +7,12 @@ import math
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.cluster.map.core.scene import Box
+from podwire.emulator.cluster.map.core.scene.fabric.places import FabricLayout
+from podwire.emulator.cluster.map.core.scene.geometry import along, beside, bounds
 from podwire.emulator.cluster.map.core.snapshot import key
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping, Sequence
+    from collections.abc import Iterator, Mapping, Sequence
 
     from podwire.emulator.cluster.map.core.probe.way import Leg, Stop, Way
     from podwire.emulator.cluster.map.core.scene import Layout
@@ -72,7 +74,7 @@ class _Pen:
         for stop in leg.stops:
             box = self._box_of(stop)
             if self._machine and layout.card(stop.machine) != layout.card(self._machine):
-                wire = self._wire(stop.machine, box, shift)
+                wire = self._wire(stop, box, shift)
                 lines.append(wire)
                 self._box = None
             self._machine = stop.machine
@@ -93,7 +95,7 @@ class _Pen:
             boxes.append(service)
             anchor = anchor if leg.dropped else service
         elif wire and not leg.dropped and (leg.kind == "wire" or leg.is_back):
-            anchor = Box(*_along(wire, 0.75 if leg.is_back else 0.2), 0, 0)
+            anchor = Box(*along(wire, 0.75 if leg.is_back else 0.2), 0, 0)
         elif pod in layout.boxes and pod not in layout.inside:
             aside, anchor = _link(card, layout.boxes[pod], 0), layout.boxes[pod]
         return Track([line for line in lines if line], boxes, anchor, aside)
@@ -108,14 +110,16 @@ class _Pen:
             return layout.parts[name]["bridge"][1]
         return layout.device(stop.machine, stop.device) if stop.device else None
 
-    def _wire(self, machine: str, arrival: Box | None, shift: float) -> list[Point]:
+    def _wire(self, stop: Stop, arrival: Box | None, shift: float) -> list[Point]:
         """Return the way to a machine; it runs along the segment's edge, so that its name shows."""
-        corners = self._layout.wire(self._machine, machine)
+        corners = self._layout.wire(self._machine, stop.machine, device=stop.device)
         if not corners:
             return []
         (x1, y1), *middle, (x2, y2) = corners
         y1 = self._box.bottom if self._box and self._box.bottom <= y1 else y1
         y2 = arrival.bottom if arrival and arrival.bottom <= y2 else y2
+        if isinstance(self._layout, FabricLayout):
+            return beside([(x1, y1), *middle, (x2, y2)], shift * 0.75)
         segment, edge = self._layout.lanes[-1].wire, _SEGMENT_EDGE if shift else -_SEGMENT_EDGE
         middle = [(x, y + (edge if y == segment else shift)) for x, y in middle]
         return [(x + shift, y) for x, y in ((x1, y1), *middle, (x2, y2))]
@@ -155,18 +159,6 @@ def _facing(first: Point, second: Point) -> Point:
     if high - low >= 3 * _REPLY_SHIFT:
         return (low + high) / 2, (low + high) / 2
     return sum(first) / 2, sum(second) / 2
-
-
-def _along(line: Sequence[Point], share: float) -> Point:
-    parts = [*itertools.pairwise(line)]
-    left = share * sum(itertools.starmap(math.dist, parts))
-    for start, end in parts:
-        length = math.dist(start, end)
-        if 0 < length >= left:
-            part = left / length
-            return start[0] + (end[0] - start[0]) * part, start[1] + (end[1] - start[1]) * part
-        left -= length
-    return line[-1]
 
 
 class Space:
@@ -213,7 +205,7 @@ class Space:
 
     def _reserve(self, boxes: Sequence[Box], anchor: Box, pull: float) -> Box:
         boxes = [self._inside(box) for box in boxes]
-        reach = _bounds(boxes)
+        reach = bounds(boxes)
         taken = [pair for pair in self._taken if _shared(pair[0], reach)]
 
         def cost(box: Box) -> float:
@@ -246,11 +238,6 @@ def _labels(layout: Layout) -> Iterator[Box]:
 def _around(start: Point, end: Point) -> Box:
     x, y = min(start[0], end[0]) - 3, min(start[1], end[1]) - 3
     return Box(x, y, abs(start[0] - end[0]) + 6, abs(start[1] - end[1]) + 6)
-
-
-def _bounds(boxes: Iterable[Box]) -> Box:
-    lefts, tops, rights, bottoms = zip(*((b.x, b.y, b.right, b.bottom) for b in boxes), strict=True)
-    return Box(min(lefts), min(tops), max(rights) - min(lefts), max(bottoms) - min(tops))
 
 
 def _shared(a: Box, b: Box) -> float:

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.cluster.diagnosis.core.evidence import Evidence
     from podwire.emulator.cluster.map.core.scene.geometry import Point
-    from podwire.emulator.cluster.map.core.scene.inventory import Inventory
+    from podwire.emulator.cluster.map.core.scene.inventory import Inventory, LinkFault
     from podwire.emulator.cluster.map.core.snapshot import Snapshot, View
     from podwire.emulator.net.topology import Machine
 
@@ -68,6 +68,8 @@ class Layout:
     groups: Mapping[str, Sequence[str]] = field(default_factory=dict)
     # The real machine, zone and subnet of each card, where they differ.
     areas: dict[str, str] = field(default_factory=dict)
+    # The height of the captions above the first row, which flows pass over.
+    heading: float = 0
     # The keys of the machines below the segment.
     servers: list[str] = field(default_factory=list)
     # The pods that are named above the machines, and the number of those left out.
@@ -82,6 +84,20 @@ class Layout:
     def is_detailed(self) -> bool:
         """Whether the machines stand in one row, with their devices."""
         return len(self.lanes) == 1
+
+    @property
+    def cards(self) -> list[str]:
+        """The keys of the machines and groups, in the order of reading."""
+        return [name for each in self.lanes for name in each.row.keys] + self.servers
+
+    @property
+    def distant_faults(self) -> list[LinkFault]:
+        """The faults that no drawn link shows."""
+        return self.inventory.link_faults
+
+    def climb(self, name: str, *, is_source: bool) -> list[Point]:
+        """Return the corners of a flow from a box up to the top row, if it needs a special path."""
+        return []
 
     def shown(self, name: str) -> str:
         """Return the key that is drawn for a key: itself, or the one that counts it, or ""."""
@@ -113,8 +129,15 @@ class Layout:
             return box.cx + (0 if role == "nic" else -30), box.y
         return box.x + box.w * {"daemon": 0.19, "tunnel": 0.53, "nic": 0.84}[role], box.bottom
 
-    def wire(self, source: str, target: str, *, tunnel: bool = False) -> list[Point]:
-        """Return the corners of the cables or the tunnel between two known machines."""
+    def wire(
+        self,
+        source: str,
+        target: str,
+        *,
+        tunnel: bool = False,
+        device: str = "",
+    ) -> list[Point]:
+        """Return the corners of the cables or the tunnel to a machine and its ``device``."""
         one, other = self.card(source), self.card(target)
         if not one or not other:
             return []
@@ -128,8 +151,8 @@ class Layout:
         return [start, (start[0], near), *spine, (end[0], far), end]
 
 
-def layout(snapshot: Snapshot, view: View) -> Layout:
-    """Place the machines, pods and Services of a snapshot."""
+def flat_layout(snapshot: Snapshot, view: View) -> Layout:
+    """Place the machines, pods and Services of a cluster with one segment."""
     evidence = snapshot.evidence
     wanted = view.pinned | {view.selected}
     found = Layout(inventory_of(evidence, view.namespace, wanted))
@@ -142,7 +165,7 @@ def layout(snapshot: Snapshot, view: View) -> Layout:
     areas = grouping.areas_of(machines, evidence.hosts)
     machines.sort(key=lambda each: (each.kind == "client", areas.get(each.name, "")))
     plan = grouping.plan(
-        machines, view.opened, _notable(snapshot, view, found.inventory), evidence.hosts
+        machines, view.opened, notable(snapshot, view, found.inventory), evidence.hosts
     )
     found.groups = plan.groups
     found.areas = {key("machine", name): area for name, area in areas.items()}
@@ -156,15 +179,23 @@ def layout(snapshot: Snapshot, view: View) -> Layout:
         found.boxes[name] = Box(x, found.height - 54, 164, 46)
     for segment in evidence.topology.segments[:1]:
         found.boxes[key("segment", segment.name)] = Box(4, wire - 10, WIDTH - 8, 20)
-    for machine in machines if found.is_detailed else ():
-        _place_parts(found, machine, evidence)
-    _place_pods(found, wanted)
-    _place_strip(found, view, {each for flow in snapshot.flows for each in flow[:2]})
-    _place_services(found, wanted)
+    place_workloads(found, snapshot, view, machines)
     return found
 
 
-def _notable(snapshot: Snapshot, view: View, inventory: Inventory) -> list[str]:
+def place_workloads(
+    found: Layout, snapshot: Snapshot, view: View, hosts: Sequence[Machine]
+) -> None:
+    """Place the devices of the hosts, the pods and the Services."""
+    wanted = view.pinned | {view.selected}
+    for machine in hosts if found.is_detailed else ():
+        _place_parts(found, machine, snapshot.evidence)
+    _place_pods(found, wanted)
+    _place_strip(found, view, {each for flow in snapshot.flows for each in flow[:2]})
+    _place_services(found, wanted)
+
+
+def notable(snapshot: Snapshot, view: View, inventory: Inventory) -> list[str]:
     """Return the machines that should not disappear in a group, the most important first."""
     names = [
         inventory.pods[each].machine if each in inventory.pods else each.removeprefix("machine/")
@@ -279,7 +310,7 @@ def _place_strip(found: Layout, view: View, talking: set[str]) -> None:
     widths = {each.key: min(most, width_of(each.name + each.machine) + 56) for each in found.strip}
     if found.strip_rest:
         widths[MORE_PODS] = 86
-    edges = spread([*widths.values()], LEFT, RIGHT, 28)
+    edges = spread([*widths.values()], LEFT, found.width - LEFT, 28)
     for (name, width), x in zip(widths.items(), edges, strict=True):
         found.boxes[name] = Box(x, 94, width, 24)
 
@@ -298,6 +329,6 @@ def _place_services(found: Layout, wanted: frozenset[str]) -> None:
     if len(shown) < len(services):
         widths[MORE_SERVICES] = 110
         found.homes |= {each.key: MORE_SERVICES for each in services if each.key not in widths}
-    edges = spread([*widths.values()], LEFT, RIGHT, 56)
+    edges = spread([*widths.values()], LEFT, found.width - LEFT, 56)
     for (name, width), x in zip(widths.items(), edges, strict=True):
         found.boxes[name] = Box(x, 10, width, 42)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import ipaddress
 import math
 from collections import Counter
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.cluster.map.core.element import Element, element
 from podwire.emulator.cluster.map.core.scene import arrangement
@@ -30,6 +30,9 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.map.core.scene.inventory import Pod, Service, State
     from podwire.emulator.net.topology import Machine
 
+# A lower card, as in a rack, has one line of text.
+_MIN_TWO_LINES: Final = 30
+
 
 def cards(evidence: Evidence, layout: Layout, opened: str) -> Iterator[Element]:
     """Yield the Services, and each machine followed by its pods, in the order of reading."""
@@ -40,7 +43,7 @@ def cards(evidence: Evidence, layout: Layout, opened: str) -> Iterator[Element]:
     if box := layout.boxes.get(arrangement.MORE_SERVICES):
         number = sum(each not in layout.boxes for each in inventory.services)
         yield text(f"+{number} Services", box.cx, box.cy, "middle faint")
-    for name in [name for each in layout.lanes for name in each.row.keys] + layout.servers:
+    for name in layout.cards:
         if name in layout.groups:
             yield _group(name, layout, is_open=name == opened)
             continue
@@ -73,6 +76,11 @@ def _machine(machine: Machine, evidence: Evidence, layout: Layout) -> Element:
     subnets = ", ".join(map(_as_prefix, node["subnets"])) if node else ""
     if name in layout.servers:
         content = _server(machine.name, address, state, box)
+    elif box.h < _MIN_TWO_LINES:
+        content = [*_line(machine.name, address, state, len(pods), box)]
+    elif machine.kind == "router":
+        address = f"AS {machine.asn}" if machine.speaks_bgp else "no BGP"
+        content = _router(machine.name, address, state, box)
     elif box.w >= 130 and box.h >= 76:
         content = [*_header(machine.name, address, subnets, state, box)]
         content += _pod_summary(pods, layout, box)
@@ -113,6 +121,32 @@ def _server(name: str, address: str, state: State, box: Box) -> list[Element]:
         text(address, box.x + 10, box.y + 33, "faint", box.w - 26 - width_of(state.word)),
         text(state.word, box.right - 8, box.y + 33, f"end {'faint' if is_fine else state.tone}"),
     ]
+
+
+def _router(name: str, system: str, state: State, box: Box) -> list[Element]:
+    is_fine, room = state.tone == "good", box.w - 23
+    note = system if width_of(system) <= room else system.removeprefix("AS ")
+    return [
+        text(name, box.cx, box.y + 14, f"{'medium ' * (box.w > 95)}strong middle", box.w - 8),
+        glyph(state.tone, max(box.x + 11, box.cx - 34), box.y + 31),
+        text(
+            note if is_fine else state.word,
+            max(box.x + 20, box.cx - 25),
+            box.y + 31,
+            "faint" if is_fine else state.tone,
+            room,
+        ),
+    ]
+
+
+def _line(name: str, note: str, state: State, pods: int, box: Box) -> Iterator[Element]:
+    yield glyph(state.tone, box.x + 9, box.cy)
+    yield text(name, box.x + 17, box.cy, "strong" if box.w > 95 else "", box.w - 17)
+    notes = [f"{note} · {counted(pods, 'pod')}"] * bool(pods) + [note]
+    is_fine, room = state.tone == "good", box.w - 30 - width_of(name, bold=True)
+    fitting = (each for each in (notes if is_fine else [state.word]) if width_of(each) <= room)
+    if shown := next(fitting, ""):
+        yield text(shown, box.right - 6, box.cy, f"end {'faint' if is_fine else state.tone}")
 
 
 def _header(name: str, address: str, subnets: str, state: State, box: Box) -> Iterator[Element]:
@@ -244,6 +278,10 @@ def _group(name: str, layout: Layout, *, is_open: bool) -> Element:
     else:
         share = f"{len(alike)} of {len(members)}"
         content.append(text(share, box.x + 8, box.cy + 1, "faint", box.w - 10))
+    if box.h < _MIN_TWO_LINES:
+        hidden = [each for each in members if key("machine", each) not in layout.boxes]
+        label = f"+{len(hidden)} more" if hidden else "show fewer"
+        content = [*_line(label, summary, worst, 0, box)]
     counts = ", ".join(f"{n} {word}" for word, n in Counter(each.word for each in states).items())
     return selectable(
         name,

@@ -19,45 +19,42 @@ if TYPE_CHECKING:
     from podwire.emulator.host.control.node_state import Session
 
 # Sessions with servers, which are marked when they fail.
-_SERVERS: Final = ("API", "etcd")
+SERVERS: Final = ("API", "etcd")
 # The protocols through which nodes learn about each other from etcd.
 _STORED: Final = ("lease", "etcd")
 # A protocol whose peers have these states keeps a list of members, not sessions.
 _MEMBER_STATES: Final = frozenset(("alive", "suspect", "failed"))
 
 
-def _protocol(evidence: Evidence) -> str:
-    """Return the protocol that is drawn; one between nodes takes precedence."""
+def protocols(evidence: Evidence) -> list[str]:
+    """Return the protocols that can be drawn; those between nodes come first."""
     used = {each for node in evidence.nodes.values() for each in node["session_counts"]}
-    direct = sorted(used.difference(_SERVERS, _STORED, ["BFD"]))
-    return next((each for each in (*direct, *_STORED) if each in used), "")
+    direct = sorted(used.difference(SERVERS, _STORED, ["BFD"]))
+    return [each for each in (*direct, *_STORED) if each in used]
 
 
 def control(evidence: Evidence, layout: Layout) -> tuple[list[Element], list[Element]]:
     """Return the lines of the control plane, and the labels and marks that lie on top."""
-    protocol = _protocol(evidence)
+    protocol = next(iter(protocols(evidence)), "")
     sessions = [
         (name, each)
         for name, node in evidence.nodes.items()
         for each in node["sessions"]
-        if each["protocol"] == protocol or (each["protocol"] in _SERVERS and not each["up"])
+        if each["protocol"] == protocol or (each["protocol"] in SERVERS and not each["up"])
     ]
     if not protocol:
-        return [], [*_broken(sessions, layout)]
+        return [], [*broken(sessions, layout)]
     cards = {layout.card(name) for name, each in sessions if each["protocol"] == protocol}
     lanes = layout.lanes[-1]
     x, y = layout.width / 2, lanes.control
     lines: list[Element] = []
     marked = sessions
-    has_members = (
-        any(each["state"] in _MEMBER_STATES for _, each in sessions if each["protocol"] == protocol)
-        and protocol != "mesh"
-    )
+    has_members = _has_members(protocol, sessions)
     if has_members and layout.is_detailed:
         lines += _ring(cards, layout)
         y += 12
     elif protocol not in _STORED and layout.is_detailed:
-        lines += _pairs([each for each in sessions if each[1]["protocol"] == protocol], layout)
+        lines += pairs([each for each in sessions if each[1]["protocol"] == protocol], layout)
         marked = [
             each for each in sessions if each[1]["protocol"] != protocol or not each[1]["peer"]
         ]
@@ -73,11 +70,13 @@ def control(evidence: Evidence, layout: Layout) -> tuple[list[Element], list[Ele
         end = layout.port(etcd, "daemon")
         lines.append(path(f"M{end[0]:.1f} {y:.1f}V{end[1]:.1f}", f"session {protocol.lower()}"))
         x = end[0]
-    summary = (
-        _members(protocol, evidence) if has_members else _summary(protocol, sessions, evidence)
-    )
-    label = pill(summary, (x, y), "control", 420)
-    return lines, [label, *_roles(sessions, layout), *_broken(marked, layout)]
+    label = pill(summary(protocol, sessions, evidence), (x, y), "control", 420)
+    return lines, [label, *_roles(sessions, layout), *broken(marked, layout)]
+
+
+def _has_members(protocol: str, sessions: list[tuple[str, Session]]) -> bool:
+    states = (each["state"] for _, each in sessions if each["protocol"] == protocol)
+    return protocol != "mesh" and not _MEMBER_STATES.isdisjoint(states)
 
 
 def _members(protocol: str, evidence: Evidence) -> str:
@@ -87,7 +86,10 @@ def _members(protocol: str, evidence: Evidence) -> str:
     return f"{protocol} · {alive} of {counted(members, 'member')} alive"
 
 
-def _summary(protocol: str, sessions: list[tuple[str, Session]], evidence: Evidence) -> str:
+def summary(protocol: str, sessions: list[tuple[str, Session]], evidence: Evidence) -> str:
+    """Describe the state of a protocol in the whole cluster."""
+    if _has_members(protocol, sessions):
+        return _members(protocol, evidence)
     counts = [each["session_counts"].get(protocol) for each in evidence.nodes.values()]
     known = [each for each in counts if each]
     if protocol == "etcd":
@@ -122,14 +124,14 @@ def _roles(sessions: list[tuple[str, Session]], layout: Layout) -> Iterator[Elem
             yield pill(" · ".join(facts), (x, y + (14 if layout.is_detailed else 9)), "control")
 
 
-def _pairs(sessions: list[tuple[str, Session]], layout: Layout) -> Iterator[Element]:
+def pairs(sessions: list[tuple[str, Session]], layout: Layout) -> Iterator[Element]:
     """Yield a curve for each session; one that is down at either end is down."""
-    pairs: dict[frozenset[str], Session] = {}
+    found: dict[frozenset[str], Session] = {}
     for name, each in sorted(sessions, key=lambda each: not each[1]["up"]):
-        pairs[frozenset((layout.card(name), layout.card(each["peer"])))] = each
+        found[frozenset((layout.card(name), layout.card(each["peer"])))] = each
     cards = [*layout.lanes[0].row.keys, *layout.servers]
     for (first, one), (second, other) in itertools.combinations(enumerate(cards), 2):
-        if session := pairs.get(frozenset((one, other))):
+        if session := found.get(frozenset((one, other))):
             depth = 6 + 42 * min(1, (second - first) / max(1, len(layout.lanes[0].row.keys) - 1))
             start, end = layout.port(one, "daemon"), layout.port(other, "daemon")
             data, _ = arc(start, end, -20 if other in layout.servers else depth)
@@ -168,12 +170,12 @@ def _rails(cards: set[str], layout: Layout, protocol: str) -> Element:
     return path(data, f"session {protocol.lower()}{'' if layout.is_detailed else ' thin'}")
 
 
-def _broken(sessions: list[tuple[str, Session]], layout: Layout) -> Iterator[Element]:
+def broken(sessions: list[tuple[str, Session]], layout: Layout) -> Iterator[Element]:
     """Mark few machines that explain all failed sessions: one node against 29 is one mark."""
     down = [(name, each) for name, each in sessions if not each["up"]]
-    pairs = [(name, each["peer"]) for name, each in down if each["peer"] not in ("", name)]
+    failed = [(name, each["peer"]) for name, each in down if each["peer"] not in ("", name)]
     names = {name for name, each in down if each["peer"] in ("", name)}
-    for near, far in sides(pairs):
+    for near, far in sides(failed):
         names |= near | far if len(near) == len(far) else min(near, far, key=len)
     for card in sorted({layout.card(each) for each in names} - {""}):
         x, y = layout.port(card, "daemon")

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import itertools
 import math
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Iterable, Sequence
 
 Point = tuple[float, float]
 
@@ -97,3 +98,41 @@ def arc(start: Point, end: Point, depth: float) -> tuple[str, Point]:
     low = max(y1, y2) + depth * 4 / 3
     data = f"M{x1:.1f} {y1:.1f}C{x1:.1f} {low:.1f} {x2:.1f} {low:.1f} {x2:.1f} {y2:.1f}"
     return data, ((x1 + x2) / 2, (y1 + y2 + 6 * low) / 8)
+
+
+def along(line: Sequence[Point], share: float) -> Point:
+    """Return the point after a share of a line's length."""
+    parts = [*itertools.pairwise(line)]
+    left = share * sum(itertools.starmap(math.dist, parts))
+    for start, end in parts:
+        length = math.dist(start, end)
+        if 0 < length >= left:
+            part = left / length
+            return start[0] + (end[0] - start[0]) * part, start[1] + (end[1] - start[1]) * part
+        left -= length
+    return line[-1]
+
+
+def bounds(boxes: Iterable[Box]) -> Box:
+    """Return the smallest box around boxes."""
+    lefts, tops, rights, bottoms = zip(*((b.x, b.y, b.right, b.bottom) for b in boxes), strict=True)
+    return Box(min(lefts), min(tops), max(rights) - min(lefts), max(bottoms) - min(tops))
+
+
+def beside(line: Sequence[Point], distance: float) -> list[Point]:
+    """Return a parallel line; a positive distance is to the right of its direction."""
+    points = [point for point, _ in itertools.groupby(line)]
+    normals = [
+        ((y1 - y2) / length, (x2 - x1) / length)
+        for (x1, y1), (x2, y2) in itertools.pairwise(points)
+        if (length := math.hypot(x2 - x1, y2 - y1))
+    ]
+    if not normals:
+        return [*line]
+    moved = []
+    for (x, y), one, other in zip(
+        points, (normals[0], *normals), (*normals, normals[-1]), strict=True
+    ):
+        scale = distance / max(0.5, 1 + one[0] * other[0] + one[1] * other[1])
+        moved.append((x + (one[0] + other[0]) * scale, y + (one[1] + other[1]) * scale))
+    return moved

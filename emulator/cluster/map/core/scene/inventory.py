@@ -160,7 +160,8 @@ def _machine_state(
         return "silent"
     if name in evidence.nodes and machine.interfaces:
         devices = evidence.nodes[name]["namespaces"][0]["devices"]
-        if any(each["name"] == machine.nic.name and not each["up"] for each in devices):
+        down = {each["name"] for each in devices if not each["up"]}
+        if all(each.name in down for each in machine.interfaces):
             return "nic-down"
     for near, far, _, is_cut in faults:
         if is_cut and name in near and len(far) > 1:

@@ -8,15 +8,26 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.cluster.map.core.element import Element, element
 from podwire.emulator.cluster.map.core.keys import finding_key
 from podwire.emulator.cluster.map.core.scene import wire
+from podwire.emulator.cluster.map.core.scene.fabric.places import FabricLayout
+from podwire.emulator.cluster.map.core.scene.geometry import along
 from podwire.emulator.cluster.map.core.scene.shapes import text
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from podwire.emulator.cluster.map.core.scene.arrangement import Layout
+    from podwire.emulator.cluster.map.core.scene.geometry import Point
     from podwire.emulator.cluster.map.core.snapshot import Snapshot
 
 _PITCH: Final = 23
+
+
+def _cable(name: str, layout: Layout) -> list[Point]:
+    """Return the corners of a link, if its key names two neighbors in a routed cluster."""
+    kind, *ends = name.split("/")
+    if kind == "link" and isinstance(layout, FabricLayout) and layout.shared(ends[0], ends[1]):
+        return layout.wire(ends[0], ends[1])
+    return []
 
 
 def marks(snapshot: Snapshot, layout: Layout, *, has_links: bool) -> Iterator[Element]:
@@ -26,7 +37,9 @@ def marks(snapshot: Snapshot, layout: Layout, *, has_links: bool) -> Iterator[El
     for number, finding in enumerate(snapshot.findings, 1):
         name = finding_key(finding)
         place = name if name in links else layout.shown(name) or layout.card(finding.node)
-        if place in links:
+        if cable := _cable(name, layout) if has_links else []:
+            place, (x, y), room = name, along(cable, 0.82), 1
+        elif place in links:
             fault, _, (x, y) = links[place]
             x, room = x + wire.fault_label(fault, layout)[1] / 2 + 8, 1
         elif box := layout.boxes.get(place):

@@ -6,9 +6,13 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.cluster.map.core.element import Element, element
 from podwire.emulator.cluster.map.core.scene import traffic, tunnels, wire
-from podwire.emulator.cluster.map.core.scene.arrangement import layout
+from podwire.emulator.cluster.map.core.scene.arrangement import flat_layout
 from podwire.emulator.cluster.map.core.scene.cards import cards, strip
 from podwire.emulator.cluster.map.core.scene.control import control
+from podwire.emulator.cluster.map.core.scene.fabric import links
+from podwire.emulator.cluster.map.core.scene.fabric.arrangement import fabric_layout
+from podwire.emulator.cluster.map.core.scene.fabric.places import FabricLayout
+from podwire.emulator.cluster.map.core.scene.fabric.sessions import sessions as fabric_sessions
 from podwire.emulator.cluster.map.core.scene.marks import marks
 from podwire.emulator.cluster.map.core.snapshot import key
 
@@ -18,8 +22,16 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.map.core.scene.arrangement import Layout
     from podwire.emulator.cluster.map.core.snapshot import Snapshot, View
 
+# The page scrolls a larger picture of a routed cluster, instead of scaling it down.
+MAX_SCALED: Final = 1200
 # The place in an overlay where the picture's labels are repeated, above the overlay's lines.
 LABELS: Final = element("g", class_="labels", aria_hidden="true")
+
+
+def layout(snapshot: Snapshot, view: View) -> Layout:
+    """Place the machines, pods and Services of a snapshot."""
+    place = fabric_layout if snapshot.evidence.topology.is_routed else flat_layout
+    return place(snapshot, view)
 
 
 def draw(
@@ -36,10 +48,16 @@ def draw(
         lit = (_highlight(each, view.selected, near) for each in shown)
         return element("g", *lit, data_layer=layer or None)
 
-    sessions, session_labels = control(evidence, places) if "control" in view.layers else ([], [])
+    has_control = "control" in view.layers
+    if isinstance(places, FabricLayout):
+        areas, (lines, labels) = links.areas(places), links.links(snapshot, places)
+        sessions, session_labels = fabric_sessions(evidence, places) if has_control else ([], [])
+    else:
+        areas, lines, labels = wire.areas(places), [], []
+        sessions, session_labels = control(evidence, places) if has_control else ([], [])
     layers = (
-        group("", wire.areas(places)),
-        group("wire", wire.cables(snapshot, places)),
+        group("", areas),
+        group("wire", (*wire.cables(snapshot, places), *lines)),
         group("", wire.selected_link(places, view.selected)),
         group("control", sessions),
         group("tunnels", tunnels.tunnels(evidence, places)),
@@ -48,17 +66,21 @@ def draw(
         group("", traffic.endpoints(places, chosen)),
         group("traffic", traffic.flows(snapshot.flows, places, chosen)),
         group("", strip(places)),
-        group("wire", (*wire.loads(snapshot, places), *wire.faults(places))),
+        group("wire", (*wire.loads(snapshot, places), *wire.faults(places), *labels)),
         group("tunnels", (*tunnels.detours(evidence, places), *tunnels.faults(evidence, places))),
         group("control", session_labels),
         group("", marks(snapshot, places, has_links="wire" in view.layers)),
     )
     above = overlay(places) if overlay else None
+    is_large = isinstance(places, FabricLayout) and max(places.width, places.height) > MAX_SCALED
+    size = " oversized" if is_large else " fabric" * isinstance(places, FabricLayout)
     return element(
         "svg",
         *layers,
         _with_labels(above, tuple(_labels(layers))) if above else None,
-        class_=f"scene {tunnels.tunnel_kind(evidence)}",
+        class_=f"scene {tunnels.tunnel_kind(evidence)}{size}",
+        width=places.width if is_large else None,
+        height=places.height if is_large else None,
         viewBox=f"0 0 {places.width} {places.height}",
         role="group",
         aria_label="Map of the cluster",

@@ -36,7 +36,7 @@ def byte_rate(bytes_per_s: float) -> str:
 
 def _climb(name: str, other: Box, layout: Layout, *, is_source: bool) -> list[Point]:
     """Return the corners from a box up between the cards; lines leave right and arrive left."""
-    box, top = layout.boxes[name], layout.lanes[0].top
+    box, top = layout.boxes[name], layout.lanes[0].top - layout.heading
     if box.bottom < _SERVICES_END:
         # Lines to different sides of a Service do not cross.
         return [
@@ -45,6 +45,8 @@ def _climb(name: str, other: Box, layout: Layout, *, is_source: bool) -> list[Po
                 box.bottom,
             )
         ]
+    if corners := layout.climb(name, is_source=is_source):
+        return corners
     card = layout.boxes[layout.homes[name]] if name in layout.inside else box
     if card is box and box.y <= top:
         return [(box.cx + (14 if is_source else -14), box.y)]

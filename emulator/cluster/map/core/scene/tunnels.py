@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.cluster.map.core.element import Element, element
 from podwire.emulator.cluster.map.core.scene.arrangement import TUNNEL_SPINE
+from podwire.emulator.cluster.map.core.scene.fabric.places import FabricLayout
 from podwire.emulator.cluster.map.core.scene.geometry import arc, rounded
 from podwire.emulator.cluster.map.core.scene.shapes import break_mark, path, pill
 
@@ -53,7 +54,12 @@ def tunnels(evidence: Evidence, layout: Layout) -> Iterator[Element]:
         return
     last, kind = layout.lanes[-1], tunnel_kind(evidence)
     is_mesh = any("mesh" in each["session_counts"] for each in evidence.nodes.values())
-    if is_mesh and layout.is_detailed:
+    if isinstance(layout, FabricLayout) and kind == "direct":
+        # Packets without a tunnel follow the links.
+        return
+    if isinstance(layout, FabricLayout) and not layout.is_detailed:
+        data = _between_racks(layout)
+    elif is_mesh and layout.is_detailed and not isinstance(layout, FabricLayout):
         data = _connections(evidence, layout)
     else:
         data = _shared_pipe(layout, cards)
@@ -63,6 +69,12 @@ def tunnels(evidence: Evidence, layout: Layout) -> Iterator[Element]:
     yield pill(
         label, (layout.width / 2, last.tunnel + 4 * (is_mesh and layout.is_detailed)), "tunnel"
     )
+
+
+def _between_racks(layout: FabricLayout) -> str:
+    y, racks = layout.lanes[0].tunnel, [box for _, box in layout.racks]
+    drops = "".join(f"M{each.x + 20:.1f} {each.bottom:.1f}V{y:.1f}" for each in racks)
+    return f"{drops}H{racks[0].x + 20:.1f}H{layout.width / 2:.1f}"
 
 
 def _shared_pipe(layout: Layout, cards: set[str]) -> str:

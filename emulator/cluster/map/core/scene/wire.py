@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 # With more faulty links than this, they are marked on cables.
 MAX_FAULT_LINES: Final = 6
 # A NIC with less load, in bytes per second, looks idle.
-_BUSY: Final = 1000
+BUSY: Final = 1000
 
 
 def areas(layout: Layout) -> Iterator[Element]:
@@ -50,8 +50,8 @@ def cables(snapshot: Snapshot, layout: Layout) -> Iterator[Element]:
     for lanes in layout.lanes[:-1]:
         corners = [(RIGHT, lanes.wire), (WIRE_SPINE, lanes.wire), (WIRE_SPINE, last)]
         yield path(rounded(corners), "rail")
-    busy = {layout.card(each.machine) for each in snapshot.loads if each.bytes_per_s >= _BUSY}
-    for card in [card for each in layout.lanes for card in each.row.keys] + layout.servers:
+    busy = {layout.card(each.machine) for each in snapshot.loads if each.bytes_per_s >= BUSY}
+    for card in layout.servers if snapshot.evidence.topology.is_routed else layout.cards:
         x, y = layout.port(card, "nic")
         machine = snapshot.evidence.topology.by_name.get(card.removeprefix("machine/"))
         if machine and machine.runs_on:
@@ -67,8 +67,9 @@ def segment(snapshot: Snapshot, layout: Layout) -> Iterator[Element]:
     for first in topology.segments[:1]:
         name = key("segment", first.name)
         box = layout.boxes[name]
-        prefixes = (str(prefix) for each in topology.segments for prefix in each.prefixes)
-        label = f"Ethernet · {', '.join(prefixes)}"
+        label = f"Ethernet · {', '.join(map(str, first.prefixes))}"
+        if topology.is_routed:
+            label = f"Management network · {first.prefixes[0]} · connected to every machine"
         for link in topology.links:
             label += f" · {link.delay_s * 1000:g} ms between zones"
         caption = text(label, box.cx, box.cy, "middle strong", box.w - 20)
@@ -79,8 +80,10 @@ def loads(snapshot: Snapshot, layout: Layout) -> Iterator[Element]:
     """Yield the rates of the NICs, where there is room for them."""
     for load in snapshot.loads if layout.is_detailed else ():
         card = layout.card(load.machine)
-        if card in layout.lanes[0].row.keys and (load.bytes_per_s >= _BUSY or load.drops_per_s):
+        if card in layout.lanes[0].row.keys and (load.bytes_per_s >= BUSY or load.drops_per_s):
             x, y = layout.port(card, "nic")[0] - 7, layout.lanes[0].wire - 20
+            if snapshot.evidence.topology.is_routed:
+                x, y = x - 8, layout.lanes[0].bottom + 18
             drops = f" · {load.drops_per_s:.3g} drops/s" if load.drops_per_s else ""
             style = f"end halo {'bad' if drops else 'faint'}"
             yield text(byte_rate(load.bytes_per_s) + drops, x, y, style, layout.boxes[card].w)
@@ -89,7 +92,7 @@ def loads(snapshot: Snapshot, layout: Layout) -> Iterator[Element]:
 def fault_lines(layout: Layout) -> dict[str, tuple[LinkFault, str, Point]]:
     """Return the faults between two cards, by the link's key, with their paths and middles."""
     found = {}
-    for fault in layout.inventory.link_faults:
+    for fault in layout.distant_faults:
         names = sorted(fault.near | fault.far)
         ends = [layout.card(each) for each in names]
         if len(names) == 2 and ends[0] != ends[1]:
@@ -121,7 +124,7 @@ def faults(layout: Layout) -> Iterator[Element]:
     drawn = {fault for fault, _, _ in lines.values()}
     marked = {
         name: "bad" if fault.is_cut else "busy"
-        for fault in sorted(layout.inventory.link_faults, key=lambda each: each.is_cut)
+        for fault in sorted(layout.distant_faults, key=lambda each: each.is_cut)
         if fault not in drawn
         for name in fault.near
     }
