@@ -231,7 +231,7 @@ class IcmpLayer:
     def _send(self, packet: Packet, kind: int, code: int, rest: int) -> bool:
         ns, data, src, dst = self._ns, packet.data, packet.src, packet.dst
         # An error about a packet to a local address comes from that address.
-        source = dst if ns.is_local(dst) else ns.source_address(src)
+        source = dst if ns.is_local(dst) else self._error_source(packet)
         if source is None:
             return False
         quoted = data[: IPV4.max_error_length - IPV4.header_len - icmpv4.HEADER_LEN]
@@ -252,6 +252,15 @@ class IcmpLayer:
         self.sent[kind] += 1
         ns.ip.output_packet(error)
         return True
+
+    def _error_source(self, packet: Packet) -> int | None:
+        """Of several next hops back, the hash of the offending packet selects one."""
+        ns = self._ns
+        source = ns.source_address(packet.src)
+        if source is None or not ns.main.multipaths:
+            return source
+        route = ns.route_output(packet.src, flow_hash=ns.path_hash(packet))
+        return source if route is None else ns.preferred_source(route, packet.src)
 
     def _allowed(self, to: int, reason: IcmpError) -> bool:
         """icmp_ratelimit; path MTU discovery and the host's own packets are never limited."""

@@ -11,6 +11,7 @@ from podwire.emulator.net.stack.ip.fib import Fib, Route, RouteType, path_hash
 from podwire.emulator.net.stack.ip.path import REJECTING_ROUTES
 from podwire.emulator.net.stack.packet import DropReason, Packet
 from podwire.emulator.net.stack.sysctl import NEIGH, Sysctl
+from podwire.emulator.net.wire.ipv4 import FRAGMENT_MASK
 
 if TYPE_CHECKING:
     from podwire.emulator.net.stack.devices.base import Device
@@ -129,7 +130,9 @@ class Lookups:
         if self.sysctl.get("net.ipv4.fib_multipath_hash_policy"):
             if packet.flow is not None:
                 packet.flow.is_general = False
-            more = packet.proto << 32 | packet.sport << 16 | packet.dport
+            # All fragments of a packet take one path, although only the first has ports.
+            ports = 0 if packet.frag & FRAGMENT_MASK else packet.sport << 16 | packet.dport
+            more = packet.proto << 32 | ports
             return self.flow_hash(packet.src, packet.dst, more)
         return self.flow_hash(packet.src, packet.dst)
 
