@@ -8,7 +8,7 @@ from __future__ import annotations
 import struct
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.net.stack.packet import IPIP, TCP
+from podwire.emulator.net.stack.packet import IPIP, TCP, UDP
 from podwire.emulator.net.wire import ipv4, udp, vxlan
 from podwire.emulator.net.wire.checksum import checksum, pseudo_header_sum
 
@@ -23,6 +23,8 @@ MIN_SIZE: Final = 48
 # VXLAN header and inner Ethernet header: what precedes the inner packet.
 VXLAN_PREFIX: Final = vxlan.HEADER_LEN + 14
 _UDP_HEADER: Final = 8
+# What precedes the inner packet in a whole VXLAN packet without IP options.
+VXLAN_OUTER: Final = 20 + _UDP_HEADER + VXLAN_PREFIX
 
 _LENGTH_IDENT = struct.Struct("!HH")
 
@@ -106,9 +108,12 @@ def segments(data: bytes, gso_size: int, prefix: bytes = b"") -> list[bytes]:
 
 
 def segment_length(data: bytes, gso_size: int) -> int:
-    """Return the length of a full segment of a super-segment, which may be inside IP in IP."""
+    """Return the length of a full segment of a super-segment, which may be in a tunnel."""
     start = (data[0] & 15) * 4
     if data[9] == IPIP:
+        start += (data[start] & 15) * 4
+    elif data[9] == UDP:
+        start += _UDP_HEADER + VXLAN_PREFIX
         start += (data[start] & 15) * 4
     return start + (data[start + 12] >> 4) * 4 + gso_size
 
@@ -149,6 +154,18 @@ def has_plain_header(data: bytes, at: int) -> bool:
         and data[at + 2] << 8 | data[at + 3] == len(data) - at
         and not (data[at + 6] & 0x3F or data[at + 7])
         and not int.from_bytes(data[at : at + 20], "big") % 0xFFFF
+    )
+
+
+def has_vxlan_layout(data: bytes, at: int) -> bool:
+    """True if ``data[at:]`` is unfragmented UDP without a checksum, and IPv4 as in VXLAN."""
+    return (
+        len(data) >= at + VXLAN_OUTER + 20
+        and data[at] == 0x45
+        and data[at + 9] == UDP
+        and not (data[at + 6] & 0x3F or data[at + 7] or data[at + 26] or data[at + 27])
+        and data[at + 48] == 0x08
+        and not data[at + 49]
     )
 
 

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, ClassVar, Final
 
 from podwire.emulator.base.errors import WireError
 from podwire.emulator.net.addr import ZERO_MAC, format_ip, format_mac
+from podwire.emulator.net.stack import gso
 from podwire.emulator.net.stack.devices.base import Device
 from podwire.emulator.net.stack.devices.fdb import AGEING_S, Fdb
 from podwire.emulator.net.stack.packet import Drop, DropReason, Packet
@@ -115,6 +116,11 @@ class Vxlan(Device):
         lower = self.link_ns.devices.get(self.lower)
         return self.max_mtu if lower is None else lower.mtu - OVERHEAD
 
+    def next_ident(self) -> int:
+        """Return the identification of the next outer packet."""
+        self._ident = (self._ident + 1) & 0xFFFF
+        return self._ident
+
     def source_port(self, data: bytes) -> int:
         """Return the outer source port for an IPv4 packet."""
         low, high = self.srcport if self.srcport[1] else DEFAULT_SOURCE_PORTS
@@ -158,7 +164,6 @@ class Vxlan(Device):
         total = ipv4.HEADER_LEN + udp.HEADER_LEN + len(payload)
         if total > ipv4.MAX_LENGTH:
             return Drop(DropReason.TOO_BIG, f"{self.name}: outer packet of {total} bytes")
-        self._ident = (self._ident + 1) & 0xFFFF
         sport, ttl = self._source_port(skb), self.ttl or ns.sockets.settings.default_ttl
         datagram = udp.build(
             src, remote, sport, self.port, payload, with_checksum=self.udp_checksum
@@ -169,7 +174,11 @@ class Vxlan(Device):
         if incidents is not None and incidents.breaks_checksum(self, skb):
             # The checksum is for another address, as if NAT had not updated it.
             datagram = udp.build(src ^ 1, remote, sport, self.port, payload)
-        data = ipv4.build(src, remote, udp.PROTO, datagram, ttl=ttl, ident=self._ident)
+        data = ipv4.build(src, remote, udp.PROTO, datagram, ttl=ttl, ident=self.next_ident())
+        if skb.gso_size:
+            # Each segment needs an identification, because routers may fragment it.
+            headers = gso.segment_length(skb.data, 0)
+            self._ident += (len(skb.data) - headers - 1) // skb.gso_size
         packet = Packet(data, gso_size=skb.gso_size)
         packet.mark, packet.flow, packet.trace = skb.mark, skb.flow, skb.trace
         if skb.trace is not None:

@@ -99,6 +99,9 @@ class GsoPacket(NamedTuple):
             return is_ipv4 and gso.is_super_segment(payload, VXLAN_PREFIX, self.gso_size)
         if gso.has_plain_header(payload, 0) and ipv4.protocol(payload) == IPIP:
             return gso.is_super_segment(payload, ipv4.HEADER_LEN, self.gso_size)
+        if gso.has_vxlan_layout(payload, 0):
+            at, is_valid = gso.VXLAN_OUTER, gso.has_plain_header(payload, 0)
+            return is_valid and gso.is_super_segment(payload, at, self.gso_size)
         return gso.is_super_segment(payload, 0, self.gso_size)
 
 
@@ -300,6 +303,8 @@ class Underlay(Device):
             is_plain = ipv4.header_length(data) == ipv4.HEADER_LEN
             if flow.tunnel is not None and is_plain and ipv4.protocol(data) == IPIP:
                 offset = ipv4.HEADER_LEN
+            elif flow.vxlan is not None and kind == "carrier" and gso.has_vxlan_layout(data, 0):
+                offset = gso.VXLAN_OUTER
             if len(data) - offset >= ipv4.HEADER_LEN:
                 flow.outputs.append(
                     FlowOutput(kind, self, data[offset:], data[start:offset], peer, src_port)

@@ -23,14 +23,22 @@ from podwire.emulator.net.stack.devices.underlay import VXLAN_PREFIX, GsoPacket,
 from podwire.emulator.net.stack.flow_cache.ipv4.echo import EchoEntry
 from podwire.emulator.net.stack.flow_cache.ipv4.entry import (
     FlowEntry,
+    addresses_at,
     header_key,
     plain_flow,
     protocol_at,
 )
-from podwire.emulator.net.stack.flow_cache.ipv4.outer import OUTER_LEN, has_outer, outer_key
+from podwire.emulator.net.stack.flow_cache.ipv4.outer import (
+    OUTER_LEN,
+    has_outer,
+    has_vxlan_outer,
+    outer_key,
+)
 from podwire.emulator.net.stack.flow_cache.ipv4.shared import TAKEN, UNKNOWN, SharedEntries
+from podwire.emulator.net.stack.flow_cache.ipv4.transit import TransitEntry
 from podwire.emulator.net.stack.flow_cache.log import FlowLog
-from podwire.emulator.net.stack.packet import ICMP, UDP, Drop, Packet
+from podwire.emulator.net.stack.gso import VXLAN_OUTER
+from podwire.emulator.net.stack.packet import ICMP, IPIP, UDP, Drop, Packet
 
 if TYPE_CHECKING:
     from podwire.emulator.net.stack.kernel import Kernel
@@ -60,6 +68,23 @@ class _Miss:
 
 
 _NOTHING_TO_LEARN: Final = _Miss(None, None, None)
+
+
+def _outer_length(dev: Underlay, data: bytes, at: int) -> int:
+    """Return the length of the outer headers that a tunnel of this namespace may remove."""
+    ns = dev.ns
+    if ns.tunnels and has_outer(data, at):
+        return OUTER_LEN
+    return VXLAN_OUTER if ns.vteps and has_vxlan_outer(data, at, dev.vxlan_port) else 0
+
+
+def _key(dev: Underlay, src_ip: int, head: bytes, data: bytes, at: int, end: int) -> _Key | None:
+    """Return the key of the packet at ``data[at:end]``; ``head`` is that of its outer headers."""
+    if plain_flow(data, at, end):
+        return (dev.index, src_ip), head + header_key(data, at, 0)
+    if not head and end >= at + 2 * OUTER_LEN and has_outer(data, at):
+        return (dev.index, src_ip), outer_key(data, at, OUTER_LEN)
+    return None
 
 
 class FlowCache:
@@ -110,7 +135,7 @@ class FlowCache:
             return False
         if len(self._repeats) >= MAX_ENTRIES:
             self._repeats.clear()
-        pair = (place, data[at + 12 : at + 20])
+        pair = (place, addresses_at(data, at))
         count = self._repeats[pair] = self._repeats.get(pair, 0) + 1
         return count <= PATIENT_PACKETS
 
@@ -126,9 +151,15 @@ class FlowCache:
             self._shared.learn(miss.place, data, offset, flow, outer=outer)
         if key is None or not flow.cacheable or not flow.is_steady or len(flow.outputs) != 1:
             return
-        kind = EchoEntry if protocol_at(data, offset) == ICMP else FlowEntry
-        if kind is EchoEntry and not EchoEntry.can_repeat(data, offset, flow):
-            return
+        kind = FlowEntry
+        if protocol_at(data, offset) == ICMP:
+            kind = EchoEntry
+            if not EchoEntry.can_repeat(data, offset, flow):
+                return
+        elif protocol_at(data, offset) == IPIP:
+            kind = TransitEntry
+            if not TransitEntry.can_repeat(data, flow):
+                return
         entry = kind.of(data, offset, flow, outer=outer)
         if entry is not None:
             if len(self._entries) >= MAX_ENTRIES:
@@ -233,13 +264,11 @@ class FlowCache:
         position = 0
         while position < end:
             stop = min(position + size, end)
-            # The key of IP in IP has both headers.
-            prefix = OUTER_LEN if has_outer(payload, position) else 0
-            head = outer_key(payload, position) if prefix else b""
-            key = None
+            prefix = _outer_length(dev, payload, position)
+            head = outer_key(payload, position, prefix) if prefix else b""
             is_usable = self._usable()
-            if is_usable and plain_flow(payload, position + prefix, stop):
-                key = ((dev.index, src_ip), head + header_key(payload, position + prefix, 0))
+            key = _key(dev, src_ip, head, payload, position + prefix, stop) if is_usable else None
+            if key is not None:
                 done = self._repeat(key, payload, position, size, prefix)
                 if done:
                     position += done * size
@@ -262,15 +291,13 @@ class FlowCache:
         if is_vxlan:
             prefix, head = VXLAN_PREFIX, payload[:VXLAN_PREFIX]
         else:
-            prefix = OUTER_LEN if has_outer(payload, 0) else 0
-            head = outer_key(payload, 0) if prefix else b""
+            prefix = _outer_length(dev, payload, 0)
+            head = outer_key(payload, 0, prefix) if prefix else b""
         miss: _Miss | None = _NOTHING_TO_LEARN
         if self._usable():
-            key = None
-            if plain_flow(payload, prefix, len(payload)):
-                key = ((dev.index, src_ip), head + header_key(payload, prefix, 0))
-                if self._repeat_one(key, payload, prefix, gso_size):
-                    return
+            key = _key(dev, src_ip, head, payload, prefix, len(payload))
+            if key is not None and self._repeat_one(key, payload, prefix, gso_size):
+                return
             place = (dev.index, src_ip, src_port, head) if is_vxlan else (dev.index, src_ip, head)
             miss = self._share(place, key, payload, prefix, gso_size)
         if miss is None:

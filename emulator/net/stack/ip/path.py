@@ -336,8 +336,11 @@ class IpPath(ABC):
             packet.flow.cacheable = False
         drop: Drop | None = None
         mib = self._ns.sockets.mib
-        mib["IpFragOKs"] += 1
-        for fragment in self._fragment(packet.data, mtu):
+        whole = [packet.data]
+        if packet.gso_size:
+            whole = gso.outer_segments(packet.data, packet.gso_size)
+        mib["IpFragOKs"] += len(whole)
+        for fragment in [part for data in whole for part in self._fragment(data, mtu)]:
             mib["IpFragCreates"] += 1
             part = Packet(fragment, in_dev=packet.in_dev)
             part.mark, part.trace = packet.mark, packet.trace

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.net.stack import gso
 from podwire.emulator.net.stack.devices.underlay import Egress, GsoPacket, Underlay
-from podwire.emulator.net.stack.flow_cache.ipv4.outer import OUTER_LEN, OuterReader, OuterWriter
+from podwire.emulator.net.stack.flow_cache.ipv4.outer import OuterReader, OuterWriter
 from podwire.emulator.net.stack.packet import ICMP, TCP, UDP, Packet
 from podwire.emulator.net.wire.icmpv4 import ECHO_REPLY, ECHO_REQUEST
 
@@ -47,6 +47,11 @@ def plain_flow(data: bytes, at: int, end: int) -> bool:
 def protocol_at(data: bytes, at: int) -> int:
     """Return the protocol number of the packet that starts at ``data[at]``."""
     return data[at + 9]
+
+
+def addresses_at(data: bytes, at: int) -> bytes:
+    """Return the source and destination of the packet that starts at ``data[at]``."""
+    return data[at + 12 : at + 20]
 
 
 def header_key(data: bytes, start: int, prefix: int) -> bytes:
@@ -103,11 +108,14 @@ class FlowEntry:
         self._kind = end.kind
         self._receiver = end.receiver
         out_prefix = end.prefix
-        # Outer headers of IP in IP differ from packet to packet: they cannot be copied as a prefix.
+        # Outer IPv4 headers differ from packet to packet: they cannot be copied as a prefix.
         self._outer_in = OuterReader(outer) if outer else None
         self._outer_out: OuterWriter | None = None
         if flow.tunnel is not None:
             self._outer_out = OuterWriter(out_prefix, flow.tunnel)
+            out_prefix = b""
+        elif flow.vxlan is not None and end.kind == "carrier" and out_prefix:
+            self._outer_out = OuterWriter(out_prefix, flow.vxlan)
             out_prefix = b""
         self._prefix = out_prefix
         self._peer = end.peer
@@ -150,7 +158,7 @@ class FlowEntry:
     ) -> FlowEntry | None:
         """Make an entry from a packet that begins at ``offset``; None if it cannot be cached.
 
-        ``outer`` means that an IP-in-IP header precedes it.
+        ``outer`` means that the outer headers of a tunnel precede it.
         """
         before, after = data[offset:], flow.outputs[0].data
         if len(before) != len(after) or before[2:6] != after[2:6] or after[0] != 0x45:
@@ -297,7 +305,7 @@ class FlowEntry:
         receiver = self._receiver
         if self._outer_out is not None:
             packets = self._outer_out.wrap(packets)
-            size += OUTER_LEN
+            size += self._outer_out.length
         if isinstance(receiver, Underlay):
             # The only possible drop: the transmit queue is full.
             drop = receiver.push(
@@ -406,7 +414,11 @@ class FlowEntry:
         """Send a packet of a socket, or a super-segment; False if it has to take the slow path."""
         length = len(data)
         if gso_size:
-            if 20 + (data[32] >> 4) * 4 + gso_size > self._max_length:
+            if self._tcp:
+                segment = 20 + (data[32] >> 4) * 4 + gso_size
+            else:
+                segment = gso.segment_length(data, gso_size)
+            if segment > self._max_length:
                 return False
         elif length > self._max_length:
             return False
