@@ -19,7 +19,7 @@ _PLAIN: Final = "application/json"
 
 
 class ServedResource(NamedTuple):
-    """A resource in its group's preferred version, with its supported verbs."""
+    """A resource in the most preferred version that has it, with its supported verbs."""
 
     resource: Resource
     verbs: frozenset[str]
@@ -37,18 +37,22 @@ async def discover(client: RestClient) -> Discovered:
 
     Raises ApiError if discovery fails; a group that is removed concurrently is left out.
     """
-    found, silent = [], set()
+    found: list[ServedResource] = []
+    silent = set()
     for path in ("/api", "/apis"):
         document = await _get(client, path, f"{AGGREGATED},{_PLAIN}")
         if document.get("kind") != "APIGroupDiscoveryList":
             return await _discover_each(client)
         for group in document.get("items") or ():
             name = (group.get("metadata") or {}).get("name", "")
-            preferred = group["versions"][0]
-            if preferred.get("freshness") == "Stale":
+            if group["versions"][0].get("freshness") == "Stale":
                 silent.add(name)
-            else:
-                found += _read_aggregated(preferred, name)
+                continue
+            by_plural: dict[str, ServedResource] = {}
+            for version in group["versions"]:
+                for each in _read_aggregated(version, name):
+                    by_plural.setdefault(each.resource.plural, each)
+            found += by_plural.values()
     return Discovered(found, frozenset(silent))
 
 

@@ -41,12 +41,16 @@ class Kind(NamedTuple):
 
 
 def read_discovery(document: Mapping[str, Any]) -> list[Kind]:
-    """The kinds of an APIGroupDiscoveryList, each in its group's preferred version."""
+    """The kinds of an APIGroupDiscoveryList, each in the most preferred version that has it."""
     found = []
     for group in document.get("items") or ():
         name = group["metadata"].get("name", "")
-        for version in (group.get("versions") or ())[:1]:
+        seen = set()
+        for version in group.get("versions") or ():
             for row in version.get("resources") or ():
+                if row["resource"] in seen or not row.get("responseKind"):
+                    continue
+                seen.add(row["resource"])
                 kind = row["responseKind"]["kind"]
                 namespaced = row["scope"] == "Namespaced"
                 found.append(
