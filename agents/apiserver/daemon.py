@@ -24,6 +24,7 @@ from podwire.agents.apiserver.registry import bootstrap
 from podwire.agents.apiserver.registry.conversion import Converter
 from podwire.agents.apiserver.registry.crd_hooks import CustomResourceHooks, DefinitionHooks
 from podwire.agents.apiserver.registry.crds import Definitions
+from podwire.agents.apiserver.registry.metallb_hooks import MetalLbHooks
 from podwire.agents.apiserver.registry.objects import Objects
 from podwire.agents.apiserver.registry.service_hooks import ServiceHooks
 from podwire.agents.apiserver.registry.services import ServiceAddresses
@@ -43,8 +44,10 @@ from podwire.emulator.kube.apimachinery.kinds.authentication.tokenreview import 
 from podwire.emulator.kube.apimachinery.kinds.core.pod import EVICTION_TOLERATION_S, evicted_after
 from podwire.emulator.kube.apimachinery.kinds.core.service import KIND as SERVICE
 from podwire.emulator.kube.apimachinery.kinds.table import load_kinds
+from podwire.emulator.kube.apimachinery.objects import name_of
 from podwire.emulator.kube.apimachinery.release import VERSION
 from podwire.emulator.kube.apimachinery.resources import Registry
+from podwire.emulator.kube.metallb.definitions import DEFINITIONS as METALLB_DEFINITIONS
 
 if TYPE_CHECKING:
     import socket
@@ -155,8 +158,11 @@ async def serve_at(
     objects.hooks.by_directory[SERVICE.directory] = service_hooks
     objects.hooks.by_directory[CUSTOM_RESOURCE_DEFINITION.directory] = definition_hooks
     objects.hooks.custom_resources = CustomResourceHooks(objects, definition_hooks)
+    for name in map(name_of, METALLB_DEFINITIONS):
+        objects.hooks.by_directory[name] = MetalLbHooks(objects, definition_hooks)
     rest = Rest(objects, config.not_emulated)
-    definitions = Definitions(registry, config.storage_roots)
+    definitions = Definitions(registry, config.storage_roots, METALLB_DEFINITIONS)
+    definitions.sync(())
 
     def sync_definitions() -> None:
         stored = objects.bucket(CUSTOM_RESOURCE_DEFINITION)

@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from podwire.emulator.base.eras import ControllerBehavior
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.config import KubeConfig
+    from podwire.emulator.net.topology import Topology
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,7 +51,11 @@ class ControllersConfig:
     cluster_dns: str = ""
     """The address of the cluster's DNS server; none is installed if empty."""
     balancer_pool: str = ""
-    """What Services of type LoadBalancer get their addresses from; they wait if it is empty."""
+    """The addresses of LoadBalancer Services to which no IPAddressPool applies."""
+    balancer_mode: str = "l2"
+    """How they are announced: "l2" or "bgp"."""
+    topology: Callable[[], Topology | None] = lambda: None
+    """Returns the cluster file's machines and their interfaces."""
     installs_ingress: bool = True
     """Whether the cluster gets IngressClasses, and a controller for its first Ingress."""
     storage_class: str = "local-path"

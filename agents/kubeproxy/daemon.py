@@ -42,6 +42,7 @@ from podwire.emulator.kube.client.rest import RestClient
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from podwire.agents.kubeproxy.core.model import Backends, ServicePort
     from podwire.agents.kubeproxy.core.pause import Rest
     from podwire.agents.kubeproxy.core.ruleset import NodeConfig, NodePort
     from podwire.agents.kubeproxy.proxier import NodeNamespace, Proxier
@@ -87,7 +88,8 @@ def _ignore(_: object) -> None:
 class ExternalPort(NamedTuple):
     """A port at which a Service has this node's own address as an external one.
 
-    With ``ip`` it is a load balancer's address, which leads to the node port.
+    With ``ip`` it is a load balancer's address, which leads to the node port.  That port drops
+    all traffic unless ``is_served``: externalTrafficPolicy Local needs an endpoint on this node.
     """
 
     protocol: str
@@ -95,6 +97,12 @@ class ExternalPort(NamedTuple):
     service: str
     ip: str = ""
     node_port: int = 0
+    is_served: bool = True
+
+
+def _is_served(port: ServicePort, backends: Backends) -> bool:
+    local = (each.is_local and each.serving for each in backends.others.values())
+    return not port.external_local or any(backends.plain.values()) or any(local)
 
 
 @dataclass(frozen=True, slots=True)
@@ -346,7 +354,14 @@ class _KubeProxy:
             if own_ip in port.external_ips
         ]
         external += [
-            ExternalPort(port.protocol, port.port, key, ip, port.node_port)
+            ExternalPort(
+                port.protocol,
+                port.port,
+                key,
+                ip,
+                port.node_port,
+                _is_served(port, endpoints.get(port.key, NO_BACKENDS)),
+            )
             for port in carried
             for ip in port.load_balancer_ips
         ]

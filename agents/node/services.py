@@ -62,9 +62,7 @@ class Services:
         self._kernel = kernel
         self._uplink = uplink
         self._routes = RouteNotices(kernel.root.main, env)
-        self._speaker = Speaker(
-            config, kernel.root.device(config.machine.nic.name), platform.control
-        )
+        self._speaker = Speaker(config, kernel.root, platform.control)
         self.notices, self.links = env.notices, uplink.links
         # The last one that has programmed rules.
         self.proxier: Proxier | None = None

@@ -8,7 +8,11 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.host.control.supervisor import SupervisorClient
-from podwire.emulator.kube.client.announcements import addresses_of, announcing_node
+from podwire.emulator.kube.client.announcements import (
+    addresses_of,
+    announcing_interfaces,
+    announcing_node,
+)
 from podwire.emulator.kube.client.meta import key_of
 from podwire.emulator.net.addr import address_or_none
 
@@ -17,6 +21,7 @@ if TYPE_CHECKING:
     from podwire.emulator.host.control.transport import Connector
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.net.stack.devices.base import Device
+    from podwire.emulator.net.stack.netns import NetNs
 
 # A new owner repeats its gratuitous ARP at this interval for 5 s, in case one is lost.
 REPEAT_S: Final = 1.1
@@ -26,32 +31,46 @@ REPEATS: Final = 4
 class Speaker:
     """Follows the Services' conditions; the addresses are on no interface."""
 
-    def __init__(self, config: NodeConfig, nic: Device, control: Connector) -> None:
+    def __init__(self, config: NodeConfig, namespace: NetNs, control: Connector) -> None:
         self._config = config
-        self._nic = nic
+        self._ns = namespace
         self._control = control
         self._changed = asyncio.Event()
-        self._by_service: dict[str, int] = {}
+        # Each Service's address, and the names of the interfaces that answer for it.
+        self._by_service: dict[str, tuple[int, list[str]]] = {}
         self._repeats: dict[int, asyncio.TimerHandle] = {}
 
     def service_changed(self, event: str, old: Object | None, new: Object | None) -> None:
         """Handle an event of the Services' informer."""
-        key, ip = key_of(new or old or {}), None
+        key, wanted = key_of(new or old or {}), None
         if new is not None and announcing_node(new) == self._config.kubernetes_name:
             ip = address_or_none(next(iter(addresses_of(new)), ""))
+            wanted = None if ip is None else (ip, announcing_interfaces(new))
         former = self._by_service.get(key)
-        if ip == former:
+        if wanted == former:
             return
         if former is not None:
             del self._by_service[key]
-            if former not in self._by_service.values():
-                self._nic.ns.arp.stop_answering(former)
-                self._cancel(former)
-        if ip is not None:
-            self._by_service[key] = ip
-            self._nic.ns.arp.answer_for(self._nic, ip)
-            self._announce(ip, REPEATS)
+            self._answer(former[0])
+        if wanted is not None:
+            self._by_service[key] = wanted
+            self._answer(wanted[0])
         self._changed.set()
+
+    def _answer(self, ip: int) -> None:
+        """Answer on the interfaces of all Services that share an address, if any are left."""
+        self._ns.arp.stop_answering(ip)
+        self._cancel(ip)
+        lists = [names for address, names in self._by_service.values() if address == ip]
+        nics = [
+            self._ns.device(nic.name)
+            for nic in self._config.machine.interfaces
+            if any(not names or nic.name in names for names in lists)
+        ]
+        for nic in nics:
+            self._ns.arp.answer_for(nic, ip)
+        if nics:
+            self._announce(ip, nics, REPEATS)
 
     async def run(self) -> None:
         """Report the announced addresses to the cluster's topology, until cancelled."""
@@ -65,17 +84,19 @@ class Speaker:
 
     async def _report(self) -> None:
         address = str(self._config.control_socket.with_stem("supervisor"))
+        addresses = [*dict.fromkeys(ip for ip, _ in self._by_service.values())]
         # A node that was started separately has no supervisor.
         with contextlib.suppress(PodwireError, OSError):
             async with SupervisorClient(address, self._control) as supervisor:
-                await supervisor.set_floating(self._config.name, [*self._by_service.values()])
+                await supervisor.set_floating(self._config.name, addresses)
 
-    def _announce(self, ip: int, repeats: int) -> None:
+    def _announce(self, ip: int, nics: list[Device], repeats: int) -> None:
         self._cancel(ip)
-        self._nic.ns.arp.announce(self._nic, ip)
+        for nic in nics:
+            self._ns.arp.announce(nic, ip)
         if repeats:
             loop = asyncio.get_running_loop()
-            self._repeats[ip] = loop.call_later(REPEAT_S, self._announce, ip, repeats - 1)
+            self._repeats[ip] = loop.call_later(REPEAT_S, self._announce, ip, nics, repeats - 1)
 
     def _cancel(self, ip: int) -> None:
         if (timer := self._repeats.pop(ip, None)) is not None:

@@ -15,6 +15,7 @@ from podwire.agents.apiserver.protocol.patching import json_patch
 from podwire.emulator.kube.apimachinery.lifecycle import new_uid
 from podwire.emulator.kube.apimachinery.objects import dump_json, items, name_of
 from podwire.emulator.kube.apimachinery.status import StatusError, forbidden, internal
+from podwire.emulator.kube.metallb.kinds import GROUP as METALLB
 
 if TYPE_CHECKING:
     import logging
@@ -60,6 +61,8 @@ class Webhooks:
 
     async def _concerned(self, hook: Object, request: AdmissionRequest) -> _Call | None:
         """Whether to ask a webhook; StatusError if that cannot be told."""
+        if request.resource.group == METALLB and _is_metallbs(hook):
+            return None
         versions = self._context.versions(request)
         policy = str(hook.get("matchPolicy") or "")
         version = version_meant(items(hook, "rules"), request, versions, policy)
@@ -155,6 +158,11 @@ class Webhooks:
         for result in results:
             if isinstance(result, BaseException):
                 raise result
+
+
+def _is_metallbs(hook: Object) -> bool:
+    """Return whether MetalLB's installation added a webhook; ``MetalLbHooks`` does its work."""
+    return str(hook.get("name")).endswith(f"validationwebhook.{METALLB}")
 
 
 def _hooks(configurations: Iterable[Object]) -> list[tuple[tuple[str, str], Object]]:

@@ -258,8 +258,15 @@ class Definitions:
     Of a change, only the schemas of the changed definition are looked at.
     """
 
-    def __init__(self, registry: Registry, roots: Mapping[str, StorageRoot] | None = None) -> None:
+    def __init__(
+        self,
+        registry: Registry,
+        roots: Mapping[str, StorageRoot] | None = None,
+        built_in: Iterable[Object] = (),
+    ) -> None:
+        """The ``built_in`` definitions are always served, instead of stored ones of their names."""
         self._registry = registry
+        self._built_in = {name_of(each): each for each in built_in}
         self.roots = roots or {}
         # Asks the webhooks of definitions that have one.
         self.converter: Converter | None = None
@@ -279,7 +286,8 @@ class Definitions:
 
     def sync(self, definitions: Iterable[Object]) -> None:
         """Serve exactly the resources of these definitions, which nobody changes in place."""
-        self._known = {name_of(each): (each, self._versions(each)) for each in definitions}
+        by_name = {name_of(each): each for each in definitions} | self._built_in
+        self._known = {name: (each, self._versions(each)) for name, each in by_name.items()}
         wanted: dict[tuple[str, str, str], ResourceType] = {}
         groups: dict[tuple[str, str], list[_Version]] = {}
         for _, versions in self._known.values():
@@ -309,8 +317,9 @@ class Definitions:
         return None if found is None else found.data
 
     def documents(self) -> tuple[bytes, ...]:
-        """The documents of all definitions."""
-        return tuple(each.data for each in self._documents.values())
+        """The documents for OpenAPI v2, which built-in definitions would slow for all clusters."""
+        skipped = {each["spec"]["group"] for each in self._built_in.values()}
+        return tuple(each.data for key, each in self._documents.items() if key[0] not in skipped)
 
 
 def _document(resources: list[_Version]) -> bytes:

@@ -36,6 +36,13 @@ class Hooks:
         """Return the error to report for an invalid object."""
         return error
 
+    def validate(self, new: Object, old: Object | None) -> None:
+        """Raise StatusError if a valid object conflicts with stored ones."""
+
+    async def provide_namespace(self, namespace: str, *, dry_run: bool) -> bool:
+        """Create the namespace of a new object on demand; return whether it was missing."""
+        return False
+
     async def before_create(self, obj: Object, namespace: str) -> None:
         """Prepare storage for an admitted object; skipped in a dry run."""
 

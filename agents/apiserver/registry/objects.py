@@ -133,7 +133,8 @@ class Objects(Lister):
             obj, is_changed = await control.mutate_invalid(request(), error), True
             await self.workers.run_if_large(size, note_manager)
         name = name_of(obj)
-        if resource.namespaced:
+        hooks.validate(obj, None)
+        if resource.namespaced and not await hooks.provide_namespace(namespace, dry_run=dry_run):
             check_namespace(resource, name, namespace, self.peek(NAMESPACE, "", namespace))
 
         def admit() -> None:
@@ -201,6 +202,7 @@ class Objects(Lister):
             if call is not None:
                 self._note_manager(call, old, new)
             self.group_admission.enforce(resource, new, old)
+            self.hooks.of(resource).validate(new, old)
             return new
 
         for _ in range(PATCH_RETRIES if retry else 1):

@@ -1,26 +1,60 @@
-"""Elects the node that announces a LoadBalancer Service, by the rules of MetalLB's layer 2 mode."""
+"""Decides which nodes announce a LoadBalancer Service, by MetalLB's rules.
+
+In layer 2 mode, the condition that this module writes appoints the node.  For BGP it only reports
+what each node's speaker decides from the same objects.
+"""
 
 from __future__ import annotations
 
 import hashlib
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.agents.controllers.shared.core.actions import Emit, Patch, Plan
 from podwire.agents.controllers.shared.core.pods import condition_of
-from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
-from podwire.emulator.kube.client.announcements import ANNOUNCED, addresses_of, announcement
+from podwire.emulator.kube.apimachinery.objects import items, name_of, namespace_of
+from podwire.emulator.kube.client.announcements import ANNOUNCED, announcement, announcing_node
 from podwire.emulator.kube.client.meta import format_time, labels_of, object_reference
 from podwire.emulator.kube.client.resource import SERVICES
-from podwire.emulator.net.addr import address_or_none
+from podwire.emulator.kube.metallb import advertising
+from podwire.emulator.kube.metallb.advertising import EXCLUDED
+from podwire.emulator.net.addr import address_or_none, format_ip
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Set
+    from collections.abc import Iterable, Mapping, Sequence, Set
 
     from podwire.emulator.kube.apimachinery.objects import Object
-    from podwire.emulator.net.addr import Prefix
+    from podwire.emulator.kube.metallb.model import Config, L2Advertisement, Labels
+    from podwire.emulator.net.topology import Interface, Topology
 
 ASSIGNED: Final = "nodeAssigned"
-EXCLUDED: Final = "node.kubernetes.io/exclude-from-external-load-balancers"
+_SUCCESS: Final = "NodeAssigned"
+_NO_ARP: Final = "no node answers ARP"
+_NO_ROUTE: Final = "no node announces a route"
+# The most BGP speakers that the condition names.
+MAX_NAMED: Final = 8
+
+
+class Candidate(NamedTuple):
+    """A Node that can announce addresses."""
+
+    labels: Labels
+    address: int | None = None
+
+
+class Cluster(NamedTuple):
+    """``has_routers`` is True if the nodes peer with their routers without a BGPPeer."""
+
+    config: Config
+    candidates: Mapping[str, Candidate]
+    topology: Topology | None = None
+    has_routers: bool = False
+
+
+class _Verdict(NamedTuple):
+    """The result for one protocol, as a part of the condition."""
+
+    message: str
+    reason: str = "NoNodes"
 
 
 def can_announce(node: Object) -> bool:
@@ -33,6 +67,14 @@ def can_announce(node: Object) -> bool:
     return is_up and EXCLUDED not in labels_of(node)
 
 
+def candidate_of(node: Object) -> Candidate | None:
+    """Return the facts of a Node that announcements depend on; None if it cannot announce."""
+    if not can_announce(node):
+        return None
+    found = (each for each in items(node, "status", "addresses") if each["type"] == "InternalIP")
+    return Candidate(labels_of(node), address_or_none(next(found, {}).get("address", "")))
+
+
 def elect(nodes: Iterable[str], address: str) -> str:
     """Return the node with the smallest SHA-256 of ``NODE#ADDRESS``, or "" if there is none."""
     return min(
@@ -41,63 +83,137 @@ def elect(nodes: Iterable[str], address: str) -> str:
 
 
 def plan_announcement(
-    service: Object, slices: Iterable[Object], candidates: Set[str], pool: Prefix, now: float
+    service: Object, slices: Iterable[Object], cluster: Cluster, now: float
 ) -> Plan:
-    """Update a Service's condition; ``candidates`` are the names of the Nodes that can announce."""
+    """Update a Service's condition, and report a new layer 2 node; BGP speakers do their own."""
     current = condition_of(service, ANNOUNCED)
     conditions = (service.get("status") or {}).get("conditions") or ()
     others = [each for each in conditions if each is not current]
-    address = _pool_address(service, pool)
-    if not address:
+    verdicts = _decide(service, advertising.serving_nodes(slices), cluster)
+    if not verdicts:
         return Plan((_patch(service, others),)) if current else Plan()
-    status, reason, message = _decide(service, slices, candidates, address)
+    is_announced = any(each.reason == _SUCCESS for each in verdicts)
+    status = "True" if is_announced else "False"
+    message = "; ".join(each.message for each in verdicts)
     if current and (current["status"], current.get("message")) == (status, message):
         return Plan()
     condition = {
         "type": ANNOUNCED,
         "status": status,
-        "reason": reason,
+        "reason": _SUCCESS if is_announced else verdicts[0].reason,
         "message": message,
         "lastTransitionTime": format_time(now),
     }
     patch = _patch(service, [*others, condition])
-    if status == "False":
+    if (node := announcing_node(patch.body)) in ("", announcing_node(service)):
         return Plan((patch,))
-    return Plan((patch, Emit(object_reference(service, SERVICES), "Normal", ASSIGNED, message)))
+    event = Emit(object_reference(service, SERVICES), "Normal", ASSIGNED, announcement(node))
+    return Plan((patch, event))
 
 
-def _pool_address(service: Object, pool: Prefix) -> str:
-    """Return the Service's address, or "" if it has none or another load balancer serves it."""
-    spec = service["spec"]
-    if spec.get("type") != "LoadBalancer" or spec.get("loadBalancerClass"):
-        return ""
-    first = next(iter(addresses_of(service)), "")
-    ip = address_or_none(first)
-    return first if ip is not None and ip in pool else ""
-
-
-def _decide(
-    service: Object, slices: Iterable[Object], candidates: Set[str], address: str
-) -> tuple[str, str, str]:
-    """Return the status, reason and message of the condition."""
-    with_endpoints = {
-        endpoint.get("nodeName") or ""
-        for each in slices
-        for endpoint in each.get("endpoints") or ()
-        if _can_serve(endpoint.get("conditions") or {})
+def _decide(service: Object, serving: Set[str], cluster: Cluster) -> list[_Verdict]:
+    config = cluster.config
+    if (found := advertising.pool_address(config, service)) is None:
+        return []
+    pool, ip = found
+    l2 = advertising.applying(config.l2, pool, service)
+    bgp = advertising.applying(config.bgp, pool, service)
+    if not l2 and not bgp:
+        text = f"no L2Advertisement or BGPAdvertisement selects this Service of pool {pool.name}"
+        return [_Verdict(text, reason="NoAdvertisement")]
+    silence = _NO_ARP if l2 else _NO_ROUTE
+    if not serving:
+        return [_Verdict(f"{silence}: the Service has no ready endpoint", reason="NoEndpoints")]
+    nodes = {
+        name: each
+        for name, each in cluster.candidates.items()
+        if advertising.is_served_at(service, serving, name)
     }
-    if not with_endpoints:
-        return "False", "NoEndpoints", "no node answers ARP: the Service has no ready endpoint"
     is_local = service["spec"].get("externalTrafficPolicy") == "Local"
-    if node := elect(candidates & with_endpoints if is_local else candidates, address):
-        return "True", "NodeAssigned", announcement(node)
-    nodes = "every node with a ready endpoint" if is_local else "every node"
-    return "False", "NoNodes", f"no node answers ARP: {nodes} is not ready or labeled {EXCLUDED}"
+    every = "every node with a ready endpoint" if is_local else "every node"
+    if not nodes:
+        return [_Verdict(f"{silence}: {every} is not ready or labeled {EXCLUDED}")]
+    verdicts = [_by_arp(l2, ip, nodes, cluster.topology, every)] if l2 else []
+    if missing := [name for each in bgp for name in advertising.missing_aliases(config, each)]:
+        text = f"a BGPAdvertisement waits for a Community that defines {missing[0]!r}"
+        verdicts.append(_Verdict(text, reason="NoCommunity"))
+    return [*verdicts, _by_bgp(service, serving, nodes, cluster)] if bgp else verdicts
 
 
-def _can_serve(conditions: Object) -> bool:
-    """A terminating pod that still passes its readiness probe keeps its connections."""
-    return conditions.get("ready") is not False or bool(conditions.get("serving"))
+def _by_arp(
+    advertisements: Sequence[L2Advertisement],
+    ip: int,
+    nodes: Mapping[str, Candidate],
+    topology: Topology | None,
+    every: str,
+) -> _Verdict:
+    """Elect one of the most preferred nodes that have a selected interface on the right link."""
+    scores: dict[str, int] = {}
+    limits: dict[str, list[str]] = {}
+    links = _Links(topology, ip)
+    for name, (labels, address) in nodes.items():
+        own = [each for each in advertisements if each.scope.has_node(labels)]
+        usable = links.usable(address)
+        if all(each.interfaces for each in own):
+            usable = limits[name] = [x for x in usable if any(x in each.interfaces for each in own)]
+        if usable:
+            preferences = (pair for each in own for pair in each.preferences)
+            scores[name] = sum(weight for weight, wanted in preferences if wanted.matches(labels))
+    if not scores:
+        where = f" on the link {links.segment}" if links.segment else ""
+        why = f"{every} is unselected or not ready, or has no selected interface{where}"
+        return _Verdict(f"{_NO_ARP}: {why}")
+    best = max(scores.values())
+    node = elect((name for name, score in scores.items() if score == best), format_ip(ip))
+    return _Verdict(announcement(node, limits.get(node, ())), _SUCCESS)
+
+
+class _Links:
+    """Finds the interfaces on which nodes can receive ARP requests for an address."""
+
+    def __init__(self, topology: Topology | None, ip: int) -> None:
+        machines = [] if topology is None else [x for x in topology.machines if x.kind == "node"]
+        self._by_address = {own: each.interfaces for each in machines for own in each.addresses}
+        self._nics = [nic for each in machines for nic in each.interfaces]
+        is_routed = topology is not None and topology.is_routed
+        # The link whose subnet contains the address; any link will do if there is none.
+        self.segment = next((x.segment for x in self._nics if is_routed and _covers(x, ip)), "")
+
+    def usable(self, address: int | None) -> list[str]:
+        """Return the names of these interfaces of the node with an address."""
+        if not self._nics:
+            return ["eth0"]
+        # A node that was added later is attached like the others in its subnet.
+        nics = self._by_address.get(address or 0) or [
+            next((nic for nic in self._nics if _covers(nic, address)), self._nics[0])
+        ]
+        return [nic.name for nic in nics if self.segment in ("", nic.segment)]
+
+
+def _covers(nic: Interface, ip: int | None) -> bool:
+    return any(ip in address.subnet for address in nic.addresses)
+
+
+def _by_bgp(
+    service: Object, serving: Set[str], nodes: Mapping[str, Candidate], cluster: Cluster
+) -> _Verdict:
+    config, speakers, has_routes = cluster.config, [], False
+    for name, (labels, _) in sorted(nodes.items()):
+        routes = advertising.routes_of(config, service, serving, name, labels)
+        peers = advertising.peers_of(config, labels)
+        has_routes = has_routes or bool(routes)
+        if any(
+            (cluster.has_routers and not route.peers) or any(map(route.is_for, peers))
+            for route in routes
+        ):
+            speakers.append(name)
+    if speakers:
+        names = ", ".join(f'"{name}"' for name in speakers[:MAX_NAMED])
+        more = f" and {len(speakers) - MAX_NAMED} more" if len(speakers) > MAX_NAMED else ""
+        return _Verdict(f'announcing from nodes {names}{more} with protocol "bgp"', _SUCCESS)
+    if has_routes:
+        return _Verdict(f"{_NO_ROUTE}: no selected node has a selected BGPPeer", "NoPeers")
+    return _Verdict(f"{_NO_ROUTE}: no BGPAdvertisement applies to a node that can")
 
 
 def _patch(service: Object, conditions: list[Object]) -> Patch:

@@ -4,12 +4,18 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from podwire.agents.controllers.announcer.core import ASSIGNED, can_announce, plan_announcement
+from podwire.agents.controllers.announcer.core import (
+    ASSIGNED,
+    Candidate,
+    Cluster,
+    candidate_of,
+    plan_announcement,
+)
+from podwire.agents.controllers.shared.balancer import BalancerConfig
 from podwire.agents.controllers.shared.record import ControllerRecord
 from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.meta import join_key, key_of, labels_of
 from podwire.emulator.kube.client.resource import ENDPOINTSLICES, NODES, SERVICES
-from podwire.emulator.net.addr import Prefix
 
 if TYPE_CHECKING:
     from podwire.agents.controllers.shared.context import ControllerContext
@@ -27,13 +33,11 @@ class AnnouncerLoop:
     """Reconciles one Service for each key."""
 
     def __init__(self, context: ControllerContext) -> None:
-        if not context.config.balancer_pool:
-            return
         self._context = context
-        self._pool = Prefix.parse(context.config.balancer_pool)
         self._queue = context.queue(self._reconcile)
         self._balanced: dict[str, None] = {}
-        self._candidates: set[str] = set()
+        self._candidates: dict[str, Candidate] = {}
+        self._config = BalancerConfig(context, self._reconcile_all)
         self._services = context.informer(SERVICES)
         self._services.add_handler(self._service_changed)
         self._slices = context.informer(ENDPOINTSLICES)
@@ -59,17 +63,30 @@ class AnnouncerLoop:
 
     def _node_changed(self, event: str, old: Object | None, new: Object | None) -> None:
         name = name_of(new or old or {})
-        if (new is not None and can_announce(new)) != (name in self._candidates):
-            self._candidates ^= {name}
-            for key in self._balanced:
-                self._queue.add(key)
+        candidate = None if new is None else candidate_of(new)
+        if candidate == self._candidates.get(name):
+            return
+        if candidate is None:
+            del self._candidates[name]
+        else:
+            self._candidates[name] = candidate
+        self._reconcile_all()
+
+    def _reconcile_all(self) -> None:
+        for key in self._balanced:
+            self._queue.add(key)
 
     async def _reconcile(self, key: str) -> float | None:
         service = self._services.lister.get_by_key(key)
         if service is None:
             return None
         slices = self._slices.lister.by_index(SLICES_OF_SERVICE, key)
-        plan = plan_announcement(service, slices, self._candidates, self._pool, self._context.now())
+        settings = self._context.config
+        has_routers = settings.balancer_mode == "bgp"
+        cluster = Cluster(
+            self._config.current(), self._candidates, settings.topology(), has_routers
+        )
+        plan = plan_announcement(service, slices, cluster, self._context.now())
         return await self._context.carry_out(plan)
 
 

@@ -1,96 +1,147 @@
-"""Allocates the address of a LoadBalancer Service from the cluster's pool.
+"""Plans the writes and events that give a LoadBalancer Service its address.
 
-Each address belongs to one Service.  kube-proxy accepts it on every node, and the controller
-``announcer`` elects the node that receives its traffic from outside the cluster.
+kube-proxy accepts the address on every node, and the controller ``announcer`` decides which nodes
+receive its traffic from outside the cluster.  Events about the cluster file's pool are those of a
+cloud provider; events about IPAddressPools are MetalLB's.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.agents.controllers.shared.core.actions import Emit, Patch, Plan
-from podwire.emulator.base.errors import UsageError
 from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.announcements import addresses_of
 from podwire.emulator.kube.client.meta import annotations_of, is_deleting, object_reference
 from podwire.emulator.kube.client.resource import SERVICES
-from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
+from podwire.emulator.kube.metallb.allocation import FROM_POOL, AllocationError, annotation, size_of
+from podwire.emulator.kube.metallb.kinds import POOLS
+from podwire.emulator.kube.metallb.model import DEFAULT_POOL
+from podwire.emulator.net.addr import address_or_none
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Iterable
 
     from podwire.emulator.kube.apimachinery.objects import Object
+    from podwire.emulator.kube.metallb.allocation import Allocator
+    from podwire.emulator.kube.metallb.model import Config
 
-ADDRESS_ANNOTATIONS: Final = ("metallb.io/loadBalancerIPs", "metallb.universe.tf/loadBalancerIPs")
 FAILED: Final = "SyncLoadBalancerFailed"
-# Another Service may have given its address back.
+CLOUD_EVENTS: Final = ("EnsuringLoadBalancer", "EnsuredLoadBalancer", "DeletedLoadBalancer", FAILED)
+METALLB_EVENTS: Final = ("IPAllocated", "AllocationFailed", "ClearAssignment", "UnknownAddressPool")
+# A node that had the address may have left.
 AGAIN_S: Final = 30.0
+# A pool's counters are 64-bit integers, which an IPv6 range can exceed.
+MAX_COUNT: Final = (1 << 63) - 1
 
 
-def plan_address(
-    service: Object | None, pool: Prefix, is_taken: Callable[[str], bool], *, has_failed: bool
-) -> Plan:
-    """Give a Service its address, or take it back.
+class Outcome(NamedTuple):
+    """What to do, and why the Service does not get the address that it needs, if so."""
 
-    ``is_taken`` tests if another Service, or a machine, has an address; ``has_failed`` whether
-    an event has already reported that there is none.
-    """
-    if service is None or is_deleting(service):
-        return Plan()
-    spec, has = service["spec"], addresses_of(service)
-    ours = [ip for ip in has if parse_ip(ip) in pool]
-    reference = object_reference(service, SERVICES)
+    plan: Plan = Plan()
+    problem: str = ""
+
+
+def plan_address(allocator: Allocator, reported: str = "") -> Outcome:
+    """Give a Service its address, or take it back; an event has already ``reported`` a problem."""
+    service, config = allocator.service, allocator.config
+    spec, current = service["spec"], next(iter(addresses_of(service)), "")
+    if is_deleting(service) or spec.get("loadBalancerClass"):
+        return Outcome()
+    had = _pool_name(config, current) or annotations_of(service).get(FROM_POOL, "")
     if spec.get("type") != "LoadBalancer":
-        if not ours:
-            return Plan()
-        gone = Emit(reference, "Normal", "DeletedLoadBalancer", "Deleted load balancer")
-        return Plan((_patch(service, []), gone))
-    wanted = _requested(service)
-    if spec.get("loadBalancerClass") or (has and not wanted) or wanted in has:
-        return Plan()
-    found = wanted or _free(pool, is_taken)
-    problem = _problem(found, pool, is_taken)
-    if problem:
-        text = f"Error syncing load balancer: failed to ensure load balancer: {problem}"
-        events = () if has_failed else (Emit(reference, "Warning", FAILED, text),)
-        return Plan(events, AGAIN_S)
-    return Plan(
-        (
-            Emit(reference, "Normal", "EnsuringLoadBalancer", "Ensuring load balancer"),
-            _patch(service, [{"ip": found, "ipMode": "VIP"}]),
-            Emit(reference, "Normal", "EnsuredLoadBalancer", "Ensured load balancer"),
-        )
-    )
-
-
-def _requested(service: Object) -> str:
-    """Return the address that a Service requests by MetalLB's annotation or by its spec, or ""."""
-    annotations = annotations_of(service)
-    annotated = next((annotations[key] for key in ADDRESS_ANNOTATIONS if key in annotations), "")
-    return annotated.strip() or service["spec"].get("loadBalancerIP") or ""
-
-
-def _free(pool: Prefix, is_taken: Callable[[str], bool]) -> str:
-    """The first free address, "" if there is none; a subnet's last one is for broadcasts."""
-    numbers = range(pool.network + 1, pool.broadcast) if pool.length < 31 else (pool.network,)
-    return next((text for ip in numbers if not is_taken(text := format_ip(ip))), "")
-
-
-def _problem(address: str, pool: Prefix, is_taken: Callable[[str], bool]) -> str:
-    if not address:
-        return f"no free address in {pool} (loadBalancerPool)"
+        if not had:
+            return Outcome()
+        gone = _event(service, "Normal", "DeletedLoadBalancer", "Deleted load balancer")
+        return Outcome(Plan((_patch(service, "", ""), gone)))
+    is_requested = annotation(service, "loadBalancerIPs") or spec.get("loadBalancerIP")
+    # Another controller's address stays.
+    if not had and (not config.pools or (current and is_requested in (None, "", current))):
+        return Outcome()
+    current = current if had else ""
     try:
-        is_ours = parse_ip(address) in pool
-    except UsageError as error:
-        return str(error)
-    if not is_ours:
-        return f"{address} is not in {pool} (loadBalancerPool)"
-    return f"{address} is already in use" if is_taken(address) else ""
+        address = allocator.choose(current)
+    except AllocationError as error:
+        return _plan_failure(allocator, current, str(error), reported)
+    pool = _pool_name(config, address)
+    patch = _patch(service, address, pool)
+    if address == current:
+        is_noted = annotations_of(service).get(FROM_POOL, DEFAULT_POOL) == pool
+        return Outcome(Plan(() if is_noted else (patch,)))
+    if pool != DEFAULT_POOL:
+        assigned = _event(service, "Normal", "IPAllocated", f'Assigned IP ["{address}"]')
+        return Outcome(Plan((patch, *_cleared(allocator, current), assigned)))
+    actions: tuple[Patch | Emit, ...] = (
+        _event(service, "Normal", "EnsuringLoadBalancer", "Ensuring load balancer"),
+        patch,
+        *_cleared(allocator, current),
+        _event(service, "Normal", "EnsuredLoadBalancer", "Ensured load balancer"),
+        *_unknown_pool(service),
+    )
+    return Outcome(Plan(actions))
 
 
-def _patch(service: Object, ingress: list[Object]) -> Patch:
-    body = {
-        "metadata": {"resourceVersion": service["metadata"]["resourceVersion"]},
-        "status": {"loadBalancer": {"ingress": ingress or None}},
+def _plan_failure(allocator: Allocator, current: str, problem: str, reported: str) -> Outcome:
+    service = allocator.service
+    actions: list[Patch | Emit] = []
+    if cleared := _cleared(allocator, current):
+        actions += (_patch(service, "", ""), *cleared)
+    if problem != reported and allocator.has_own_pools:
+        text = f'Failed to allocate IP for "{namespace_of(service)}/{name_of(service)}": {problem}'
+        actions.append(_event(service, "Warning", "AllocationFailed", text))
+    elif problem != reported:
+        text = f"Error syncing load balancer: failed to ensure load balancer: {problem}"
+        actions.append(_event(service, "Warning", FAILED, text))
+    return Outcome(Plan(tuple(actions), AGAIN_S), problem)
+
+
+def _cleared(allocator: Allocator, current: str) -> tuple[Emit, ...]:
+    """Return the event for an address that the Service may no longer have."""
+    if not current or not (problem := allocator.problem(current)):
+        return ()
+    text = f"current IP {current} not allowed by config, will attempt for new IP assignment"
+    return (_event(allocator.service, "Normal", "ClearAssignment", f"{text}: {problem}"),)
+
+
+def _unknown_pool(service: Object) -> tuple[Emit, ...]:
+    if (name := annotation(service, "address-pool")) in ("", DEFAULT_POOL):
+        return ()
+    text = f'there is no IPAddressPool "{name}"; using the cluster file\'s {DEFAULT_POOL}'
+    return (_event(service, "Warning", "UnknownAddressPool", text),)
+
+
+def plan_counters(obj: Object, config: Config, addresses: Iterable[str]) -> Plan:
+    """Update the status of an IPAddressPool; ``addresses`` are those of all Services."""
+    pool = next((each for each in config.pools if each.name == name_of(obj)), None)
+    if pool is None:
+        return Plan()
+    assigned = sum(_pool_name(config, each) == pool.name for each in set(addresses))
+    status = {
+        "assignedIPv4": assigned,
+        "assignedIPv6": 0,
+        "availableIPv4": size_of(pool, 4) - assigned,
+        "availableIPv6": min(size_of(pool, 6), MAX_COUNT),
     }
+    if obj.get("status") == status:
+        return Plan()
+    return Plan((Patch(POOLS, namespace_of(obj), pool.name, {"status": status}, "status"),))
+
+
+def _pool_name(config: Config, address: str) -> str:
+    ip = address_or_none(address)
+    pool = None if ip is None else config.pool_of(ip)
+    return "" if pool is None else pool.name
+
+
+def _event(service: Object, type_: str, reason: str, message: str) -> Emit:
+    return Emit(object_reference(service, SERVICES), type_, reason, message)
+
+
+def _patch(service: Object, address: str, pool: str) -> Patch:
+    metadata: Object = {"resourceVersion": service["metadata"]["resourceVersion"]}
+    noted = None if pool in ("", DEFAULT_POOL) else pool
+    if noted != annotations_of(service).get(FROM_POOL):
+        metadata["annotations"] = {FROM_POOL: noted}
+    ingress = [{"ip": address, "ipMode": "VIP"}] if address else None
+    body = {"metadata": metadata, "status": {"loadBalancer": {"ingress": ingress}}}
     return Patch(SERVICES, namespace_of(service), name_of(service), body, "status")

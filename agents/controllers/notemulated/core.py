@@ -9,6 +9,8 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from podwire.agents.controllers.shared.core.actions import Emit
 from podwire.emulator.kube.client.meta import object_reference, uid_of
+from podwire.emulator.kube.metallb.allocation import PREFIXES, REQUESTS
+from podwire.emulator.kube.metallb.kinds import GROUP as METALLB
 from podwire.emulator.userland.ingress.core.rules import ANNOTATIONS as NGINX_ANNOTATIONS
 from podwire.emulator.userland.ingress.core.rules import PREFIX as NGINX
 
@@ -68,7 +70,9 @@ _OF_OTHERS: Final = {
     ),
 }
 _IMPLEMENTED: Final = frozenset(NGINX + name for name in NGINX_ANNOTATIONS)
-# The loadbalancer controller reads the first two.  The others report state and request nothing.
+# The loadbalancer controller reads these.
+_OF_BALANCERS: Final = frozenset(prefix + name for prefix in PREFIXES for name in REQUESTS)
+# These report state and request nothing, except the first two.
 _WITHOUT_WARNING: Final = frozenset(
     (
         *("metallb.io/loadBalancerIPs", "metallb.universe.tf/loadBalancerIPs"),
@@ -93,8 +97,17 @@ class Features(Protocol):
     def annotation_problem(self, kind: str, key: str, value: str) -> str: ...
 
 
-def findings(network: Features, kind: str, obj: Object) -> tuple[str, ...]:
-    """Return one line for each part of an object that has no effect."""
+def findings(
+    network: Features, kind: str, obj: Object, *, has_speakers: bool = True
+) -> tuple[str, ...]:
+    """Return one line for each part of an object that has no effect.
+
+    ``has_speakers`` is whether the nodes run MetalLB's BGP speaker.
+    """
+    if str(obj.get("apiVersion")).startswith(f"{METALLB}/"):
+        from podwire.emulator.kube.metallb.validation import warnings
+
+        return tuple(warnings(kind, obj, has_speakers=has_speakers))
     if kind == "NetworkPolicy":
         is_builtin = "podSelector" in (obj.get("spec") or {})
         return (NO_POLICIES,) if is_builtin and not network.enforces_policies else ()
@@ -107,6 +120,9 @@ def findings(network: Features, kind: str, obj: Object) -> tuple[str, ...]:
     annotations = metadata.get("annotations") if isinstance(metadata, dict) else None
     if kind not in _OF_OTHERS or not isinstance(annotations, dict):
         return ()
+    is_balanced = kind == "Service" and (obj.get("spec") or {}).get("type") == "LoadBalancer"
+    if is_balanced:
+        annotations = {key: annotations[key] for key in annotations if key not in _OF_BALANCERS}
     return tuple(_of_annotations(network, kind, annotations))
 
 
@@ -116,7 +132,9 @@ def _of_annotations(network: Features, kind: str, annotations: Mapping[str, Any]
             yield f"the annotation {key} is not emulated: no built-in component reads it"
         if not key.startswith(_PREFIXES.get(kind, ())) or key in _WITHOUT_WARNING:
             continue
-        if problem := network.annotation_problem(kind, key, str(value)):
+        if key in _OF_BALANCERS:
+            yield f"the annotation {key} has no effect: the Service is not of type LoadBalancer"
+        elif problem := network.annotation_problem(kind, key, str(value)):
             yield f"the annotation {key} has no effect: {problem}"
 
 

@@ -130,7 +130,7 @@ class ControllerContext:
             event.type,
             event.reason,
             event.message,
-            component=self._event_source,
+            component=dict(self.record.other_sources).get(event.reason, self._event_source),
         )
 
     async def _create(self, action: Create) -> None:

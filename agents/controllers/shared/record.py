@@ -34,3 +34,5 @@ class ControllerRecord(NamedTuple):
     """The reasons of the events it writes."""
     event_source: str = ""
     """``source.component`` of its events; ``<name>-controller`` if empty."""
+    other_sources: tuple[tuple[str, str], ...] = ()
+    """The reasons of the events that have another source, each with that source."""

@@ -34,7 +34,7 @@ from podwire.emulator.net.topology import MTU, ActiveFault, Topology
 
 if TYPE_CHECKING:
     import argparse
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Iterator, Sequence
 
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus, ComponentStatus
 
@@ -257,16 +257,23 @@ def _network(topology: Topology) -> Iterator[str]:
             yield f"the link of {', '.join(port.machine.name for port in ports)} {text}"
 
 
-def _external_services(components: Iterable[ComponentStatus], topology: Topology) -> Iterator[str]:
+def _external_services(components: Sequence[ComponentStatus], topology: Topology) -> Iterator[str]:
     """How programs on the host reach Services at nodes' and load balancers' addresses."""
     balanced: set[tuple[str, str, int]] = set()
     owners = {format_ip(ip): owner for ip, owner in topology.floating}
+    served = {
+        each["service"]
+        for node in components
+        for each in node.get("external_services", ())
+        if each.get("ip") and each.get("is_served")
+    }
     for node in components:
         for each in node.get("external_services", ()):
             ip = each.get("ip") or node["ip"]
             at = (each["protocol"], ip, each["port"])
-            # A load balancer's traffic enters at its owner; any node will do while it has none.
-            is_entry = owners.get(ip, node["name"]) == node["name"]
+            # A load balancer's traffic enters at its owner; with BGP, at any node that serves it.
+            is_usable = each.get("is_served", True) or each["service"] not in served
+            is_entry = owners[ip] == node["name"] if ip in owners else is_usable
             if each["real_port"] and is_entry and at not in balanced:
                 if each.get("ip"):
                     balanced.add(at)

@@ -123,6 +123,7 @@ def controlplane_config(plan: ClusterPlan, credentials: Credentials) -> ControlP
         # are this user.  Other nodes have separate tokens.
         tokens[credentials.token(NODE)] = UserInfo(NODE, (MASTERS,))
     front = credentials.front_proxy
+    has_speakers = any(not machine.has_kubelet for machine in plan.spec.machines)
     apiserver = ApiServerConfig(
         listen_host=plan.api_host,
         listen_port=plan.api_port,
@@ -147,7 +148,7 @@ def controlplane_config(plan: ClusterPlan, credentials: Credentials) -> ControlP
         always_serves_metrics=plan.spec.addons.metrics,
         storage_roots=network.storage_roots,
         admissions=network.admissions,
-        not_emulated=functools.partial(findings, network),
+        not_emulated=functools.partial(findings, network, has_speakers=has_speakers),
         behavior=plan.spec.era.api_server,
         evict_after_s=plan.spec.timings.evict_after_s,
         rbac=plan.spec.rbac,
@@ -171,6 +172,8 @@ def controlplane_config(plan: ClusterPlan, credentials: Credentials) -> ControlP
         _system_pods(plan),
         kubeconfig(plan, credentials, ADMIN),
         holder=holder_of(plan),
+        balancer_mode=plan.spec.balancer_mode,
+        topology=lambda: plan.topology,
     )
 
 

@@ -26,6 +26,7 @@ from podwire.etcd.client.fence import fenced
 
 if TYPE_CHECKING:
     import socket
+    from collections.abc import Callable
 
     from podwire.agents.apiserver.config import ApiServerConfig
     from podwire.agents.node.system_pods.manifests import SystemPod
@@ -33,6 +34,7 @@ if TYPE_CHECKING:
     from podwire.emulator.base.eras import ControllerBehavior
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.kube.client.config import KubeConfig
+    from podwire.emulator.net.topology import Topology
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,6 +58,8 @@ class ControlPlaneConfig:
     system_pods: tuple[SystemPod, ...] = ()
     admin: KubeConfig | None = None
     holder: Holder = field(kw_only=True)
+    balancer_mode: str = "l2"
+    topology: Callable[[], Topology | None] = lambda: None
 
 
 async def run_controlplane(
@@ -125,6 +129,8 @@ async def _run(
                     cluster_dns=config.cluster_dns,
                     behavior=config.controller_behavior,
                     balancer_pool=config.balancer_pool,
+                    balancer_mode=config.balancer_mode,
+                    topology=config.topology,
                     installs_ingress=config.addons.ingress,
                     storage_class=config.addons.storage_class,
                     signing_cert=config.signing_cert,

@@ -9,21 +9,34 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Mapping, Sequence
 
 ANNOUNCED: Final = "podwire.dev/Announced"
 
 
-def announcement(node: str) -> str:
-    """Return the condition's message, which is also that of MetalLB's event."""
-    return f'announcing from node "{node}" with protocol "layer2"'
+def announcement(node: str, interfaces: Sequence[str] = ()) -> str:
+    """Return MetalLB's event, with which the condition begins; "; " separates what follows."""
+    text = f'announcing from node "{node}" with protocol "layer2"'
+    return f"{text} on {','.join(interfaces)}" if interfaces else text
 
 
 def announcing_node(service: Mapping[str, Any]) -> str:
-    """Return the name of the Node that announces a Service, or "" if none does."""
+    """Return the name of the Node that answers ARP for a Service, or "" if none does."""
+    first = _message(service).partition("; ")[0]
+    node = first.partition('"')[2].partition('"')[0]
+    return node if first.startswith(announcement(node)) else ""
+
+
+def announcing_interfaces(service: Mapping[str, Any]) -> list[str]:
+    """Return the interfaces on which that node answers; none stands for all."""
+    names = _message(service).partition("; ")[0].partition('" on ')[2]
+    return names.split(",") if names else []
+
+
+def _message(service: Mapping[str, Any]) -> str:
     for condition in (service.get("status") or {}).get("conditions") or ():
         if condition.get("type") == ANNOUNCED and condition.get("status") == "True":
-            return str(condition.get("message", "")).partition('"')[2].partition('"')[0]
+            return str(condition.get("message", ""))
     return ""
 
 

@@ -112,7 +112,7 @@ def routes_of(
             pool.name,
         )
         for each in applying(config.bgp, pool, service)
-        if selects(each.scope.node_selectors, labels) and not missing_aliases(config, each)
+        if each.scope.has_node(labels) and not missing_aliases(config, each)
     ]
 
 

@@ -72,6 +72,10 @@ class Scope(NamedTuple):
             return False
         return selects(self.pool_selectors, pool.labels)
 
+    def has_node(self, labels: Labels) -> bool:
+        """Return whether a node with these labels is selected."""
+        return selects(self.node_selectors, labels)
+
 
 class L2Advertisement(NamedTuple):
     """No ``interfaces`` means all.  ``preferences`` add their weight to the nodes they select."""

@@ -56,6 +56,8 @@ IMAGES: Final = (
     "kuard",
     "demos.kubia",
     "demos.kubia_unhealthy",
+    "metallb_controller",
+    "metallb_speaker",
     "tools.netshoot",
     "tools.network_multitool",
     "nginx",

@@ -38,11 +38,14 @@ GROUP_PRIORITIES: Final = {
     "node.k8s.io": 16300,
     "discovery.k8s.io": 16200,
     "flowcontrol.apiserver.k8s.io": 16100,
+    # After custom resources, so that "bgppeers" means Calico's where both exist.
+    "metallb.io": 900,
     "metrics.k8s.io": 100,
 }
 # Groups of this server without an APIService.  Nobody else can serve the aggregator's own; that of
-# metrics comes with metrics-server, whose chart would not install over another one.
-UNREGISTERED: Final = frozenset({KIND.group, "metrics.k8s.io"})
+# metrics comes with metrics-server, whose chart would not install over another one.  MetalLB's
+# group leaves no trace in a cluster that does not use it.
+UNREGISTERED: Final = frozenset({KIND.group, "metrics.k8s.io", "metallb.io"})
 CUSTOM_PRIORITY: Final = 1000
 CUSTOM_VERSION_PRIORITY: Final = 100
 # Versions of Kubernetes' own groups by their stage, and the two that differ.

@@ -249,6 +249,7 @@ _SYSTEM: Final = {
             on("create", "deployments", "apps"),
             on("create", "ingressclasses", "networking.k8s.io"),
             on("patch update", "ingresses/status", "networking.k8s.io"),
+            on("patch", "ipaddresspools/status", "metallb.io"),
             on("create", "clusterrolebindings clusterroles", GROUP),
         )
     ),

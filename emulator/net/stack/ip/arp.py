@@ -40,7 +40,7 @@ class ArpLayer:
     def __init__(self, ns: NetNs) -> None:
         self._ns = ns
         self._delayed = 0
-        self._answered: dict[int, Device] = {}
+        self._answered: dict[int, list[Device]] = {}
         # Called with the device, the frame's destination and the message, for each that arrives.
         self.listeners: tuple[Callable[[Device, bytes, Arp], None], ...] = ()
 
@@ -50,11 +50,13 @@ class ArpLayer:
         """Reply to requests on ``dev`` for an address that is on no interface."""
         if ip not in self._answered and len(self._answered) >= MAX_ANSWERED:
             raise UsageError(f"cannot answer ARP for more than {MAX_ANSWERED} addresses")
-        self._answered[ip] = dev
+        devices = self._answered.setdefault(ip, [])
+        if dev not in devices:
+            devices.append(dev)
         dev.address_added(ip)
 
     def stop_answering(self, ip: int) -> None:
-        """Undo ``answer_for``; unknown addresses are ignored."""
+        """Undo ``answer_for`` on all devices; unknown addresses are ignored."""
         self._answered.pop(ip, None)
 
     def answers(self, ip: int) -> bool:
@@ -167,7 +169,7 @@ class ArpLayer:
         ns = self._ns
         sender, target = request.sender_ip, request.target_ip
         is_local = ns.is_local(target)
-        if not is_local and sender != target and self._answered.get(target) is dev:
+        if not is_local and sender != target and dev in self._answered.get(target, ()):
             self._reply(dev, request)
             return False
         if not sender:  # duplicate address detection (RFC 5227)

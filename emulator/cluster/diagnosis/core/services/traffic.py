@@ -88,6 +88,9 @@ def pending_load_balancer(service: Object, evidence: Evidence) -> Finding | None
     if name := spec.get("loadBalancerClass"):
         why = f"no controller has served its loadBalancerClass {name}"
         remedy = "Recreate the Service without loadBalancerClass"
+    elif message := last_warning(service, evidence, "AllocationFailed"):
+        why = quoted(message.partition('": ')[2])
+        remedy = "Compare the Service with the pools: kubectl get ipaddresspools -A -o yaml"
     elif message := last_warning(service, evidence, "SyncLoadBalancerFailed"):
         why = quoted(message.rpartition("load balancer: ")[2])
         remedy = (

@@ -7,9 +7,17 @@ from typing import Any
 
 import pytest
 
-from podwire.agents.controllers.announcer.core import EXCLUDED, can_announce, plan_announcement
+from podwire.agents.controllers.announcer.core import (
+    Candidate,
+    Cluster,
+    can_announce,
+    plan_announcement,
+)
 from podwire.agents.controllers.shared.core.actions import Emit, Patch, Plan
 from podwire.emulator.kube.client.announcements import announcing_node
+from podwire.emulator.kube.metallb.advertising import EXCLUDED
+from podwire.emulator.kube.metallb.model import Defaults
+from podwire.emulator.kube.metallb.objects import read_config
 from podwire.emulator.net.addr import Prefix
 
 POOL = Prefix.parse("172.17.7.128/25")
@@ -32,7 +40,8 @@ def service(address: str = ADDRESS, **spec: Any) -> dict[str, Any]:
 def reconcile(obj: dict[str, Any], nodes: frozenset[str] = NODES, **pods: dict[str, bool]) -> Plan:
     """Plan for endpoints with these conditions on these nodes, and apply the patch to ``obj``."""
     endpoints = [{"nodeName": node, "conditions": each} for node, each in pods.items()]
-    plan = plan_announcement(obj, [{"endpoints": endpoints}], nodes, POOL, 0)
+    cluster = Cluster(read_config((), Defaults(POOL)), dict.fromkeys(nodes, Candidate({})))
+    plan = plan_announcement(obj, [{"endpoints": endpoints}], cluster, 0)
     for action in plan.actions:
         if isinstance(action, Patch):
             obj["status"] |= action.body["status"]

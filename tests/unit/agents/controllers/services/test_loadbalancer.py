@@ -6,9 +6,12 @@ from typing import Any
 
 import pytest
 
-from podwire.agents.controllers.loadbalancer.core import plan_address
+from podwire.agents.controllers.loadbalancer.core import Outcome, plan_address
 from podwire.agents.controllers.shared.core.actions import Emit, Patch, Plan
 from podwire.emulator.kube.client.announcements import addresses_of
+from podwire.emulator.kube.metallb.allocation import Allocator
+from podwire.emulator.kube.metallb.model import Defaults
+from podwire.emulator.kube.metallb.objects import read_config
 from podwire.emulator.net.addr import Prefix
 
 Object = dict[str, Any]
@@ -23,8 +26,16 @@ def service(*addresses: str, **spec: Any) -> Object:
     return found
 
 
-def plan(obj: Object | None, *taken: str) -> Plan:
-    return plan_address(obj, POOL, lambda ip: ip in taken, has_failed=False)
+def outcome(obj: Object, *taken: str, reported: str = "") -> Outcome:
+    config = read_config((), Defaults(POOL))
+    allocator = Allocator(
+        config, obj, {}, lambda ip: [service(ip)] * (ip in taken), lambda _: False
+    )
+    return plan_address(allocator, reported)
+
+
+def plan(obj: Object, *taken: str) -> Plan:
+    return outcome(obj, *taken).plan
 
 
 def given(found: Plan) -> tuple[str, ...]:
@@ -64,7 +75,7 @@ def test_what_cannot_be_had_is_told_once(wanted: str, problem: str) -> None:
         f"Error syncing load balancer: failed to ensure load balancer: {problem}"
     )
     assert found.again_s
-    again = plan_address(obj, POOL, lambda ip: ip in taken, has_failed=True)
+    again = outcome(obj, *taken, reported=outcome(obj, *taken).problem).plan
     assert (again.actions, again.again_s) == ((), found.again_s)
 
 
@@ -79,7 +90,6 @@ def test_metallbs_annotation_requests_an_address() -> None:
 
 
 def test_other_kinds_of_services_are_left_alone_and_lose_ours() -> None:
-    assert plan(None) == Plan()
     assert plan(service(loadBalancerClass="other")) == Plan()
     assert plan(service(type="ClusterIP")) == Plan()
     assert given(plan(service("172.17.7.130", type="ClusterIP"))) == ()

@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import pytest
 
-from podwire.agents.controllers.loadbalancer.core import ADDRESS_ANNOTATIONS
 from podwire.agents.controllers.notemulated.core import findings
 from podwire.agents.pod_network import ControlPlaneNetwork
 
 
-@pytest.mark.parametrize("key", [*ADDRESS_ANNOTATIONS, "example.com/owner"])
+@pytest.mark.parametrize(
+    "key", ["metallb.io/loadBalancerIPs", "metallb.universe.tf/address-pool", "example.com/owner"]
+)
 def test_annotations_that_work_or_are_the_users_draw_no_warning(key: str) -> None:
-    service = {"metadata": {"annotations": {key: "x"}}}
+    service = {"metadata": {"annotations": {key: "x"}}, "spec": {"type": "LoadBalancer"}}
     assert findings(ControlPlaneNetwork(), "Service", service) == ()
 
 
@@ -36,5 +37,9 @@ def test_the_pod_template_of_a_workload_is_checked() -> None:
     ],
 )
 def test_annotations_of_other_controllers(kind: str, key: str, *, warns: bool) -> None:
-    found = findings(ControlPlaneNetwork(), kind, {"metadata": {"annotations": {key: "x"}}})
+    found = findings(
+        ControlPlaneNetwork(),
+        kind,
+        {"metadata": {"annotations": {key: "x"}}, "spec": {"type": "LoadBalancer"}},
+    )
     assert [key in text for text in found] == [True] * warns

@@ -1,0 +1,59 @@
+"""Write hooks that replace MetalLB's installation: its namespace and its validating webhook."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from podwire.agents.apiserver.admission.core.review import denied
+from podwire.agents.apiserver.registry.crd_hooks import CustomResourceHooks
+from podwire.emulator.kube.apimachinery.kinds.core.namespace import KIND as NAMESPACE
+from podwire.emulator.kube.apimachinery.kinds.core.node import KIND as NODE
+from podwire.emulator.kube.apimachinery.kinds.core.service import KIND as SERVICE
+from podwire.emulator.kube.apimachinery.objects import namespace_of
+from podwire.emulator.kube.apimachinery.status import StatusError
+from podwire.emulator.kube.metallb import kinds
+
+if TYPE_CHECKING:
+    from podwire.emulator.kube.apimachinery.objects import Object
+
+# The Service that marks the namespace of an installation, by a manifest or the Helm chart.
+_WEBHOOK_SERVICE: Final = "metallb-webhook-service"
+
+
+class MetalLbHooks(CustomResourceHooks):
+    """The hooks of the group metallb.io."""
+
+    async def provide_namespace(self, namespace: str, *, dry_run: bool) -> bool:
+        """Create metallb-system for its first object."""
+        if namespace != kinds.NAMESPACE or self._objects.peek(NAMESPACE, "", namespace):
+            return False
+        try:
+            obj = {"metadata": {"name": namespace}}
+            await self._objects.create(NAMESPACE, obj, "", dry_run=dry_run)
+        except StatusError as error:
+            if error.reason != "AlreadyExists":
+                raise
+        return True
+
+    def validate(self, new: Object, old: Object | None) -> None:
+        """Reject what MetalLB's webhook rejects."""
+        from podwire.emulator.kube.metallb.objects import ConfigError
+        from podwire.emulator.kube.metallb.validation import validate
+
+        if old is not None and (new.get("spec"), _labels(new)) == (old.get("spec"), _labels(old)):
+            return
+        cache, namespace = self._objects.cache, namespace_of(new)
+        stored = [entry.obj for kind in kinds.RESOURCES for entry in cache.snapshot(kind.qualified)]
+        try:
+            is_installed = self._objects.peek(SERVICE, namespace, _WEBHOOK_SERVICE) is not None
+            if old is None and namespace != kinds.NAMESPACE and not is_installed:
+                raise ConfigError(f"resource must be created in {kinds.NAMESPACE} namespace")
+            validate(new, stored, [entry.obj for entry in cache.snapshot(NODE.directory)])
+        except ConfigError as error:
+            kind = "bgppeers" if new["kind"] == "BGPPeer" else new["kind"].lower()
+            result = {"code": 403, "reason": "Forbidden", "message": str(error)}
+            raise denied(f"{kind}validationwebhook.{kinds.GROUP}", result) from None
+
+
+def _labels(obj: Object) -> object:
+    return obj["metadata"].get("labels")

@@ -1,0 +1,17 @@
+"""A placeholder for MetalLB's controller, whose work is built into the cluster."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from podwire.emulator.userland.workloads.entry_point import checked
+from podwire.emulator.userland.workloads.image import Image
+from podwire.emulator.userland.workloads.metallb import FLAGS, run_controller
+
+IMAGE: Final = Image(
+    names=("quay.io/metallb/controller",),
+    size_bytes=29_000_000,
+    entrypoint=("/controller",),
+    programs={"controller": checked(run_controller, f"{FLAGS} ml-secret-name=")},
+    summary="a placeholder: MetalLB is built in",
+)

@@ -1,0 +1,126 @@
+"""MetalLB's objects in a cluster, without an installation and after one."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any
+
+import pytest
+
+import podwire
+from podwire.emulator.kube.client.announcements import addresses_of, announcing_node
+from podwire.emulator.kube.client.resource import DEFINITIONS, EVENTS, NAMESPACES
+
+Object = dict[str, Any]
+HEAD = "apiVersion: metallb.io/v1beta1\nmetadata: {name: own, namespace: metallb-system}\n"
+WEB = """\
+apiVersion: v1
+kind: Pod
+metadata: {name: web, labels: {app: web}}
+spec: {containers: [{name: web, image: nginx}]}
+---
+apiVersion: v1
+kind: Service
+metadata: {name: web}
+spec: {type: LoadBalancer, selector: {app: web}, ports: [{port: 80}]}
+"""
+# The parts of an installation that could get in the way.
+INSTALLATION = """\
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: {name: ipaddresspools.metallb.io}
+spec:
+  group: metallb.io
+  scope: Namespaced
+  names: {kind: IPAddressPool, plural: ipaddresspools}
+  versions:
+  - {name: v1beta1, served: true, storage: true, schema: {openAPIV3Schema: {type: object}}}
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingWebhookConfiguration
+metadata: {name: metallb-webhook-configuration}
+webhooks:
+- name: ipaddresspoolvalidationwebhook.metallb.io
+  admissionReviewVersions: [v1]
+  sideEffects: None
+  clientConfig: {service: {name: metallb-webhook-service, namespace: metallb-system}}
+  rules: [{apiGroups: [metallb.io], apiVersions: ["*"], operations: ["*"], resources: ["*"]}]
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: controller, namespace: metallb-system}
+spec:
+  containers: [{name: main, image: quay.io/metallb/controller, args: [--ml-secret-name=members]}]
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: speaker, namespace: metallb-system}
+spec:
+  volumes: [{name: key, secret: {secretName: members}}]
+  containers:
+  - name: main
+    image: quay.io/metallb/speaker:v0.14.9
+    volumeMounts: [{name: key, mountPath: /etc/ml_secret_key}]
+    readinessProbe: {httpGet: {path: /metrics, port: 7472}}
+"""
+
+
+def pool(addresses: str) -> str:
+    return f"{HEAD}kind: IPAddressPool\nspec: {{addresses: [{addresses}]}}"
+
+
+def advertisement(spec: str = "{}") -> str:
+    return f"{HEAD}kind: L2Advertisement\nspec: {spec}"
+
+
+async def settled(cluster: podwire.Cluster) -> tuple[str, str, str]:
+    """Return the Service's address, the reason of its condition, and the node that answers."""
+    await asyncio.sleep(10)  # of virtual time
+    web = await cluster.get("service/web")
+    (condition,) = web["status"]["conditions"]
+    return addresses_of(web)[0], condition["reason"], announcing_node(web)
+
+
+async def answers(cluster: podwire.Cluster, machine: str, address: str) -> bool:
+    await cluster.exec(machine, "ip", "neigh", "flush", "all")
+    return "nginx" in (await cluster.exec(machine, "curl", "-sm", "5", address)).stdout
+
+
+@pytest.mark.slow
+def test_a_tutorial_on_a_flat_cluster() -> None:
+    async def scenario() -> None:
+        async with podwire.Cluster(nodes=2, clients=1, dns=False, time="virtual") as cluster:
+            client = cluster._api.client
+            assert not (await client.list(DEFINITIONS)).items
+            assert "metallb-system" not in str((await client.list(NAMESPACES)).items)
+            await cluster.apply(WEB)
+            assert (await settled(cluster))[:2] == ("172.17.7.129", "NodeAssigned")
+
+            await cluster.apply(pool("172.17.5.10-172.17.5.19"))
+            assert await settled(cluster) == ("172.17.5.10", "NoAdvertisement", "")
+            assert not await answers(cluster, "client-0", "172.17.5.10")
+            own = await cluster.get("ipaddresspool/own", namespace="metallb-system")
+            assert (own["status"]["assignedIPv4"], own["status"]["availableIPv4"]) == (1, 9)
+            for node in ("node-0", "node-1"):
+                selector = f"{{matchLabels: {{kubernetes.io/hostname: {node}}}}}"
+                await cluster.apply(advertisement(f"{{nodeSelectors: [{selector}]}}"))
+                assert (await settled(cluster))[2] == node
+                assert await answers(cluster, "client-0", "172.17.5.10")
+            await cluster.apply(advertisement("{interfaces: [eth7]}"))
+            assert (await settled(cluster))[1:] == ("NoNodes", "")
+
+            await cluster.apply(INSTALLATION)
+            await cluster.wait("pod/speaker", namespace="metallb-system", timeout=300)
+            with pytest.raises(podwire.PodwireError, match="is after the end IP"):
+                await cluster.apply(pool("172.17.5.9-172.17.5.1"))
+            await cluster.apply(pool("172.17.6.0/30"))
+            assert (await settled(cluster))[0] == "172.17.6.0"
+            reasons = {each["reason"] for each in (await client.list(EVENTS)).items}
+            assert {"IPAllocated", "ClearAssignment", "nodeAssigned"} <= reasons
+
+            await cluster.delete("namespace/metallb-system")
+            await asyncio.sleep(60)
+            assert (await settled(cluster))[:2] == ("172.17.7.129", "NodeAssigned")
+            assert not (await cluster.get("service/web"))["metadata"].get("annotations")
+
+    podwire.run(scenario, time="virtual")
