@@ -26,7 +26,9 @@ def test_weave_warns_above_200_nodes() -> None:
 
 
 async def test_a_node_that_the_certificate_does_not_name_is_rejected(tmp_path: Path) -> None:
-    supervisor = SimpleNamespace(plan=make_plan(load_spec("nodes: 1"), tmp_path, 7), was_up=True)
+    supervisor = SimpleNamespace(
+        laptop=None, plan=make_plan(load_spec("nodes: 1"), tmp_path, 7), was_up=True
+    )
     supervisor.components = {}
     add = Joining(supervisor, logging.getLogger("supervisor")).handlers["add_node"]
     for _ in range(MAX_ADDED):
@@ -44,7 +46,7 @@ async def test_no_node_is_added_if_a_later_one_is_rejected(
     tmp_path: Path, following: list[str]
 ) -> None:
     plan = make_plan(load_spec("nodes: 1"), tmp_path, 7)
-    supervisor = SimpleNamespace(plan=plan, was_up=True, components={"laptop": None})
+    supervisor = SimpleNamespace(laptop=None, plan=plan, was_up=True, components={"laptop": None})
     add = Joining(supervisor, logging.getLogger("supervisor")).handlers["add_node"]
     with pytest.raises(UsageError):
         await add(Call("add_node", {"node": "first", "ip": "", "following": following}))

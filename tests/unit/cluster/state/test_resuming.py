@@ -203,3 +203,20 @@ def test_keys_are_stored_before_the_machine_can_crash(
 def test_the_defaults_that_listen_changes_are_not_listed_as_differences() -> None:
     first = Request()._replace(machine="a", listen="192.0.2.1:6444").spec()
     assert choose_start(first, Request().spec(), fresh=False) == (Start.ASIDE, ("--listen",))
+
+
+@pytest.mark.parametrize(
+    ("stored", "wanted", "differing"),
+    [
+        ("racks: 2", "{racks: 2, spines: 3, clients: 1, routers: [r], links: [[r, tor-0]]}", ()),
+        ("{}", "racks: 2", ("racks",)),
+        ("{nodes: 2, racks: 2}", "{nodes: 2, racks: 3}", ("racks",)),
+        ("{}", "links: [[node-0, node-1, node-2]]", ("links",)),
+        ("racks: 2", "{racks: 2, loadBalancerMode: l2}", ("loadBalancerMode",)),
+        ("racks: 2", "{racks: 2, loadBalancerPool: 192.0.2.0/24}", ("loadBalancerPool",)),
+    ],
+)
+def test_a_cluster_resumes_on_another_fabric_unless_its_objects_depend_on_it(
+    stored: str, wanted: str, differing: tuple[str, ...]
+) -> None:
+    assert choose_start(load_spec(stored), load_spec(wanted), fresh=False)[1] == differing
