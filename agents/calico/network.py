@@ -227,7 +227,9 @@ class Calico(Network):
     def variants(cls, subnet_length: int) -> Mapping[str, Mapping[str, Any]]:
         """A full mesh of BGP sessions, and two route reflectors."""
         blocks = {"blockSize": subnet_length}
-        return {cls.name: blocks, "reflectors": {**blocks, "nodeToNodeMesh": False}}
+        # Without ipipMode, nodes in racks would peer with their routers instead.
+        reflected = {**blocks, "nodeToNodeMesh": False, "ipipMode": "Always"}
+        return {cls.name: blocks, "reflectors": reflected}
 
     async def prepare_comparison(
         self, etcd_endpoint: str, nodes: Sequence[str], clock: Clock, rng: random.Random

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.files.output_file import write_output_file
+from podwire.emulator.cluster.spec.fabric.layout import MAX_RACKS
 
 if TYPE_CHECKING:
     import argparse
@@ -36,6 +37,13 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         default="5",
         metavar="N,…",
         help=f"cluster sizes, from {MIN_NODES} to {MAX_NODES} nodes (default: 5)",
+    )
+    parser.add_argument(
+        "--racks",
+        default="0",
+        metavar="N,…",
+        help=f"numbers of racks, up to {MAX_RACKS}; with 0, all nodes share one segment "
+        "(default: 0)",
     )
     parser.add_argument(
         "--loss",
@@ -115,6 +123,9 @@ def _jobs(args: argparse.Namespace) -> list[Job]:
 
     sizes = _numbers("--nodes", args.nodes, MIN_NODES, MAX_NODES)
     losses = _numbers("--loss", args.loss, 0, MAX_LOSS_PERCENT)
+    fabrics = _numbers("--racks", args.racks, 0, MAX_RACKS)
+    if any(fabrics) and max(sizes) > MAX_PROCESSES:
+        raise UsageError(f"--nodes: at most {MAX_PROCESSES} nodes can be compared on racks")
     clocks = {"virtual": VIRTUAL_TIME, "processes": PROCESSES}
     chosen = [*dict.fromkeys(args.clocks.split(","))]
     if not {*chosen} <= {*clocks}:
@@ -132,10 +143,12 @@ def _jobs(args: argparse.Namespace) -> list[Job]:
                 f"--nodes: {name} is limited to {largest} nodes in virtual time: {reason}"
             )
         variant.network.check_capacity(max(sizes))
+        variant.network_on(max(fabrics))
     return [
-        Job(name, Setting(clocks[clock], size, loss), args.seed + number)
+        Job(name, Setting(clocks[clock], size, loss, racks), args.seed + number)
         for clock in chosen
         for size in sizes
+        for racks in fabrics
         for loss in losses
         for name in networks
         for number in range(args.runs)

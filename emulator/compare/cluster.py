@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import itertools
+import re
 from typing import TYPE_CHECKING, Final, NamedTuple, Self
 from urllib.parse import urlsplit
 
@@ -19,6 +20,7 @@ from podwire.emulator.net.faults import (
     ProcessFault,
     machines,
 )
+from podwire.emulator.net.topology import MANAGEMENT_NIC, NIC
 from podwire.emulator.testing.commands import run_on_node
 
 if TYPE_CHECKING:
@@ -35,6 +37,7 @@ POD_TIMEOUT_S: Final = 30.0
 POLL_S: Final = 0.02
 # Concurrent requests to nodes: each takes CPU time from what is measured.
 MAX_REQUESTS: Final = 8
+_GATEWAY_ROUTE: Final = re.compile(r"^([0-9./]+) via ", re.MULTILINE)
 
 
 class Pod(NamedTuple):
@@ -73,6 +76,7 @@ class Cluster:
             self._stack = stack.pop_all()
         status = self.machines.initial_status
         self.nodes = self.machines.nodes
+        self._has_racks = bool(status["routers"])
         self._api_url, self._etcd_url = (
             status["controlplane"]["server"],
             status["etcd"]["endpoints"][0],
@@ -98,8 +102,9 @@ class Cluster:
         """Connect to a node that has started, and count what it sends."""
         self._clients[node] = await self._stack.enter_async_context(self.machines.connect(node))
         api_port, etcd_port = (urlsplit(url).port or 0 for url in (self._api_url, self._etcd_url))
-        for rule in counters.rules(api_port, etcd_port):
-            await self._run(node, *rule)
+        for device in (NIC, MANAGEMENT_NIC) if self._has_racks else (NIC,):
+            for rule in counters.rules(api_port, etcd_port, device):
+                await self._run(node, *rule)
 
     async def _run(self, node: str, *argv: str) -> str:
         async with self._requests:
@@ -182,6 +187,10 @@ class Cluster:
         reaches = await self._clients[node].reaches(pod.node)
         if reaches is not None:
             return reaches
+        if self._has_racks:
+            # The rack's router is the next hop of the default route too.
+            ip, routes = parse_ip(pod.ip), await self._run(node, "ip", "route")
+            return any(ip in Prefix.parse(each) for each in _GATEWAY_ROUTE.findall(routes))
         route = await self._run(node, "ip", "route", "get", pod.ip)
         # The default route leads out of the cluster.
         return " via " in route and " dev eth0 " not in route

@@ -6,14 +6,15 @@ ping runs.
 
 from __future__ import annotations
 
+import re
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
 ETCD: Final = "etcd"
-_SENT: Final = "-A OUTPUT -o eth0 -c "
-_FROM_ETCD: Final = "-A PREROUTING -i eth0 -p tcp -m tcp --sport "
+_SENT: Final = re.compile(r"-A OUTPUT -o \S+ -c ")
+_FROM_ETCD: Final = re.compile(r"-A PREROUTING -i \S+ -p tcp -m tcp --sport ")
 
 
 class Traffic(NamedTuple):
@@ -23,13 +24,13 @@ class Traffic(NamedTuple):
     packets: int
 
 
-def rules(api_port: int, etcd_port: int) -> Sequence[Sequence[str]]:
+def rules(api_port: int, etcd_port: int, device: str) -> Sequence[Sequence[str]]:
     """The commands that begin to count; requests to the API server are the same on all networks."""
     table = ("iptables", "-t", "raw", "-A")
     return (
-        (*table, "OUTPUT", "-o", "eth0", "-p", "tcp", "--dport", str(api_port), "-j", "ACCEPT"),
-        (*table, "OUTPUT", "-o", "eth0"),
-        (*table, "PREROUTING", "-i", "eth0", "-p", "tcp", "--sport", str(etcd_port)),
+        (*table, "OUTPUT", "-o", device, "-p", "tcp", "--dport", str(api_port), "-j", "ACCEPT"),
+        (*table, "OUTPUT", "-o", device),
+        (*table, "PREROUTING", "-i", device, "-p", "tcp", "--sport", str(etcd_port)),
     )
 
 
@@ -41,10 +42,10 @@ def parse(text: str) -> tuple[Traffic, Traffic]:
     sent = from_etcd = Traffic(0, 0)
     for line in text.splitlines():
         packets, octets = line.rpartition(" -c ")[2].split()[:2] if " -c " in line else ("0", "0")
-        if line.startswith(_SENT):
-            sent = Traffic(int(octets), int(packets))
-        elif line.startswith(_FROM_ETCD):
-            from_etcd = Traffic(int(octets), int(packets))
+        if _SENT.match(line):
+            sent = Traffic(sent.octets + int(octets), sent.packets + int(packets))
+        elif _FROM_ETCD.match(line):
+            from_etcd = Traffic(from_etcd.octets + int(octets), from_etcd.packets + int(packets))
     return sent, from_etcd
 
 

@@ -25,6 +25,8 @@ def charts(table: Table, networks: Sequence[str]) -> dict[str, str]:
     if plain:
         best = max(plain, key=lambda setting: _count_known(table[setting]))
         rows = table[best]
+        # One chart does not mix results of different fabrics.
+        table = {setting: each for setting, each in table.items() if setting.racks == best.racks}
         groups = {
             METRICS[name].title: {each: _bar(figure) for each, figure in rows[name].items()}
             for name in TIMES
@@ -35,7 +37,7 @@ def charts(table: Table, networks: Sequence[str]) -> dict[str, str]:
         )
         lossy = _of_loss(table, best)
         if len(lossy) > 1:
-            title = f"{METRICS['block'].title}, {best.nodes} nodes: median, whisker to p99"
+            title = f"{METRICS['block'].title}, {best.size}: median, whisker to p99"
             found["loss.svg"] = bar_chart(title, "seconds", lossy, networks)
     for name, unit in GROWING.items():
         lines = _over_nodes(table, name, networks)

@@ -37,6 +37,7 @@ def run_with_processes(
     loss_percent: int,
     seed: int,
     report: Callable[[str], None],
+    racks: int = 0,
 ) -> Values:
     """Run the scenario on a temporary cluster."""
 
@@ -60,6 +61,7 @@ def run_with_processes(
         "nodes": nodes,
         "network": variant.settings,
         "controlTraffic": "emulated",
+        **({"racks": racks} if racks else {}),
     }
     with tempfile.TemporaryDirectory(prefix="podwire-compare-") as folder:
         file = Path(folder, "cluster.json")

@@ -22,10 +22,17 @@ class Setting(NamedTuple):
     clock: str
     nodes: int
     loss_percent: int
+    racks: int = 0
 
     def __str__(self) -> str:
         loss = f"{self.loss_percent} % loss" if self.loss_percent else "no loss"
-        return f"{self.nodes} nodes, {loss}, {self.clock}"
+        return f"{self.size}, {loss}, {self.clock}"
+
+    @property
+    def size(self) -> str:
+        """A text such as "5 nodes in 2 racks"."""
+        racks = f" in {self.racks} rack{'s' * (self.racks != 1)}" if self.racks else ""
+        return f"{self.nodes} nodes{racks}"
 
 
 @dataclass(frozen=True)

@@ -114,6 +114,7 @@ def _run_virtual(job: Job) -> tuple[Job, Run | Failure]:
             pace,
             nodes=job.setting.nodes,
             loss=job.setting.loss_percent / 100,
+            racks=job.setting.racks,
             seed=job.seed,
             report=report,
         )
@@ -132,6 +133,7 @@ def _with_processes(job: Job, pace: Pace, report: Callable[[str], None]) -> Valu
         pace,
         nodes=job.setting.nodes,
         loss_percent=job.setting.loss_percent,
+        racks=job.setting.racks,
         seed=job.seed,
         report=report,
     )

@@ -30,6 +30,8 @@ CSV_COLUMNS: Final = (
     "missed",
     "limit",
 )
+# The last column of a file that has results on racks.
+RACKS: Final = "racks"
 
 
 # The legend of the tables, with familiar values for comparison.
@@ -82,11 +84,12 @@ def from_csv(text: str) -> Table:
     """Read what ``to_csv`` wrote; raises UsageError."""
     table: Table = {}
     reader = csv.DictReader(text.splitlines())
-    if tuple(reader.fieldnames or ()) != CSV_COLUMNS:
+    if tuple(reader.fieldnames or ()) not in (CSV_COLUMNS, (*CSV_COLUMNS, RACKS)):
         raise UsageError(f"not a CSV file of podwire compare: the first line is not {CSV_COLUMNS}")
     for line in reader:
         try:
-            setting = Setting(line["measured_with"], int(line["nodes"]), int(line["loss_percent"]))
+            numbers = (line["nodes"], line["loss_percent"], line.get(RACKS, "0"))
+            setting = Setting(line["measured_with"], *map(int, numbers))
             row = table.setdefault(setting, {}).setdefault(line["figure"], {})
             row[line["network"]] = Figure(
                 float(line["median"] or "inf"),
@@ -120,7 +123,8 @@ def to_csv(table: Table) -> str:
     """A line for each figure; an empty cell is a value that was missed, or no limit."""
     out = io.StringIO()
     writer = csv.writer(out, lineterminator="\n")
-    writer.writerow(CSV_COLUMNS)
+    extra = [RACKS] if any(setting.racks for setting in table) else []
+    writer.writerow((*CSV_COLUMNS, *extra))
     for setting, rows in table.items():
         for name, row in rows.items():
             for network, figure in row.items():
@@ -137,6 +141,7 @@ def to_csv(table: Table) -> str:
                         figure.samples,
                         figure.missed,
                         "" if math.isinf(figure.limit) else f"{figure.limit:g}",
+                        *(setting.racks for _ in extra),
                     )
                 )
     return out.getvalue()

@@ -28,7 +28,11 @@ class Variant:
 
     @property
     def network(self) -> Network:
-        return load_spec(json.dumps({"network": self.settings})).network
+        return self.network_on(0)
+
+    def network_on(self, racks: int) -> Network:
+        """Return the network for this many racks, or for one segment; raises UsageError."""
+        return load_spec(json.dumps({"network": self.settings}), racks=racks or None).network
 
     @property
     def uses_etcd(self) -> bool:

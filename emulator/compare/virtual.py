@@ -52,6 +52,7 @@ def run_in_virtual_time(
     loss: float,
     seed: int,
     report: Callable[[str], None],
+    racks: int = 0,
 ) -> Values:
     """Run the scenario on simulated nodes; ``loss`` is the fraction of packets that are dropped.
 
@@ -63,7 +64,7 @@ def run_in_virtual_time(
     async def run(world: World) -> Values:
         world.trace.is_kept = False
         report("starting nodes")
-        async with _VirtualCluster(world, variant, nodes) as cluster:
+        async with _VirtualCluster(world, variant, nodes, racks) as cluster:
             await cluster.prepare(loss * 100)
             return await run_scenario(cluster, pace, report)
 
@@ -77,26 +78,27 @@ def _no_kubernetes(*_: object) -> NoReturn:
 class _NetworkNodes(Machines):
     """The nodes of ``start_nodes``; the last one is not booted."""
 
-    def __init__(self, world: World, variant: Variant, count: int) -> None:
-        self._world, self._variant, self._count = world, variant, count
+    def __init__(self, world: World, variant: Variant, count: int, racks: int) -> None:
+        self._world, self._variant, self._count, self._racks = world, variant, count, racks
         self._root = Path(tempfile.mkdtemp(prefix="nodes-"))
         self.by_name: dict[str, SimulatedNode] = {}
 
     async def start(self) -> None:
         nodes = await start_nodes(
             self._world,
-            self._variant.network,
+            self._variant.network_on(self._racks),
             self._root,
             count=self._count,
             etcd=self._variant.uses_etcd,
             later=1,
-            direct=self._count > MAX_EMULATED,
+            direct=self._count > MAX_EMULATED and not self._racks,
+            racks=self._racks,
             within_s=READY_WITHIN_S,
         )
         self.by_name.update({node.name: node for node in nodes})
         self._site, plan = nodes[0].site, nodes[0].plan
         self.transport = self._site.control
-        states = {name: ComponentState(name) for name in ("etcd", "controlplane", *self.by_name)}
+        states = {name: ComponentState(name) for name in plan.spec.components()}
         self._initial = status_document(plan, states, plan.topology, None, is_up=True)
 
     async def stop(self) -> None:
@@ -124,8 +126,8 @@ class _NetworkNodes(Machines):
 class _VirtualCluster(Cluster):
     """Creates sandboxes instead of pods, and polls kernels directly: millions of times in a run."""
 
-    def __init__(self, world: World, variant: Variant, count: int) -> None:
-        backend = _NetworkNodes(world, variant, count)
+    def __init__(self, world: World, variant: Variant, count: int, racks: int) -> None:
+        backend = _NetworkNodes(world, variant, count, racks)
         super().__init__(backend, variant, world.clock, world.rng)
         self._by_name = backend.by_name
         self._world = world

@@ -69,13 +69,15 @@ async def start_nodes(
     etcd: bool = False,
     later: int = 0,
     direct: bool = False,
+    racks: int = 0,
     within_s: float = READY_WITHIN_S,
 ) -> list[SimulatedNode]:
     """Boot nodes and return when their daemons are ready; their files are under ``root``.
 
     ``etcd`` adds an etcd server, and the network's part of the control plane.  The last ``later``
     nodes are not booted: call their ``start``.  With ``direct`` the daemons' packets to other nodes
-    bypass the emulated kernel (``sim.direct``), for clusters of hundreds.
+    bypass the emulated kernel (``sim.direct``), for clusters of hundreds.  With ``racks``, the
+    routers run too, but are not returned.
     """
     subnet = NODE_NETWORK if FIRST_NODE + count in NODE_NETWORK else LARGE_NODE_NETWORK
     spec = dataclasses.replace(
@@ -85,6 +87,9 @@ async def start_nodes(
         gateway=subnet.host(1),
         nodes=tuple(_node_spec(number, subnet) for number in range(count)),
     )
+    if racks:
+        routed = load_spec(None, nodes=count, racks=racks, control_traffic="emulated")
+        spec = dataclasses.replace(routed, network=network)
     plan = simulated_plan(spec, root)
     credentials, api = seeded_credentials(world, plan), SimulatedApi()
     site = Site(world, {format_ip(node.ip) for node in spec.nodes} if direct else ())
@@ -106,12 +111,14 @@ async def start_nodes(
         server.host.is_metered = False
         server.start()
     configs = node_configs(plan, credentials)
-    nodes = [SimulatedNode(site, config, plan, credentials, api) for config in configs]
+    nodes = [SimulatedNode(site, config, plan, credentials, api) for config in configs[:count]]
+    routers = [NodeHost(site, config) for config in configs[count:]]
     booted = nodes[: count - later]
-    for node in booted:
-        node.start()
+    machines: list[NodeHost | SimulatedNode] = [*routers, *booted]
+    for machine in machines:
+        machine.start()
     await world.until(
-        lambda: all(node.is_ready for node in booted),
+        lambda: all(machine.is_ready for machine in machines),
         within_s=within_s,
         what="every node's daemons are ready",
     )

@@ -103,3 +103,12 @@ def test_rules_of_a_firewall_are_the_counters() -> None:
     machines = counters.by_machine({"node-0": COUNTED, "node-1": COUNTED}, uses_etcd=True)
     assert machines["etcd"] == Traffic(342, 6)
     assert [*machines] == ["node-0", "node-1", "etcd"]
+
+
+def test_results_on_racks_add_a_column_and_replace_no_others() -> None:
+    old = by_setting(RUNS)
+    on_racks = Run("gossip", SETTING._replace(racks=2), {"poweroff": [9.5]}, LIMITS)
+    merged = from_csv(to_csv(merge(old, by_setting([on_racks]))))
+    assert [setting.size for setting in merged] == ["5 nodes", "5 nodes in 2 racks"]
+    assert to_csv({SETTING: merged[SETTING]}) == to_csv(old)
+    assert "racks" not in to_csv(old)
