@@ -28,15 +28,16 @@ class ClusterChaos(ClusterFaults):
         """Inject random, overlapping faults during an ``async with`` block.
 
         ``targets`` lists pods, workloads, Services, label selectors, machines or programs such as
-        ``dns``; the default is your pods and their nodes.  ``faults`` selects among ``cut``,
-        ``one_way``, ``loss``, ``delay``, ``crash``, ``poweroff``, ``hang``, ``reset`` and ``dns``.
+        ``dns``; the default is your pods and their nodes, and the routers that speak BGP.  A router
+        includes its links to other routers.  ``faults`` selects among ``cut``, ``one_way``,
+        ``loss``, ``delay``, ``crash``, ``poweroff``, ``hang``, ``reset`` and ``dns``.
         ``seed`` determines the faults; the default is the test's seed.
 
         The block receives a ``Chaos``, which records the schedule.  When it has exited, all faults
-        are healed and the stopped pods serve again.
+        are healed, the routers have their sessions and routes, and the stopped pods serve again.
 
         Raises ``UsageError`` for an unknown target or fault, or inside another ``chaos`` block, and
-        ``TimeoutError`` if a pod does not recover.
+        ``TimeoutError`` if a pod or a BGP session does not recover.
         """
         from podwire.emulator.testing.search.chaos import chaos, read_names
 

@@ -10,6 +10,7 @@ from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.kube.client.resource import PODS, SERVICES
 from podwire.emulator.net.faults import DNS
 from podwire.emulator.testing.search.core.steps import STOPS, Step
+from podwire.emulator.testing.search.fabric_recovery import FabricRecovery
 from podwire.emulator.testing.search.targets import is_live, key_of, stable_name
 from podwire.emulator.testing.watching import time_limit, until, until_served
 
@@ -46,14 +47,20 @@ class Recovery:
         # The status of a killed pod says Ready until its kubelet has reported the change.
         self._killed: dict[tuple[str, str], list[Any]] = {}
         self._pods: list[Object] = []
+        self._fabric = FabricRecovery(cluster._machines)
+        self._has_hit_machines = False
 
     async def begin(self) -> None:
         """Note which pods are ready."""
         await self._list()
         self._ready = {key_of(pod) for pod in self._pods if _is_ready(pod)}
+        if self._cluster.routers:
+            await self._fabric.begin()
 
     async def note(self, step: Step) -> None:
         """Note a fault that has just been injected."""
+        places = (name.partition("/")[0] for name in step.names)
+        self._has_hit_machines |= any(map(self._cluster._machines.find, places))
         kills = step.fault in ("crash", "poweroff") and DNS not in step.names
         if kills and self._killed:
             # Pods have restarted since they were listed.  The API server may have a fault too.
@@ -64,7 +71,7 @@ class Recovery:
         nodes = {cluster._machines.node_name(each) for each in step.names & {*cluster.nodes}}
         names = step.names | ({DNS_WORKLOAD} if DNS in step.names else set())
         for pod in self._pods:
-            own = stable_name(pod, (*cluster.nodes, *cluster.clients))
+            own = stable_name(pod, (*cluster.nodes, *cluster.clients, *cluster.routers))
             is_hit = not names.isdisjoint((own, f"pod/{own}")) or pod["spec"]["nodeName"] in nodes
             is_probed = any(key in each for each in pod["spec"]["containers"] for key in PROBES)
             if is_hit and key_of(pod) in self._ready and (step.fault in STOPS or is_probed):
@@ -76,7 +83,12 @@ class Recovery:
         self._pods = [*filter(is_live, (await self._cluster._api.client.list(PODS)).items)]
 
     async def wait(self) -> None:
-        """Return when the affected pods are ready, and their Services forward to them."""
+        """Return when the affected pods are ready, and their Services forward to them.
+
+        In a routed cluster, the BGP sessions and their routes are restored first.
+        """
+        if self._has_hit_machines and self._cluster.routers:
+            await self._fabric.wait(WITHIN_S)
         if not self._affected:
             return
         client = self._cluster._api.client

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 from collections import Counter
 from typing import TYPE_CHECKING, Final
 
@@ -16,6 +17,7 @@ from podwire.emulator.testing.search.core.drawing import Targets
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping, Sequence
 
+    from podwire.emulator.host.control.supervisor_messages import ClusterStatus
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.testing.cluster_faults import ClusterFaults
 
@@ -59,13 +61,14 @@ async def find_targets(
         return hosts.get(pod["spec"]["nodeName"], str(pod["spec"]["nodeName"]))
 
     def name_of(pod: Object) -> str:
-        return stable_name(pod, (*cluster.nodes, *cluster.clients))
+        return stable_name(pod, (*cluster.nodes, *cluster.clients, *cluster.routers))
 
     clients = cluster._chaos.client_pods
     own = [pod for pod in everything if not key_of(pod)[0].startswith(SYSTEM_PREFIX)]
     # The test's clients must survive: they are not part of the application.
     spared = {node_of(pod) for pod in everything if key_of(pod) in clients}
     load = Counter(map(node_of, own))
+    status = cluster._machines.initial_status
     programs: list[str] = []
     if names is None:
         pods = own
@@ -76,10 +79,12 @@ async def find_targets(
             )
         spared = spared or {min(cluster.nodes, key=lambda node: load[node])}
         nodes = sorted(load) if len(cluster.nodes) > 1 else []
-        machines = sorted(load.keys() - spared)
+        # A router without BGP would lose the routes that the test has added.
+        routers = [each["name"] for each in status["routers"] if each["bird_ctl"]]
+        machines = [*sorted(load.keys() - spared), *routers]
     else:
         pods, nodes, programs = await _named(cluster, names, everything)
-        machines = nodes
+        machines, routers = nodes, [each for each in nodes if each in cluster.routers]
         if not machines and kinds is not None and "poweroff" in kinds:
             machines = sorted({*map(node_of, pods)} - spared)
     linked = Counter(name_of(pod) for pod in pods if not pod["spec"].get("hostNetwork"))
@@ -89,7 +94,7 @@ async def find_targets(
     pairs |= {
         (program, node)
         for program in (DNS, *filter(is_program, programs))
-        for node in cluster.nodes
+        for node in (cluster.nodes if "/" not in program else (*cluster.nodes, *cluster.routers))
         if "/" not in program or program.startswith(f"{node}/")
     }
     targets = Targets(
@@ -101,9 +106,22 @@ async def find_targets(
         machines=tuple(machines),
         has_dns=cluster.has_dns and (names is None or DNS in names or "dns" in (kinds or ())),
         hosts=frozenset(pairs),
+        uplinks=_uplinks(status, routers),
     )
     safe = [node for node in cluster.nodes if node not in machines]
     return targets, min(safe, key=lambda node: load[node], default="")
+
+
+def _uplinks(status: ClusterStatus, routers: Collection[str]) -> tuple[tuple[str, str], ...]:
+    """Return the pairs of neighboring routers of which at least one is among ``routers``."""
+    known = {each["name"] for each in status["routers"]}
+    pairs = (
+        pair
+        for link in status["links"]
+        if link["kind"] == "link"
+        for pair in itertools.combinations([end for end in link["ends"] if end in known], 2)
+    )
+    return tuple(sorted({pair for pair in pairs if any(end in routers for end in pair)}))
 
 
 async def _named(

@@ -61,6 +61,8 @@ class Targets(NamedTuple):
     has_dns: bool = False
     # Pairs of a program and a machine that runs it.
     hosts: frozenset[tuple[str, str]] = frozenset()
+    # Pairs of neighboring routers.
+    uplinks: tuple[tuple[str, str], ...] = ()
 
     def allows(self, kind: str) -> bool:
         """Return whether a kind of fault has a target."""
@@ -68,7 +70,7 @@ class Targets(NamedTuple):
             return bool(self.machines or (self.programs and kind != "poweroff"))
         if kind == "dns":
             return self.has_dns
-        return bool(self.pods or (self.nodes and kind != "reset"))
+        return bool(self.pods or ((self.nodes or self.uplinks) and kind != "reset"))
 
     def conflict(self, one: Step, other: Step) -> bool:
         """Return whether two faults would stop the same program."""
@@ -155,6 +157,8 @@ def _fault(
 
 def _sides(uniform: Uniform, targets: Targets) -> tuple[str, ...]:
     """Return one of the shapes of a partition."""
+    if targets.uplinks and (not (targets.pods or targets.nodes) or uniform() < 0.3):
+        return _pick(uniform, targets.uplinks)
     if targets.nodes and (not targets.pods or uniform() < 0.15):
         node, *others = sorted(targets.nodes, key=lambda _: uniform())
         rest = [each for each in targets.peers if each != node]
