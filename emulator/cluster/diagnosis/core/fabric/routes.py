@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from podwire.emulator.cluster.diagnosis.core.fabric.paths import Crossing, DeadEnd, Fabric
-    from podwire.emulator.host.control.node_state import Route
+    from podwire.emulator.host.control.node_state import NodeState, Route
     from podwire.emulator.net.topology import Machine
 
 
@@ -55,14 +55,19 @@ def dead_ends(fabric: Fabric) -> Iterator[Obstacle]:
         )
 
 
+def _subnets(state: NodeState) -> list[Prefix]:
+    """Return the subnets of a node's pods; a range such as "a-b" has no route."""
+    return [Prefix.parse(each) for each in state["subnets"] if "-" not in each]
+
+
 def _pod_pairs(fabric: Fabric) -> Iterator[tuple[str, Machine, int]]:
     """Yield the pods' subnets that nodes send to a router without a tunnel."""
     for source in fabric.groups():
         for name, state in fabric.evidence.nodes.items():
-            for subnet in state["subnets"][:1] if name != source else ():
-                ip = Prefix.parse(subnet).network + 1
+            for subnet in _subnets(state)[:1] if name != source else ():
+                ip = subnet.network + 1
                 routes = fabric.lookup(source, ip)
-                if routes and routes[0]["dst"] == subnet and name in fabric.topology.by_name:
+                if routes and Prefix.parse(routes[0]["dst"]) == subnet and name in fabric.topology.by_name:
                     yield source, fabric.topology.by_name[name], ip
 
 
@@ -122,7 +127,7 @@ def _prefix(fabric: Fabric, target: Machine, ip: int) -> Prefix:
     """Return the subnet of a machine or of its pods that has an address."""
     state = fabric.evidence.nodes.get(target.name)
     subnets = [nic.addresses[0].subnet for nic in fabric.nics(target.name)]
-    subnets += map(Prefix.parse, state["subnets"] if state else ())
+    subnets += _subnets(state) if state else ()
     return next((each for each in subnets if ip in each), Prefix.of(ip, 32))
 
 
@@ -156,8 +161,8 @@ def missing(fabric: Fabric, router: str, target: Machine, ip: int) -> Finding:
     )
     if static:
         verb = "learns" if router in static else "announces"
-        who = router if router in static else static[0]
-        cause += f": {who} has 'bgp: false', and {verb} no routes by itself"
+        who = "it" if router in static else static[0]
+        cause += f"; {who} has 'bgp: false', and {verb} no routes by itself"
     elif ip not in target.addresses:
         cause += ": nodes send pods' packets without a tunnel, and none announces them by BGP"
         remedy = "Use a tunnel between subnets, or let the nodes peer with their routers"
