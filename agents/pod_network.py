@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     import argparse
     import asyncio
     import random
-    from collections.abc import Coroutine, Iterable, Mapping, Sequence
+    from collections.abc import Collection, Coroutine, Iterable, Mapping, Sequence
     from contextlib import AbstractAsyncContextManager
     from pathlib import Path
 
@@ -39,6 +39,7 @@ if TYPE_CHECKING:
     from podwire.agents.node.underlay_map import UnderlayEntry
     from podwire.agents.node.units.unit import Unit
     from podwire.emulator.base.clock import Clock
+    from podwire.emulator.cluster.spec.fabric.layout import Rack
     from podwire.emulator.cluster.spec.fields import Fields
     from podwire.emulator.host.control.wants import Wants
     from podwire.emulator.host.role import RoleEnv
@@ -156,6 +157,22 @@ class Network:
 
     def check_capacity(self, nodes: int) -> None:
         """Raise UsageError if the network cannot fit this many nodes; see ``require_subnets``."""
+
+    def check_nodes(self, names: Collection[str]) -> None:
+        """Raise UsageError if a setting names a node that the cluster file does not have."""
+
+    def in_racks(self, fields: Fields, racks: Sequence[Rack]) -> Self:
+        """Return the settings for a cluster with racks; raises UsageError if they cannot work.
+
+        ``fields`` are those that ``read`` has read.
+        """
+        for rack in racks:
+            if rack.routers > 1:
+                raise UsageError(
+                    f"racks[{rack.number}].routers: two routers need a pod network that announces "
+                    f"each node's address by BGP, which {self.name} does not; use one router"
+                )
+        return self
 
     def size_warning(self, nodes: int) -> str | None:
         """Return a warning for ``up`` to print if the network may not work at this size."""
@@ -382,6 +399,12 @@ class NodeNetwork:
         """Hand over what other nodes cannot reclaim, when this node is removed from the cluster.
 
         ``run`` continues during this call, for at most one second.
+        """
+
+    def configure_container(self, argv: Sequence[str], env: Mapping[str, str]) -> None:
+        """Apply the first container's command line and environment, before ``configure_pod``.
+
+        UsageError makes the container fail.
         """
 
     def configure_pod(self, data: Mapping[str, str]) -> Sequence[str]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import shlex
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, ClassVar, Final, NamedTuple, Self
 
 from podwire.agents.pod_network import Network, Ports, Traffic, require_subnets
@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from podwire.agents.node.system_pods.manifests import SystemPod
     from podwire.agents.pod_network import ControlPlaneNetwork, Demo, Machine, NodeNetwork
     from podwire.emulator.base.clock import Clock
+    from podwire.emulator.cluster.spec.fabric.layout import Rack
     from podwire.emulator.cluster.spec.fields import Fields
     from podwire.emulator.kube.client.resource import Resource
     from podwire.emulator.net.addr import Prefix
@@ -60,6 +61,8 @@ class Calico(Network):
     ``bfd`` None: no BFD.  ``bmp`` is the host and port of a BMP collector that all nodes report to,
     or None.  ``mrt_messages`` records all BGP messages in a file.  ``bird_dialect`` is the version
     of BIRD whose output format bird.ctl uses: 1 for 1.6, which Calico's own tools require, or 2.
+    ``autodetection`` is IP_AUTODETECTION_METHOD.  With ``as_per_rack``, each node is in its rack's
+    AS and peers with the rack's routers.
     """
 
     name: ClassVar[str] = "calico"
@@ -81,10 +84,18 @@ class Calico(Network):
         "podCIDR": "The range of the first IPPool.",
         "blockSize": "The prefix length of the address blocks that IPAM assigns to nodes.",
         "vxlanMode": "When the pool uses VXLAN. A pool uses either VXLAN or IP in IP.",
-        "ipipMode": "When the pool uses IP in IP. The default is `Never` if VXLAN is enabled.",
+        "ipipMode": "When the pool uses IP in IP. The default is `Never` with VXLAN or `racks`.",
         "natOutgoing": "Masquerade packets from pods to addresses outside the pools.",
-        "asNumber": "The AS number of the nodes.",
-        "nodeToNodeMesh": "Peer every node with every other node over BGP.",
+        "asNumber": "The AS number of the nodes. With `racks`, it needs `ipipMode` or `vxlanMode`.",
+        "nodeToNodeMesh": (
+            "Peer every node with every other node over BGP. With `racks`, it is off by default "
+            "unless `ipipMode` or `vxlanMode` is set."
+        ),
+        "ipAutodetectionMethod": (
+            "`IP_AUTODETECTION_METHOD`, which selects a node's address: `first-found` (the "
+            "default; it starts at the last interface), `kubernetes-internal-ip`, "
+            "`can-reach=ADDRESS`, `interface=REGEX`, `skip-interface=REGEX` or `cidr=CIDR`."
+        ),
         "bgpPort": "The host port of the BGP speakers. The standard port 179 needs privileges.",
         "bfd": (
             "Run BFD with every BGP peer. It is off by default; with `bfd: {}` a failed peer is "
@@ -111,6 +122,8 @@ class Calico(Network):
     bmp: tuple[str, int] | None = None
     mrt_messages: bool = False
     bird_dialect: int = 1
+    autodetection: str = ""
+    as_per_rack: bool = False
 
     @classmethod
     def read(cls, fields: Fields, pod_cidr: Prefix) -> Self:
@@ -140,6 +153,30 @@ class Calico(Network):
             _collector(fields.text("bmp", "")),
             fields.boolean("mrtMessages", False),
             fields.number("birdDialect", 1, 1, 2),
+            _autodetection(fields),
+        )
+
+    def in_racks(self, fields: Fields, racks: Sequence[Rack]) -> Self:
+        """Use the design "AS per rack", unless the file chooses an encapsulation."""
+        dual = next((rack for rack in racks if rack.routers > 1), None)
+        if named := next((name for name in ("ipipMode", "vxlanMode") if name in fields), None):
+            if dual is not None:
+                raise UsageError(
+                    f"network.{named}: with racks[{dual.number}].routers: 2, nodes must peer with "
+                    f"their racks' routers; remove {named}"
+                )
+            return self
+        if "asNumber" in fields:
+            raise UsageError(
+                "network.asNumber: each node is in the AS of its rack; set routers[].as for the "
+                "rack's router, or set network.ipipMode to keep all nodes in one AS"
+            )
+        return replace(
+            self,
+            ipip_mode="Never",
+            mesh=self.mesh and "nodeToNodeMesh" in fields,
+            autodetection=self.autodetection or ("" if dual is None else "kubernetes-internal-ip"),
+            as_per_rack=True,
         )
 
     def check_capacity(self, nodes: int) -> None:
@@ -221,7 +258,7 @@ class Calico(Network):
         """The DaemonSet calico-node."""
         from podwire.agents.calico.parts.system_pod import system_pod
 
-        return system_pod()
+        return system_pod(self.autodetection)
 
     @classmethod
     def variants(cls, subnet_length: int) -> Mapping[str, Mapping[str, Any]]:
@@ -237,7 +274,8 @@ class Calico(Network):
         """Let pods of the default namespace talk, and make reflectors if there is no mesh."""
         from podwire.agents.calico.parts.comparison import prepare
 
-        await prepare(etcd_endpoint, nodes, clock, rng, reflectors=not self.mesh)
+        reflectors = not (self.mesh or self.as_per_rack)
+        await prepare(etcd_endpoint, nodes, clock, rng, reflectors=reflectors)
 
     @classmethod
     def largest_compared(cls, variant: str) -> tuple[int, str] | None:
@@ -269,6 +307,17 @@ class Calico(Network):
 def bird_ctl(control_socket: Path) -> Path:
     """The path of BIRD's control socket, in the folder of the node's own."""
     return control_socket.with_suffix(".bird.ctl")
+
+
+def _autodetection(fields: Fields) -> str:
+    if text := fields.text("ipAutodetectionMethod", ""):
+        from podwire.agents.calico.node.autodetection import parse_method
+
+        try:
+            parse_method(text)
+        except UsageError as error:
+            raise UsageError(f"network.ipAutodetectionMethod: {error}") from None
+    return text
 
 
 def _bfd(fields: Fields | None) -> BfdSettings | None:

@@ -108,6 +108,10 @@ class FlannelConfig:
     # The file that ``mk-docker-opts.sh -i`` would write; "": none.
     docker_opts_file: str = ""
     iface: str = "eth0"
+    # The address to which other nodes send; 0 for ``node_ip``.
+    public_ip: int = 0
+    # Other addresses under which the node may hold the lease of its previous subnet.
+    former_ips: frozenset[int] = frozenset()
     prefix: str = "/coreos.com/network"
     ttl_s: int = 86400
     renew_margin_s: int = 3600
@@ -183,6 +187,7 @@ class _Flanneld:
         self._programmer: LeaseProgrammer
         self._lease_changed = asyncio.Event()
         self._node = kernel
+        self._public_ip = config.public_ip or parse_ip(config.node_ip)
 
     async def run(self) -> None:
         """Run until the lease is revoked."""
@@ -192,7 +197,7 @@ class _Flanneld:
         self._iface = self._kernel.external_interface(
             self._config.iface, parse_ip(self._config.node_ip)
         )
-        self._log.info("Using %s as external address", self._config.node_ip)
+        self._log.info("Using %s as external address", format_ip(self._public_ip))
         link = desired_link(backend, self._iface)
         self._kernel.apply(link_actions(link, self._kernel.observe_link(backend)))
         if link is not None:
@@ -244,7 +249,7 @@ class _Flanneld:
             wait_s = min(wait_s * 2, CONFIG_RETRY_S)
 
     def _make_attrs(self) -> LeaseAttrs:
-        backend, public_ip = self._network.backend, self._iface.ip
+        backend, public_ip = self._network.backend, self._public_ip
         if backend.type != "vxlan":
             return LeaseAttrs(public_ip, backend.type)
         mac = self._kernel.mac(backend.device)
@@ -257,6 +262,7 @@ class _Flanneld:
             self._attrs.public_ip,
             previous=self._previous_subnet(),
             rng=self._env.rng,
+            former_ips=self._config.former_ips,
         )
         for _ in range(RACE_RETRIES):
             leases, _ = await self._retry(self._registry.leases)

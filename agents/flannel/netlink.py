@@ -83,7 +83,8 @@ class FlannelKernel:
             raise UsageError(f"Could not find interface {name}: no such network interface")
         for address in self._ns.addrs():
             if address.dev == name and address.ip == ip:
-                return ExternalInterface(name, ip, Prefix.of(ip, address.length), link.mtu)
+                subnet = Prefix.of(ip, address.length)
+                return ExternalInterface(name, ip, subnet, link.mtu, link.index)
         raise UsageError(f"failed to find IPv4 address {format_ip(ip)} for interface {name}")
 
     def mac(self, name: str) -> bytes:

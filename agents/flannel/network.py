@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, ClassVar, Final, Self
 
+from podwire.agents.flannel.core.iface_options import DEFAULT_OPTIONS, IfaceOptions
 from podwire.agents.pod_network import Network, require_subnets
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import parse_ip
+from podwire.emulator.net.addr import format_ip, parse_ip
 from podwire.emulator.net.faults import FLANNELD
 
 if TYPE_CHECKING:
     import random
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Collection, Mapping, Sequence
 
     from podwire.agents.node.system_pods.manifests import SystemPod
     from podwire.agents.pod_network import ControlPlaneNetwork, Demo, Machine, NodeNetwork
@@ -47,6 +49,42 @@ def read_reservations(
     return tuple(found.items())
 
 
+def _texts(fields: Fields, name: str) -> tuple[str, ...]:
+    value = fields.get(name, None)
+    fields.declare(name, type=("string", "array"), items={"type": "string"})
+    values = [] if value is None else value if isinstance(value, list) else [value]
+    if not all(isinstance(each, str) and each for each in values):
+        raise UsageError(f"{fields.path(name)}: expected a non-empty string or a list of them")
+    return tuple(values)
+
+
+def _iface_options(fields: Fields) -> IfaceOptions:
+    names, patterns = _texts(fields, "iface"), _texts(fields, "ifaceRegex")
+    for pattern in patterns:
+        try:
+            re.compile(pattern)
+        except re.error as error:
+            raise UsageError(f"{fields.path('ifaceRegex')}: {pattern!r}: {error}") from None
+    if can_reach := fields.text("ifaceCanReach", ""):
+        try:
+            parse_ip(can_reach)
+        except UsageError as error:
+            raise UsageError(f"{fields.path('ifaceCanReach')}: {error}") from None
+    return IfaceOptions(names, patterns, can_reach)
+
+
+def _public_ips(fields: Fields) -> tuple[tuple[str, str], ...]:
+    listed = fields.mapping("publicIP")
+    fields.declare("publicIP", additionalProperties={"type": "string"})
+    found: dict[str, str] = {}
+    for name in listed.names() if listed is not None else ():
+        assert listed is not None
+        if (ip := format_ip(listed.ip(name, 0))) in found.values():
+            raise UsageError(f"{listed.path(name)}: {ip} is also the address of another node")
+        found[name] = ip
+    return tuple(found.items())
+
+
 @dataclass(frozen=True)
 class Flannel(Network):
     """flannel's settings; ``subnet_len`` is the prefix length of a node's subnet."""
@@ -70,6 +108,19 @@ class Flannel(Network):
         "backend": "How packets reach other nodes: in a VXLAN tunnel, or by direct routes.",
         "reservations": "Fixed subnets by node address, such as `{172.17.4.201: 10.2.59.0/24}`.",
         "networkPolicies": "Enforce NetworkPolicies, in the iptables chains `POD-POLICY…`.",
+        "iface": (
+            "`--iface`: the name or address of the interface for traffic between nodes, or a list "
+            "to try in order. The default is the interface of the default route."
+        ),
+        "ifaceRegex": (
+            "`--iface-regex`: a regular expression for the interface's address or name, or a "
+            "list. It applies if `iface` matches nothing."
+        ),
+        "ifaceCanReach": "`--iface-can-reach`: use the interface of the route to this address.",
+        "publicIP": (
+            "`--public-ip` by node name, such as `{node-0: 172.24.0.11}`: the address to which "
+            "other nodes send."
+        ),
     }
 
     subnet_len: int
@@ -77,10 +128,13 @@ class Flannel(Network):
     # Node's address → the subnet that is kept for it (flannel's Documentation/reservations.md).
     reservations: Reservations = ()
     network_policies: bool = False
+    iface: IfaceOptions = DEFAULT_OPTIONS
+    # Pairs of a node's name and its --public-ip.
+    public_ips: tuple[tuple[str, str], ...] = ()
 
     @classmethod
     def read(cls, fields: Fields, pod_cidr: Prefix) -> Self:
-        """Read ``subnetLen``, ``backend``, ``reservations`` and ``networkPolicies``."""
+        """Read the subnets, the backend, ``networkPolicies`` and the choice of the interface."""
         # flannel's own default: /24, or two bits below a network of /23 and longer.
         default_len = 24 if pod_cidr.length <= 22 else pod_cidr.length + 2
         subnet_len = fields.number("subnetLen", default_len)
@@ -108,7 +162,14 @@ class Flannel(Network):
         fields.declare("reservations", additionalProperties={"type": "string"})
         reservations = () if listed is None else read_reservations(listed, pod_cidr, subnet_len)
         policies = fields.boolean("networkPolicies", default=False)
-        return cls(pod_cidr, subnet_len, backend, reservations, policies)
+        iface, public_ips = _iface_options(fields), _public_ips(fields)
+        return cls(pod_cidr, subnet_len, backend, reservations, policies, iface, public_ips)
+
+    def check_nodes(self, names: Collection[str]) -> None:
+        """Raise UsageError if ``publicIP`` names another node."""
+        for name, _ in self.public_ips:
+            if name not in names:
+                raise UsageError(f"network.publicIP.{name}: unknown node; add it to nodes")
 
     def check_capacity(self, nodes: int) -> None:
         """Raise UsageError for too few subnets; flannel does not use the first one."""
@@ -155,7 +216,7 @@ class Flannel(Network):
         """The DaemonSet kube-flannel-ds."""
         from podwire.agents.flannel.parts.system_pod import system_pod
 
-        return system_pod(self.configuration)
+        return system_pod(self.configuration, self.iface)
 
     async def release_node(self, etcd: EtcdClient, ip: int) -> None:
         """Release the node's lease, which would otherwise keep its routes for up to 24 hours."""

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.agents.calico.cni.core import wiring as cni_wiring
 from podwire.agents.calico.cni.core.conf import (
     CONF_FILE,
+    DEFAULT_MTU,
     NODENAME_FILE,
     CalicoConf,
     PodLike,
@@ -149,6 +150,7 @@ class CalicoCni:
         namespace_of: Callable[[str], Awaitable[dict[str, Any]]] | None = None,
         annotate: Callable[[PodLike, dict[str, str]], Awaitable[None]] | None = None,
         programmed: Callable[[], bool] = lambda: True,
+        mtu: int = DEFAULT_MTU,
     ) -> None:
         self._kernel = kernel
         self._root = root_dir
@@ -164,7 +166,7 @@ class CalicoCni:
         self._lock = asyncio.Lock()
         target = self._root / CONF_FILE
         if not target.exists():
-            _write(target, default_conf(node))
+            _write(target, default_conf(node, mtu))
 
     def install(self, mtu: int) -> None:
         """Overwrite the network configuration, as install-cni does in each new calico-node pod."""

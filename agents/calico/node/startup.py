@@ -29,7 +29,7 @@ from podwire.emulator.base.errors import UsageError
 
 if TYPE_CHECKING:
     import random
-    from collections.abc import Mapping
+    from collections.abc import Callable, Iterable, Mapping
     from pathlib import Path
 
     from podwire.agents.calico.ipam.ipam import Ipam
@@ -45,6 +45,8 @@ class NodeFacts:
     """Settings of one node; ``ipv4`` is its address with the prefix length of its subnet.
 
     ``pool_cidr`` "" creates no pool; ``ipip`` and ``vxlan`` are the pool's modes.
+    ``as_number`` applies to a new Node.  ``initial`` are further resources of a new
+    cluster; users may change or delete them later.
     """
 
     name: str
@@ -56,6 +58,7 @@ class NodeFacts:
     vxlan: str = "Never"
     nat_outgoing: bool = True
     as_number: int | None = None
+    initial: Callable[[], Iterable[Resource]] = tuple
 
 
 async def start_node(
@@ -70,7 +73,8 @@ async def start_node(
     )
     missing = []
     if "default" not in information:
-        missing.append(_cluster_information(rng))
+        # ClusterInformation comes last, so it shows that the others were created.
+        missing += [*facts.initial(), _cluster_information(rng)]
     if "default" not in felix:
         spec = {"logSeverityScreen": "Info", "reportingInterval": "0s"}
         missing.append(new_resource("FelixConfiguration", "default", spec))
@@ -140,6 +144,8 @@ def _new_node(facts: NodeFacts) -> Resource:
     would be one more change for every node to process.
     """
     node = _with_facts(new_resource("Node", facts.name, {}), facts)
+    if facts.as_number is not None:
+        node["spec"]["bgp"]["asNumber"] = facts.as_number
     if facts.labels:
         node["metadata"]["annotations"] = {KUBE_LABELS: kube_labels_value(facts.labels)}
     return node
@@ -148,11 +154,10 @@ def _new_node(facts: NodeFacts) -> Resource:
 def _with_facts(node: Resource, facts: NodeFacts) -> Resource:
     """Set the node's fields in its resource; other fields, such as tunnel addresses, stay."""
     spec = node["spec"] = {**(node.get("spec") or {})}
-    bgp = spec["bgp"] = {**(spec.get("bgp") or {}), "ipv4Address": facts.ipv4}
-    if facts.as_number is not None:
-        bgp["asNumber"] = facts.as_number
+    spec["bgp"] = {**(spec.get("bgp") or {}), "ipv4Address": facts.ipv4}
     spec["orchRefs"] = [{"nodeName": facts.name, "orchestrator": "k8s"}]
-    if facts.labels:
+    # With the annotation, the labels follow those of the Kubernetes Node, which users may change.
+    if facts.labels and KUBE_LABELS not in (node["metadata"].get("annotations") or {}):
         labels = node["metadata"].get("labels") or {}
         node["metadata"]["labels"] = dict(sorted({**labels, **facts.labels}.items()))
     return node

@@ -6,9 +6,10 @@ After ``birdc down`` it starts again, as calico-node's supervisor (runsv) does i
 from __future__ import annotations
 
 import asyncio
+import dataclasses
 from typing import TYPE_CHECKING, Final
 
-from podwire.agents.bird.core.config import BGP_PORT
+from podwire.agents.bird.core.config import BGP_PORT, BfdOptions
 from podwire.agents.bird.core.events import PeerListChanged, SessionUp
 from podwire.agents.bird.core.speaker import Speaker
 from podwire.agents.bird.ctl.core.reply import Dialect
@@ -28,8 +29,8 @@ if TYPE_CHECKING:
     import socket
     from collections.abc import Sequence
 
-    from podwire.agents.bird.bfd_daemon import BfdDaemon
-    from podwire.agents.bird.core.config import SpeakerConfig
+    from podwire.agents.bird.bfd_sessions import BfdSessions
+    from podwire.agents.bird.core.config import BgpConfig, SpeakerConfig
     from podwire.agents.bird.core.events import Event
     from podwire.agents.bird.core.machine.kernel import KernelProtocol
     from podwire.agents.bird.core.states import State
@@ -51,6 +52,14 @@ RESPAWN_S: Final = 1.0
 MRT_FILE: Final = "var/log/calico/bird/messages.mrt"
 
 
+def bfd_options(settings: Calico) -> BfdOptions | None:
+    """Return the BFD options of every session; None without BFD."""
+    if (bfd := settings.bfd) is None:
+        return None
+    interval_s = bfd.interval_s
+    return BfdOptions(interval_s, interval_s, multiplier=bfd.multiplier, graceful=bfd.graceful)
+
+
 class NodeBird:
     """Keeps bird running; neighbours are identified by their emulated addresses."""
 
@@ -58,6 +67,9 @@ class NodeBird:
         self._config = machine.config
         self._settings = settings
         self._kernel = machine.kernel
+        self._sockets = machine.sockets
+        # All sessions with other machines then cross the emulated links.
+        self._is_routed = machine.config.topology.is_routed
         self._links = machine.links
         self._guard = machine.env.guard
         if machine.links is not None:
@@ -75,13 +87,15 @@ class NodeBird:
         self._emulated = EmulatedTcp(machine.sockets, self._is_emulated)
         self._by_host: dict[str, int] = {}
         self._names: dict[int, str] = {}
+        if self._is_routed:
+            self._names = {ip: each.name for ip, each in machine.config.topology.by_address.items()}
         self._has_run = False
         # Of the last run that has ended; its routes stay in the kernel.
         self._last_exporter: KernelProtocol | None = None
         # Of the current run; None between runs.
         self._daemon: BirdDaemon | None = None
         self._control: BirdControl | None = None
-        self._bfd: BfdDaemon | None = None
+        self._bfd: BfdSessions | None = None
         self._bmp: BmpClient | None = None
         self._mrt: MrtLog | None = None
         self._notices: SessionNotices | None = None
@@ -103,10 +117,24 @@ class NodeBird:
 
     def configure(self, config: SpeakerConfig) -> None:
         """Take the configuration that confd computed."""
+        if self._is_routed:
+            config = dataclasses.replace(config, bgp=tuple(map(self._with_source, config.bgp)))
         self._speaker_config = config
         self.configured.set()
         self._reconfigured.set()
         self._reconfigure()
+
+    def _with_source(self, session: BgpConfig) -> BgpConfig:
+        """For ``sourceAddress: None``, use the address that the kernel selects for the neighbor."""
+        ns = self._kernel.root
+        if session.source_address or session.neighbor >> 24 == _LOOPBACK:
+            return session
+        route = ns.route_output(session.neighbor)
+        if route is None or not route.dev:
+            return session
+        source = ns.preferred_source(route, session.neighbor) or 0
+        bfd = bfd_options(self._settings) if route.gateway is None else None
+        return dataclasses.replace(session, source_address=source, bfd=bfd)
 
     def _reconfigure(self) -> None:
         daemon, control, config = self._daemon, self._control, self._speaker_config
@@ -245,7 +273,20 @@ class NodeBird:
     def _start_observers(self, env: RoleEnv) -> None:
         """Start BFD, BMP and MRT if configured; their modules are imported only then."""
         settings = self._settings
-        if settings.bfd is not None:
+        if settings.bfd is not None and self._is_routed:
+            from podwire.agents.bird.emulated_bfd import EmulatedBfd
+
+            self._bfd = EmulatedBfd(
+                self._sockets,
+                env.rng,
+                env.log,
+                on_down=self._bfd_down,
+                interface_to=self._interface_to,
+                gate=env.gate,
+                describe=self._short_name,
+            )
+            self._bfd.start()
+        elif settings.bfd is not None:
             from podwire.agents.bird.bfd_daemon import BfdDaemon
 
             self._bfd = BfdDaemon(
@@ -311,6 +352,9 @@ class NodeBird:
             daemon.speaker.bfd_down(neighbor, now=daemon.loop.time())
             daemon.after_input()
 
+    def _interface_to(self, neighbor: int) -> str:
+        return "" if self._daemon is None else self._daemon.speaker.local.interface_to(neighbor)
+
     def _bfd_rows(self) -> Sequence[BfdRow]:
         return () if self._bfd is None else self._bfd.rows()
 
@@ -325,10 +369,14 @@ class NodeBird:
     def _resolve(self, ip: int) -> tuple[str, int] | None:
         if ip >> 24 == _LOOPBACK:
             return format_ip(ip), self._settings.bgp_port
+        if self._is_routed:
+            return self._by_ip.get(ip) or (format_ip(ip), BGP_PORT)
         return self._by_ip.get(ip)
 
     def _is_emulated(self, ip: int) -> bool:
         """True for nodes if the session's packets take the emulated network."""
+        if self._is_routed:
+            return ip >> 24 != _LOOPBACK
         links = self._links
         is_broken = links is not None and links.are_impaired(ip)
         return ip in self._by_ip and (self._config.emulates_control or is_broken)

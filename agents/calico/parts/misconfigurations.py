@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 from podwire.agents.calico.confd.core.state import DEFAULT_AS
 from podwire.agents.calico.resources.kinds import resource_key, resource_prefix
 from podwire.agents.calico.resources.validation.fields import parse_as
+from podwire.agents.node.core.attachment import nodes_off_link, wrong_interface
 from podwire.agents.pod_network import Misconfiguration
 from podwire.emulator.net.addr import format_ip
 
@@ -15,17 +16,25 @@ if TYPE_CHECKING:
 
     from podwire.agents.calico.store.datastore import KVPair
     from podwire.agents.node.config import NodeConfig
+    from podwire.emulator.net.topology import Address
 
 
 def misconfigurations(
-    config: NodeConfig, items: Mapping[str, KVPair], missing_passwords: Sequence[str]
+    config: NodeConfig,
+    items: Mapping[str, KVPair],
+    missing_passwords: Sequence[str],
+    detected: Address,
 ) -> Iterator[Misconfiguration]:
     """Yield the problems of a node; ``items`` is its copy of the datastore."""
-    name, address = config.kubernetes_name, format_ip(config.ip)
+    name, address = config.kubernetes_name, format_ip(detected.ip)
     bgp = _spec(items.get(resource_key("Node", name))).get("bgp") or {}
     stated = str(bgp.get("ipv4Address") or address).partition("/")[0]
-    if stated != address:
-        patch = f'{{"spec":{{"bgp":{{"ipv4Address":"{address}/{config.network.length}"}}}}}}'
+    own = {format_ip(ip): ip for ip in (*config.machine.addresses, detected.ip)}
+    if stated in own:
+        address = stated
+        yield from _wrong_interface(config, own[stated])
+    else:
+        patch = f'{{"spec":{{"bgp":{{"ipv4Address":"{detected}"}}}}}}'
         yield Misconfiguration(
             "wrong-bgp-address",
             f"Calico has the BGP address {stated} for {name}, whose address is {address}, so other "
@@ -71,7 +80,7 @@ def misconfigurations(
     for pool, spec in routed.items():
         # A BGPPeer may tell the router about the pods.
         if spec.get("ipipMode", "Never") == "Never" and not peers:
-            far = config.nodes_behind_router
+            far = nodes_off_link(config.topology, config.name, own[address])
             if far:
                 yield Misconfiguration(
                     "no-tunnel-across-router",
@@ -82,6 +91,24 @@ def misconfigurations(
                     far,
                     is_local=False,
                 )
+
+
+def _wrong_interface(config: NodeConfig, ip: int) -> Iterator[Misconfiguration]:
+    if wrong := wrong_interface(config.topology, config.name, ip):
+        chosen, better, peers = wrong
+        remedy = f"Set network.ipAutodetectionMethod to interface={better} in the cluster file."
+        if config.system_pods:
+            remedy = (
+                "Select the interface: kubectl -n kube-system set env daemonset/calico-node "
+                f"IP_AUTODETECTION_METHOD=interface={better}"
+            )
+        yield Misconfiguration(
+            "wrong-interface",
+            f"Calico on {config.name} chose the interface {chosen} ({format_ip(ip)}), which other "
+            f"nodes cannot reach; they reach the node at {better}.",
+            remedy,
+            peers,
+        )
 
 
 def _spec(item: KVPair | None) -> Mapping[str, Any]:

@@ -12,8 +12,9 @@ import contextlib
 import dataclasses
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.agents.bird.core.config import CALICO_TIMERS, BfdOptions
+from podwire.agents.bird.core.config import CALICO_TIMERS
 from podwire.agents.bird.ctl.client import client_command
+from podwire.agents.calico.cni.core.conf import DEFAULT_MTU
 from podwire.agents.calico.cni.plugin import CalicoCni
 from podwire.agents.calico.confd.core.state import DEFAULT_AS
 from podwire.agents.calico.confd.daemon import ConfdConfig, prefixes_of, run_confd
@@ -27,7 +28,7 @@ from podwire.agents.calico.ipam.ipam import Ipam
 from podwire.agents.calico.network import bird_ctl
 from podwire.agents.calico.node.startup import NodeFacts, start_node
 from podwire.agents.calico.node.tunnel import TunnelAddresses
-from podwire.agents.calico.parts.bird import NodeBird
+from podwire.agents.calico.parts.bird import NodeBird, bfd_options
 from podwire.agents.calico.parts.node_calicoctl import calicoctl_command
 from podwire.agents.calico.resources.annotations import reported_annotations
 from podwire.agents.calico.resources.errors import AlreadyExistsError, DatastoreError
@@ -37,13 +38,14 @@ from podwire.agents.calico.store.datastore import EtcdDatastore
 from podwire.agents.calico.store.mirror import Mirror
 from podwire.agents.kubelet.core.node import node_labels
 from podwire.agents.pod_network import NodeNetwork
+from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.notices import API_SERVER, level_of
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kube.client.resource import NAMESPACES, PODS
 from podwire.emulator.kube.client.rest import RestClient
-from podwire.emulator.net.addr import format_ip
 from podwire.emulator.net.faults import BIRD, FELIX
 from podwire.emulator.net.stack.netfilter.iptables.restore import learn_rules
+from podwire.emulator.net.topology import Address
 from podwire.etcd.client import EtcdError
 
 if TYPE_CHECKING:
@@ -52,6 +54,7 @@ if TYPE_CHECKING:
     from podwire.agents.calico.cni.core.conf import PodLike
     from podwire.agents.calico.felix.core.apply import Dataplane
     from podwire.agents.calico.network import Calico
+    from podwire.agents.calico.resources.kinds import Resource
     from podwire.agents.node.underlay_map import UnderlayEntry
     from podwire.agents.node.units.unit import Unit
     from podwire.agents.pod_network import DaemonEnv, Machine, Misconfiguration
@@ -100,6 +103,14 @@ class CalicoNetwork(NodeNetwork):
             network=machine.servers,
         )
         self._tunnel_mtu = 0
+        # The address of Calico's Node, its interface, and the log line that explains the choice.
+        self._address = Address(config.ip, config.network.length)
+        self._nic, self._detection = machine.nic, ""
+        self._address_detected = asyncio.Event()
+        try:
+            self._detect_address(network.autodetection)
+        except UsageError as error:
+            raise UsageError(f"network.ipAutodetectionMethod: {config.name}: {error}") from None
         self._missing_passwords: list[str] = []
         # Of the last felix that has programmed the kernel.
         self._dataplane: Dataplane | None = None
@@ -115,9 +126,11 @@ class CalicoNetwork(NodeNetwork):
             namespace_of=self._namespace,
             annotate=self._annotate if config.era.calico_annotates_pods else None,
             programmed=self._programmed.is_set,
+            mtu=self._mtus({})[0] if config.topology.is_routed else DEFAULT_MTU,
         )
         self._bird = NodeBird(network, machine)
         self.connected = self._bird.has_peers
+        self.peers_with_routers = network.as_per_rack
         socket = bird_ctl(config.control_socket)
         birdc = client_command(socket)
         calicoctl = calicoctl_command(self._datastore, env.clock, env.rng, socket)
@@ -127,6 +140,22 @@ class CalicoNetwork(NodeNetwork):
         prefixes = (*FELIX_PREFIXES, *prefixes_of(config.kubernetes_name))
         self._mirror = Mirror(self._datastore, prefixes, None, env.log)
         self._mirror.subscribe((self._node_key,), self._node_changed)
+
+    def _detect_address(self, method: str) -> None:
+        """Select the node's address; raises UsageError."""
+        config, ns = self._config, self._machine.kernel.root
+        if not (method or self._detection or config.topology.is_routed):
+            return
+        from podwire.agents.calico.node.autodetection import detect, parse_method
+
+        def source_for(ip: int) -> int | None:
+            route = ns.route_output(ip)
+            return ns.preferred_source(route, ip) if route is not None and route.dev else None
+
+        internal_ip = config.machine.loopback or config.ip
+        found, self._detection = detect(parse_method(method), ns.addrs(), internal_ip, source_for)
+        self._address = Address(found.ip, found.length)
+        self._nic = self._machine.nic if found.dev == "lo" else found.dev
 
     async def run(self, daemon_env: DaemonEnv) -> None:
         """Run calico-node until cancelled."""
@@ -144,6 +173,8 @@ class CalicoNetwork(NodeNetwork):
             )
             await self._start(tunnels)
             group.create_task(tunnels.run(self._mirror), name="calico.tunnel")
+            if self._config.system_pods:
+                group.create_task(self._follow_address(tunnels), name="calico.address")
             group.create_task(self._run_felix(daemon_env), name="calico.felix")
             if self._env.gathers:
                 # Pods can start with felix alone.  Neighbours wait in the backlog of bird's socket.
@@ -157,18 +188,27 @@ class CalicoNetwork(NodeNetwork):
                 group.create_task(self._run_bird(daemon_env), name="calico.bird")
                 await self._bird.configured.wait()
 
+    async def _follow_address(self, tunnels: TunnelAddresses) -> None:
+        """Update the Node when a new container has selected another address."""
+        while True:
+            await self._address_detected.wait()
+            self._address_detected.clear()
+            await self._start(tunnels)
+
     async def _start(self, tunnels: TunnelAddresses) -> None:
         """Create the resources that everything else needs; retries until etcd is available."""
         config, settings = self._config, self._settings
         facts = NodeFacts(
             config.kubernetes_name,
-            f"{format_ip(config.ip)}/{config.network.length}",
+            str(self._address),
             labels=node_labels(config.kubernetes_name, config.labels),
             pool_cidr=str(settings.pod_cidr),
             block_size=settings.block_size,
             ipip=settings.ipip_mode,
             vxlan=settings.vxlan_mode,
             nat_outgoing=settings.nat_outgoing,
+            as_number=config.machine.asn if settings.as_per_rack else None,
+            initial=self._rack_resources if settings.as_per_rack else tuple,
         )
         while True:
             try:
@@ -183,9 +223,20 @@ class CalicoNetwork(NodeNetwork):
             else:
                 return
 
+    def _rack_resources(self) -> list[Resource]:
+        from podwire.agents.calico.parts.racks import rack_resources
+
+        config = self._config
+        spec: dict[str, Any] = {"nodeToNodeMeshEnabled": self._settings.mesh}
+        if config.balancer_mode == "bgp" and config.balancer_pool is not None:
+            spec["serviceLoadBalancerIPs"] = [{"cidr": str(config.balancer_pool)}]
+        return [new_resource("BGPConfiguration", "default", spec), *rack_resources(config.topology)]
+
     async def _ensure_bgp_configuration(self) -> None:
         """Create the default BGPConfiguration if the settings need one and none exists."""
         settings = self._settings
+        if settings.as_per_rack:
+            return
         spec: dict[str, Any] = {}
         if settings.as_number != DEFAULT_AS:
             spec["asNumber"] = settings.as_number
@@ -199,7 +250,6 @@ class CalicoNetwork(NodeNetwork):
         machine = self._machine
         felix = FelixConfig(
             self._config.kubernetes_name,
-            nic=machine.nic,
             vxlan_source_ports=machine.vxlan_source_ports,
             on_programmed=self._set_dataplane,
         )
@@ -216,23 +266,19 @@ class CalicoNetwork(NodeNetwork):
 
         async def run(supervised: RoleEnv) -> None:
             own = dataclasses.replace(supervised, on_ready=programmed)
-            current = dataclasses.replace(felix, tunnel_mtu=self._tunnel_mtu)
+            if self._detection:
+                own.log.info("%s", self._detection)
+            current = dataclasses.replace(felix, nic=self._nic, tunnel_mtu=self._tunnel_mtu)
             await run_felix(current, own, machine.kernel, self._datastore, self._mirror)
 
         await machine.supervise(FELIX, dataclasses.replace(env, on_ready=ready), run, None)
 
     async def _run_confd(self, daemon_env: DaemonEnv) -> None:
-        bfd = self._settings.bfd
-        options = None
-        if bfd is not None:
-            options = BfdOptions(
-                bfd.interval_s, bfd.interval_s, multiplier=bfd.multiplier, graceful=bfd.graceful
-            )
         confd = ConfdConfig(
             self._config.kubernetes_name,
             self._config.root,
             timers=TIMERS,
-            bfd=options,
+            bfd=bfd_options(self._settings),
             on_missing_passwords=self._note_missing_passwords,
         )
         await run_confd(
@@ -262,12 +308,30 @@ class CalicoNetwork(NodeNetwork):
         if self._node_key in keys and self._programmed.is_set():
             self._machine.annotations_changed()
 
-    def configure_pod(self, data: Mapping[str, str]) -> Sequence[str]:
-        """Apply ``veth_mtu`` to the tunnels and to new pods."""
+    def configure_container(self, argv: Sequence[str], env: Mapping[str, str]) -> None:
+        """Detect the address again; like upstream, keep it if the method finds none."""
+        from podwire.agents.calico.node.autodetection import parse_method
+        from podwire.agents.calico.parts.system_pod import AUTODETECTION
+
+        method, before = env.get(AUTODETECTION, ""), self._address
+        parse_method(method)
+        try:
+            self._detect_address(method)
+        except UsageError as error:
+            self._detection = (
+                f"{error}; Autodetection of IPv4 address failed, keeping existing value: {before}"
+            )
+        if self._address != before:
+            self._address_detected.set()
+
+    def _mtus(self, data: Mapping[str, str]) -> tuple[int, int]:
         from podwire.agents.calico.parts.system_pod import read_mtus
 
-        nic = self._machine.kernel.root.device(self._machine.nic)
-        mtu, self._tunnel_mtu = read_mtus(data, self._settings, nic.mtu)
+        return read_mtus(data, self._settings, self._machine.kernel.root.device(self._nic).mtu)
+
+    def configure_pod(self, data: Mapping[str, str]) -> Sequence[str]:
+        """Apply ``veth_mtu`` to the tunnels and to new pods."""
+        mtu, self._tunnel_mtu = self._mtus(data)
         self._cni.install(mtu)
         return ()
 
@@ -289,7 +353,8 @@ class CalicoNetwork(NodeNetwork):
         """The settings in Calico's resources that cannot work on this node."""
         from podwire.agents.calico.parts.misconfigurations import misconfigurations
 
-        return list(misconfigurations(self._config, self._mirror.items, self._missing_passwords))
+        items, missing = self._mirror.items, self._missing_passwords
+        return list(misconfigurations(self._config, items, missing, self._address))
 
     def _set_dataplane(self, dataplane: Dataplane) -> None:
         self._dataplane = dataplane

@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from podwire.emulator.userland.shell.context import ShellContext
 
 CONFIG_MAP: Final = "calico-config"
+AUTODETECTION: Final = "IP_AUTODETECTION_METHOD"
 MTU_RANGE: Final = range(68, 65536)
 # For this long after BIRD's start, all sessions must be established; later one is enough.
 THRESHOLD_S: Final = 30.0
@@ -36,11 +37,13 @@ def _from_config(name: str, key: str) -> dict[str, Any]:
     return {"name": name, "valueFrom": {"configMapKeyRef": {"name": CONFIG_MAP, "key": key}}}
 
 
-def system_pod() -> SystemPod:
+def system_pod(autodetection: str = "") -> SystemPod:
     """Describe the pod."""
     probe = {"exec": {"command": ["/bin/calico-node", "-felix-ready", "-bird-ready"]}}
+    method = [{"name": AUTODETECTION, "value": autodetection}] if autodetection else []
     fields = {
         "env": [
+            *method,
             _from_config("CALICO_NETWORKING_BACKEND", "calico_backend"),
             _from_config("FELIX_IPINIPMTU", "veth_mtu"),
             _from_config("FELIX_VXLANMTU", "veth_mtu"),
@@ -48,7 +51,12 @@ def system_pod() -> SystemPod:
         "readinessProbe": {**probe, "periodSeconds": 10, "timeoutSeconds": 10},
     }
     container = SystemContainer(
-        "calico-node", "docker.io/calico/node:v3.28.0", ("start_runit",), (BIRD, FELIX), fields
+        "calico-node",
+        "docker.io/calico/node:v3.28.0",
+        ("start_runit",),
+        (BIRD, FELIX),
+        fields,
+        read_variables=(AUTODETECTION,),
     )
     return SystemPod(
         "calico-node",

@@ -31,6 +31,7 @@ class ExternalInterface(NamedTuple):
     ip: int
     link: Prefix
     mtu: int
+    ifindex: int = 2
 
 
 class VxlanLink(NamedTuple):
@@ -219,8 +220,9 @@ def _host_gw(iface: ExternalInterface, others: Iterable[Lease]) -> Plan:
             ignored.append(f"Ignoring non-host-gw subnet: type={attrs.backend_type}")
         elif attrs.public_ip not in iface.link:
             ignored.append(
-                f"Ignoring subnet {lease.subnet}: {format_ip(attrs.public_ip)} is not on the"
-                f" segment of {iface.name} ({iface.link}), which host-gw needs"
+                f"Error adding route to {{Ifindex: {iface.ifindex} Dst: {lease.subnet} Src: <nil> "
+                f"Gw: {format_ip(attrs.public_ip)} Flags: [] Table: 0 Realm: 0}}: network is "
+                "unreachable"
             )
         else:
             routes[lease.subnet] = RouteVia(attrs.public_ip, iface.name, False)

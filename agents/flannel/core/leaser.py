@@ -70,8 +70,13 @@ class SubnetLeaser:
         *,
         previous: Prefix | None,
         rng: random.Random,
+        former_ips: frozenset[int] = frozenset(),
     ) -> None:
-        """``previous`` is the subnet of an existing subnet.env, None if there is none."""
+        """``previous`` is the subnet of an existing subnet.env, None if there is none.
+
+        The node keeps that subnet if its lease names one of ``former_ips``.
+        """
+        self._former_ips = former_ips
         self._config = config
         self._public_ip = public_ip
         self._previous = previous
@@ -101,6 +106,12 @@ class SubnetLeaser:
                 " but not compatible with current config, deleting"
             )
             delete.append(lease)
+        for lease in leases:
+            is_previous = lease.subnet == self._previous and lease not in delete
+            is_own = is_previous and lease.attrs.public_ip in self._former_ips
+            if is_own and self._config.is_compatible(lease.subnet):
+                notes.append(f"Found previously leased subnet ({lease.subnet}), reusing")
+                return Decision(Reuse(lease), tuple(delete), tuple(notes))
         held = [lease.subnet for lease in leases if lease not in delete]
         subnet = self._previous_subnet(held, notes)
         if subnet is None:

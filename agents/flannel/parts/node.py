@@ -10,10 +10,14 @@ from typing import TYPE_CHECKING, Final
 from podwire.agents.cni.plugin import NodeCni
 from podwire.agents.cni.runtime import SandboxNetwork
 from podwire.agents.flannel.core.annotations import lease_annotations
+from podwire.agents.flannel.core.iface_options import DEFAULT_OPTIONS, parse_options
 from podwire.agents.flannel.core.rules import forward_rules, masquerade_rules
 from podwire.agents.flannel.core.subnetenv import parse_previous_subnet
 from podwire.agents.flannel.daemon import FlannelConfig, LeaseRevokedError, run_flannel
+from podwire.agents.flannel.network import Flannel
+from podwire.agents.node.core.attachment import nodes_off_link
 from podwire.agents.pod_network import Misconfiguration, NodeNetwork
+from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import format_ip
 from podwire.emulator.net.faults import FLANNELD
 from podwire.emulator.net.stack.netfilter.iptables.restore import learn_rules
@@ -24,6 +28,7 @@ if TYPE_CHECKING:
     from podwire.agents.flannel.core.config import BackendConfig
     from podwire.agents.flannel.core.lease import LeaseAttrs
     from podwire.agents.flannel.daemon import Knowledge
+    from podwire.agents.flannel.parts.interface import Choice
     from podwire.agents.node.config import NodeConfig
     from podwire.agents.pod_network import DaemonEnv, Machine
     from podwire.emulator.host.control.wants import Wants
@@ -35,6 +40,8 @@ SUBNET_FILE: Final = "run/flannel/subnet.env"
 OPTIONS_FILE: Final = "run/flannel/options.env"
 # flanneld exits when its lease is revoked.  On a real node, its supervisor restarts it this soon.
 RESTART_S: Final = 1.0
+# The fields of the cluster file, in the order of ``IfaceOptions``.
+_FIELDS: Final = ("iface", "ifaceRegex", "ifaceCanReach", "publicIP")
 
 
 @functools.cache  # a process that this one was forked from may have done it
@@ -57,8 +64,23 @@ class FlannelNetwork(NodeNetwork):
             NodeCni(machine.kernel, root, behavior=machine.config.era.cni, rng=machine.env.rng)
         )
         (root / SUBNET_FILE).parent.mkdir(parents=True, exist_ok=True)
+        network = machine.config.pod_network
+        assert isinstance(network, Flannel)
+        self._public_ip = dict(network.public_ips).get(machine.config.name, "")
+        self._options = network.iface._replace(public_ip=self._public_ip)
+        self._backend_type = network.backend
+        # The addresses that this node's lease has had.
+        self._public_ips = set(machine.config.machine.addresses)
+        try:
+            # None: the node's only NIC.
+            self._choice = self._choose(network.backend)
+        except UsageError as error:
+            fields = zip(_FIELDS, self._options, strict=True)
+            names = ", ".join(f"network.{name}" for name, value in fields if value)
+            raise UsageError(f"{names}: {machine.config.name}: {error}") from None
         if machine.config.era.flannel.has_options_file:
-            (root / OPTIONS_FILE).write_text(_options(machine.config))
+            ip = machine.config.ip if self._choice is None else self._choice.ip
+            (root / OPTIONS_FILE).write_text(_options(machine.config, ip))
         # What is in the subnet file, and when that was written.
         self._subnets: tuple[str, ...] = ()
         self._written_at = 0
@@ -67,6 +89,28 @@ class FlannelNetwork(NodeNetwork):
         self._backend: BackendConfig | None = None
         self._knowledge: Callable[[], Knowledge] | None = None
 
+    def _choose(
+        self, backend: str, log: Callable[[str], None] = lambda line: None
+    ) -> Choice | None:
+        """Select the interface, if there is a choice; raises UsageError."""
+        machine = self._machine
+        if self._options == DEFAULT_OPTIONS and not machine.config.topology.is_routed:
+            return None
+        from podwire.agents.flannel.parts.interface import choose
+
+        choice = choose(self._options, machine.kernel.root, log)
+        if backend == "host-gw" and choice.public_ip != choice.ip:
+            raise UsageError(
+                "your PublicIP differs from interface IP, meaning that probably you're on a NAT, "
+                "which is not supported by host-gw backend"
+            )
+        return choice
+
+    def configure_container(self, argv: Sequence[str], env: Mapping[str, str]) -> None:
+        """Take the options that select the interface."""
+        options = parse_options(argv, env)
+        self._options = options._replace(public_ip=options.public_ip or self._public_ip)
+
     def configure_pod(self, data: Mapping[str, str]) -> Sequence[str]:
         """Take the backend from net-conf.json."""
         from podwire.agents.flannel.parts.system_pod import read_backend
@@ -74,8 +118,10 @@ class FlannelNetwork(NodeNetwork):
         machine = self._machine
         installed = machine.config.pod_network.system_pod()
         assert installed is not None
-        mtu = machine.kernel.root.device(machine.nic).mtu
+        choice = self._choose("")
+        mtu = machine.kernel.root.device(machine.nic if choice is None else choice.name).mtu
         self._backend, ignored = read_backend(data, installed.data, mtu)
+        self._choose(self._backend_type if self._backend is None else self._backend.type)
         return ignored
 
     def annotations(self) -> Mapping[str, str]:
@@ -83,9 +129,20 @@ class FlannelNetwork(NodeNetwork):
         return self._annotations
 
     def misconfigurations(self) -> Sequence[Misconfiguration]:
-        """The backend host-gw, if there are nodes in other subnets."""
-        config = self._machine.config
-        if "host-gw" not in self._annotations.values() or not (far := config.nodes_behind_router):
+        """A wrong interface, or the backend host-gw if there are nodes in other subnets."""
+        config, choice = self._machine.config, self._choice
+        if choice is not None:
+            from podwire.agents.flannel.parts.interface import misconfigurations
+
+            if found := [*misconfigurations(config, choice)]:
+                return found
+        if "host-gw" not in self._annotations.values():
+            return ()
+        if not (
+            far := nodes_off_link(
+                config.topology, config.name, config.ip if choice is None else choice.ip
+            )
+        ):
             return ()
         cause = (
             "flannel's backend host-gw cannot cross a router, and the nodes are in different "
@@ -148,16 +205,31 @@ class FlannelNetwork(NodeNetwork):
 
     async def _run_flanneld(self, flannel: FlannelConfig, env: RoleEnv) -> None:
         flannel = dataclasses.replace(flannel, backend=self._backend)
+        backend = self._backend_type if self._backend is None else self._backend.type
         while True:
             try:
-                await run_flannel(flannel, env, self._machine.kernel)
+                self._choice = self._choose(backend, functools.partial(env.log.info, "%s"))
+            except UsageError as error:
+                env.log.error("%s", error)
+                await asyncio.sleep(RESTART_S)
+                continue
+            try:
+                await run_flannel(self._with_choice(flannel), env, self._machine.kernel)
             except LeaseRevokedError as error:
                 self._machine.env.log.error("flanneld exited: %s", error)
             await asyncio.sleep(RESTART_S)
 
+    def _with_choice(self, flannel: FlannelConfig) -> FlannelConfig:
+        if (choice := self._choice) is not None:
+            self._public_ips.add(choice.public_ip)
+            flannel = dataclasses.replace(
+                flannel, iface=choice.name, node_ip=format_ip(choice.ip), public_ip=choice.public_ip
+            )
+        return dataclasses.replace(flannel, former_ips=frozenset(self._public_ips))
 
-def _options(config: NodeConfig) -> str:
+
+def _options(config: NodeConfig, ip: int) -> str:
     """As coreos-kubernetes' install scripts write them, with etcd's emulated addresses."""
     etcd = [each for each in config.relays if each.name == "etcd"]
     urls = ",".join(f"http://{format_ip(each.ip)}:{each.port}" for each in etcd)
-    return f"FLANNELD_IFACE={format_ip(config.ip)}\nFLANNELD_ETCD_ENDPOINTS={urls}\n"
+    return f"FLANNELD_IFACE={format_ip(ip)}\nFLANNELD_ETCD_ENDPOINTS={urls}\n"

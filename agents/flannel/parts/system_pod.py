@@ -11,6 +11,7 @@ from podwire.agents.flannel.core.config import (
     ConfigError,
     parse_network_config,
 )
+from podwire.agents.flannel.core.iface_options import DEFAULT_OPTIONS, FLAGS, VARIABLES
 from podwire.agents.node.system_pods.manifests import SystemContainer, SystemPod, changed_keys
 from podwire.emulator.net.faults import FLANNELD
 
@@ -18,6 +19,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from podwire.agents.flannel.core.config import BackendConfig, NetworkConfig
+    from podwire.agents.flannel.core.iface_options import IfaceOptions
 
 FILE: Final = "net-conf.json"
 MIN_MTU: Final = 68 + VXLAN_OVERHEAD
@@ -25,14 +27,18 @@ _DEFAULTS: Final = {"enableipv4": True, "enableipv6": False, "enablenftables": F
 _BACKEND_FIELDS: Final = ("type", "vni", "port", "mtu", "directrouting", "learning")
 
 
-def system_pod(configuration: Mapping[str, object]) -> SystemPod:
+def system_pod(
+    configuration: Mapping[str, object], iface: IfaceOptions = DEFAULT_OPTIONS
+) -> SystemPod:
     """Describe the pod of a network with this configuration."""
     container = SystemContainer(
         "kube-flannel",
         "ghcr.io/flannel-io/flannel:v0.27.4",
         ("/opt/bin/flanneld",),
         (FLANNELD,),
-        {"args": ["--ip-masq"]},
+        {"args": ["--ip-masq", *iface.args()]},
+        read_flags=FLAGS,
+        read_variables=VARIABLES,
     )
     return SystemPod(
         "kube-flannel-ds",

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Iterator, Mapping, Sequence
 
     from podwire.emulator.kube.apimachinery.objects import Object
 
@@ -20,7 +21,8 @@ class SystemContainer:
     """A container, and the node's units that run while it does.
 
     It exits if its only unit crashes; several units have a supervisor, like runit in calico-node.
-    ``fields`` are further fields of the container's spec.
+    ``fields`` are further fields of the container's spec.  Edits of ``read_flags``, which are
+    options with a value, and of the environment's ``read_variables`` have their effect.
     """
 
     name: str
@@ -28,6 +30,19 @@ class SystemContainer:
     command: tuple[str, ...]
     units: tuple[str, ...]
     fields: Mapping[str, Any] = field(default_factory=dict)
+    read_flags: tuple[str, ...] = ()
+    read_variables: tuple[str, ...] = ()
+
+    def fixed_words(self, words: Sequence[str]) -> list[str]:
+        """Return a command line without ``read_flags`` and their values."""
+        found, rest = [], iter(words)
+        for word in rest:
+            flag, has_value, _ = word.lstrip("-").partition("=")
+            if not (word.startswith("-") and flag in self.read_flags):
+                found.append(word)
+            elif not has_value:
+                next(rest, None)
+        return found
 
     def spec(self) -> Object:
         """Return the entry of ``spec.containers``."""
@@ -104,12 +119,20 @@ class SystemPod:
         wanted = own.spec()
         found = next(each for each in pod["spec"]["containers"] if each["name"] == own.name)
         for name in ("image", "command", "args", "envFrom", "securityContext", "resources"):
-            if (found.get(name) or None) != wanted.get(name):
+            edited, first = found.get(name), wanted.get(name)
+            if name in ("command", "args"):
+                edited, first = own.fixed_words(edited or ()), own.fixed_words(first or ())
+            if (edited or None) != (first or None):
                 yield f"the container's {name}"
         before, after = (
             {each["name"]: each for each in spec.get("env", ())} for spec in (wanted, found)
         )
-        yield from (f"the variable {name}" for name in changed_keys(before, after))
+        # A variable also has an effect as $(NAME) in a setting that is read.
+        texts = [*(found.get("command") or ()), *(found.get("args") or ())]
+        texts += [after[name].get("value") or "" for name in own.read_variables if name in after]
+        read = {*own.read_variables, *re.findall(r"\$\((\w+)\)", " ".join(texts))}
+        changed = (name for name in changed_keys(before, after) if name not in read)
+        yield from (f"the variable {name}" for name in changed)
         if not pod["spec"].get("hostNetwork"):
             yield "hostNetwork"
         if self.config_map and own is self.containers[0]:

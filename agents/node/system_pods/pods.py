@@ -170,6 +170,7 @@ class SystemPods:
             if system.name == KUBE_PROXY:
                 ignored += self._configure_proxy((system.data if data is None else data).get(FILE))
             elif own is system.containers[0]:
+                self._network.configure_container(ctx.argv, ctx.env)
                 ignored += self._network.configure_pod(system.data if data is None else data)
             if ignored:
                 text = f"changing these is not emulated and has no effect: {'; '.join(ignored)}"

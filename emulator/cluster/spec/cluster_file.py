@@ -48,7 +48,7 @@ if TYPE_CHECKING:
     from podwire.agents.kubeproxy.core.model import Mode
     from podwire.agents.pod_network import Network
     from podwire.emulator.base.eras import Era
-    from podwire.emulator.cluster.spec.fabric.layout import Fabric
+    from podwire.emulator.cluster.spec.fabric.layout import Fabric, Layout
 
 API_VERSION: Final = "podwire.dev/v1alpha1"
 
@@ -183,7 +183,7 @@ def load_spec(
         listed = layout.node_count(listed)
     asked = listed if nodes is None else nodes
     size = SPANNING_NODES if spans_machines else asked
-    network_spec = _network(top.get("network", {}), network, pod_cidr, size)
+    network_spec = _network(top.get("network", {}), network, pod_cidr, size, layout)
     service_cidr = top.prefix("serviceCIDR", "10.3.0.0/16")
     node_net = Fields(top.get("nodeNetwork", {}), "nodeNetwork")
     node_network = node_net.prefix("cidr", default_node_network(size))
@@ -234,6 +234,8 @@ def load_spec(
         node_specs, client_specs, routers, fabric = routed_machines(
             layout, site, asked, changed_nodes
         )
+    if not (changed_nodes or spans_machines):
+        network_spec.check_nodes({node.name for node in node_specs})
     machines = [gateway, control_plane_ip, etcd_ip]
     machines += [ip for each in (*node_specs, *client_specs, *routers) for ip in each.addresses]
     mode, pool = read_pool(
@@ -380,7 +382,11 @@ def with_node(spec: ClusterSpec, name: str, ip: str, rack: str = "") -> ClusterS
 
 
 def _network(
-    value: object, type_override: str | None, cidr_override: str | None, nodes: object
+    value: object,
+    type_override: str | None,
+    cidr_override: str | None,
+    nodes: object,
+    layout: Layout | None,
 ) -> Network:
     """Read ``network``, a name or a mapping; options of the command line override its fields."""
     fields = Fields({"type": value} if isinstance(value, str) else value, "network")
@@ -397,7 +403,7 @@ def _network(
     else:
         network = kind.read(fields, pod_cidr)
     fields.refuse_unknown()
-    return network
+    return network.in_racks(fields, layout.racks) if layout and layout.racks else network
 
 
 def _access(etcd: Fields, override: EtcdAccess, endpoints: tuple[str, ...]) -> EtcdAccess:

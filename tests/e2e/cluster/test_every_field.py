@@ -319,6 +319,19 @@ async def flannel_routes(cluster: Cluster) -> None:
     await expect(cluster, "edge", "ip route", f"/26 via {MASTER} dev eth0")
 
 
+@check("flannel", "network.iface", "network.ifaceRegex", "network.ifaceCanReach")
+@check("flannel", "network.publicIP")
+async def flannel_interface(cluster: Cluster) -> None:
+    attempts = r"(?s)matching bond0.*matching \^wlan.*ifcanreach: 10.50.0.254.*with name eth0"
+    found = await expect(cluster, "edge", "journalctl -u flanneld", attempts)
+    assert "Defaulting external address" not in found.string
+
+
+@check("calico", "network.ipAutodetectionMethod")
+async def calico_interface(cluster: Cluster) -> None:
+    await expect(cluster, "edge", "journalctl -u felix", f"{EDGE}/24 on matching interface eth0")
+
+
 @check("flannel", "network.networkPolicies")
 async def flannel_policies(cluster: Cluster) -> None:
     spec = {"podSelector": {"matchLabels": {"app": "probe"}}, "policyTypes": ["Ingress"]}

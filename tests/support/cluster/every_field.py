@@ -12,6 +12,10 @@ NETWORKS: dict[str, File] = {
         "backend": "host-gw",
         "reservations": {"10.50.0.12": "10.200.7.0/26"},
         "networkPolicies": True,
+        "iface": ["bond0"],
+        "ifaceRegex": "^wlan",
+        "ifaceCanReach": "10.50.0.254",
+        "publicIP": {"edge": "10.50.0.12"},
     },
     "calico": {
         "blockSize": 28,
@@ -21,6 +25,7 @@ NETWORKS: dict[str, File] = {
         "bfd": {"interval": "2000ms", "multiplier": 30, "graceful": True},
         "mrtMessages": True,
         "birdDialect": 2,
+        "ipAutodetectionMethod": "interface=eth0",
     },
     "gossip": {"subnetLen": 26, "encryption": True, "serf": False, "profile": "wan"},
     "weave": {"password": "open sesame", "mtu": 1300, "joining": "inOrder", "seed": 5},

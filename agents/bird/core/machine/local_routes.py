@@ -45,11 +45,14 @@ class DirectProtocol:
         for interface in interfaces:
             if self.config.disabled or not interface.up or not interface.running:
                 continue
-            if interface.loopback or not self.matches(interface.name):
+            if not self.matches(interface.name):
                 continue
             for address in interface.addresses:
                 afi = Afi.IPV4 if len(address.address) == 4 else Afi.IPV6
                 if address.scope == "link" and afi is Afi.IPV6:
+                    continue
+                # 127.0.0.0/8 and ::1; other addresses on lo are announced, as in BIRD.
+                if interface.loopback and address.address[0] in (0, 127):
                     continue
                 shift = afi.bits - address.length
                 network = int.from_bytes(address.address, "big") >> shift << shift

@@ -169,12 +169,13 @@ class Lookups:
             return dst
         if route.src is not None:
             return route.src
-        nexthop = route.gateway if route.gateway is not None else dst
-        return self.select_address(self.devices[route.dev], nexthop)
+        if route.gateway is None:
+            return self.select_address(self.devices[route.dev], dst)
+        return self.addressing.select(self.devices[route.dev], route.gateway)
 
     def select_address(self, dev: Device, dst: int) -> int | None:
-        """inet_select_addr for a device and the nexthop on it."""
-        return self.addressing.select(dev, dst)
+        """inet_select_addr for a neighbor on a device; addresses of scope link qualify."""
+        return self.addressing.select(dev, dst, "link")
 
     def address_on(self, dev: Device) -> int | None:
         """The primary address of a device itself; None if it has none."""

@@ -1,0 +1,36 @@
+"""The resources of Calico's design "AS per rack", in which nodes peer with their rack's routers."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final
+
+from podwire.agents.calico.resources.kinds import new_resource
+from podwire.emulator.net.addr import Prefix, format_ip
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from podwire.agents.calico.resources.kinds import Resource
+    from podwire.emulator.net.topology import Topology
+
+NODE_ADDRESSES: Final = "node-addresses"
+# The loopback addresses of nodes with two routers, in all racks.
+LOOPBACKS: Final = Prefix.parse("172.22.0.0/16")
+
+
+def rack_resources(topology: Topology) -> Iterator[Resource]:
+    """Yield a BGPPeer for each top-of-rack router, and the BGPFilter that dual ToR needs."""
+    routers = [each for each in topology.of_kind("router") if each.role == "tor"]
+    racks = [each.rack for each in routers]
+    if len(set(racks)) < len(racks):
+        rule = {"action": "Accept", "matchOperator": "In", "cidr": str(LOOPBACKS)}
+        yield new_resource("BGPFilter", NODE_ADDRESSES, {"exportV4": [rule]})
+    for router in routers:
+        spec: dict[str, Any] = {
+            "peerIP": format_ip(router.ip),
+            "asNumber": router.asn,
+            "nodeSelector": f"rack == '{router.rack}'",
+        }
+        if racks.count(router.rack) > 1:
+            spec |= {"sourceAddress": "None", "filters": [NODE_ADDRESSES]}
+        yield new_resource("BGPPeer", router.name, spec)

@@ -1,0 +1,168 @@
+"""Selects flanneld's interface and public address.
+
+Source of the order and the messages: flannel's main.go and pkg/ipmatch/match.go.
+"""
+
+from __future__ import annotations
+
+import functools
+import re
+from typing import TYPE_CHECKING, NamedTuple
+
+from podwire.agents.node.core.attachment import wrong_interface
+from podwire.agents.pod_network import Misconfiguration
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator
+
+    from podwire.agents.flannel.core.iface_options import IfaceOptions
+    from podwire.agents.node.config import NodeConfig
+    from podwire.emulator.net.stack.netns import NetNs
+
+
+class Choice(NamedTuple):
+    """An interface, its address, and the address that other nodes send to."""
+
+    name: str
+    ip: int
+    public_ip: int
+
+
+def choose(options: IfaceOptions, ns: NetNs, log: Callable[[str], None]) -> Choice:
+    """Apply the options to a node's interfaces; raises UsageError with flanneld's last words."""
+    attempts = [(name, functools.partial(_by_name, name)) for name in options.names]
+    attempts += [(text, functools.partial(_by_pattern, text)) for text in options.patterns]
+    if options.can_reach:
+        attempts.append((options.can_reach, functools.partial(_by_route, options.can_reach)))
+    if not attempts:
+        try:
+            found = _by_name(options.public_ip, ns, log) if options.public_ip else _default(ns, log)
+            return _with_public_ip(*found, options.public_ip, log)
+        except UsageError as error:
+            raise UsageError(f"Failed to find any valid interface to use: {error}") from None
+    failures = []
+    for text, attempt in attempts:
+        try:
+            return _with_public_ip(*attempt(ns, log), options.public_ip, log)
+        except UsageError as error:
+            failures.append(f"Could not find valid interface matching {text}: {error}")
+            log(failures[-1])
+    raise UsageError(
+        "Failed to find interface to use that matches the interfaces and/or regexes provided "
+        f"({'; '.join(failures)})"
+    )
+
+
+def _with_public_ip(name: str, ip: int, public: str, log: Callable[[str], None]) -> Choice:
+    log(f"Using interface with name {name} and address {format_ip(ip)}")
+    if not public:
+        log(f"Defaulting external address to interface address ({format_ip(ip)})")
+        return Choice(name, ip, ip)
+    if (public_ip := _address(public)) is None:
+        raise UsageError(f"invalid public IP address: {public}")
+    return Choice(name, ip, public_ip)
+
+
+def _address(text: str) -> int | None:
+    try:
+        return parse_ip(text)
+    except UsageError:
+        return None
+
+
+def _addresses(ns: NetNs) -> dict[str, list[int]]:
+    """Return the usable addresses of each interface, in the kernel's order."""
+    links = sorted(ns.links(), key=lambda link: link.index)
+    found: dict[str, list[int]] = {link.name: [] for link in links}
+    for each in ns.addrs():
+        if each.ip >> 24 != 127:
+            found[each.dev].append(each.ip)
+    return found
+
+
+def _first_address(name: str, ns: NetNs) -> tuple[str, int]:
+    if not (addresses := _addresses(ns)[name]):
+        raise UsageError(f"failed to find IPv4 address for interface {name}")
+    return name, addresses[0]
+
+
+def _default(ns: NetNs, log: Callable[[str], None]) -> tuple[str, int]:
+    log("Determining IP address of default interface")
+    for route in ns.main.at(Prefix(0, 0)):
+        if name := route.nexthops[0].dev if route.nexthops else route.dev:
+            return _first_address(name, ns)
+    raise UsageError("failed to get default interface: Unable to find default route")
+
+
+def _by_name(text: str, ns: NetNs, log: Callable[[str], None]) -> tuple[str, int]:
+    interfaces = _addresses(ns)
+    if (ip := _address(text)) is None:
+        if text in interfaces:
+            return _first_address(text, ns)
+        reason = "route ip+net: no such network interface"
+    else:
+        log(f"Searching for interface using {text}")
+        for name, addresses in interfaces.items():
+            if ip in addresses:
+                return name, ip
+        reason = "No interface with given IP found"
+    raise UsageError(f"error looking up interface {text}: {reason}")
+
+
+def _by_pattern(text: str, ns: NetNs, log: Callable[[str], None]) -> tuple[str, int]:
+    try:
+        pattern = re.compile(text)
+    except re.error as error:
+        raise UsageError(f"could not compile the IP address regex '{text}': {error}") from None
+    interfaces = _addresses(ns)
+    for name, addresses in interfaces.items():
+        for ip in addresses:
+            if pattern.search(format_ip(ip)):
+                return name, ip
+    for name in filter(pattern.search, interfaces):
+        return _first_address(name, ns)
+    listed = (f"{name}:[{' '.join(map(format_ip, ips))}]" for name, ips in interfaces.items())
+    raise UsageError(
+        f"Could not match pattern {text} to any of the available network interfaces "
+        f"({', '.join(listed)})"
+    )
+
+
+def _by_route(text: str, ns: NetNs, log: Callable[[str], None]) -> tuple[str, int]:
+    log(f"Determining interface to use based on given ifcanreach: {text}")
+    if (ip := _address(text)) is not None and (route := ns.route_output(ip)) and route.dev:
+        source = ns.preferred_source(route, ip)
+        if source in _addresses(ns)[route.dev]:
+            assert source is not None
+            return route.dev, source
+    raise UsageError(f"failed to get ifcanreach based interface: couldn't lookup route to {text}")
+
+
+def misconfigurations(config: NodeConfig, choice: Choice) -> Iterator[Misconfiguration]:
+    """Yield why other nodes cannot reach the public address."""
+    address = format_ip(choice.public_ip)
+    if choice.public_ip != choice.ip and choice.public_ip not in config.machine.addresses:
+        yield Misconfiguration(
+            "wrong-public-ip",
+            f"flannel on {config.name} advertises the public address {address}, which is on none "
+            "of the node's interfaces, so other nodes send its pods' packets elsewhere.",
+            "Remove flanneld's --public-ip (network.publicIP in the cluster file), or set it to "
+            f"{format_ip(choice.ip)}.",
+        )
+    elif wrong := wrong_interface(config.topology, config.name, choice.public_ip):
+        chosen, better, peers = wrong
+        remedy = f"Set network.iface to {better} in the cluster file (flanneld's --iface)."
+        if config.system_pods:
+            remedy = (
+                f"Pass --iface={better} to flanneld, in place of any other interface option: "
+                "kubectl -n kube-flannel edit daemonset kube-flannel-ds"
+            )
+        yield Misconfiguration(
+            "wrong-interface",
+            f"flannel on {config.name} chose the interface {chosen} ({address}), which other "
+            f"nodes cannot reach; they reach the node at {better}.",
+            remedy,
+            peers,
+        )

@@ -1,0 +1,87 @@
+"""IP_AUTODETECTION_METHOD, and Calico's settings in a cluster with racks."""
+
+from __future__ import annotations
+
+import pytest
+
+from podwire.agents.calico.network import Calico
+from podwire.agents.calico.node.autodetection import detect, parse_method
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cluster.spec.cluster_file import load_spec
+from podwire.emulator.net.addr import format_ip, parse_ip
+from podwire.emulator.net.stack.records import AddrInfo
+
+ADDRESSES = [
+    AddrInfo(1, "lo", parse_ip("127.0.0.1"), 8),
+    AddrInfo(1, "lo", parse_ip("10.0.9.1"), 32),
+    AddrInfo(2, "eth0", parse_ip("10.0.0.1"), 24),
+    AddrInfo(3, "eth1", parse_ip("10.0.1.1"), 24),
+    AddrInfo(3, "eth1", parse_ip("10.0.1.2"), 24),
+    AddrInfo(4, "docker0", parse_ip("172.17.0.1"), 16),
+]
+
+
+def detected(method: str) -> str:
+    sources = {parse_ip("10.0.5.5"): parse_ip("10.0.0.1")}
+    found = detect(parse_method(method), ADDRESSES, parse_ip("10.0.9.1"), sources.get)
+    return format_ip(found.address.ip)
+
+
+@pytest.mark.parametrize(
+    ("method", "address"),
+    [
+        ("", "10.0.1.1"),
+        ("first-found", "10.0.1.1"),
+        ("kubernetes-internal-ip", "10.0.9.1"),
+        ("can-reach=10.0.5.5", "10.0.0.1"),
+        ("interface=eth.*", "10.0.1.1"),
+        ("interface=ens.*, th0", "10.0.0.1"),
+        ("interface=lo", "10.0.9.1"),
+        ("skip-interface=eth1", "10.0.0.1"),
+        ("cidr=10.7.0.0/16,10.0.0.7/24", "10.0.0.1"),
+    ],
+)
+def test_a_method_selects_an_address(method: str, address: str) -> None:
+    assert detected(method) == address
+
+
+@pytest.mark.parametrize(
+    "method", ["can-reach=10.0.6.6", "interface=ens", "skip-interface=eth", "cidr=10.7.0.0/16"]
+)
+def test_a_method_may_find_nothing(method: str) -> None:
+    with pytest.raises(UsageError, match="Unable to auto-detect"):
+        detected(method)
+
+
+@pytest.mark.parametrize(
+    ("file", "field"),
+    [
+        ("network: {type: calico, ipAutodetectionMethod: eth0}", "network.ipAutodetectionMethod"),
+        ("network: {type: calico, ipAutodetectionMethod: 'interface=('}", "network.ipAuto"),
+        ("network: {type: calico, ipAutodetectionMethod: cidr=10.0.0.0}", "network.ipAuto"),
+        ("{racks: 2, network: {type: calico, asNumber: 65000}}", "network.asNumber"),
+        (
+            "{racks: [{routers: 2}], network: {type: calico, vxlanMode: Always}}",
+            "network.vxlanMode",
+        ),
+        ("{racks: [{}, {routers: 2}], network: flannel}", r"racks\[1\].routers"),
+    ],
+)
+def test_settings_that_cannot_work_are_rejected(file: str, field: str) -> None:
+    with pytest.raises(UsageError, match=f"^{field}"):
+        load_spec(file)
+
+
+@pytest.mark.parametrize(
+    ("file", "wanted"),
+    [
+        ("{racks: 2, network: calico}", (True, False, "Never")),
+        ("{racks: 2, network: {type: calico, nodeToNodeMesh: true}}", (True, True, "Never")),
+        ("{racks: 2, network: {type: calico, ipipMode: Never}}", (False, True, "Never")),
+        ("{nodes: 2, links: [[node-0, node-1]], network: calico}", (False, True, "Always")),
+    ],
+)
+def test_only_racks_without_an_encapsulation_get_an_as_each(file: str, wanted: object) -> None:
+    network = load_spec(file).network
+    assert isinstance(network, Calico)
+    assert (network.as_per_rack, network.mesh, network.ipip_mode) == wanted
