@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from typing import Any
+import json
+from typing import TYPE_CHECKING
 
 import pytest
 
@@ -11,7 +12,9 @@ import podwire
 from podwire.emulator.kube.client.announcements import addresses_of, announcing_node
 from podwire.emulator.kube.client.resource import DEFINITIONS, EVENTS, NAMESPACES
 
-Object = dict[str, Any]
+if TYPE_CHECKING:
+    from pathlib import Path
+
 HEAD = "apiVersion: metallb.io/v1beta1\nmetadata: {name: own, namespace: metallb-system}\n"
 WEB = """\
 apiVersion: v1
@@ -122,5 +125,36 @@ def test_a_tutorial_on_a_flat_cluster() -> None:
             await asyncio.sleep(60)
             assert (await settled(cluster))[:2] == ("172.17.7.129", "NodeAssigned")
             assert not (await cluster.get("service/web"))["metadata"].get("annotations")
+
+    podwire.run(scenario, time="virtual")
+
+
+@pytest.mark.slow
+def test_layer_2_is_answered_on_the_link_of_the_address(tmp_path: Path) -> None:
+    """Only node-1 is on the client's link, with its second interface."""
+    links = [
+        ["node-0", "node-1", "r1"],
+        {"ends": ["node-1", "r1", "client-0"], "cidr": "10.77.0.0/24"},
+    ]
+    config = {"nodes": 2, "clients": 1, "dns": False, "routers": ["r1"], "links": links}
+    file = tmp_path / "cluster.yaml"
+    file.write_text(json.dumps(config))
+
+    async def scenario() -> None:
+        async with podwire.Cluster(file=file, time="virtual") as cluster:
+            await cluster.apply(WEB)
+            address, reason, _ = await settled(cluster)
+            assert reason == "NodeAssigned"
+            assert await answers(cluster, "client-0", address)
+            await cluster.apply(advertisement())
+            for number in range(100, 104):
+                await cluster.apply(pool(f"10.77.0.{number}/32"))
+                assert await settled(cluster) == (f"10.77.0.{number}", "NodeAssigned", "node-1")
+            await cluster.apply(advertisement("{interfaces: [eth1]}"))
+            assert (await settled(cluster))[2] == "node-1"
+            assert await answers(cluster, "client-0", "10.77.0.103")
+            await cluster.apply(advertisement("{interfaces: [eth0]}"))
+            assert (await settled(cluster))[1] == "NoNodes"
+            assert not await answers(cluster, "client-0", "10.77.0.103")
 
     podwire.run(scenario, time="virtual")

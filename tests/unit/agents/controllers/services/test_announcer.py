@@ -79,6 +79,22 @@ def test_the_condition_explains_why_no_node_announces() -> None:
     assert (announcing_node(obj), obj["status"]["conditions"][1]["reason"]) == ("", "NoNodes")
 
 
+def test_with_bgp_the_condition_names_all_speakers_and_no_node_answers_arp() -> None:
+    config = read_config((), Defaults(POOL, "bgp"))
+    slices = [{"endpoints": [{"nodeName": "a"}, {"nodeName": "c"}]}]
+    obj = service(externalTrafficPolicy="Local")
+    for has_routers, status, message in (
+        (True, "True", 'announcing from nodes "a", "c" with protocol "bgp"'),
+        (False, "False", "no node announces a route: no selected node has a selected BGPPeer"),
+    ):
+        cluster = Cluster(config, dict.fromkeys(NODES, Candidate({})), None, has_routers)
+        (patch,) = plan_announcement(obj, slices, cluster, 0).actions
+        assert isinstance(patch, Patch)
+        condition = patch.body["status"]["conditions"][1]
+        assert (condition["status"], condition["message"]) == (status, message)
+        assert announcing_node(patch.body) == ""
+
+
 def test_other_services_are_not_announced() -> None:
     assert reconcile(service("1.2.3.4"), a={}) == Plan()
     assert reconcile(service(loadBalancerClass="example.org/lb"), a={}) == Plan()
