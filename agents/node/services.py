@@ -20,8 +20,9 @@ from podwire.agents.node.route_notices import RouteNotices
 from podwire.agents.node.speaker import Speaker
 from podwire.agents.pod_network import LEAVE_S, Machine
 from podwire.emulator.base.notices import ETCD
+from podwire.emulator.kube.client.announcements import uses_bgp
 from podwire.emulator.net.addr import format_ip
-from podwire.emulator.net.faults import BIRD, CRASH, KUBE_PROXY, KUBELET
+from podwire.emulator.net.faults import BIRD, CRASH, KUBE_PROXY, KUBELET, SPEAKER
 from podwire.emulator.userland.shell.options import OptionError
 from podwire.emulator.userland.shell.processes import Processes
 from podwire.etcd.client import EtcdClient
@@ -33,6 +34,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.kubelet.daemon import Kubelet
     from podwire.agents.kubeproxy.proxier import Proxier
+    from podwire.agents.metallb.daemon import BgpSpeaker
     from podwire.agents.node.config import NodeConfig
     from podwire.agents.node.platform import Platform
     from podwire.agents.node.system_pods.pods import SystemPods
@@ -41,6 +43,7 @@ if TYPE_CHECKING:
     from podwire.agents.router.daemon import RouterBird
     from podwire.emulator.host.linux.host_namespaces import HostNamespaces
     from podwire.emulator.host.role import RoleEnv
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.net.faults import ProcessFault
     from podwire.emulator.net.stack.kernel import Kernel
 
@@ -81,7 +84,11 @@ class Services:
         self.faults = NodeFaults(config, env, kernel, uplink.links)
         names = config.pod_network.units if config.has_kubelet else ()
         if self.waiting_for:
-            names = (KUBELET, KUBE_PROXY, *names)
+            speaker = (SPEAKER,) if config.topology.is_routed else ()
+            names = (KUBELET, KUBE_PROXY, *names, *speaker)
+        self.bgp_speaker: BgpSpeaker | None = None
+        # Set when a Service is to be announced by BGP.
+        self._needs_bgp = asyncio.Event()
         self.router: RouterBird | None = None
         if config.machine.speaks_bgp:
             from podwire.agents.router.daemon import RouterBird
@@ -188,6 +195,25 @@ class Services:
                 await until_others_are_used(config.kubeconfig_of("kubeadm"), uplink.servers)
             group.create_task(self._run_kubelet(pods), name="kubelet")
             group.create_task(self._speaker.run(), name="node.speaker")
+            await self._run_bgp_speaker(pods)
+
+    async def _run_bgp_speaker(self, pods: NodeNetwork) -> None:
+        """Run MetalLB's speaker; where it rarely has peers, only once a Service uses BGP."""
+        config, programs = self._config, self.faults.programs
+        if pods.peers_with_routers or not config.topology.is_routed:
+            await self._needs_bgp.wait()
+        from podwire.agents.node.units.bgp_speaker import create_speaker
+
+        speaker = create_speaker(
+            config, self._kernel, self._uplink, peers_with_routers=pods.peers_with_routers
+        )
+        self.bgp_speaker, self.units[SPEAKER] = speaker, programs.unit(SPEAKER)
+        env = dataclasses.replace(self._env.child(SPEAKER), on_ready=lambda info: None)
+        await programs.supervise(SPEAKER, env, speaker.run, speaker.prepare_kill)
+
+    def _service_changed(self, event: str, old: Object | None, new: Object | None) -> None:
+        if new is not None and uses_bgp(new):
+            self._needs_bgp.set()
 
     def _use_system_pods(self, pods: NodeNetwork) -> Coroutine[Any, Any, None]:
         """Stop the daemons until their pods start them; returns the task that waits for that."""
@@ -321,6 +347,7 @@ class Services:
             self.system_pods.watch(kubelet)
         kubelet.services.add_handler(self.applied.know_name)
         kubelet.services.add_handler(self._speaker.service_changed)
+        kubelet.services.add_handler(self._service_changed)
 
     def _renew_pods(self, sandbox_ids: Iterable[str]) -> None:
         if self.kubelet is not None:

@@ -34,6 +34,8 @@ def all_wants(services: Services) -> list[Wants]:
         found.append(services.router.wants(BIRD))
     if services.proxier is not None:
         found.append(services.proxier.wants())
+    if services.bgp_speaker is not None:
+        found.append(services.bgp_speaker.wants())
     return found
 
 

@@ -39,7 +39,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         help="nodes, clients, routers, racks, zones, 'controlplane' or 'etcd'; except for "
         "poweroff, also the programs "
         "'dns', 'kube-proxy' and 'NODE/DAEMON', where DAEMON is kube-proxy, kubelet, flanneld, "
-        "felix, bird, weave, weave-npc or gossip, and pods, as POD, KIND/NAME (such as "
+        "felix, bird, weave, weave-npc, gossip or speaker, and pods, as POD, KIND/NAME (such as "
         "deployment/web or service/web) or a label selector (such as app=web)",
     )
 

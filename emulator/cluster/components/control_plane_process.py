@@ -9,6 +9,7 @@ import functools
 import gc
 from typing import TYPE_CHECKING, Final
 
+from podwire.agents.metallb.core import account as speaker
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.state.credentials import (
     ADMIN,
@@ -124,6 +125,7 @@ def controlplane_config(plan: ClusterPlan, credentials: Credentials) -> ControlP
         tokens[credentials.token(NODE)] = UserInfo(NODE, (MASTERS,))
     front = credentials.front_proxy
     has_speakers = any(not machine.has_kubelet for machine in plan.spec.machines)
+    accounts = {plan.spec.network.account: tuple(network.rules), speaker.ACCOUNT: speaker.RULES}
     apiserver = ApiServerConfig(
         listen_host=plan.api_host,
         listen_port=plan.api_port,
@@ -155,7 +157,7 @@ def controlplane_config(plan: ClusterPlan, credentials: Credentials) -> ControlP
         topology_events=functools.partial(_topology_events, plan.spec.name),
         map_frames=lambda query: _map_source(plan.spec.name).frames(query),
         component_key=credentials.token(NODE),
-        accounts={plan.spec.network.account: tuple(network.rules)} if network.rules else {},
+        accounts={name: rules for name, rules in accounts.items() if rules},
     )
     return ControlPlaneConfig(
         apiserver,

@@ -269,6 +269,7 @@ def node_config(
 def _with_users(config: NodeConfig, plan: ClusterPlan, credentials: Credentials) -> NodeConfig:
     """The configuration with a user for each of the node's programs, for RBAC."""
     from podwire.agents.apiserver.rbac.component_tokens import component_token
+    from podwire.agents.metallb.core.account import ACCOUNT
 
     def acting_as(user: str) -> KubeConfig:
         return replace(config.kubeconfig, token=component_token(credentials.token(NODE), user))
@@ -276,6 +277,7 @@ def _with_users(config: NodeConfig, plan: ClusterPlan, credentials: Credentials)
     others = {
         "kube-proxy": acting_as("system:kube-proxy"),
         "network": acting_as(f"system:serviceaccount:kube-system:{plan.spec.network.account}"),
+        "speaker": acting_as(f"system:serviceaccount:kube-system:{ACCOUNT}"),
         "kubeadm": kubeconfig(plan, credentials, ADMIN),
     }
     user = f"system:node:{config.kubernetes_name}"

@@ -18,6 +18,7 @@ from podwire.emulator.net.faults import (
     KUBELET,
     POWEROFF,
     SLOW,
+    SPEAKER,
     Impairment,
 )
 
@@ -74,7 +75,7 @@ def is_program(name: str) -> bool:
     _, slash, daemon = name.partition("/")
     if not slash:
         return name in (DNS, KUBE_PROXY)
-    return daemon in (KUBELET, KUBE_PROXY) or any(
+    return daemon in (KUBELET, KUBE_PROXY, SPEAKER) or any(
         daemon in networks.find(network).units for network in networks.NAMES
     )
 

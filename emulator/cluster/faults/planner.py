@@ -31,6 +31,7 @@ from podwire.emulator.net.faults import (
     POD,
     POWEROFF,
     SLOW,
+    SPEAKER,
     Impairment,
     Incident,
     LinkFault,
@@ -243,7 +244,7 @@ class Planner:
         nodes = [each["name"] for each in self._status["nodes"] if each.get("node_name", True)]
         network = self._status.get("network", "")
         units = networks.find(network).units if network in networks.NAMES else ()
-        daemons = (KUBELET, KUBE_PROXY, *units)
+        daemons = (KUBELET, KUBE_PROXY, *units, *([SPEAKER] if self._routers else []))
         places = {DNS: [""], KUBE_PROXY: nodes}
         places |= {f"{node}/{daemon}": [node] for node in nodes for daemon in daemons}
         speakers = [router for router, each in self._routers.items() if each.get("bird_ctl")]

@@ -33,6 +33,11 @@ def announcing_interfaces(service: Mapping[str, Any]) -> list[str]:
     return names.split(",") if names else []
 
 
+def uses_bgp(service: Mapping[str, Any]) -> bool:
+    """Return whether some node is to announce a Service by BGP."""
+    return 'protocol "bgp"' in _message(service)
+
+
 def _message(service: Mapping[str, Any]) -> str:
     for condition in (service.get("status") or {}).get("conditions") or ():
         if condition.get("type") == ANNOUNCED and condition.get("status") == "True":

@@ -46,6 +46,6 @@ def test_programs_of_a_node_are_users_of_their_own_with_rbac(tmp_path: Path) -> 
     assert [user and user.name for user in found] == [
         "system:node:node-0", "system:kube-proxy", "system:serviceaccount:kube-system:calico-node",
     ]  # fmt: skip
-    assert [*server.accounts] == ["calico-node"]
+    assert [*server.accounts] == ["calico-node", "metallb-speaker"]
     # A node that was not told of RBAC has this token.
     assert server.tokens[shared].groups == ("system:masters",)

@@ -41,6 +41,7 @@ _DAEMON_STATES: Final = {
 _DAEMONS: Final = {
     "kube-proxy": (Breaks.SERVICES, "the node's rules do not follow Services and their endpoints"),
     "kubelet": (Breaks.KUBELET, "no pod starts there and the node becomes NotReady"),
+    "speaker": (Breaks.ROUTES, "the node announces no Service addresses by BGP"),
 }
 _NETWORK_DAEMON: Final = (Breaks.ROUTES, "the node's pod network is not kept up to date")
 _ROUTER_DAEMON: Final = (Breaks.ROUTES, "the router neither learns nor announces routes")

@@ -1,0 +1,14 @@
+"""The service account in kube-system that the speaker uses in clusters with RBAC."""
+
+from __future__ import annotations
+
+from typing import Final
+
+ACCOUNT: Final = "metallb-speaker"
+_READ: Final = ["get", "list", "watch"]
+RULES: Final = (
+    {"apiGroups": [""], "resources": ["nodes", "services"], "verbs": _READ},
+    {"apiGroups": ["discovery.k8s.io"], "resources": ["endpointslices"], "verbs": _READ},
+    {"apiGroups": ["metallb.io"], "resources": ["*"], "verbs": _READ},
+    {"apiGroups": [""], "resources": ["events"], "verbs": ["create", "patch"]},
+)

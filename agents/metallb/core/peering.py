@@ -1,0 +1,27 @@
+"""The peers that a node has without any BGPPeer."""
+
+from __future__ import annotations
+
+import itertools
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.kube.metallb.model import Peer
+
+if TYPE_CHECKING:
+    from podwire.emulator.net.topology import Topology
+
+# The speaker's AS in MetalLB's documentation.
+DEFAULT_AS: Final = 64500
+
+
+def routers_of(topology: Topology, node: str) -> tuple[Peer, ...]:
+    """Return an external session to each router on a node's links."""
+    # A router would discard a route with its own AS in the path.
+    taken = {router.asn for router in topology.of_kind("router")}
+    asn = next(each for each in itertools.count(DEFAULT_AS) if each not in taken)
+    return tuple(
+        Peer(port.machine.name, port.ip, asn, port.machine.asn)
+        for interface in topology.by_name[node].interfaces
+        for port in topology.ports[interface.segment]
+        if port.machine.kind == "router"
+    )

@@ -1,0 +1,241 @@
+"""The speaker of one node: follows Services and MetalLB's objects, and configures BGP sessions.
+
+It only connects, and accepts no routes.  Each collection is watched from when it first matters, so
+a node without peers has one watch.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final
+
+from podwire.agents.bird.wire_speaker import WireSpeaker
+from podwire.agents.metallb.core.speaker import speaker_config
+from podwire.emulator.base.notices import API_SERVER
+from podwire.emulator.host.control.wants import Wants, restart_command, session
+from podwire.emulator.kube.apimachinery.objects import namespace_of
+from podwire.emulator.kube.client.events import EventRecorder
+from podwire.emulator.kube.client.informer import SharedInformers
+from podwire.emulator.kube.client.meta import join_key, key_of, labels_of
+from podwire.emulator.kube.client.resource import ENDPOINTSLICES, NODES, SERVICES
+from podwire.emulator.kube.client.rest import RestClient
+from podwire.emulator.kube.metallb import kinds
+from podwire.emulator.kube.metallb.advertising import peers_of, routes_of, serving_nodes
+from podwire.emulator.kube.metallb.objects import read_config
+from podwire.emulator.net.addr import format_ip
+from podwire.emulator.net.faults import SPEAKER
+from podwire.emulator.net.topology import Address
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+    from podwire.agents.metallb.core.speaker import Rejected
+    from podwire.emulator.host.role import RoleEnv
+    from podwire.emulator.kube.apimachinery.objects import Object
+    from podwire.emulator.kube.client.config import KubeConfig
+    from podwire.emulator.kube.client.informer import Informer
+    from podwire.emulator.kube.client.resource import Resource
+    from podwire.emulator.kube.metallb.advertising import Route
+    from podwire.emulator.kube.metallb.model import Config, Defaults, Labels, Peer
+    from podwire.emulator.net.addr import Prefix
+    from podwire.emulator.net.aio.stack import StackNetwork
+    from podwire.emulator.net.aio.stack_servers import ServerNetwork
+    from podwire.emulator.net.stack.netns import NetNs
+
+COMPONENT: Final = "metallb-speaker"
+# Changes that arrive within this time are applied together.
+BATCH_S: Final = 0.02
+_TAKEN: Final = "the router accepts one session per address, and the pod network peers with it"
+_BY_SERVICE: Final = "service"
+_SELECTORS: Final = {SERVICES: "spec.type=LoadBalancer"}
+# These matter only while there is a LoadBalancer Service.
+_FOR_SERVICES: Final = (kinds.POOLS, kinds.BGP_ADVERTISEMENTS, NODES, ENDPOINTSLICES)
+
+
+@dataclass(frozen=True, slots=True)
+class SpeakerNode:
+    """The node of a speaker: ``name`` and ``ip`` are those of its Node.
+
+    ``routers`` are its peers without any BGPPeer, and ``taken`` the addresses of the routers with
+    which the pod network peers.  ``name_of`` returns the machine with an address.
+    """
+
+    name: str
+    ip: int
+    kubeconfig: KubeConfig
+    defaults: Defaults
+    routers: tuple[Peer, ...]
+    taken: frozenset[str]
+    namespace: NetNs
+    sockets: StackNetwork
+    servers: ServerNetwork | None
+    name_of: Callable[[int], str]
+
+
+def _service_of(piece: Object) -> str:
+    return join_key(namespace_of(piece), labels_of(piece).get("kubernetes.io/service-name", ""))
+
+
+class BgpSpeaker:
+    """The unit ``speaker``; each ``run`` starts without any state."""
+
+    def __init__(self, node: SpeakerNode) -> None:
+        self._node = node
+        self._run: _Run | None = None
+
+    async def run(self, env: RoleEnv) -> None:
+        """Run until cancelled."""
+        client = RestClient(
+            self._node.kubeconfig,
+            rng=env.rng,
+            user_agent=COMPONENT,
+            notices=env.server(API_SERVER),
+            network=self._node.servers,
+        )
+        try:
+            async with client, asyncio.TaskGroup() as group:
+                self._run = _Run(self._node, env, client, group)
+                await self._run.follow()
+        finally:
+            self._run = None
+
+    def prepare_kill(self) -> None:
+        """End the sessions without a NOTIFICATION, as the death of the process would."""
+        if self._run is not None and self._run.bgp is not None:
+            self._run.bgp.prepare_kill()
+
+    def wants(self) -> Wants:
+        """Return the sessions, including those that the configuration makes impossible."""
+        run = self._run
+        if run is None or run.bgp is None:
+            return Wants(SPEAKER, restart_command(SPEAKER))
+        wants = run.bgp.wants(SPEAKER)
+        for each in wants.sessions:
+            if not each["up"] and each["address"] in self._node.taken:
+                each["error"] += f"; {_TAKEN}"
+        idle = [
+            session(SPEAKER, "BGP", format_ip(peer.address or 0), "Idle", up=False, error=reason)
+            for peer, reason in run.rejected
+        ]
+        return wants._replace(sessions=[*wants.sessions, *idle])
+
+
+class _Run:
+    def __init__(
+        self, node: SpeakerNode, env: RoleEnv, client: RestClient, group: asyncio.TaskGroup
+    ) -> None:
+        self._node = node
+        self._env = env
+        self._group = group
+        self._shared = SharedInformers(client, env.log)
+        self._informers: dict[Resource, Informer] = {}
+        self._events = EventRecorder(client, env.clock, COMPONENT, host=node.name, log=env.log)
+        self._stale = asyncio.Event()
+        # The prefixes that the peers receive, by the key of their Service.
+        self._announced: dict[str, list[Prefix]] = {}
+        self.bgp: WireSpeaker | None = None
+        self.rejected: list[Rejected] = []
+
+    async def follow(self) -> None:
+        self._group.create_task(self._shared.run(), name="speaker.informers")
+        self._group.create_task(self._events.run(), name="speaker.events")
+        while True:
+            while missing := [each for each in self._needed() if each not in self._informers]:
+                for resource in missing:
+                    self._watch(resource)
+                await self._shared.wait_synced()
+            await self._env.gate.before_sync()
+            if all(each in self._informers for each in self._needed()):
+                self._stale.clear()
+                self._update()
+                await self._stale.wait()
+                await asyncio.sleep(BATCH_S)
+
+    def _needed(self) -> list[Resource]:
+        needed = [kinds.PEERS]
+        peers = self._list(kinds.PEERS)
+        if peers or self._node.routers:
+            needed.append(SERVICES)
+        if peers:
+            needed.append(NODES)
+        if self._list(SERVICES):
+            needed += [each for each in _FOR_SERVICES if each not in needed]
+        advertisements = self._list(kinds.BGP_ADVERTISEMENTS)
+        if any((each.get("spec") or {}).get("communities") for each in advertisements):
+            needed.append(kinds.COMMUNITIES)
+        return needed
+
+    def _list(self, resource: Resource) -> Sequence[Object]:
+        informer = self._informers.get(resource)
+        return () if informer is None else informer.lister.list()
+
+    def _watch(self, resource: Resource) -> None:
+        own = f"metadata.name={self._node.name}"
+        selector = own if resource == NODES else _SELECTORS.get(resource, "")
+        informer = self._shared.informer(resource, field_selector=selector)
+        self._informers[resource] = informer
+        if resource == ENDPOINTSLICES:
+            informer.add_index(_BY_SERVICE, lambda piece: (_service_of(piece),))
+            informer.add_handler(self._slice_changed)
+        else:
+            informer.add_handler(self._node_changed if resource == NODES else self._changed)
+
+    def _changed(self, event: str, old: Object | None, new: Object | None) -> None:
+        self._stale.set()
+
+    def _node_changed(self, event: str, old: Object | None, new: Object | None) -> None:
+        if old is None or new is None or labels_of(old) != labels_of(new):
+            self._stale.set()
+
+    def _slice_changed(self, event: str, old: Object | None, new: Object | None) -> None:
+        services = self._informers[SERVICES].lister
+        if any(piece and services.get_by_key(_service_of(piece)) for piece in (old, new)):
+            self._stale.set()
+
+    def _update(self) -> None:
+        node = self._node
+        objects = [each for resource in kinds.RESOURCES for each in self._list(resource)]
+        config = read_config(objects, node.defaults)
+        labels = next(map(labels_of, self._list(NODES)), {})
+        peers = peers_of(config, labels, node.routers)
+        routes = self._routes(config, labels, peers)
+        if self.bgp is None and not peers:
+            return
+        addresses = [Address(each.ip, each.length) for each in node.namespace.addrs()]
+        speaker, rejected = speaker_config(node.ip, addresses, peers, routes)
+        for each in rejected:
+            if each not in self.rejected:
+                self._env.log.warning("no session with BGPPeer %s: %s", each.peer.name, each.reason)
+        self.rejected = rejected
+        if self.bgp is None:
+            self.bgp = WireSpeaker(node.sockets, speaker, listens=False, name_of=node.name_of)
+            self._group.create_task(self.bgp.run(self._env), name="speaker.bgp")
+        else:
+            self.bgp.configure(speaker)
+
+    def _routes(self, config: Config, labels: Labels, peers: Sequence[Peer]) -> list[Route]:
+        """Return the routes of all Services, and report those that have changed."""
+        found: list[Route] = []
+        former, self._announced = self._announced, {}
+        for service in self._list(SERVICES):
+            key = key_of(service)
+            slices = self._informers[ENDPOINTSLICES].lister.by_index(_BY_SERVICE, key)
+            routes = routes_of(config, service, serving_nodes(slices), self._node.name, labels)
+            routes = [route for route in routes if any(map(route.is_for, peers))]
+            if routes:
+                found += routes
+                self._announced[key] = sorted({route.prefix for route in routes})
+                if self._announced[key] != former.get(key):
+                    self._report(service)
+        for key in former:
+            if key not in self._announced:
+                self._env.log_event("Service withdrawn", key)
+        return found
+
+    def _report(self, service: Object) -> None:
+        key = key_of(service)
+        prefixes = ", ".join(map(str, self._announced[key]))
+        self._env.log_event("Service announced", f"{key} as {prefixes}")
+        message = f'announcing from node "{self._node.name}" with protocol "bgp"'
+        self._events.event(service, SERVICES, "Normal", "nodeAssigned", message)

@@ -1,0 +1,37 @@
+"""Assembles MetalLB's BGP speaker on a node."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from podwire.agents.metallb.core.peering import routers_of
+from podwire.agents.metallb.daemon import BgpSpeaker, SpeakerNode
+from podwire.emulator.kube.metallb.model import Defaults
+from podwire.emulator.net.addr import format_ip
+from podwire.emulator.net.faults import SPEAKER
+
+if TYPE_CHECKING:
+    from podwire.agents.node.config import NodeConfig
+    from podwire.agents.node.uplink import Uplink
+    from podwire.emulator.net.stack.kernel import Kernel
+
+
+def create_speaker(
+    config: NodeConfig, kernel: Kernel, uplink: Uplink, *, peers_with_routers: bool
+) -> BgpSpeaker:
+    """Create the speaker; ``peers_with_routers`` is that of the pod network."""
+    routers = routers_of(config.topology, config.name)
+    return BgpSpeaker(
+        SpeakerNode(
+            config.kubernetes_name,
+            config.ip,
+            config.kubeconfig_of(SPEAKER),
+            Defaults(config.balancer_pool, config.balancer_mode),
+            routers if config.balancer_mode == "bgp" and not peers_with_routers else (),
+            frozenset(format_ip(each.address or 0) for each in routers if peers_with_routers),
+            kernel.root,
+            uplink.network,
+            uplink.servers,
+            uplink.links.name_of,
+        )
+    )

@@ -1,0 +1,244 @@
+"""Nodes announce the addresses of Services to their routers, and clients reach them."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from typing import TYPE_CHECKING, Any
+
+import pytest
+
+import podwire
+from podwire.emulator.kube.client.resource import EVENTS
+from podwire.emulator.kube.metallb.advertising import EXCLUDED
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+    from pathlib import Path
+
+ADDRESS = "198.51.100.7"
+# Rack 0 has node-0 and node-2.
+NODE_0, NODE_1, NODE_2 = "172.20.0.11", "172.20.1.11", "172.20.0.12"
+ONE_ROUTER = """\
+nodes: 2
+clients: 1
+routers: [{name: r1, as: 65010}, {name: r2, as: 65020}]
+links:
+- {ends: [node-0, node-1, r1], cidr: 10.1.0.0/24}
+- {ends: [r1, r2], cidr: 10.9.0.0/31}
+- [client-0, r2]
+"""
+
+
+def pod(node: str) -> dict[str, Any]:
+    return {
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {"name": f"web-{node}", "labels": {"app": "web"}},
+        "spec": {"nodeName": node, "containers": [{"name": "web", "image": "traefik/whoami"}]},
+    }
+
+
+def service(address: str = ADDRESS, **spec: Any) -> dict[str, Any]:
+    spec |= {"type": "LoadBalancer", "selector": {"app": "web"}, "ports": [{"port": 80}]}
+    metadata = {"name": "web", "annotations": {"metallb.io/loadBalancerIPs": address}}
+    return {"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec}
+
+
+def metallb(kind: str, name: str, **spec: Any) -> dict[str, Any]:
+    return {
+        "apiVersion": "metallb.io/v1beta2" if kind == "BGPPeer" else "metallb.io/v1beta1",
+        "kind": kind,
+        "metadata": {"name": name, "namespace": "metallb-system"},
+        "spec": spec,
+    }
+
+
+def label(node: str, value: str) -> dict[str, Any]:
+    metadata = {"name": node, "labels": {EXCLUDED: value}}
+    return {"apiVersion": "v1", "kind": "Node", "metadata": metadata}
+
+
+def on(node: str) -> list[dict[str, Any]]:
+    return [{"matchLabels": {"kubernetes.io/hostname": node}}]
+
+
+class Fabric:
+    def __init__(self, cluster: podwire.Cluster) -> None:
+        self.cluster = cluster
+
+    async def run(self, machine: str, command: str) -> str:
+        return (await self.cluster.exec(machine, "sh", "-c", command)).stdout
+
+    async def until(self, machine: str, command: str, is_right: Callable[[str], bool]) -> str:
+        for _ in range(240):
+            if is_right(output := await self.run(machine, command)):
+                return output
+            await asyncio.sleep(0.25)
+        raise AssertionError(f"{machine}: {command}:\n{output}")
+
+    async def until_shown(self, machine: str, command: str, text: str) -> str:
+        return await self.until(machine, command, lambda output: text in output)
+
+    async def until_routed(self, router: str, prefix: str, *hops: str) -> None:
+        def has_hops(output: str) -> bool:
+            return sorted(re.findall(r"via (\S+)", output)) == sorted(hops)
+
+        await self.until(router, f"ip route show {prefix}", has_hops)
+
+    async def fetch(self, address: str = ADDRESS) -> str:
+        return await self.until_shown("client-0", f"curl -s -m 2 {address}", "Hostname: web")
+
+    async def responders(self) -> set[str]:
+        output = await self.run("client-0", f"for i in $(seq 24); do curl -s -m 2 {ADDRESS}; done")
+        assert output.count("RemoteAddr: 203.0.113.10:") == 24
+        return set(re.findall(r"Hostname: web-(\S+)", output))
+
+
+def simulate(text: str, tmp_path: Path, scenario: Callable[[Fabric], Awaitable[None]]) -> None:
+    file = tmp_path / "cluster.yaml"
+    file.write_text(text)
+
+    async def main() -> None:
+        async with podwire.Cluster(file, time="virtual") as cluster:
+            await scenario(Fabric(cluster))
+
+    podwire.run(main, time="virtual")
+
+
+@pytest.mark.parametrize(
+    "network",
+    ["gossip", "weave", "{type: calico, ipipMode: Always}", "{type: flannel}\nrbac: true"],
+)
+def test_a_client_reaches_a_service(network: str, tmp_path: Path) -> None:
+    async def scenario(fabric: Fabric) -> None:
+        await fabric.cluster.apply([pod("node-1"), service()])
+        await fabric.until_routed("tor-0", ADDRESS, NODE_0)
+        await fabric.until_routed("tor-1", ADDRESS, NODE_1)
+        await fabric.fetch()
+        assert ADDRESS not in await fabric.run("node-0", "ip route")
+        await fabric.cluster.delete("pod/web-node-1")
+        await fabric.until_routed("border", ADDRESS)
+
+    simulate(f"racks: 2\nnodes: 2\nclients: 1\nnetwork: {network}", tmp_path, scenario)
+
+
+@pytest.mark.parametrize(
+    ("network", "prefix"), [("flannel", ADDRESS), ("calico", "198.51.100.0/24")]
+)
+def test_routers_spread_flows_over_the_announcing_nodes(
+    network: str, prefix: str, tmp_path: Path
+) -> None:
+    async def scenario(fabric: Fabric) -> None:
+        cluster = fabric.cluster
+        await cluster.apply([pod("node-0"), pod("node-2"), service()])
+        await fabric.until_routed("tor-0", prefix, NODE_0, NODE_2)
+        await fabric.until_routed("tor-1", prefix, NODE_1)
+        assert "203.0.113.10" not in await fabric.fetch()
+
+        await cluster.apply(service(externalTrafficPolicy="Local"))
+        await fabric.until_routed("tor-0", ADDRESS, NODE_0, NODE_2)
+        await fabric.until_routed("tor-1", ADDRESS, "172.23.0.2", "172.23.1.2")
+        await cluster.wait("service/web", "served")
+        assert await fabric.responders() == {"node-0", "node-2"}
+
+        now = asyncio.get_running_loop().time
+        async with cluster.poweroff("node-2"):
+            began = now()
+            await fabric.until_routed("tor-0", ADDRESS, NODE_0)
+            assert 5 < now() - began < 10  # the hold time, less the age of the last keepalive
+            assert await fabric.responders() == {"node-0"}
+        await fabric.until_routed("tor-0", ADDRESS, NODE_0, NODE_2)
+
+        await cluster.apply(label("node-0", "true"))
+        await fabric.until_routed("tor-0", ADDRESS, NODE_2)
+        await fabric.until_routed("tor-0", prefix, NODE_2)
+
+    simulate(f"{{racks: 2, nodes: 3, clients: 1, network: {network}}}", tmp_path, scenario)
+
+
+def test_the_speaker_is_a_unit(tmp_path: Path) -> None:
+    async def scenario(fabric: Fabric) -> None:
+        cluster = fabric.cluster
+        await cluster.apply([pod("node-0"), service()])
+        await fabric.until_routed("r1", ADDRESS, "10.1.0.11", "10.1.0.12")
+        journal = await fabric.run("node-0", "journalctl -u speaker")
+        assert "BGP session up: r1" in journal
+        assert f"Service announced: default/web as {ADDRESS}/32" in journal
+        for fault in (cluster.crash, cluster.hang):
+            async with fault("node-1/speaker"):
+                await fabric.until_routed("r1", ADDRESS, "10.1.0.11")
+            await fabric.until_routed("r1", ADDRESS, "10.1.0.11", "10.1.0.12")
+        events = await cluster._api.client.list(EVENTS)
+        messages = {each["message"] for each in events.items}
+        assert 'announcing from node "node-0" with protocol "bgp"' in messages
+        assert await cluster.diagnose() == []
+
+    simulate(ONE_ROUTER + "loadBalancerMode: bgp", tmp_path, scenario)
+
+
+def test_metallbs_objects_drive_the_speaker(tmp_path: Path) -> None:
+    peer = {"myASN": 65010, "peerASN": 65010, "peerAddress": "10.1.0.1", "holdTime": "6s"}
+
+    async def scenario(fabric: Fabric) -> None:
+        cluster = fabric.cluster
+        await cluster.apply(
+            metallb("BGPPeer", "r1", **peer, routerID="1.2.3.4", nodeSelectors=on("node-1"))
+        )
+        shown = await fabric.until_shown("r1", "birdc show protocols all", "1.2.3.4")
+        assert re.search(r"Hold timer: +[\d.]+/6\n", shown)
+
+        marked = {
+            "aggregationLength": 28,
+            "localPref": 150,
+            "communities": ["65010:7", "large:1:2:3"],
+        }
+        await cluster.apply(
+            [
+                metallb("IPAddressPool", "edge", addresses=["192.0.2.0/24"]),
+                metallb("BGPAdvertisement", "hosts", ipAddressPools=["edge"], peers=["other"]),
+                metallb("BGPAdvertisement", "range", ipAddressPools=["edge"], **marked),
+                pod("node-0"),
+                service("192.0.2.20"),
+            ]
+        )
+        await fabric.until_routed("r1", "192.0.2.16/28", "10.1.0.12")
+        await fabric.fetch("192.0.2.20")
+        shown = await fabric.run("r1", "birdc show route all 192.0.2.16/28")
+        assert all(text in shown for text in ("local_pref: 150", "(65010,7)", "(1, 2, 3)")), shown
+        assert await fabric.run("r1", "ip route show 192.0.2.20") == ""
+
+        await cluster.apply(metallb("BGPAdvertisement", "hosts", peers=["r1"]))
+        await fabric.until_routed("r1", "192.0.2.20", "10.1.0.12")
+        await cluster.apply(metallb("BGPAdvertisement", "hosts", nodeSelectors=on("node-0")))
+        await fabric.until_routed("r1", "192.0.2.20")
+
+        await cluster.apply(
+            metallb("BGPPeer", "r1", myASN=1, peerASN=65020, peerAddress="10.9.0.1")
+        )
+        await fabric.until_routed("r1", "192.0.2.16/28")
+        await fabric.until_shown("node-0", "journalctl -u speaker", "ebgpMultiHop is not set")
+
+    simulate(ONE_ROUTER, tmp_path, scenario)
+
+
+def test_calico_announces_cluster_and_external_addresses(tmp_path: Path) -> None:
+    async def scenario(fabric: Fabric) -> None:
+        cluster = fabric.cluster
+        patch = (
+            '{"spec": {"serviceClusterIPs": [{"cidr": "10.3.0.0/16"}], '
+            '"serviceExternalIPs": [{"cidr": "192.0.2.0/24"}]}}'
+        )
+        result = await cluster.exec(
+            "node-0", "calicoctl", "patch", "bgpconfig", "default", "-p", patch
+        )
+        assert result.exit_code == 0, result.stderr
+        await cluster.apply([pod("node-1"), service(externalIPs=["192.0.2.1"])])
+        for address in (
+            ADDRESS,
+            "192.0.2.1",
+            (await cluster.get("service/web"))["spec"]["clusterIP"],
+        ):
+            await fabric.fetch(address)
+
+    simulate("{racks: 2, nodes: 2, clients: 1, network: calico}", tmp_path, scenario)
