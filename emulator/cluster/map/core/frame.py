@@ -95,7 +95,9 @@ def _counted(count: int, noun: str) -> str:
 
 
 def _heading(evidence: Evidence) -> str:
-    kinds = {each["kind"] for node in evidence.nodes.values() for each in node["tunnels"]}
+    routers = {each.name for each in evidence.topology.of_kind("router")}
+    nodes = (node for name, node in evidence.nodes.items() if name not in routers)
+    kinds = {each["kind"] for node in nodes for each in node["tunnels"]}
     ways = " and ".join(sorted(_TUNNELS.get(each, each) for each in kinds))
     return " · ".join(filter(None, (evidence.network, ways)))
 

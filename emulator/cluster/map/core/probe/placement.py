@@ -49,7 +49,7 @@ def tracks_of(way: Way, layout: Layout) -> dict[int, Track]:
     """Return the tracks by the index of their stage, without those of machines that are gone."""
     pen, tracks = _Pen(layout), {}
     for index, leg in enumerate(way.legs):
-        if leg.kind in ("send", "reply", "error") or leg.is_at_client:
+        if leg.kind == "send" or leg.is_back or leg.is_at_client:
             pen = _Pen(layout)
         if track := pen.follow(leg):
             tracks[index] = track
@@ -95,7 +95,8 @@ class _Pen:
             boxes.append(service)
             anchor = anchor if leg.dropped else service
         elif wire and not leg.dropped and (leg.kind == "wire" or leg.is_back):
-            anchor = Box(*along(wire, 0.75 if leg.is_back else 0.2), 0, 0)
+            share = 0.75 if leg.is_back else 0.55 if isinstance(layout, FabricLayout) else 0.2
+            anchor = Box(*along(wire, share), 0, 0)
         elif pod in layout.boxes and pod not in layout.inside:
             aside, anchor = _link(card, layout.boxes[pod], 0), layout.boxes[pod]
         return Track([line for line in lines if line], boxes, anchor, aside)

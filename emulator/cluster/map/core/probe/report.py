@@ -84,6 +84,8 @@ def _entry(stage: Stage, previous: Stage | None) -> Entry:
     facts = [("Rule", rule_text(rule))] if rule else []
     facts += [("Route", route_text(route))] if route else []
     is_between = stage["kind"] == "wire" and not stage["dropped"]
+    if previous is not None and previous["direction"] != stage["direction"]:
+        previous = None
     return {
         "kind": stage["kind"],
         "place": "" if is_between else "/".join(filter(None, (stage["node"], stage["pod"]))),

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.cluster.diagnosis.core.journey import ROOT
 from podwire.emulator.cluster.diagnosis.core.path import service_of
+from podwire.emulator.cluster.diagnosis.core.services.objects import external_addresses
 from podwire.emulator.cluster.map.core.snapshot import key
 
 if TYPE_CHECKING:
@@ -40,11 +41,12 @@ class Leg(NamedTuple):
     dropped: bool = False
     # Whether it stands for whole exchanges, such as a lookup, and is shown at the client.
     is_at_client: bool = False
+    direction: str = "request"
 
     @property
     def is_back(self) -> bool:
         """Whether the packet is a reply or an ICMP error."""
-        return self.kind in ("reply", "error")
+        return self.kind in ("reply", "error") or self.direction != "request"
 
 
 class Way(NamedTuple):
@@ -92,7 +94,9 @@ def way_of(traced: Traced) -> Way:
         distinct = tuple(stop for stop, _ in itertools.groupby(stops))
         service = _service(stage, evidence)
         kind, summary, dropped = stage["kind"], stage["summary"], stage["dropped"]
-        legs.append(Leg(kind, summary, distinct, service, dropped, is_at_client))
+        legs.append(
+            Leg(kind, summary, distinct, service, dropped, is_at_client, stage["direction"])
+        )
     return Way(tuple(legs), _target(traced), traced.cause)
 
 
@@ -123,14 +127,18 @@ def _service(stage: Stage, evidence: Evidence) -> str:
 
 
 def _service_at(address: str, evidence: Evidence) -> str:
-    found = (each for each in evidence.all("Service") if each["spec"].get("clusterIP") == address)
+    found = (
+        each
+        for each in evidence.all("Service")
+        if address in (each["spec"].get("clusterIP"), *external_addresses(each))
+    )
     return next((_key("service", each) for each in found), "")
 
 
 def _target(traced: Traced) -> str:
     """Return the key of the pod, machine or Service for which the probe was last addressed."""
     evidence = traced.evidence
-    stages = [each for each in traced.path if each["kind"] not in ("reply", "error")]
+    stages = [each for each in traced.path if each["direction"] == "request"]
     address = next((each["after"]["dst"] for each in reversed(stages) if each["after"]), "")
     if pod := evidence.pods_by_address.get(address):
         return _key("pod", pod)

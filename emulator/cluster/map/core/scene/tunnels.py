@@ -44,8 +44,9 @@ def tunnels(evidence: Evidence, layout: Layout) -> Iterator[Element]:
     """Yield one pipe that all nodes share, or for a mesh of few routers one for each connection."""
     labels: dict[str, None] = {}
     cards: set[str] = set()
+    routers = {each.name for each in evidence.topology.of_kind("router")}
     for name, node in evidence.nodes.items():
-        for each in node["tunnels"]:
+        for each in node["tunnels"] if name not in routers else ():
             port = f"UDP {each['port']}" if each["port"] else ""
             facts = (_NAMES.get(each["kind"], f"{each['kind']} tunnel"), each["device"], port)
             labels[" · ".join(filter(None, facts))] = None
