@@ -118,7 +118,8 @@ class DirectConfig:
 class KernelConfig:
     """``protocol kernel``: which routes are written to and learnt from the node's routing table.
 
-    ``merge_paths`` is the largest number of next hops of a route, 0 for no ECMP.
+    ``merge_paths`` is the largest number of next hops of a route, 0 for no ECMP.  With ``yields``
+    it never replaces a route that someone else has added.
     """
 
     name: str = "kernel1"
@@ -126,6 +127,7 @@ class KernelConfig:
     persist: bool = False
     scan_s: float = 60.0
     merge_paths: int = 0
+    yields: bool = False
     graceful_restart: bool = False
     import_filter: Filter = ACCEPT_ALL
     export_filter: Filter = REJECT_ALL

@@ -90,7 +90,7 @@ class RouterConfigs:
             router_id=self._router.ip,
             bgp=(*self.routers.values(), *others),
             kernel=KernelConfig(
-                scan_s=SCAN_S, merge_paths=DEFAULT_ECMP_LIMIT, export_filter=ACCEPT_ALL
+                scan_s=SCAN_S, merge_paths=DEFAULT_ECMP_LIMIT, yields=True, export_filter=ACCEPT_ALL
             ),
             direct=DirectConfig(),
             device=DeviceConfig(scan_s=SCAN_S),

@@ -100,6 +100,8 @@ class KernelProtocol:
         self._port = port
         self._table = table
         self._devices: frozenset[str] = frozenset()
+        # The networks and metrics of routes that ours must not replace.
+        self._occupied: set[tuple[bytes, int]] = set()
         self._dirty: dict[bytes, None] = dict.fromkeys(table.routes)
 
     def set_trace(self, trace: Trace | None) -> None:
@@ -223,6 +225,8 @@ class KernelProtocol:
             self._trace_rejected("filtered out", key, best)
             return None
         metric = first.krt_metric or 0
+        if self._occupied and (key, metric) in self._occupied:
+            return None
         if best.dest is not Dest.UNICAST:
             return KernelRoute(net, best.dest, (), metric)
         members = [best]
@@ -265,7 +269,9 @@ class KernelProtocol:
         present: dict[bytes, KernelRoute] = {}
         if self._listener is not None:
             self._listener.event("Scanning routing table")
-        for route in self._port.routes():
+        routes = self._port.routes()
+        self._note_occupied(routes)
+        for route in routes:
             if route.net.afi is not self._table.afi:
                 continue
             key = route.net.key
@@ -296,6 +302,17 @@ class KernelProtocol:
             del self.installed[key]
             self._dirty[key] = None
         self._dirty.update(dict.fromkeys(self.rejected))
+
+    def _note_occupied(self, routes: Sequence[KernelRoute]) -> None:
+        """An interface keeps its subnet's route without a carrier, and must find it afterwards."""
+        occupied = {
+            (route.net.key, route.metric)
+            for route in routes
+            if route.net.afi is self._table.afi
+            and (route.protocol == "kernel" or (self.config.yields and route.protocol != PROTOCOL))
+        }
+        self._dirty.update((key, None) for key, _ in sorted(occupied ^ self._occupied))
+        self._occupied = occupied
 
     def _trace_scan(
         self, trace: Trace, alien: Mapping[bytes, Path], present: Mapping[bytes, KernelRoute]

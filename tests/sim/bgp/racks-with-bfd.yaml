@@ -1,0 +1,3 @@
+network: {type: calico, bfd: {}}
+racks: 2
+nodes: 2
