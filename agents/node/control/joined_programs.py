@@ -49,6 +49,8 @@ class Place(NamedTuple):
     ns: NetNs
     hostname: str
     files: dict[str, bytes]
+    # The interfaces of a router that a real routing daemon may run.
+    links: tuple[str, ...] = ()
 
 
 class JoinedPrograms:
@@ -92,7 +94,7 @@ class JoinedPrograms:
             if place is None:
                 writer.write(frame({"missing": True}))
                 return
-            host_ns = await self._host_namespaces.get(place.ns, place.hostname)
+            host_ns = await self._host_namespaces.get(place.ns, place.hostname, place.links)
         except NoNamespacesError as error:
             reason = explain(read_machine(), error.errno, str(error))
             writer.write(frame({"error": f"cannot run real programs: {reason}"}))
@@ -102,6 +104,7 @@ class JoinedPrograms:
             writer.write(frame({"error": str(error), "usage": usage}))
             return
         answer = {"hostname": place.hostname, "files": place.files, "keeps": bool(keeps)}
+        answer["administers"] = bool(place.links)
         self._send(writer, answer, (self._host_namespaces.user_namespace, host_ns.network))
         serving = Keeper(worker, writer).serve(reader) if worker and keeps else reader.read()
         with _joined(worker, writer):
@@ -152,7 +155,10 @@ class JoinedPrograms:
                 files[path] = (self._config.root / path.lstrip("/")).read_bytes()
             except OSError:
                 continue  # the node has no separate one
-        return Place(self._kernel.root, name, files)
+        machine = self._config.machine
+        is_empty_router = machine.kind == "router" and not machine.speaks_bgp
+        links = tuple(nic.name for nic in machine.interfaces) if is_empty_router else ()
+        return Place(self._kernel.root, name, files, links)
 
 
 @contextlib.contextmanager

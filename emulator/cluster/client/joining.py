@@ -232,4 +232,5 @@ def joined_by(connection: Connection) -> Joined | None:
     for each in descriptors:
         os.set_inheritable(each, False)
     connection.is_keeper = bool(response.get("keeps"))
-    return Joined(user, network, response["hostname"], response["files"])
+    administers = bool(response.get("administers"))
+    return Joined(user, network, response["hostname"], response["files"], None, administers)

@@ -59,7 +59,7 @@ class HostLink(LocalDelivery):
         self.intercepted: dict[tuple[int, int, int, int], Callable[[int, int], bytes]] = {}
         os.set_blocking(descriptor, False)
         ns.delivery = self
-        loop.add_reader(descriptor, self._read)
+        loop.add_reader(descriptor, self._read, descriptor)
 
     def unplug(self) -> None:
         """Disconnect the link; the emulated sockets keep working."""
@@ -82,21 +82,24 @@ class HostLink(LocalDelivery):
         """Give a packet to the emulated socket that wants it, else to the real side."""
         if self._ns.sockets.wants(packet):
             return self._ns.sockets.deliver(packet)
-        return self._write(packet.data, packet.gso_size)
+        return self._pass_on(packet)
 
     def icmp_echo_reply(self, packet: Packet) -> None:
         """Both sides get it: each knows its own identifiers."""
         self._ns.sockets.icmp_echo_reply(packet)
-        self._write(packet.data)
+        self._pass_on(packet)
 
     def icmp_error(self, packet: Packet) -> None:
         """Both sides get it: each knows what it has sent."""
         self._ns.sockets.icmp_error(packet)
-        self._write(packet.data)
+        self._pass_on(packet)
 
     def inject(self, data: bytes) -> None:
         """Give the real programs a packet that has not crossed the emulated network."""
         self._write(data)
+
+    def _pass_on(self, packet: Packet) -> Drop | None:
+        return self._write(packet.data, packet.gso_size)
 
     def _write(self, data: bytes, gso_size: int = 0) -> Drop | None:
         try:
@@ -108,11 +111,11 @@ class HostLink(LocalDelivery):
 
     # -- from the real programs --------------------------------------------------------------------
 
-    def _read(self) -> None:
+    def _read(self, descriptor: int) -> None:
         budget = MAX_BYTES_PER_TURN
         for _ in range(MAX_FRAMES_PER_TURN):
             try:
-                frame = os.read(self._descriptor, MAX_FRAME)
+                frame = os.read(descriptor, MAX_FRAME)
             except BlockingIOError:
                 break
             except OSError:  # the device is gone

@@ -8,7 +8,7 @@ import os
 import signal
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.host.linux import freezer
 from podwire.emulator.host.linux.core.interface import interface_of
 from podwire.emulator.host.linux.host_link import HostLink
@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
 
     from podwire.emulator.host.linux.core.interface import Interface
+    from podwire.emulator.host.linux.router_link import RouterLink
     from podwire.emulator.net.stack.kernel import Kernel
     from podwire.emulator.net.stack.netns import NetNs
 
@@ -51,6 +52,9 @@ class HostNamespace:
         self.interface = interface
         self.network = network
         self.gone = asyncio.Event()
+        # Of a router: its link, and the devices' states that the runner has.
+        self.router: RouterLink | None = None
+        self.devices: list[dict[str, Any]] = []
 
 
 class HostNamespaces:
@@ -85,9 +89,10 @@ class HostNamespaces:
         """Return the host network namespace of ``ns``, if it has one."""
         return self._host_namespaces.get(ns.name)
 
-    async def get(self, ns: NetNs, hostname: str) -> HostNamespace:
+    async def get(self, ns: NetNs, hostname: str, links: Sequence[str] = ()) -> HostNamespace:
         """Return the host network namespace of ``ns``, and create it if needed.
 
+        With ``links``, the devices of a router, it has each of them, and its routes take effect.
         Raises PodwireError if the host does not allow it, UsageError if ``ns`` has no eth0.
         """
         async with self._lock:
@@ -95,14 +100,16 @@ class HostNamespaces:
             if found is None or found.ns is not ns:
                 self._is_making = True
                 try:
-                    found = await self._make(ns, hostname)
+                    found = await self._make(ns, hostname, links)
                 finally:
                     self._is_making = False
                     self._close_unused()
             return found
 
-    async def _make(self, ns: NetNs, hostname: str) -> HostNamespace:
+    async def _make(self, ns: NetNs, hostname: str, links: Sequence[str]) -> HostNamespace:
         interface = interface_of(ns, NIC)
+        if links:
+            interface = interface._replace(addresses=(), routes=())
         if self._runner is None:
             runner = RunnerClient(self._runner_ended, self._program_ended)
             try:
@@ -128,12 +135,48 @@ class HostNamespaces:
             os.close(link_fd)
             self._forget(host_ns)
             raise PodwireError("its network namespace was removed during setup")
+        if links:
+            await self._connect_router(host_ns, link_fd, links)
+        else:
+            mac, loop = bytes.fromhex(interface.mac), asyncio.get_running_loop()
+            HostLink(link_fd, ns, mac, loop, lambda: self._unplugged(host_ns))
         self._host_namespaces[ns.name] = host_ns
-        mac = bytes.fromhex(interface.mac)
-        HostLink(link_fd, ns, mac, asyncio.get_running_loop(), lambda: self._unplugged(host_ns))
         if self._timer is None:
             self._follow_later()
         return host_ns
+
+    async def _connect_router(
+        self, host_ns: HostNamespace, link_fd: int, links: Sequence[str]
+    ) -> None:
+        from podwire.emulator.host.linux.core.router_state import COPY_PROTOCOL, describe_devices
+        from podwire.emulator.host.linux.router_link import RealDevice, RouterLink
+
+        ns, runner, descriptors = host_ns.ns, self._runner, [link_fd]
+        assert runner is not None
+        try:
+            host_ns.devices = describe_devices(ns, links, ())
+            for device in host_ns.devices[1:]:
+                descriptors += (await runner.call("add_device", name=ns.name, interface=device))[1]
+            for device in host_ns.devices:
+                await runner.call(
+                    "follow_router", name=ns.name, device=device, protocol=COPY_PROTOCOL
+                )
+            response, netlink = await runner.call("watch_routes", name=ns.name)
+        except BaseException as error:
+            for descriptor in descriptors:
+                os.close(descriptor)
+            self._forget(host_ns)
+            if isinstance(error, RunnerError):
+                raise PodwireError(f"cannot create the router's real interfaces: {error}") from None
+            raise
+        devices = [
+            RealDevice(name, response["numbers"][name], descriptor)
+            for name, descriptor in zip(links, descriptors, strict=True)
+        ]
+        loop = asyncio.get_running_loop()
+        host_ns.router = RouterLink(
+            devices, netlink, ns, loop, self._log, lambda: self._unplugged(host_ns)
+        )
 
     async def start(self, operation: str, streams: Sequence[int], **fields: Any) -> Started:
         """Start a program: ``run`` and ``exec`` of the runner; raises RunnerError."""
@@ -223,19 +266,32 @@ class HostNamespaces:
         if self._generation != self._kernel.generation and self._runner is not None:
             self._generation = self._kernel.generation
             for host_ns in self._host_namespaces.values():
-                if NIC not in host_ns.ns.devices:
-                    continue
-                interface = interface_of(host_ns.ns, NIC)
-                if interface == host_ns.interface:
-                    continue
-                host_ns.interface = interface
                 try:
-                    self._runner.notify(
-                        "follow", name=host_ns.ns.name, interface=interface.message()
-                    )
-                except RunnerError as error:
+                    if host_ns.router is not None:
+                        _follow_router(self._runner, host_ns, host_ns.router)
+                    elif NIC in host_ns.ns.devices:
+                        _follow_interface(self._runner, host_ns)
+                except (RunnerError, UsageError) as error:
                     self._log.warning(
                         "real programs in %s do not see its new addresses and routes: %s",
                         *(host_ns.ns.name or "the node's network", error),
                     )
         self._follow_later()
+
+
+def _follow_interface(runner: RunnerClient, host_ns: HostNamespace) -> None:
+    interface = interface_of(host_ns.ns, NIC)
+    if interface != host_ns.interface:
+        host_ns.interface = interface
+        runner.notify("follow", name=host_ns.ns.name, interface=interface.message())
+
+
+def _follow_router(runner: RunnerClient, host_ns: HostNamespace, link: RouterLink) -> None:
+    from podwire.emulator.host.linux.core.router_state import COPY_PROTOCOL
+
+    before, host_ns.devices = host_ns.devices, link.describe()
+    for device in host_ns.devices:
+        if device not in before:
+            runner.notify(
+                "follow_router", name=host_ns.ns.name, device=device, protocol=COPY_PROTOCOL
+            )

@@ -111,22 +111,70 @@ def set_up(interface: Message) -> None:
                 "net/ipv4/ip_local_port_range": LOCAL_PORTS,
                 # Else TCP makes its super-segments as small as a slow path deserves.
                 "net/ipv4/tcp_min_tso_segs": 44,
-                f"net/ipv6/conf/{name}/disable_ipv6": 1,
                 # New namespaces may have the host's strict values.
                 "net/ipv4/conf/all/rp_filter": 0,
-                f"net/ipv4/conf/{name}/rp_filter": 0,
-                f"net/ipv4/conf/{name}/accept_local": 1,
-                f"net/ipv4/conf/{name}/route_localnet": 1,
             }
         )
-        mac = bytes.fromhex(interface["mac"])
-        netlink.set_link(name, up=False, mac=mac, mtu=interface["mtu"], arp=False)
-        netlink.set_link(name)
+        _set_up_device(netlink, interface)
         netlink.route(name, "127.0.0.0", 8, source="127.0.0.1", table=SHARED_TABLE)
-        netlink.rule(1, RT_TABLE_LOCAL, incoming=name)
         netlink.rule(2, SHARED_TABLE)
         netlink.rule(0, RT_TABLE_LOCAL, add=False)
     follow({"addresses": (), "routes": (), "mtu": interface["mtu"]}, interface)
+
+
+def _set_up_device(netlink: Netlink, interface: Message) -> None:
+    name = interface["name"]
+    write_sysctls(
+        {
+            f"net/ipv6/conf/{name}/disable_ipv6": 1,
+            f"net/ipv4/conf/{name}/rp_filter": 0,
+            f"net/ipv4/conf/{name}/accept_local": 1,
+            f"net/ipv4/conf/{name}/route_localnet": 1,
+        }
+    )
+    mac = bytes.fromhex(interface["mac"])
+    netlink.set_link(name, up=False, mac=mac, mtu=interface["mtu"], arp=False)
+    netlink.set_link(name)
+    netlink.rule(1, RT_TABLE_LOCAL, incoming=name)
+
+
+def add_device(interface: Message) -> int:
+    """Give a router's namespace another device, and return its descriptor."""
+    descriptor = open_device(interface["name"])
+    try:
+        with Netlink() as netlink:
+            _set_up_device(netlink, interface)
+    except BaseException:
+        os.close(descriptor)
+        raise
+    return descriptor
+
+
+def follow_router(old: Message, new: Message, protocol: int) -> None:
+    """Change a device of a router; ``protocol`` marks the routes that are set here.
+
+    A device without a carrier is set down, which removes its routes.
+    """
+    name = new["name"]
+    with Netlink() as netlink:
+        netlink.set_link(name, up=new["up"], mtu=new["mtu"])
+        # A real program may have removed them already.
+        for address, length in (each for each in old["addresses"] if each not in new["addresses"]):
+            with contextlib.suppress(OSError):
+                netlink.address(name, address, length, add=False)
+        for route in (each for each in old["routes"] if each not in new["routes"]):
+            with contextlib.suppress(OSError):
+                netlink.route(name, *route, protocol=protocol, add=False)
+        for address, length in new["addresses"]:
+            if [address, length] not in old["addresses"]:
+                netlink.address(name, address, length, is_routed=True)
+        if not new["up"]:
+            return
+        for address, _ in new["addresses"]:
+            netlink.route(name, address, 32, source=address, table=SHARED_TABLE)
+        for route in new["routes"]:
+            if not old["up"] or route not in old["routes"]:
+                netlink.route(name, *route, protocol=protocol)
 
 
 def follow(old: Message, new: Message) -> None:

@@ -10,8 +10,10 @@ import socket
 import struct
 from typing import Final
 
-NLMSG_ERROR: Final = 2
-NLM_F_REQUEST, NLM_F_ACK = 1, 4
+NLMSG_ERROR, NLMSG_DONE = 2, 3
+NLM_F_REQUEST, NLM_F_ACK, NLM_F_DUMP = 1, 4, 0x300
+RTMGRP_LINK, RTMGRP_IPV4_ROUTE = 0x1, 0x40
+RTM_GETROUTE: Final = 26
 NLM_F_REPLACE, NLM_F_EXCL, NLM_F_CREATE = 0x100, 0x200, 0x400
 RTM_NEWLINK, RTM_NEWADDR, RTM_DELADDR = 16, 20, 21
 RTM_NEWROUTE, RTM_DELROUTE, RTM_NEWRULE, RTM_DELRULE = 24, 25, 32, 33
@@ -38,13 +40,36 @@ def attribute(kind: int, value: bytes | int | str) -> bytes:
     return struct.pack("=HH", 4 + len(value), kind) + value + bytes(-len(value) % 4)
 
 
+def open_socket(groups: int = 0) -> socket.socket:
+    """Open a socket that receives the notifications of ``groups``."""
+    sock = socket.socket(
+        socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, socket.NETLINK_ROUTE
+    )
+    sock.bind((0, groups))
+    return sock
+
+
+def dump_routes(sock: socket.socket) -> list[bytes]:
+    """Return the body of a message for each IPv4 route in the socket's namespace."""
+    request = struct.pack("=B11x", socket.AF_INET)
+    flags = NLM_F_REQUEST | NLM_F_DUMP
+    sock.send(struct.pack("=IHHII", 16 + len(request), RTM_GETROUTE, flags, 1, 0) + request)
+    bodies: list[bytes] = []
+    while True:
+        data, at = sock.recv(65536), 0
+        while at < len(data):
+            size, kind = struct.unpack_from("=IH", data, at)
+            if kind in (NLMSG_DONE, NLMSG_ERROR):
+                return bodies
+            bodies.append(data[at + 16 : at + size])
+            at += size + -size % 4
+
+
 class Netlink:
     """A connection to the kernel: each request is acknowledged, or raises OSError."""
 
     def __init__(self) -> None:
-        self._socket = socket.socket(
-            socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, socket.NETLINK_ROUTE
-        )
+        self._socket = open_socket()
 
     def __enter__(self) -> Netlink:
         return self
@@ -88,15 +113,17 @@ class Netlink:
         body = bytes(16) + attribute(IFLA_IFNAME, name) + info
         self._request(RTM_NEWLINK, body, NLM_F_CREATE | NLM_F_EXCL)
 
-    def address(self, name: str, address: str, length: int, *, add: bool = True) -> None:
-        """Add an address, without a route to its prefix, or take it away."""
+    def address(
+        self, name: str, address: str, length: int, *, add: bool = True, is_routed: bool = False
+    ) -> None:
+        """Add an address, with a route to its prefix if ``is_routed``, or take it away."""
         body = struct.pack("=BBBBI", socket.AF_INET, length, 0, 0, socket.if_nametoindex(name))
         packed = socket.inet_aton(address)
         body += attribute(IFA_LOCAL, packed) + attribute(IFA_ADDRESS, packed)
         if not add:
             self._request(RTM_DELADDR, body)
             return
-        body += attribute(IFA_FLAGS, IFA_F_PERMANENT | IFA_F_NOPREFIXROUTE)
+        body += attribute(IFA_FLAGS, IFA_F_PERMANENT | (0 if is_routed else IFA_F_NOPREFIXROUTE))
         self._request(RTM_NEWADDR, body, NLM_F_CREATE | NLM_F_REPLACE)
 
     def route(
@@ -108,6 +135,7 @@ class Netlink:
         source: str = "",
         *,
         table: int = RT_TABLE_MAIN,
+        protocol: int = RTPROT_BOOT,
         add: bool = True,
     ) -> None:
         """Add or replace a route through an interface, or take it away."""
@@ -116,7 +144,7 @@ class Netlink:
         flags = RTNH_F_ONLINK if gateway else 0
         body = struct.pack(
             *("=BBBBBBBBI", socket.AF_INET, length, 0, 0, table),
-            *(RTPROT_BOOT, scope, 1, flags),
+            *(protocol, scope, 1, flags),
         )
         if length:
             body += attribute(RTA_DST, socket.inet_aton(destination))

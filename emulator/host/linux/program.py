@@ -50,6 +50,8 @@ class Joined(NamedTuple):
     hostname: str
     files: Mapping[str, bytes]
     account: Mapping[str, bytes] | None = None
+    # The program may change the network's routes, as root of its user namespace.
+    is_administrator: bool = False
 
 
 class ProgramEnd(NamedTuple):
@@ -210,7 +212,7 @@ def _enter(place: Joined, env: Mapping[str, str]) -> None:
     if place.account is not None:
         overlays.add_directory(SERVICE_ACCOUNT, place.account)
         overlays.hide(os.path.join(env.get("HOME") or os.path.expanduser("~"), ".kube/config"))
-    if not is_root:
+    if not is_root and not place.is_administrator:
         # Files and processes look as ever, and no capability is left.
         calls.unshare(calls.NEWUSER)
         calls.map_ids((uid, gid), (0, 0))

@@ -49,7 +49,7 @@ import sys
 import time
 from typing import TYPE_CHECKING, Any, Final, NoReturn
 
-from podwire.emulator.host.linux import calls, link_device
+from podwire.emulator.host.linux import calls, link_device, netlink
 from podwire.emulator.host.linux.containers import ALL, Program, make_root, start
 from podwire.emulator.host.linux.leftovers import end_programs
 from podwire.emulator.host.linux.pause import start_pause
@@ -61,7 +61,7 @@ from podwire.emulator.host.linux.root_ids import (
 from podwire.emulator.host.linux.user_namespace import enter
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable, Generator, Sequence
 
     # Fields, and descriptors that are given away.
     Response = tuple[dict[str, Any], list[int]]
@@ -87,6 +87,7 @@ class Sandbox:
 
     def __init__(self, interface: dict[str, Any]) -> None:
         self.interface = interface
+        self.router_devices: dict[str, dict[str, Any]] = {}
         self.namespaces = {kind: own_namespace(kind) for kind in SANDBOX_KINDS}
         # Process 1 of all containers, if they share their processes, and its PID namespace.
         self.pause = 0
@@ -119,6 +120,9 @@ class Runner:
         self.operations: dict[str, Callable[..., Response]] = {
             "sandbox": self.sandbox,
             "follow": self.follow,
+            "add_device": self.add_device,
+            "watch_routes": self.watch_routes,
+            "follow_router": self.follow_router,
             "end": self.end,
             "run": self.run,
             "exec": self.exec,
@@ -152,6 +156,38 @@ class Runner:
             link_device.follow(made.interface, interface)
             made.interface = interface
             return {}, []
+        finally:
+            self._go_home()
+
+    def add_device(self, streams: Sequence[int], name: str, interface: dict[str, Any]) -> Response:
+        """Give a router's sandbox another device."""
+        with self._in_network(name):
+            descriptor = link_device.add_device(interface)
+        return {}, [descriptor]
+
+    def watch_routes(self, streams: Sequence[int], name: str) -> Response:
+        """Return a sandbox's devices, and netlink sockets for route notifications and dumps."""
+        with self._in_network(name):
+            groups = (netlink.RTMGRP_LINK | netlink.RTMGRP_IPV4_ROUTE, 0)
+            numbers = {device: number for number, device in socket.if_nameindex()}
+            return {"numbers": numbers}, [netlink.open_socket(each).detach() for each in groups]
+
+    def follow_router(
+        self, streams: Sequence[int], name: str, device: dict[str, Any], protocol: int
+    ) -> Response:
+        """Change a device of a router's sandbox as the emulated one has changed."""
+        known = self.sandboxes[name].router_devices
+        with self._in_network(name):
+            old = known.get(device["name"], {"up": False, "addresses": [], "routes": []})
+            link_device.follow_router(old, device, protocol)
+            known[device["name"]] = device
+        return {}, []
+
+    @contextlib.contextmanager
+    def _in_network(self, name: str) -> Generator[None]:
+        calls.setns(self.sandboxes[name].namespaces["net"], calls.NEWNET)
+        try:
+            yield
         finally:
             self._go_home()
 

@@ -1,0 +1,80 @@
+"""A real BIRD 2 runs a router with ``bgp: false``, under ``podwire join``."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import tempfile
+from pathlib import Path
+
+import pytest
+
+from tests.support.bgp.bgp_peers import NO_BIRD2, bird2
+from tests.support.cluster.joined_programs import UserPodwire, skip_without_namespaces, users
+from tests.support.harness import wait_for
+
+CLUSTER = """
+nodes: 2
+routers: [{name: r1, as: 65001}, {name: r2, as: 65002}, {name: real, as: 65003, bgp: false}]
+links:
+- {ends: [node-0, r1], cidr: 10.1.0.0/24}
+- {ends: [node-1, real], cidr: 10.5.0.0/24}
+- {ends: [r1, r2], cidr: 10.0.12.0/31}
+- {ends: [r1, real], cidr: 10.0.13.0/31}
+- {ends: [r2, real], cidr: 10.0.23.0/31}
+"""
+BIRD = """
+router id 10.5.0.1;
+protocol device {}
+protocol direct { ipv4; }
+protocol kernel { merge paths on; ipv4 { export where source = RTS_BGP; }; }
+template bgp peer { local as 65003; connect delay time 1; ipv4 { import all; export all; }; }
+protocol bgp r1 from peer { neighbor 10.0.13.0 as 65001; }
+protocol bgp r2 from peer { neighbor 10.0.23.0 as 65002; }
+"""
+
+
+@pytest.fixture
+def podwire():
+    """A cluster of an ordinary user, who has the fewest privileges."""
+    skip_without_namespaces()
+    user = users()[-1]
+    with tempfile.TemporaryDirectory() as folder:
+        home = Path(folder)
+        (home / "cluster.yaml").write_text(CLUSTER)
+        (home / "bird.conf").write_text(BIRD)
+        if user is not None:
+            os.chown(home, user, user)
+        podwire = UserPodwire(home, "real-router", user)
+        try:
+            podwire.podwire("up", "--detach", str(home / "cluster.yaml"))
+            yield podwire
+        finally:
+            podwire.podwire("down", check=False)
+
+
+def test_bird_peers_on_all_interfaces_and_its_routes_take_effect(podwire: UserPodwire) -> None:
+    if (bird := bird2()) is None:
+        pytest.skip(NO_BIRD2)
+    home = podwire.home
+    program = shutil.copy(bird.path, home)
+    libraries = [each for each in bird.env.get("LD_LIBRARY_PATH", "").split(":") if each]
+    for library in filter(os.path.isdir, libraries):
+        shutil.copytree(library, home / "lib", symlinks=True, dirs_exist_ok=True)
+    podwire.env["LD_LIBRARY_PATH"] = str(home / "lib")
+
+    def has(router: str, prefix: str, *words: str) -> None:
+        def look() -> bool:
+            text = podwire.node(router, "ip", "route", "show", prefix).out
+            return all(each in text for each in words) if words else not text
+
+        wait_for(f"{router}'s route to {prefix} has {words}", look, within_s=30)
+
+    with podwire.joined("real", program, "-f", "-c", f"{home}/bird.conf", "-s", f"{home}/ctl"):
+        has("real", "10.0.12.0/31", "nexthop via 10.0.13.0 dev eth1", "via 10.0.23.0 dev eth2")
+        has("real", "10.1.0.0/24", "via 10.0.13.0 dev eth1 proto bird")
+        has("r1", "10.5.0.0/24", "via 10.0.13.1")
+        assert "ttl=62" in podwire.node("node-0", "ping", "-c1", "10.5.0.11").out
+        podwire.node("r1", "ip", "link", "set", "eth2", "down")
+        has("real", "10.1.0.0/24", "via 10.0.23.0 dev eth2")
+    has("real", "10.1.0.0/24")
