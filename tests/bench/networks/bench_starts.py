@@ -1,10 +1,11 @@
 """The start of each pod network, compared with flannel's in the same run.
 
-``python -m tests.bench.networks.bench_starts [NETWORK …] [--nodes N …] [--busy]``
+``python -m tests.bench.networks.bench_starts [NETWORK …] [--nodes N …] [--racks N] [--busy]``
 
 The time runs from ``podwire up`` until every node has a path to every other: a route, or in Weave
 a connection with heartbeats in both directions.  A sample of the nodes must then reach each
-other's pods.
+other's pods.  With ``--racks``, each network in that many racks is compared with itself on one
+segment.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from tests.bench.cluster.bench_cluster import status_of
-from tests.bench.cluster.bench_growth import Roles
+from tests.bench.cluster.bench_growth import Roles, processor_s
 from tests.bench.rows import Row, show
 from tests.bench.trees import WITHIN_S, Tree, tree
 from tests.support.cluster.convergence import POLL_S, half_of_the_cpus_taken, until_converged
@@ -28,7 +29,7 @@ from tests.support.cluster.delivery import check_sample
 from tests.support.paths import ROOT
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Callable, Iterator, Sequence
 
 BASELINE: Final = "flannel"
 TITLES: Final = {
@@ -40,6 +41,8 @@ TITLES: Final = {
 SAMPLED_NODES: Final = 4
 # The smallest cluster that fills the caches of large ones.
 WARM_UP_NODES: Final = 6
+# The target for a start in racks, as a multiple of the start on one segment.
+RACKS_TARGET: Final = 1.5
 
 
 class Start(NamedTuple):
@@ -50,18 +53,23 @@ class Start(NamedTuple):
     cpu_s: dict[str, float]
 
 
-def start(version: Tree, network: str, nodes: int) -> Start:
+def start(version: Tree, network: str, nodes: int, racks: int = 0) -> Start:
     """Start a cluster, wait until it has converged, and check it with packets."""
+    options = [f"--racks={racks}"] if racks else []
     began_at = time.monotonic()
-    with version.cluster(nodes, f"--network={network}") as podwire:
+    with version.cluster(nodes, f"--network={network}", *options) as podwire:
         prompt_s = time.monotonic() - began_at
         status = status_of(podwire)
         roles, polled_at = Roles(status), time.monotonic()
         cpu_s = roles.used()
-        waited_s = asyncio.run(until_converged(status["nodes"], network, WITHIN_S)) - polled_at
+        # Without tunnels, a node of Calico has no block to route to until it has a pod.
+        routed = [] if racks and network == "calico" else status["nodes"]
+        waited_s = max(asyncio.run(until_converged(routed, network, WITHIN_S)) - polled_at, 0)
         # Otherwise the CPU time since the prompt is only that of the queries.
         if waited_s > POLL_S:
             cpu_s = roles.used()
+        if racks:
+            cpu_s["routers"] = sum(processor_s(each["pid"]) for each in status["routers"])
         check_sample(podwire, status["nodes"][:: -max(1, nodes // SAMPLED_NODES)])
     return Start(prompt_s, prompt_s + waited_s, cpu_s)
 
@@ -102,16 +110,35 @@ def rows(
             yield from (Row(what, value, "s", {BASELINE: baseline[what]}) for what, value in others)
 
 
+def rack_rows(
+    version: Tree, network: str, nodes: int, racks: int, *, rounds: int = 1
+) -> Iterator[Row]:
+    """Yield the medians of alternating starts in racks and on one segment."""
+    pairs = [[start(version, network, nodes, each) for each in (racks, 0)] for _ in range(rounds)]
+    routed, flat = zip(*pairs, strict=True)
+    what = f"Start of {nodes} nodes in {racks} racks, {network} (target: {RACKS_TARGET} ×)"
+    figures: dict[str, Callable[[Start], float]] = {
+        what: lambda each: each.converged_s,
+        "… CPU time": lambda each: sum(each.cpu_s.values()),
+    }
+    for title, figure in figures.items():
+        ours, theirs = (statistics.median(map(figure, starts)) for starts in (routed, flat))
+        yield Row(title, ours, "s", {"one segment": theirs})
+    yield Row("… of the routers", statistics.median(each.cpu_s["routers"] for each in routed), "s")
+
+
 def main(arguments: Sequence[str] = ()) -> None:
     """Print the table."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("networks", nargs="*", metavar="NETWORK", help=", ".join(TITLES))
     parser.add_argument("--nodes", nargs="+", type=int, default=[50, 100])
+    parser.add_argument("--racks", type=int, default=0, help="compare racks with one segment")
     parser.add_argument("--rounds", type=int, default=1, help="starts of each network")
     parser.add_argument("--busy", action="store_true", help="other processes take half the CPUs")
     parser.add_argument("--cache", type=Path, help="keep bytecode here, and warm up only once")
     options = parser.parse_args(arguments)
-    networks = options.networks or [name for name in TITLES if name != BASELINE]
+    others = [name for name in TITLES if name != BASELINE]
+    networks = options.networks or ([BASELINE, "calico"] if options.racks else others)
     if unknown := [name for name in networks if name not in TITLES]:
         parser.error(f"unknown network {unknown[0]!r} (there are: {', '.join(TITLES)})")
     with contextlib.ExitStack() as stack:
@@ -123,6 +150,14 @@ def main(arguments: Sequence[str] = ()) -> None:
             warm_up(version, networks)
         if options.busy:
             stack.enter_context(half_of_the_cpus_taken())
+        if options.racks:
+            show(
+                row
+                for nodes in options.nodes
+                for network in networks
+                for row in rack_rows(version, network, nodes, options.racks, rounds=options.rounds)
+            )
+            return
         show(
             row
             for nodes in options.nodes
