@@ -28,7 +28,7 @@ from podwire.emulator.cluster.virtual.unsupported import UNSUPPORTED
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.resource import PODS
 from podwire.emulator.userland.workloads.tls_files import self_signed, tls_context
-from tests.support.cluster.every_field import NETWORKS, SECOND_FILE, cluster_file
+from tests.support.cluster.every_field import NETWORKS, ROUTED_FILE, SECOND_FILE, cluster_file
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterator
@@ -42,7 +42,7 @@ pytestmark = pytest.mark.e2e
 MODES = ("real", "virtual")
 DEADLINE_S = 90
 MASTER, EDGE, BASTION = "10.50.0.11", "10.50.0.12", "10.50.2.14"
-# By the file that they are for: a network's name, "all" networks, or "second".
+# By the file that they are for: a network's name, "all" networks, "second" or "routed".
 CHECKS: dict[str, list[tuple[Check, tuple[str, ...]]]] = {}
 
 
@@ -128,6 +128,11 @@ def test_every_field_has_its_effect(network: str, mode: str, tmp_path: Path) -> 
 @pytest.mark.parametrize("mode", MODES)
 def test_the_fields_that_exclude_others_have_their_effect(mode: str, tmp_path: Path) -> None:
     run_checks(SECOND_FILE, mode, tmp_path, "second")
+
+
+@pytest.mark.parametrize("mode", MODES)
+def test_the_fields_of_a_routed_network_have_their_effect(mode: str, tmp_path: Path) -> None:
+    run_checks(ROUTED_FILE, mode, tmp_path, "routed")
 
 
 # -- all networks ----------------------------------------------------------------------------------
@@ -433,6 +438,52 @@ async def calico_without_bgp_and_nat(cluster: Cluster) -> None:
     assert "Mesh_" not in (await expect(cluster, "node-1", "birdc show protocols", "BIRD")).string
 
 
+# -- racks, routers and links ----------------------------------------------------------------------
+
+
+@check("routed", "racks[].name", "racks[].nodes", "racks[].zone", "nodes[].rack", "spines")
+async def racks(cluster: Cluster) -> None:
+    assert cluster.routers == ("tor-a", "tor-ab", "tor-b", "spine-0", "r1", "r2")
+    for node, rack in (("node-0", "b"), ("node-1", "a")):
+        labels = (await cluster.get(f"node/{node}"))["metadata"]["labels"]
+        assert (labels["rack"], labels["topology.kubernetes.io/zone"]) == (rack, "west")
+    assert "default via 172.20.1.1 " in await sh(cluster, "node-0", "ip route")
+    await expect(cluster, "probe", f"curl -sm 2 {await pod_ip(cluster, 'web')}", "Welcome to nginx")
+
+
+@check("routed", "racks[].routers")
+async def two_routers_in_a_rack(cluster: Cluster) -> None:
+    both = r"nexthop via 172\.20\.0\.1 .*\n.*nexthop via 172\.21\.0\.1 "
+    await expect(cluster, "node-1", "ip route", both)
+
+
+@check("routed", "routers[].name", "routers[].as", "routers[].bgp", "links[].ends", "links[].cidr")
+async def routers(cluster: Cluster) -> None:
+    await expect(cluster, "tor-b", "birdc show route all 10.99.1.0/31", "as_path: 64600 65010")
+    assert "inet 10.99.1.1/31 " in await sh(cluster, "r2", "ip addr show eth0")
+    assert "proto bird" not in await sh(cluster, "r2", "ip route")
+
+
+@check("routed", *(f"links[].{each}" for each in ("mtu", "delay", "jitter", "loss", "rate")))
+async def link_properties(cluster: Cluster) -> None:
+    assert " mtu 1400 " in await sh(cluster, "r1", "ip link show eth0")
+    times = r"= ([\d.]+)/[\d.]+/([\d.]+)/"
+    found = await expect(cluster, "r1", "ping -c 20 -i 0.05 10.99.0.0", times)
+    assert 30 <= float(found[1]) < float(found[2]) - 2
+    # Each direction takes 20 ms for 1,000 bytes.
+    lossy = rf"(?s) [1-9]\d(?:\.\d+)?% packet loss.*{times}"
+    found = await expect(cluster, "r2", "ping -c 20 -i 0.05 -W 1 -s 1000 10.99.1.0", lossy)
+    assert float(found[1]) >= 40
+
+
+@check("routed", "loadBalancerMode")
+async def layer_2_in_a_rack(cluster: Cluster) -> None:
+    spec = {"type": "LoadBalancer", "selector": {"app": "web"}, "ports": [{"port": 80}]}
+    await cluster.apply(manifest("Service", "web", spec=spec))
+    found = await expect(cluster, "node-0", "kubectl get service web", r" (172\.20\.1\.\d+) ")
+    await expect(cluster, "tor-b", f"curl -sm 2 {found[1]}", "Welcome to nginx")
+
+
 # -- no field is left out --------------------------------------------------------------------------
 
 REJECTED = {field for each in UNSUPPORTED for field in (each.field, *each.dependents)}
@@ -474,6 +525,7 @@ def test_every_field_of_the_schema_is_set_and_checked_or_rejected(network: str) 
     defaults = {path: field.get("default") for path, field in fields.items()}
     choices = {path: {*field.get("enum", ())} - {None} for path, field in fields.items()}
     files = {"all": cluster_file(network), network: cluster_file(network), "second": SECOND_FILE}
+    files["routed"] = ROUTED_FILE
     covered = {"network.type", *(path for path, values in choices.items() if len(values) == 1)}
     covered.add("network.seed")  # its effect is a whole allocation: see test_weave.py
     for group, file in files.items():
@@ -484,7 +536,13 @@ def test_every_field_of_the_schema_is_set_and_checked_or_rejected(network: str) 
 
 
 def test_every_attribute_of_the_spec_is_changed_by_one_of_the_files() -> None:
-    files = (cluster_file("flannel"), SECOND_FILE, *REJECTED_FILES.values())
+    files = (
+        cluster_file("flannel"),
+        SECOND_FILE,
+        ROUTED_FILE,
+        {"racks": 1},
+        *REJECTED_FILES.values(),
+    )
     default, *specs = (load_spec(json.dumps(file)) for file in ({}, *files))
     # No field sets this one: it is --listen, whose effect tests/e2e/machines checks.
     specs.append(dataclasses.replace(default, spans_machines=True))

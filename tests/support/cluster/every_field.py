@@ -94,3 +94,26 @@ SECOND_FILE: File = {
         "natOutgoing": False,
     },
 }
+
+# Racks, routers and links exclude the addresses that the main file gives to its nodes.
+ROUTED_FILE: File = {
+    "network": "calico",
+    "nodes": [{"name": "node-0", "rack": "b"}, {"name": "node-1"}],
+    "racks": [
+        {"name": "a", "nodes": 1, "routers": 2, "zone": "west"},
+        {"name": "b", "nodes": 1, "zone": "west"},
+    ],
+    "spines": 1,
+    "routers": [{"name": "r1", "as": 65010}, {"name": "r2", "bgp": False}],
+    "links": [
+        {
+            "ends": ["spine-0", "r1"],
+            "cidr": "10.99.0.0/31",
+            "mtu": 1400,
+            "delay": "20ms",
+            "jitter": "5ms",
+        },
+        {"ends": ["r1", "r2"], "cidr": "10.99.1.0/31", "loss": "20%", "rate": "400kbit"},
+    ],
+    "loadBalancerMode": "l2",
+}
