@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
+from podwire.emulator.userland.images.metallb.programs import FLAGS, serve_probes
 from podwire.emulator.userland.workloads.entry_point import checked
 from podwire.emulator.userland.workloads.image import Image
-from podwire.emulator.userland.workloads.metallb import FLAGS, serve_probes
 
 IMAGE: Final = Image(
     names=("quay.io/metallb/speaker",),

@@ -1,0 +1,1 @@
+"""Placeholders for the images of MetalLB, which is built into the cluster."""
