@@ -360,9 +360,12 @@ class BirdDaemon:
 
     async def _open(self, dial: Dial) -> TcpConnection:
         loop = self.loop
-        host, port = await self._address_of(dial.neighbor)
-        if self._emulated is not None and self._emulated.can_dial(dial):
-            return await self._emulated.connect(dial, lambda: TcpConnection(self, dial.connection))
+        emulated = self._emulated
+        if emulated is None or not emulated.can_dial(dial):
+            host, port = await self._address_of(dial.neighbor)
+        # A neighbor whose address has just become known may be on the emulated network.
+        if emulated is not None and emulated.can_dial(dial):
+            return await emulated.connect(dial, lambda: TcpConnection(self, dial.connection))
         if dial.port is not None:
             port = dial.port
         if not isinstance(loop, asyncio.SelectorEventLoop) or self._is_simulated:

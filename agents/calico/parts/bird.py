@@ -72,6 +72,8 @@ class NodeBird:
         self._is_routed = machine.config.topology.is_routed
         self._links = machine.links
         self._guard = machine.env.guard
+        self._log = machine.env.log
+        self._has_warned = False
         if machine.links is not None:
             machine.links.on_change.append(self._links_changed)
         self._speaker_config: SpeakerConfig | None = None
@@ -119,22 +121,28 @@ class NodeBird:
         """Take the configuration that confd computed."""
         if self._is_routed:
             config = dataclasses.replace(config, bgp=tuple(map(self._with_source, config.bgp)))
+            self._warn_of_host_sessions(config)
         self._speaker_config = config
         self.configured.set()
         self._reconfigured.set()
         self._reconfigure()
 
+    def _warn_of_host_sessions(self, config: SpeakerConfig) -> None:
+        protected = (each for each in config.bgp if each.password or each.ttl_security)
+        if not self._has_warned and any(each.neighbor >> 24 != _LOOPBACK for each in protected):
+            self._has_warned = True
+            self._log.warning(
+                "BGP passwords and TTL security are not emulated on links: such sessions bypass "
+                "the links between nodes, and cannot be established with routers"
+            )
+
     def _with_source(self, session: BgpConfig) -> BgpConfig:
-        """For ``sourceAddress: None``, use the address that the kernel selects for the neighbor."""
-        ns = self._kernel.root
-        if session.source_address or session.neighbor >> 24 == _LOOPBACK:
-            return session
-        route = ns.route_output(session.neighbor)
-        if route is None or not route.dev:
-            return session
-        source = ns.preferred_source(route, session.neighbor) or 0
-        bfd = bfd_options(self._settings) if route.gateway is None else None
-        return dataclasses.replace(session, source_address=source, bfd=bfd)
+        """For ``sourceAddress: None``, use the node's address on the neighbor's link."""
+        for nic in () if session.source_address else self._config.machine.interfaces:
+            if session.neighbor in (address := nic.addresses[0]).subnet:
+                bfd = bfd_options(self._settings)
+                return dataclasses.replace(session, source_address=address.ip, bfd=bfd)
+        return session
 
     def _reconfigure(self) -> None:
         daemon, control, config = self._daemon, self._control, self._speaker_config
@@ -369,8 +377,6 @@ class NodeBird:
     def _resolve(self, ip: int) -> tuple[str, int] | None:
         if ip >> 24 == _LOOPBACK:
             return format_ip(ip), self._settings.bgp_port
-        if self._is_routed:
-            return self._by_ip.get(ip) or (format_ip(ip), BGP_PORT)
         return self._by_ip.get(ip)
 
     def _is_emulated(self, ip: int) -> bool:

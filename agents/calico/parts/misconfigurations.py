@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import contextlib
 from typing import TYPE_CHECKING, Any
 
 from podwire.agents.calico.confd.core.state import DEFAULT_AS
-from podwire.agents.calico.resources.kinds import resource_key, resource_prefix
+from podwire.agents.calico.resources.kinds import labels_of, resource_key, resource_prefix
+from podwire.agents.calico.resources.selector import parse_selector
 from podwire.agents.calico.resources.validation.fields import parse_as
 from podwire.agents.node.core.attachment import nodes_off_link, wrong_interface
 from podwire.agents.pod_network import Misconfiguration
+from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
@@ -56,6 +59,8 @@ def misconfigurations(
             'bgpconfiguration default -p \'{"spec":{"nodeToNodeMeshEnabled":true}}\'',
             is_local=False,
         )
+    if settings.get("nodeToNodeMeshEnabled") is False and peers and routed and has_others:
+        yield from _without_peer(config, items, peers)
     for reason in missing_passwords:
         yield Misconfiguration(
             "no-bgp-password",
@@ -91,6 +96,33 @@ def misconfigurations(
                     far,
                     is_local=False,
                 )
+
+
+def _without_peer(
+    config: NodeConfig, items: Mapping[str, KVPair], peers: Mapping[str, Mapping[str, Any]]
+) -> Iterator[Misconfiguration]:
+    """Yield a finding if the node is in a rack, and no BGPPeer can apply to it."""
+    name, machine = config.kubernetes_name, config.machine
+    node = items.get(resource_key("Node", name))
+    if not machine.rack or node is None or not isinstance(node.value, dict):
+        return
+    own = {format_ip(ip) for ip in machine.addresses}
+    for spec in peers.values():
+        # Reverse peerings may apply too.
+        if spec.get("peerSelector") or str(spec.get("peerIP")).partition(":")[0] in own:
+            return
+        with contextlib.suppress(UsageError):
+            selector = parse_selector(str(spec.get("nodeSelector") or "all()"))
+            if (spec.get("node") or name) == name and selector.matches(labels_of(node.value)):
+                return
+    yield Misconfiguration(
+        "no-bgp-peers",
+        f"Calico's node-to-node mesh is off and no BGPPeer selects {name}, so it exchanges no "
+        "routes with its rack's router.",
+        f"Give the node the label rack={machine.rack}, and create a BGPPeer with peerIP "
+        f"{format_ip(machine.gateways[0])}, asNumber {machine.asn} and nodeSelector "
+        f"\"rack == '{machine.rack}'\".",
+    )
 
 
 def _wrong_interface(config: NodeConfig, ip: int) -> Iterator[Misconfiguration]:

@@ -193,7 +193,10 @@ class CalicoNetwork(NodeNetwork):
         while True:
             await self._address_detected.wait()
             self._address_detected.clear()
-            await self._start(tunnels)
+            try:
+                await self._start(tunnels)
+            except UsageError as error:  # another node has the address
+                self._machine.unit_env(FELIX, self._env).log.error("%s", error)
 
     async def _start(self, tunnels: TunnelAddresses) -> None:
         """Create the resources that everything else needs; retries until etcd is available."""

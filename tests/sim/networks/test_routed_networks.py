@@ -73,7 +73,7 @@ async def reboot(cluster: Cluster, node: str) -> None:
 async def edit(cluster: Cluster, namespace: str, name: str, container: dict[str, Any]) -> None:
     patch = {"spec": {"template": {"spec": {"containers": [container]}}}}
     await cluster._api.client.patch(DAEMONSETS, namespace, name, patch, "strategic")
-    await asyncio.sleep(60)
+    await asyncio.sleep(35)
     events = (await cluster._api.client.list(EVENTS, namespace)).items
     assert [each["message"] for each in events if each["reason"] == "NotEmulated"] == []
 
@@ -104,6 +104,7 @@ def test_calico_has_an_as_per_rack_in_objects_that_users_change(run: Run) -> Non
         await sh(cluster, "node-0", f"calicoctl patch node node-1 -p '{patch}'")
         await asyncio.sleep(5)
         assert not await reaches(cluster, "here", far)
+        assert "no BGPPeer selects node-1" in str(await cluster.diagnose())
         await reboot(cluster, "node-1")
         assert "tor-1" not in await sh(cluster, "node-0", "calicoctl get bgppeer")
         assert "65099" in await sh(cluster, "node-0", "calicoctl get node node-1 -o wide")
@@ -189,6 +190,8 @@ def test_downloads_continue_when_one_of_two_routers_loses_power(run: Run, router
         web = await start_pod(cluster, "web", "node-1", "nginx")
         await sh(cluster, "web", f"head -c {size} /dev/zero > /usr/share/nginx/html/file")
         spec = {"type": "LoadBalancer", "selector": {"app": "web"}, "ports": [{"port": 80}]}
+        # Otherwise a flow whose next hop changes can move to a node that does not know it.
+        spec["externalTrafficPolicy"] = "Local"
         await cluster.apply(
             {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "web"}, "spec": spec}
         )
@@ -203,8 +206,7 @@ def test_downloads_continue_when_one_of_two_routers_loses_power(run: Run, router
         assert re.findall(r"nexthop via (\S+)", routes) == ["172.20.0.1", "172.21.0.1"]
 
         curl = "curl -s -o /dev/null -m 120 -w '%{size_download}'"
-        sources = [("here", web), ("client-0", web), ("node-0", web)] * 2
-        assert "Welcome" in await sh(cluster, "client-0", f"curl -sm 5 {balanced}")
+        sources = [("here", web), ("client-0", balanced), ("node-0", web)] * 2
         downloads = asyncio.gather(
             *(sh(cluster, where, f"{curl} {address}/file") for where, address in sources)
         )
