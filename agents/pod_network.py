@@ -43,6 +43,7 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.spec.fields import Fields
     from podwire.emulator.host.control.wants import Wants
     from podwire.emulator.host.role import RoleEnv
+    from podwire.emulator.kube.client.announcements import NetworkRoutes
     from podwire.emulator.kube.client.config import KubeConfig
     from podwire.emulator.kube.client.resource import Resource
     from podwire.emulator.net.addr import Prefix
@@ -499,6 +500,8 @@ class ControlPlaneNetwork:
     controllers: Sequence[str] = ()
     # If False, each NetworkPolicy draws a warning that it has no effect.
     enforces_policies: bool = False
+    # For a network with ``NodeNetwork.peers_with_routers``: which addresses it announces.
+    service_routes: NetworkRoutes | None = None
 
     def annotation_problem(self, kind: str, key: str, value: str) -> str:
         """Return why an annotation has no effect, for a warning; "" if the network implements it.

@@ -230,7 +230,7 @@ class Calico(Network):
         """Calico's resources in the API server, and its controllers."""
         from podwire.agents.calico.parts.control_plane import CalicoControlPlane
 
-        return CalicoControlPlane()
+        return CalicoControlPlane(peers_with_routers=self.as_per_rack)
 
     @classmethod
     def custom_resources(cls) -> Sequence[Resource]:

@@ -14,6 +14,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.base.eras import ControllerBehavior
     from podwire.emulator.kube.apimachinery.objects import Object
+    from podwire.emulator.kube.client.announcements import NetworkRoutes
     from podwire.emulator.kube.client.config import KubeConfig
     from podwire.emulator.net.topology import Topology
 
@@ -56,6 +57,8 @@ class ControllersConfig:
     """How they are announced: "l2" or "bgp"."""
     topology: Callable[[], Topology | None] = lambda: None
     """Returns the cluster file's machines and their interfaces."""
+    network_routes: NetworkRoutes | None = None
+    """What the pod network announces, if it has the sessions with the routers."""
     installs_ingress: bool = True
     """Whether the cluster gets IngressClasses, and a controller for its first Ingress."""
     storage_class: str = "local-path"

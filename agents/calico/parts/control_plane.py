@@ -10,14 +10,24 @@ from podwire.agents.calico.resources import kinds as resources
 from podwire.agents.calico.resources.admission import admit
 from podwire.agents.calico.resources.annotations import annotation_problem
 from podwire.agents.pod_network import ControlPlaneNetwork
+from podwire.emulator.kube.client.announcements import NetworkRoutes
+from podwire.emulator.kube.client.resource import Resource
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Mapping
+    from typing import Any
 
     from podwire.agents.pod_network import ControlPlane, DaemonEnv
     from podwire.emulator.kube.apimachinery.objects import Object
 
 CONTROLLERS: Final = "calico-kube-controllers"
+
+
+def _balancer_ranges(configuration: Mapping[str, Any]) -> list[str]:
+    if configuration["metadata"]["name"] != "default":
+        return []
+    ranges = (configuration.get("spec") or {}).get("serviceLoadBalancerIPs") or ()
+    return [each.get("cidr", "") for each in ranges]
 
 
 class CalicoControlPlane(ControlPlaneNetwork):
@@ -38,7 +48,13 @@ class CalicoControlPlane(ControlPlaneNetwork):
         },
     )
 
-    def __init__(self) -> None:
+    def __init__(self, *, peers_with_routers: bool = False) -> None:
+        if peers_with_routers:
+            kind = Resource(
+                crds.GROUP, crds.VERSION, "bgpconfigurations", "BGPConfiguration", False
+            )
+            setting = "serviceLoadBalancerIPs of the BGPConfiguration default"
+            self.service_routes = NetworkRoutes(kind, _balancer_ranges, setting)
         self.definitions = crds.definitions()
         self.storage_roots = {crds.GROUP: StorageRoot(resources.ROOT, resources.API_VERSION)}
         self.admissions = {crds.GROUP: calico_admission}

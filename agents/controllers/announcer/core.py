@@ -24,6 +24,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.metallb.model import Config, L2Advertisement, Labels
+    from podwire.emulator.net.addr import Prefix
     from podwire.emulator.net.topology import Interface, Topology
 
 ASSIGNED: Final = "nodeAssigned"
@@ -42,12 +43,17 @@ class Candidate(NamedTuple):
 
 
 class Cluster(NamedTuple):
-    """``has_routers`` is True if the nodes peer with their routers without a BGPPeer."""
+    """``has_routers`` is True if the speakers peer with their routers without a BGPPeer.
+
+    If the pod network does so instead, it announces the ``ranges`` of its ``ranges_setting``.
+    """
 
     config: Config
     candidates: Mapping[str, Candidate]
     topology: Topology | None = None
     has_routers: bool = False
+    ranges: tuple[Prefix, ...] = ()
+    ranges_setting: str = ""
 
 
 class _Verdict(NamedTuple):
@@ -118,10 +124,11 @@ def _decide(service: Object, serving: Set[str], cluster: Cluster) -> list[_Verdi
     pool, ip = found
     l2 = advertising.applying(config.l2, pool, service)
     bgp = advertising.applying(config.bgp, pool, service)
-    if not l2 and not bgp:
+    routed = next((each for each in cluster.ranges if ip in each), None)
+    if not (l2 or bgp or routed):
         text = f"no L2Advertisement or BGPAdvertisement selects this Service of pool {pool.name}"
         return [_Verdict(text, reason="NoAdvertisement")]
-    silence = _NO_ARP if l2 else _NO_ROUTE
+    silence = _NO_ARP if l2 else "no node forwards the traffic" if routed else _NO_ROUTE
     if not serving:
         return [_Verdict(f"{silence}: the Service has no ready endpoint", reason="NoEndpoints")]
     nodes = {
@@ -134,6 +141,9 @@ def _decide(service: Object, serving: Set[str], cluster: Cluster) -> list[_Verdi
     if not nodes:
         return [_Verdict(f"{silence}: {every} is not ready or labeled {EXCLUDED}")]
     verdicts = [_by_arp(l2, ip, nodes, cluster.topology, every)] if l2 else []
+    if routed:
+        text = f'the pod network is announcing {routed} with protocol "bgp"'
+        return [*verdicts, _Verdict(text, _SUCCESS)]
     if missing := [name for each in bgp for name in advertising.missing_aliases(config, each)]:
         text = f"a BGPAdvertisement waits for a Community that defines {missing[0]!r}"
         verdicts.append(_Verdict(text, reason="NoCommunity"))
@@ -211,6 +221,9 @@ def _by_bgp(
         names = ", ".join(f'"{name}"' for name in speakers[:MAX_NAMED])
         more = f" and {len(speakers) - MAX_NAMED} more" if len(speakers) > MAX_NAMED else ""
         return _Verdict(f'announcing from nodes {names}{more} with protocol "bgp"', _SUCCESS)
+    if has_routes and cluster.ranges_setting:
+        why = f"the pod network has the routers' sessions; add the pool to {cluster.ranges_setting}"
+        return _Verdict(f"{_NO_ROUTE}: {why}", "NoPeers")
     if has_routes:
         return _Verdict(f"{_NO_ROUTE}: no selected node has a selected BGPPeer", "NoPeers")
     return _Verdict(f"{_NO_ROUTE}: no BGPAdvertisement applies to a node that can")

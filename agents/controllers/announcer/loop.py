@@ -16,6 +16,7 @@ from podwire.agents.controllers.shared.record import ControllerRecord
 from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.meta import join_key, key_of, labels_of
 from podwire.emulator.kube.client.resource import ENDPOINTSLICES, NODES, SERVICES
+from podwire.emulator.net.addr import prefix_or_none
 
 if TYPE_CHECKING:
     from podwire.agents.controllers.shared.context import ControllerContext
@@ -38,6 +39,8 @@ class AnnouncerLoop:
         self._balanced: dict[str, None] = {}
         self._candidates: dict[str, Candidate] = {}
         self._config = BalancerConfig(context, self._reconcile_all)
+        if (routes := context.config.network_routes) is not None:
+            context.kinds.objects(routes.resource).add_handler(lambda *_: self._reconcile_all())
         self._services = context.informer(SERVICES)
         self._services.add_handler(self._service_changed)
         self._slices = context.informer(ENDPOINTSLICES)
@@ -81,13 +84,17 @@ class AnnouncerLoop:
         if service is None:
             return None
         slices = self._slices.lister.by_index(SLICES_OF_SERVICE, key)
-        settings = self._context.config
-        has_routers = settings.balancer_mode == "bgp"
-        cluster = Cluster(
-            self._config.current(), self._candidates, settings.topology(), has_routers
-        )
-        plan = plan_announcement(service, slices, cluster, self._context.now())
+        plan = plan_announcement(service, slices, self._cluster(), self._context.now())
         return await self._context.carry_out(plan)
+
+    def _cluster(self) -> Cluster:
+        settings = self._context.config
+        cluster = Cluster(self._config.current(), self._candidates, settings.topology())
+        if (routes := settings.network_routes) is None:
+            return cluster._replace(has_routers=settings.balancer_mode == "bgp")
+        objects = self._context.kinds.objects(routes.resource).lister.list()
+        found = (prefix_or_none(text, strict=False) for x in objects for text in routes.ranges(x))
+        return cluster._replace(ranges=tuple(filter(None, found)), ranges_setting=routes.setting)
 
 
 CONTROLLER = ControllerRecord(

@@ -98,16 +98,16 @@ class Features(Protocol):
 
 
 def findings(
-    network: Features, kind: str, obj: Object, *, has_speakers: bool = True
+    network: Features, kind: str, obj: Object, *, has_routers: bool = True
 ) -> tuple[str, ...]:
     """Return one line for each part of an object that has no effect.
 
-    ``has_speakers`` is whether the nodes run MetalLB's BGP speaker.
+    ``has_routers`` is whether the cluster has machines that could be MetalLB's BGP peers.
     """
     if str(obj.get("apiVersion")).startswith(f"{METALLB}/"):
         from podwire.emulator.kube.metallb.validation import warnings
 
-        return tuple(warnings(kind, obj, has_speakers=has_speakers))
+        return tuple(warnings(kind, obj, has_routers=has_routers))
     if kind == "NetworkPolicy":
         is_builtin = "podSelector" in (obj.get("spec") or {})
         return (NO_POLICIES,) if is_builtin and not network.enforces_policies else ()

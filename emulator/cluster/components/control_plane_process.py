@@ -124,7 +124,7 @@ def controlplane_config(plan: ClusterPlan, credentials: Credentials) -> ControlP
         # are this user.  Other nodes have separate tokens.
         tokens[credentials.token(NODE)] = UserInfo(NODE, (MASTERS,))
     front = credentials.front_proxy
-    has_speakers = any(not machine.has_kubelet for machine in plan.spec.machines)
+    has_routers = any(not machine.has_kubelet for machine in plan.spec.machines)
     accounts = {plan.spec.network.account: tuple(network.rules), speaker.ACCOUNT: speaker.RULES}
     apiserver = ApiServerConfig(
         listen_host=plan.api_host,
@@ -150,7 +150,7 @@ def controlplane_config(plan: ClusterPlan, credentials: Credentials) -> ControlP
         always_serves_metrics=plan.spec.addons.metrics,
         storage_roots=network.storage_roots,
         admissions=network.admissions,
-        not_emulated=functools.partial(findings, network, has_speakers=has_speakers),
+        not_emulated=functools.partial(findings, network, has_routers=has_routers),
         behavior=plan.spec.era.api_server,
         evict_after_s=plan.spec.timings.evict_after_s,
         rbac=plan.spec.rbac,

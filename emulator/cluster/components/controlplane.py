@@ -131,6 +131,7 @@ async def _run(
                     balancer_pool=config.balancer_pool,
                     balancer_mode=config.balancer_mode,
                     topology=config.topology,
+                    network_routes=config.network.service_routes,
                     installs_ingress=config.addons.ingress,
                     storage_class=config.addons.storage_class,
                     signing_cert=config.signing_cert,

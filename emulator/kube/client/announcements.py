@@ -6,12 +6,25 @@ speakers each run the election instead, but then every node would have to watch 
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Callable, Iterable, Mapping, Sequence
+
+    from podwire.emulator.kube.client.resource import Resource
 
 ANNOUNCED: Final = "podwire.dev/Announced"
+
+
+class NetworkRoutes(NamedTuple):
+    """The setting with the ranges that a pod network announces to routers, in place of MetalLB.
+
+    ``ranges`` reads them from an object of ``resource``; ``setting`` names the field for users.
+    """
+
+    resource: Resource
+    ranges: Callable[[Mapping[str, Any]], Iterable[str]]
+    setting: str
 
 
 def announcement(node: str, interfaces: Sequence[str] = ()) -> str:

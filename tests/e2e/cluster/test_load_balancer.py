@@ -116,8 +116,8 @@ def test_the_address_moves_to_the_next_node(network: str, time: Any, tmp_path: P
     podwire.run(main, time=time)
 
 
-def test_bgp_mode_is_rejected(tmp_path: Path) -> None:
+def test_bgp_mode_is_rejected_without_routers(tmp_path: Path) -> None:
     file = tmp_path / "cluster.yaml"
     file.write_text("loadBalancerMode: bgp")
-    with pytest.raises(podwire.UsageError, match="loadBalancerMode: bgp is not emulated"):
+    with pytest.raises(podwire.UsageError, match="loadBalancerMode: bgp needs a router"):
         podwire.Cluster(file, time="virtual")

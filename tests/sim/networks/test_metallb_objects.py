@@ -158,3 +158,24 @@ def test_layer_2_is_answered_on_the_link_of_the_address(tmp_path: Path) -> None:
             assert not await answers(cluster, "client-0", "10.77.0.103")
 
     podwire.run(scenario, time="virtual")
+
+
+@pytest.mark.slow
+def test_calico_on_racks_announces_a_pool_of_its_configuration() -> None:
+    patch = '{"spec": {"serviceLoadBalancerIPs": [{"cidr": "192.0.2.0/24"}]}}'
+
+    async def scenario() -> None:
+        async with podwire.Cluster(
+            network="calico", racks=1, nodes=1, clients=1, dns=False, time="virtual"
+        ) as cluster:
+            await cluster.apply(WEB)
+            assert await settled(cluster) == ("198.51.100.1", "NodeAssigned", "")
+            await cluster.apply(pool("192.0.2.8/29"))
+            await cluster.apply(f"{HEAD}kind: BGPAdvertisement")
+            assert await settled(cluster) == ("192.0.2.8", "NoPeers", "")
+            assert not await answers(cluster, "client-0", "192.0.2.8")
+            await cluster.exec("node-0", "calicoctl", "patch", "bgpconfig", "default", "-p", patch)
+            assert await settled(cluster) == ("192.0.2.8", "NodeAssigned", "")
+            assert await answers(cluster, "client-0", "192.0.2.8")
+
+    podwire.run(scenario, time="virtual")

@@ -83,8 +83,8 @@ def test_invalid_objects(new: Object, problem: str) -> None:
 
 def test_an_update_does_not_overlap_its_former_self() -> None:
     validate(pool("a", "10.0.0.0/23"), [pool("a", "10.0.0.0/24"), pool("b", "10.0.2.0/24")], [])
-    assert "spec.vrf" in "".join(warnings("BGPPeer", peer(vrf="red"), has_speakers=True))
-    assert not [*warnings("BGPPeer", peer(), has_speakers=True)]
+    assert "spec.vrf" in "".join(warnings("BGPPeer", peer(vrf="red"), has_routers=True))
+    assert not [*warnings("BGPPeer", peer(), has_routers=True)]
 
 
 def test_own_pools_replace_the_cluster_files() -> None:
