@@ -48,7 +48,8 @@ DESCRIPTIONS: Final = {
     "serviceCIDR": "The range of ClusterIPs, /28 or larger.",
     "nodePortRange": "The range of NodePorts, within 1024-65535.",
     "loadBalancerPool": (
-        "The address range for Services of type LoadBalancer, or `none`. Nodes, pods and "
+        "The address range for Services of type LoadBalancer to which no IPAddressPool applies, "
+        "or `none`. Nodes, pods and "
         "clients reach these addresses; `podwire status` shows how to reach them from the host. In "
         "the `modern` era, the default is the last /25 of `nodeNetwork.cidr`, if that network "
         "is /23 or larger and no machine has an address in the /25."
