@@ -40,6 +40,15 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         help=f"pod network (default: {networks.DEFAULT})",
     )
     parser.add_argument(
+        "--racks",
+        type=int,
+        nargs="?",
+        const=2,
+        metavar="N",
+        help="show a network of N racks (2 to 4, default: 2): BGP routes, a LoadBalancer and an "
+        "uplink that fails",
+    )
+    parser.add_argument(
         "--keep", action="store_true", help="keep the cluster running after the demo"
     )
     parser.add_argument(
@@ -63,6 +72,10 @@ def run(args: argparse.Namespace) -> int:
         raise UsageError("--keep does not apply to --tmux: the cluster ends with the session")
     if not args.tmux and (args.detach or args.nodes is not None):
         raise UsageError("--nodes and --detach apply only with --tmux")
+    if args.tmux and args.racks is not None:
+        raise UsageError("--racks does not apply to --tmux")
+    if args.racks not in (None, 2, 3, 4):
+        raise UsageError(f"--racks: the demo has 2 to 4 racks, got {args.racks}")
     # The demo ends with 'podwire down', which must not hit a cluster that it did not start.
     check_cluster_name(args.name)
     directory = ClusterDirectory(args.name)
@@ -78,7 +91,12 @@ def run(args: argparse.Namespace) -> int:
         network = networks.find(args.network)
         demo = Demo(args.name, network, Path(scratch), keep=args.keep)
         try:
-            demo.run()
+            if args.racks:
+                from podwire.emulator.cli.lifecycle.demo_racks import demonstrate
+
+                demonstrate(demo, args.racks)
+            else:
+                demo.run()
         except DemoError as error:
             print(f"\n✗ {error}", file=sys.stderr)
             if args.keep and demo.is_up:
@@ -123,9 +141,8 @@ class Demo:
 
     def run(self) -> None:
         """Run all steps; raises DemoError at the first that fails."""
-        self._start()
-        status = json.loads(self.podwire("status", "--name", self.name, "-o", "json"))
-        self._environment |= client_environment(status, self._environment)
+        self.step("Start a 3-node cluster: etcd, the control plane and each node are processes")
+        status = self.start(3)
         nodes = status["nodes"]
         self._nodes_ready()
         self._deploy()
@@ -151,22 +168,18 @@ class Demo:
 
     # -- steps ------------------------------------------------------------------------------------
 
-    def _start(self) -> None:
-        self.step("Start a 3-node cluster: etcd, the control plane and each node are processes")
-        what = [
-            "--network",
-            self._network.name,
-            "--nodes",
-            "3",
-            "--detach",
-            "--fresh",
-            "--only-new",
-        ]
+    def start(self, nodes: int, *options: str) -> Any:
+        """Start the cluster, and return its status."""
+        what = ["--network", self._network.name, "--nodes", str(nodes), *options]
+        what += ["--detach", "--fresh", "--only-new"]
         if not self._keep:
             what.append("--with-parent")
         out = self.podwire("up", "--name", self.name, *what, print_output=True)
-        self.require("is up: 3 nodes" in out, "the cluster failed to start")
+        self.require(f"is up: {nodes} nodes" in out, "the cluster failed to start")
         self.is_up = True
+        status = json.loads(self.podwire("status", "--name", self.name, "-o", "json"))
+        self._environment |= client_environment(status, self._environment)
+        return status
 
     def _nodes_ready(self) -> None:
         self.step(f"{'Stock' if find_kubectl() else 'The built-in'} kubectl sees the nodes")

@@ -54,3 +54,11 @@ def test_a_demo_that_is_killed_leaves_no_cluster(home: Path) -> None:
         demo.kill()
     wait_for("every process has ended", lambda: not processes_of(podwire.name))
     assert podwire.name not in os.listdir(home)
+
+
+def test_the_demo_on_racks(home: Path) -> None:
+    podwire = Podwire(home, f"dr{os.getpid()}")
+    out = podwire.run([*DEMO, podwire.name, "--racks", "--network", "calico"], timeout_s=240).out
+    assert "✓ 7 steps passed" in out, out
+    assert "nexthop via 172.23.1.0 dev eth2" in out
+    assert podwire.name not in os.listdir(home)

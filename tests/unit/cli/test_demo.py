@@ -26,7 +26,7 @@ def play(monkeypatch: pytest.MonkeyPatch, *, keep: bool, fails: bool) -> int:
 
     monkeypatch.setattr(Demo, "run", steps)
     arguments: Any = SimpleNamespace(
-        name="mine", network="flannel", keep=keep, tmux=False, detach=False, nodes=None
+        name="mine", network="flannel", keep=keep, tmux=False, detach=False, nodes=None, racks=None
     )
     return demo.run(arguments)
 
