@@ -18,7 +18,11 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 # The fields of the cluster file that a lesson may set: none of them reaches the host.
-CLUSTER_FIELDS: Final = ("nodes", "clients", "network", "era", "rbac", "systemPods", "kubeProxy")
+CLUSTER_FIELDS: Final = (
+    *("nodes", "clients", "network", "era", "rbac", "systemPods", "kubeProxy"),
+    *("racks", "spines", "zones", "routers", "links"),
+)
+# Of each kind: nodes, clients and routers.
 MAX_MACHINES: Final = 10
 MAX_ITEMS: Final = 50
 DEFAULT_SETTLE_S: Final = 5.0
@@ -176,9 +180,16 @@ def _cluster(value: Any) -> tuple[str, list[str]]:
     fields.number("clients", 0, 0, MAX_MACHINES)
     text = json.dumps(value, default=str, skipkeys=True)
     try:
-        return text, [machine.name for machine in load_spec(text).machines]
+        spec = load_spec(text)
     except UsageError as error:
         raise UsageError(f"cluster: {error}") from None
+    for kind, machines in (("nodes", spec.nodes), ("routers", spec.routers)):
+        if len(machines) > MAX_MACHINES:
+            raise UsageError(
+                f"cluster: a lesson has at most {MAX_MACHINES} {kind}, but this one has "
+                f"{len(machines)}; use fewer or smaller racks, or fewer routers"
+            )
+    return text, [machine.name for machine in spec.machines]
 
 
 def _step(value: object, where: str, machines: Sequence[str]) -> Step:

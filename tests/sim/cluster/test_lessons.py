@@ -21,6 +21,8 @@ if TYPE_CHECKING:
 
 # The longest repair interval of any daemon in the lessons' clusters is Calico's resync (5 minutes).
 FAULT_MINUTES = (max(policy.RESYNC_S, tunnel.RESYNC_S) + 30) / 60
+# No resync sets a router's interface up or edits a DaemonSet, and these clusters cost more to run.
+SHORT_MINUTES = {"uplink": 0.25, "interface": 0.25}
 
 # What both ``trace`` and ``diagnose`` must say of each lesson's fault.
 CAUSES = {
@@ -32,6 +34,8 @@ CAUSES = {
     "gossip": "firewall drops .*gossip",
     "mtu": "1300 bytes .* flannel.1, and node-1's firewall drops the ICMP error",
     "conntrack": "conntrack table of node-1 is full",
+    "uplink": "eth1",
+    "interface": "eth0",
 }
 
 
@@ -60,7 +64,7 @@ def test_a_built_in_lesson_fails_until_it_is_solved(
         await solve(lesson, exercise)
 
     monkeypatch.setattr(verification, "_solve", diagnose_and_solve)
-    monkeypatch.setattr(verification, "LESSON_MINUTES", FAULT_MINUTES)
+    monkeypatch.setattr(verification, "LESSON_MINUTES", SHORT_MINUTES.get(name, FAULT_MINUTES))
     verification.verify(lesson, lines.append)
     assert lines[1] == "the checks pass after the solution"
     assert len(lines) == 3 + len(lesson.shortcuts)

@@ -27,7 +27,8 @@ def directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 def test_every_built_in_lesson_is_listed_and_documented() -> None:
     assert {*catalog.DIRECTORY.iterdir()} == {*catalog.FILES.values()}
-    assert " ".join(catalog.NAMES) == "overlay services dns policies bgp gossip mtu conntrack"
+    names = "overlay services dns policies bgp gossip mtu conntrack uplink interface"
+    assert " ".join(catalog.NAMES) == names
     for name in catalog.NAMES:
         lesson = parse(catalog.read_source(name), name)
         assert f"| `{name}` | {lesson.title} |" in PAGE.read_text()
@@ -60,6 +61,11 @@ def test_files_from_windows_are_read(tmp_path: Path, encoding: str) -> None:
         ({"cluster": {"nodes": [{"ports": ["8080:30080"]}]}}, "cluster.nodes: expected a number"),
         ({"cluster": {"network": {"type": "calico"}}}, "cluster.network: expected a string"),
         ({"cluster": {"network": "flanel"}}, "cluster: "),
+        (
+            {"cluster": {"racks": 9}},
+            "cluster: a lesson has at most 10 routers, but this one has 11",
+        ),
+        ({"cluster": {"racks": [{"nodes": 11}]}}, "cluster: a lesson has at most 10 nodes"),
     ],
 )
 def test_a_mistake_is_reported_with_its_place(fields: dict[str, Any], message: str) -> None:

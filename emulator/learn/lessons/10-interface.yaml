@@ -1,0 +1,93 @@
+title: The overlay uses the wrong interface
+scenario: |
+  The nodes are virtual machines with two interfaces. Since flannel's manifest was applied
+  again during an upgrade, client on node-0 cannot reach web on node-1. Both nodes are
+  Ready, and flannel's pods are running.
+concept: |
+  flannel sends pod traffic through a VXLAN tunnel between the nodes. Each node picks one
+  interface, and publishes that interface's address as its end of the tunnel. Unless it is
+  configured, flannel picks the interface of the default route.
+question: Where do the tunnel's packets go? Make flannel use the network between the nodes.
+look: |
+  kubectl exec client -- curl -sS -m 2 http://10.3.0.80
+  podwire exec node-0 -- ip addr
+  podwire exec node-0 -- ip route
+cluster:
+  nodes: 2
+  network: flannel
+  systemPods: true
+  routers: [nat-0, nat-1]
+  links:
+  - {ends: [node-0, nat-0], cidr: 10.0.2.0/24}
+  - {ends: [node-1, nat-1], cidr: 10.0.3.0/24}
+  - {ends: [node-0, node-1], cidr: 192.168.56.0/24}
+setup:
+- kubectl: -n kube-flannel set env ds/kube-flannel-ds FLANNELD_IFACE=eth1
+- kubectl: -n kube-flannel rollout status ds/kube-flannel-ds --timeout=100s
+- apply: |
+    apiVersion: v1
+    kind: Pod
+    metadata: {name: client, labels: {app: client}}
+    spec:
+      nodeName: node-0
+      containers: [{name: main, image: nicolaka/netshoot, command: [sleep, infinity]}]
+    ---
+    apiVersion: v1
+    kind: Pod
+    metadata: {name: web, labels: {app: web}}
+    spec:
+      nodeName: node-1
+      containers: [{name: main, image: nginx}]
+    ---
+    apiVersion: v1
+    kind: Service
+    metadata: {name: web}
+    spec:
+      clusterIP: 10.3.0.80
+      selector: {app: web}
+      ports: [{port: 80}]
+- kubectl: wait --for=condition=Ready pod --all --timeout=100s
+fault:
+- kubectl: -n kube-flannel set env ds/kube-flannel-ds FLANNELD_IFACE-
+- kubectl: -n kube-flannel rollout status ds/kube-flannel-ds --timeout=100s
+checks:
+- goal: client gets the page of the Service web.
+  pod: client
+  run: curl -sS -m 2 http://10.3.0.80
+  output: Welcome to nginx
+- goal: The tunnel ends on the network between the nodes.
+  node: node-0
+  run: bridge fdb show dev flannel.1 | grep -q 'dst 192.168.56.'
+- goal: client still runs on node-0, and web on node-1.
+  kubectl: get pod client web -o jsonpath='{.items[*].spec.nodeName}'
+  output: node-0 node-1
+settle: 30s
+hints:
+- |
+  Find the two ends of the tunnel. Can node-0 ping the other end? Which of node-1's
+  addresses can it ping?
+    podwire exec node-0 -- ip -d link show flannel.1
+    podwire exec node-0 -- bridge fdb show dev flannel.1
+    podwire exec node-1 -- ip addr
+- |
+  flannel logs the interface that it has chosen.
+    kubectl -n kube-flannel logs ds/kube-flannel-ds
+- |
+  flanneld takes the interface from its option --iface, or from the environment variable
+  FLANNELD_IFACE. "kubectl set env" changes the DaemonSet and restarts its pods.
+    kubectl -n kube-flannel get ds kube-flannel-ds -o yaml
+- |
+  Let Podwire follow a packet and examine the cluster:
+    podwire trace client 10.3.0.80:80
+    podwire diagnose
+solution:
+- kubectl: -n kube-flannel set env ds/kube-flannel-ds FLANNELD_IFACE=eth1
+- kubectl: -n kube-flannel rollout status ds/kube-flannel-ds --timeout=100s
+explanation: |
+  The upgrade replaced the DaemonSet with the stock one, which names no interface. flannel
+  fell back to eth0, which has the default route but leads only to each machine's NAT
+  router. The nodes stayed Ready, because the API server is reached on another path.
+
+  This is the usual failure of a cluster on Vagrant or VirtualBox, and of servers with a
+  separate storage network. Calico has the same choice, in IP_AUTODETECTION_METHOD. Keep
+  the setting in the manifest that you apply, so that an upgrade does not remove it.
