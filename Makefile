@@ -105,7 +105,7 @@ docs-serve: setup
 generate: setup
 	$(BIN)/python -m docs.tools.generate
 
-# The README's picture of the map, from a real cluster; it needs Chromium.  GALLERY=DIR writes each
+# The manual's pictures of the map, from real clusters; it needs Chromium.  GALLERY=DIR writes each
 # pod network with 3, 30 and 300 nodes to DIR instead, and NODES="3 30" selects the sizes.
 screenshots: setup
 	$(BIN)/python -m tests.screenshots $(if $(GALLERY),--gallery "$(GALLERY)") \

@@ -1,4 +1,4 @@
-"""Writes the README's picture of the map, or a gallery of each pod network at several sizes."""
+"""Writes the manual's pictures of the map, or a gallery of each pod network at several sizes."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ import tempfile
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from tests.screenshots import racks
 from tests.support.browser import CHROMIUM, browser
 from tests.support.harness import Podwire
 from tests.support.paths import ROOT
@@ -107,6 +108,8 @@ def main() -> None:
     elif arguments.networks or arguments.nodes:
         parser.error("--networks and --nodes require --gallery")
     networks, sizes = arguments.networks or [*NETWORKS], arguments.nodes or [*SIZES]
+    if not arguments.gallery:
+        racks.write()
     asyncio.run(write(arguments.gallery, networks, sizes))
 
 
