@@ -82,7 +82,7 @@ async def test_routers_recover_from_failures(podwire_cluster: Cluster) -> None:
 async def test_bfd_detects_a_cut_uplink(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
     await asyncio.sleep(3)
-    assert (await sh(cluster, "birdc show bfd sessions", "tor-0")).count(" Up ") >= 2
+    assert (await sh(cluster, "birdc show bfd sessions", "tor-0")).count(" Up ") == 3
     async with cluster.cut("tor-0", "spine-0"):
         assert await until_hops(cluster, "tor-0", "172.20.1.0/24", SPINES[1:]) < 1
 
