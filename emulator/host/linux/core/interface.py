@@ -4,14 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from podwire.emulator.net.addr import format_ip
+from podwire.emulator.net.addr import format_ip, is_loopback
 from podwire.emulator.net.stack.ip.fib import RouteType
 
 if TYPE_CHECKING:
     from podwire.emulator.net.stack.ip.fib import Route
     from podwire.emulator.net.stack.netns import NetNs
-
-LOOPBACK = "lo"
 
 
 class Interface(NamedTuple):
@@ -41,7 +39,7 @@ def interface_of(ns: NetNs, name: str) -> Interface:
     addresses = tuple(
         (format_ip(each.ip), each.length if each.dev == name else 32)
         for each in ns.addrs()
-        if each.dev != LOOPBACK
+        if not is_loopback(each.ip)
     )
     routes: dict[tuple[str, int], tuple[str, int, str, str]] = {}
     for route in ns.routes():
