@@ -1,11 +1,11 @@
-"""Applies the properties of links, and the faults of ``hops.py``, to what a machine's NICs send."""
+"""Applies the properties of links and the faults (``core/hops.py``) to what NICs send."""
 
 from __future__ import annotations
 
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from podwire.agents.node.fabric.hops import Hop, HopFaults
+from podwire.agents.node.fabric.core.hops import Hop, HopFaults
 from podwire.emulator.net.faults import Impairment
 from podwire.emulator.net.stack.devices.link_impairments import LinkImpairments
 from podwire.emulator.net.wire import marked_frame

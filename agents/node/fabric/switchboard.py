@@ -1,4 +1,4 @@
-"""Connects the NICs of a machine to its lanes (``neighbors.py``) and to its gateway stack."""
+"""Connects the NICs of a machine to its lanes (``core/neighbors.py``) and to its gateway stack."""
 
 from __future__ import annotations
 
@@ -6,8 +6,8 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from podwire.agents.node.fabric.carrier import Carrier
+from podwire.agents.node.fabric.core.neighbors import lane_count, lane_ports, machine_at, neighbors
 from podwire.agents.node.fabric.interfaces import device_of
-from podwire.agents.node.fabric.neighbors import lane_count, lane_ports, machine_at, neighbors
 from podwire.agents.node.peers import sender_of
 from podwire.emulator.net.link import LinkCounters, Peer
 from podwire.emulator.net.topology import mac_of
