@@ -12,6 +12,7 @@ from podwire.emulator.cluster.diagnosis.core.fabric import balancers, routes
 from podwire.emulator.cluster.diagnosis.core.fabric.paths import Crossing
 from podwire.emulator.cluster.diagnosis.core.finding import Depth, Finding, Subject
 from podwire.emulator.cluster.diagnosis.core.journey import ROOT, journey_of
+from podwire.emulator.cluster.diagnosis.core.routing.obstacle import listed
 from podwire.emulator.cluster.diagnosis.core.services import addresses
 from podwire.emulator.cluster.diagnosis.core.services.endpoints import why_no_endpoints
 from podwire.emulator.cluster.diagnosis.core.services.objects import external_addresses, punctuated
@@ -85,21 +86,16 @@ class _Loss:
             return obstacle.finding
         if not far and name in fabric.routers:
             return routes.useless(fabric, name, {**route}) if route["via"] else self._unowned(name)
-        state = self._evidence.nodes.get(name)
-        is_impaired = (
-            any(far in e["peers"] and e["loss"] for e in state["links"]) if state else False
-        )
         segment = next(each for each in fabric.topology.segments if each.name == nic.segment)
-        # The reason of a drop by a fault names the command that ends it.
-        is_fault = is_impaired or "podwire heal" in end["detail"]
-        if not far or not segment.loss or is_fault or end["reason"] == "device_down":
+        # A NIC gives this reason for a link's own loss, also when it is that of an ARP request.
+        if not far or not segment.loss or "(cluster file)" not in end["detail"]:
             return None
         attempt = self._attempt
         count = f", so {attempt.lost} of {attempt.sent} probes were lost" if attempt.lost else ""
         return Finding(
             "link-loss",
             Depth.LINK,
-            f"The cluster file makes the link between {name} and {far} lose {segment.loss:g} % of "
+            f"The cluster file makes the link between {listed({name, far})} lose {segment.loss:g} % of "
             f"packets{count}.",
             "Lower the link's 'loss' in the cluster file; 'podwire heal' does not change it",
             Subject("Machine", name),

@@ -67,7 +67,11 @@ def _pod_pairs(fabric: Fabric) -> Iterator[tuple[str, Machine, int]]:
             for subnet in _subnets(state)[:1] if name != source else ():
                 ip = subnet.network + 1
                 routes = fabric.lookup(source, ip)
-                if routes and Prefix.parse(routes[0]["dst"]) == subnet and name in fabric.topology.by_name:
+                if (
+                    routes
+                    and Prefix.parse(routes[0]["dst"]) == subnet
+                    and name in fabric.topology.by_name
+                ):
                     yield source, fabric.topology.by_name[name], ip
 
 

@@ -1,0 +1,152 @@
+"""What ``diagnose`` and ``trace`` say about routers and links."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from typing import TYPE_CHECKING, Any
+
+import pytest
+
+import podwire
+from tests.support.cluster.diagnosis import CONVERGENCE_S, set_scene, sh
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+    from pathlib import Path
+
+    from podwire import Cluster, Finding
+
+# Longer than the routers' hold time.
+HOLD_S = 12
+# The routers of ``test_static_routes``: r1 is node-0's gateway, and r2 is node-1's.
+STATIC: dict[str, Any] = {
+    "routers": [{"name": name, "bgp": False} for name in ("r1", "r2", "r3")],
+    "links": [
+        ["node-0", "r1"],
+        ["node-1", "r2"],
+        {"ends": ["r1", "r2"], "mtu": 1400},
+        {"ends": ["r1", "r3"], "loss": 30},
+        ["r3", "r2"],
+    ],
+}
+
+
+def run(directory: Path, check: Callable[[Cluster], Awaitable[None]], **fields: object) -> None:
+    file = directory / "cluster.yaml"
+    head = {"apiVersion": "podwire.dev/v1alpha1", "kind": "Cluster", "nodes": 2}
+    file.write_text(json.dumps({**head, **fields}))
+
+    async def main() -> None:
+        async with podwire.Cluster(file, time="virtual") as cluster:
+            await check(cluster)
+
+    podwire.run(main, time="virtual")
+
+
+async def server(cluster: Cluster) -> str:
+    return f"{(await cluster.get('pod/w1'))['status']['podIP']}:80"
+
+
+async def only(cluster: Cluster, kind: str, *facts: str, traced: bool = False) -> Finding:
+    """Check that there is one finding, and with ``traced`` that the trace names it, too."""
+    findings = await cluster.diagnose()
+    assert [each.kind for each in findings] == [kind], findings
+    assert [fact for fact in facts if fact not in findings[0].cause] == [], findings
+    if traced:
+        assert (await cluster.trace("client", await server(cluster))).cause == findings[0].cause
+    return findings[0]
+
+
+async def repair(cluster: Cluster, finding: Finding) -> None:
+    for command in finding.remedy.partition(": ")[2].split(" && "):
+        machine, _, line = command.removeprefix("podwire exec ").partition(" -- ")
+        await sh(cluster, machine, line)
+
+
+async def until_healthy(cluster: Cluster) -> None:
+    async with asyncio.timeout(CONVERGENCE_S):
+        while await cluster.diagnose():
+            await asyncio.sleep(4)
+
+
+def test_failures_of_a_fabric(tmp_path: Path) -> None:
+    async def check(cluster: Cluster) -> None:
+        await set_scene(cluster)
+        trace = await cluster.trace("client", await server(cluster))
+        routers = [each for each in trace.path if each["kind"] == "router"]
+        assert [each["direction"] for each in routers] == ["request"] * 3 + ["reply"] * 3
+        tor, spine = routers[:2]
+        assert (tor["node"], tor["in_device"]) == ("tor-0", "eth0")
+        assert tor["outer"]["tunnel"] == "vxlan"
+        assert [hop["via"] for hop in tor["next_hops"]] == ["172.23.0.0", "172.23.1.0"]
+        assert tor["route"]["via"] == f"172.23.{spine['node'][-1]}.0"
+        assert "by hash" in tor["summary"]
+        assert (await cluster.trace_matrix(nodes=True)).sources[2:4] == ("tor-0", "tor-1")
+
+        async with cluster.cut("tor-0", "spine-0"):
+            await only(cluster, "link-cut", "tor-0 and spine-0", "flows that hash", traced=True)
+            await asyncio.sleep(HOLD_S)
+            assert (await only(cluster, "link-cut", "redundancy")).effects
+            assert not (await cluster.trace("client", await server(cluster))).cause
+        await until_healthy(cluster)
+        async with cluster.poweroff("spine-1"):
+            await only(cluster, "machine-down", "Router spine-1", "flows that hash", traced=True)
+        await until_healthy(cluster)
+        for router, script, kind, fact in (
+            ("spine-0", "sysctl -w net.ipv4.ip_forward=0", "not-forwarding", "spine-0 forwards no"),
+            ("tor-1", "systemctl stop bird", "daemon-stopped", "tor-1's bird"),
+            ("tor-1", "ip link set eth0 down", "nic-down", "cannot reach"),
+            ("tor-0", "ip route add blackhole 172.20.1.0/25", "stray-route", "discards"),
+        ):
+            await sh(cluster, router, script)
+            await repair(cluster, await only(cluster, kind, fact, traced=True))
+            await until_healthy(cluster)
+        for script, kind, fact in (
+            ("iptables -A FORWARD -p udp -j DROP", "firewall-drop", "VXLAN (UDP port 8472)"),
+            ("ip link set eth1 mtu 1300", "mtu", "tor-0's eth1 (to spine-0)"),
+        ):
+            await sh(cluster, "tor-0", script)
+            await repair(cluster, await only(cluster, kind, fact))
+        assert await cluster.diagnose() == []
+
+    run(tmp_path, check, racks=2)
+
+
+def test_static_routes(tmp_path: Path) -> None:
+    async def check(cluster: Cluster) -> None:
+        await set_scene(cluster, is_routable=False)
+        there, back = await cluster.diagnose()
+        assert "r1 has no route to 172.24.1.0/24" in (await cluster.trace("node-0", "node-1")).cause
+        await repair(cluster, there)
+        cause = (await cluster.trace("node-0", "node-1")).cause
+        assert cause == f"The request arrives, but its reply does not: {back.cause}"
+        await repair(cluster, back)
+        assert await cluster.diagnose() == []
+        trace = await cluster.trace("node-0", "node-1:22")
+        assert (trace.cause, "r1 forwards at most 1400 bytes" in trace.text) == ("", True)
+
+        await sh(cluster, "r1", "ip route replace 172.24.1.0/24 via 172.24.2.3")
+        await sh(cluster, "r3", "ip route add 172.24.1.0/24 via 172.24.2.2")
+        await repair(cluster, await only(cluster, "routing-loop", "between r1 and r3", "r3 has"))
+        assert "r1 and r3 lose 30 %" in (await cluster.trace("node-0", "node-1:22")).cause
+        await sh(cluster, "r2", "sysctl -w net.ipv4.conf.all.rp_filter=1")
+        await repair(cluster, await only(cluster, "rp-filter", "r2", "arrive on eth2"))
+
+        await sh(cluster, "r1", "ip route replace 172.24.1.0/24 via 172.24.2.1")
+        await sh(cluster, "r2", "ip route add 172.24.1.11 via 172.24.2.0")
+        await repair(cluster, await only(cluster, "routing-loop", "r1 and r2", traced=True))
+        assert await cluster.diagnose() == []
+
+    run(tmp_path, check, **STATIC)
+
+
+@pytest.mark.parametrize("network", ["weave", "gossip"])
+def test_a_healthy_fabric_has_no_finding(tmp_path: Path, network: str) -> None:
+    async def check(cluster: Cluster) -> None:
+        await set_scene(cluster)
+        assert await cluster.diagnose() == []
+        trace = await cluster.trace("client", "web:80")
+        assert (trace.cause, sum(each["kind"] == "router" for each in trace.path)) == ("", 6)
+
+    run(tmp_path, check, racks=2, network=network)
