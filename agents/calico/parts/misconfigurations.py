@@ -50,7 +50,10 @@ def misconfigurations(
     # With VXLAN, felix writes the routes.
     routed = {key: spec for key, spec in pools.items() if spec.get("vxlanMode", "Never") == "Never"}
     has_others = len(config.topology.of_kind("node")) > 1 or config.joins_later
-    if settings.get("nodeToNodeMeshEnabled") is False and not peers and routed and has_others:
+    has_mesh = settings.get("nodeToNodeMeshEnabled") is not False
+    is_bare = any(spec.get("ipipMode", "Never") == "Never" for spec in routed.values())
+    needs_routers = bool(config.machine.rack) and is_bare and not has_mesh and has_others
+    if not (has_mesh or peers or needs_routers) and routed and has_others:
         yield Misconfiguration(
             "no-bgp-peers",
             "Calico's node-to-node mesh is off and there is no BGPPeer, so nodes learn no routes "
@@ -71,6 +74,14 @@ def misconfigurations(
             needs_failed_session=True,
         )
     own_as = parse_as(bgp.get("asNumber")) or parse_as(settings.get("asNumber")) or DEFAULT_AS
+    if config.topology.is_routed:
+        from podwire.agents.calico.parts.rack_checks import rack_misconfigurations
+
+        node = items.get(resource_key("Node", name))
+        labels = (node.value.get("metadata") or {}).get("labels") or {} if node else {}
+        yield from rack_misconfigurations(
+            config, labels, own_as, peers, needs_routers=needs_routers
+        )
     for peer, spec in peers.items():
         wanted = parse_as(spec.get("asNumber"))
         if spec.get("peerIP") == address and wanted and wanted != own_as:
@@ -84,7 +95,7 @@ def misconfigurations(
             )
     for pool, spec in routed.items():
         # A BGPPeer may tell the router about the pods.
-        if spec.get("ipipMode", "Never") == "Never" and not peers:
+        if spec.get("ipipMode", "Never") == "Never" and not (peers or needs_routers):
             far = nodes_off_link(config.topology, config.name, own[address])
             if far:
                 yield Misconfiguration(

@@ -94,7 +94,7 @@ def _no_peer(
 ) -> Misconfiguration:
     router, address = port.machine, format_ip(port.ip)
     effect = "no routes to pods are exchanged with that router"
-    kind, is_local = "no-bgp-peers", False
+    kind, is_local, ends = "no-bgp-peers", False, [router.name]
     cause = f"No BGPPeer has the address of {router.name} ({address}), so {effect}."
     remedy = (
         f"Create a BGPPeer with peerIP {address}, asNumber {router.asn} and nodeSelector "
@@ -102,6 +102,8 @@ def _no_peer(
     )
     if router.name in own:
         kind = "wrong-bgp-peer"
+        # It also explains the session that fails, whose peer may be no machine.
+        ends.append(str(own[router.name].get("peerIP")))
         cause = (
             f"BGPPeer {router.name} has the peerIP {own[router.name].get('peerIP')}, but "
             f"{router.name} has {address}, so {effect}."
@@ -117,4 +119,4 @@ def _no_peer(
         remedy = (
             f"Correct its nodeSelector or the node's labels; the node is in {config.machine.rack}."
         )
-    return Misconfiguration(kind, cause, remedy, (router.name,), is_local)
+    return Misconfiguration(kind, cause, remedy, ends, is_local)

@@ -146,7 +146,8 @@ class FlannelNetwork(NodeNetwork):
             return ()
         cause = (
             "flannel's backend host-gw cannot cross a router, and the nodes are in different "
-            "subnets, so they have no routes to the pods in the other subnets."
+            "subnets, so they have no routes to the pods in the other subnets: the gateway is not "
+            "on the link."
         )
         remedy = "Set network.backend to vxlan, or put all nodes in one subnet."
         return (Misconfiguration("no-tunnel-across-router", cause, remedy, far, is_local=False),)

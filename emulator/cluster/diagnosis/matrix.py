@@ -16,7 +16,7 @@ from podwire.emulator.cluster.diagnosis.core.matrix import (
     verdict,
 )
 from podwire.emulator.cluster.diagnosis.gather import why_down
-from podwire.emulator.cluster.diagnosis.targets import Targets
+from podwire.emulator.cluster.diagnosis.targets import Targets, address_of
 from podwire.emulator.host.control.node import NodeClient, OutdatedNodeError
 from podwire.emulator.host.control.transport import UNIX_SOCKETS
 from podwire.emulator.kube.client.resource import ENDPOINTSLICES, PODS, SERVICES
@@ -49,7 +49,7 @@ async def trace_matrix(
     machines = {each["name"]: each for each in machines_of(status)}
     notes = []
     if nodes:
-        sources = [(name, name, each["ip"]) for name, each in machines.items()]
+        sources = [(name, name, address_of(status, each)) for name, each in machines.items()]
         targets = [Column(name, (ip,), 0) for name, _, ip in sources]
     else:
         if why := why_down(status["controlplane"]):

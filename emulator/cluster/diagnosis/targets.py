@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.cluster.diagnosis.core.attempt import Protocol
     from podwire.emulator.cluster.diagnosis.core.evidence import Object
-    from podwire.emulator.host.control.supervisor_messages import ClusterStatus
+    from podwire.emulator.host.control.supervisor_messages import ClusterStatus, ComponentStatus
     from podwire.emulator.kube.client.resource import Resource
     from podwire.emulator.kube.client.rest import RestClient
 
@@ -79,7 +79,9 @@ class Targets:
         namespace = self._namespace
         for node in machines_of(self._status):
             if label and label in (node["name"], node.get("node_name")):
-                return Client(label, node["name"], node["ip"], namespace=namespace)
+                return Client(
+                    label, node["name"], address_of(self._status, node), namespace=namespace
+                )
         name = await find_pod(self._api, label, namespace)
         pod = await self._get(PODS, name, namespace)
         if pod is None:
@@ -122,7 +124,10 @@ class Targets:
             return Target(wanted, (name,))
         for node in machines_of(self._status):
             if name and name in (node["name"], node.get("node_name")):
-                return Target(wanted._replace(kind="Node", name=node["name"]), (node["ip"],))
+                return Target(
+                    wanted._replace(kind="Node", name=node["name"]),
+                    (address_of(self._status, node),),
+                )
         if kind := kind_called(name):
             return await self._of_kind(wanted, kind, name)
         if not _HOST.fullmatch(name):
@@ -239,7 +244,10 @@ class Targets:
     async def endpoints(self, address: str, port: int) -> Endpoints:
         """Return the endpoints behind a Service's address or node port, and an address's node."""
         with contextlib.suppress(PodwireError, OSError):
-            is_node = any(each["ip"] == address for each in machines_of(self._status))
+            is_node = any(
+                address in (each["ip"], address_of(self._status, each))
+                for each in machines_of(self._status)
+            )
             for service in (await self._api.list(SERVICES)).items:
                 spec, meta = service["spec"], service["metadata"]
                 own = spec.get("clusterIP"), *(spec.get("externalIPs") or ())
@@ -315,6 +323,13 @@ class Targets:
             if error.status != 404:
                 raise
             return None
+
+
+def address_of(status: ClusterStatus, machine: ComponentStatus) -> str:
+    """Return a machine's address; of a node with two routers, the one that both can reach."""
+    known = status["topology"]["machines"] if machine.get("rack") else ()
+    own = (each.get("loopback") for each in known if each["name"] == machine["name"])
+    return str(next(own, None) or machine["ip"])
 
 
 def _url(text: str) -> Destination:

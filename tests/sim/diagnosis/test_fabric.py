@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 import podwire
-from tests.support.cluster.diagnosis import CONVERGENCE_S, set_scene, sh
+from podwire.emulator.kube.client.resource import NODES
+from tests.support.cluster.diagnosis import CONVERGENCE_S, service, set_scene, sh
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -128,7 +129,8 @@ def test_static_routes(tmp_path: Path) -> None:
 
         await sh(cluster, "r1", "ip route replace 172.24.1.0/24 via 172.24.2.3")
         await sh(cluster, "r3", "ip route add 172.24.1.0/24 via 172.24.2.2")
-        await repair(cluster, await only(cluster, "routing-loop", "between r1 and r3", "r3 has"))
+        await only(cluster, "routing-loop", "between r1 and r3")
+        await sh(cluster, "r3", "ip route replace 172.24.1.0/24 via 172.24.2.5")
         assert "r1 and r3 lose 30 %" in (await cluster.trace("node-0", "node-1:22")).cause
         await sh(cluster, "r2", "sysctl -w net.ipv4.conf.all.rp_filter=1")
         await repair(cluster, await only(cluster, "rp-filter", "r2", "arrive on eth2"))
@@ -150,3 +152,51 @@ def test_a_healthy_fabric_has_no_finding(tmp_path: Path, network: str) -> None:
         assert (trace.cause, sum(each["kind"] == "router" for each in trace.path)) == ("", 6)
 
     run(tmp_path, check, racks=2, network=network)
+
+
+def test_the_peers_of_a_rack(tmp_path: Path) -> None:
+    async def check(cluster: Cluster) -> None:
+        await set_scene(cluster)
+        assert await cluster.diagnose() == []
+        for spec, kind, fact in (
+            ('{"asNumber":65009}', "wrong-as-number", "tor-1 is in AS 65001"),
+            ('{"peerIP":"172.20.1.2"}', "wrong-bgp-peer", "tor-1 has 172.20.1.1"),
+        ):
+            await sh(cluster, "node-0", f"calicoctl patch bgppeer tor-1 -p '{{\"spec\":{spec}}}'")
+            await asyncio.sleep(HOLD_S)
+            finding = await only(cluster, kind, fact, traced=True)
+            await sh(cluster, "node-0", finding.remedy.partition(": podwire ")[2])
+            await until_healthy(cluster)
+        await sh(cluster, "node-0", "calicoctl delete bgppeer tor-1")
+        await asyncio.sleep(HOLD_S)
+        await only(cluster, "no-bgp-peers", "tor-1 (172.20.1.1)", traced=True)
+
+    run(tmp_path, check, racks=2, network="calico")
+
+
+def test_host_gw_across_racks(tmp_path: Path) -> None:
+    async def check(cluster: Cluster) -> None:
+        await set_scene(cluster, is_routable=False)
+        await only(cluster, "no-tunnel-across-router", "gateway is not on the link", traced=True)
+
+    run(tmp_path, check, racks=2, network={"type": "flannel", "backend": "host-gw"})
+
+
+@pytest.mark.parametrize(
+    ("mode", "kind"), [("bgp", "not-announced"), ("l2", "layer-2-behind-router")]
+)
+def test_an_address_that_clients_cannot_reach(tmp_path: Path, mode: str, kind: str) -> None:
+    async def check(cluster: Cluster) -> None:
+        await set_scene(cluster)
+        if mode == "bgp":
+            labels = {"node.kubernetes.io/exclude-from-external-load-balancers": ""}
+            await cluster._api.client.patch(NODES, "", "node-1", {"metadata": {"labels": labels}})
+        await cluster.apply(
+            service("lb", "web", type="LoadBalancer", externalTrafficPolicy="Local")
+        )
+        await asyncio.sleep(5)
+        finding = await only(cluster, kind, "Service lb")
+        address = (await cluster.get("service/lb"))["status"]["loadBalancer"]["ingress"][0]["ip"]
+        assert (await cluster.trace("client-0", f"{address}:80")).cause == finding.cause
+
+    run(tmp_path, check, racks=2, clients=1, loadBalancerMode=mode)

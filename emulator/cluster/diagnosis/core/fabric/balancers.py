@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.cluster.diagnosis.core.finding import Depth, Finding
 from podwire.emulator.cluster.diagnosis.core.routing.obstacle import listed, on_node
@@ -23,6 +23,11 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.diagnosis.core.routing.obstacle import Obstacle
 
 
+_ENDS: Final = ("no-route", "no-answer")
+# The control plane's verdict on who announces a Service.
+_CONDITION: Final = "podwire.dev/Announced"
+
+
 def unreachable_balancers(fabric: Fabric) -> Iterator[Finding]:
     """Yield the addresses that clients cannot reach; an obstacle gets them as effects."""
     known = fabric.topology.by_name
@@ -33,7 +38,7 @@ def unreachable_balancers(fabric: Fabric) -> Iterator[Finding]:
             continue
         for ip in (parse_ip(each["ip"]) for each in entries if "." in each.get("ip", "")):
             ends = (end for name in clients for end in fabric.walk(name, ip).dead_ends)
-            router = next((end.path[-1] for end in ends if end.kind == "no-route"), "")
+            router = next((end.path[-1] for end in ends if end.kind in _ENDS), "")
             if router and (root := silenced_by(fabric, router, service, ip)):
                 root.add_effects([f"{router} has no route to {_address(service, ip)}."])
             elif router:
@@ -41,7 +46,7 @@ def unreachable_balancers(fabric: Fabric) -> Iterator[Finding]:
 
 
 def _address(service: Object, ip: int) -> str:
-    return f"{format_ip(ip)}, the address of Service {label(service)}"
+    return f"Service {label(service)}'s address {format_ip(ip)}"
 
 
 def _announcers(fabric: Fabric, service: Object) -> list[str]:
@@ -54,38 +59,53 @@ def _announcers(fabric: Fabric, service: Object) -> list[str]:
 
 def silenced_by(fabric: Fabric, router: str, service: Object, ip: int) -> Obstacle | None:
     """Return the obstacle that keeps all announcements of an address from a router, or None."""
-    if ip in dict(fabric.topology.floating):
+    if owner := dict(fabric.topology.floating).get(ip):
+        # The router has no route to the owner's own link, if the address is on that.
+        is_on_link = any(ip in nic.addresses[0].subnet for nic in fabric.nics(owner))
+        return next(iter(fabric.cut_set(router, owner)), None) if is_on_link else None
+    if _condition(service).get("status") == "False":
         return None
     names = _announcers(fabric, service)
     cuts = [fabric.cut_set(router, name, needs_sessions=True) for name in names]
     return cuts[0][0] if cuts and all(cuts) else None
 
 
+def _condition(service: Object) -> Object:
+    conditions = items(service, "status", "conditions")
+    return next((each for each in conditions if each.get("type") == _CONDITION), {})
+
+
 def unannounced(fabric: Fabric, router: str, service: Object, ip: int) -> Finding:
-    """Describe why a router has no route to a Service's address, although the fabric works."""
+    """Describe why a router does not reach a Service's address, although the fabric works."""
     address, owner = _address(service, ip), dict(fabric.topology.floating).get(ip, "")
-    informed = [name for name in fabric.routers if fabric.lookup(name, ip)]
-    if owner:
-        kind, subnet = "layer-2-behind-router", fabric.nics(owner)[0].addresses[0].subnet
+    informed = [name for name in fabric.routers if name != router and fabric.lookup(name, ip)]
+    routes, condition = fabric.lookup(router, ip), _condition(service)
+    is_on_link = any(ip in nic.addresses[0].subnet for nic in fabric.nics(owner))
+    if owner and not is_on_link:
+        kind = "layer-2-behind-router"
+        effect = (
+            f"asks for it on another link ({routes[0]['dst']})" if routes else "has no route to it"
+        )
         cause = (
-            f"{owner} announces {address}, by ARP (layer 2), which reaches only its own link; "
-            f"{router} has no route to it"
+            f"{owner} announces {address} by ARP (layer 2), which reaches only its own link, and "
+            f"{router} {effect}"
         )
         remedy = (
-            "Announce it by BGP (loadBalancerMode: bgp, or a BGPAdvertisement), or take the "
-            f"address from the subnet of the nodes ({subnet})"
+            "Announce it by BGP (loadBalancerMode bgp, or a BGPAdvertisement), or let an "
+            "L2Advertisement select only nodes in the subnet of the address"
         )
-    elif informed:
+    elif informed and not routes:
         kind = "route-missing"
-        cause = (
-            f"{router} has no route to {address}; only {listed(informed, 'routers')} can route it"
-        )
+        cause = f"{router} has no route to {address}, unlike {listed(informed, 'routers')}"
         remedy = f"Add a route there, or see what BGP brings: {on_node(router, ['ip route'])}"
     else:
         kind = "not-announced"
-        cause = f"No node announces {address}, by BGP, so {router} has no route to it"
+        effect = "gets no ARP reply for it" if routes else "has no route to it"
+        cause = f"No node announces {address}{'' if routes else ' by BGP'}, so {router} {effect}"
+        if condition.get("status") == "False" and condition.get("message"):
+            cause += f" ({condition['message']})"
         remedy = (
-            "Check that a BGP advertisement covers the address, that nodes peer with their "
+            "Check that an advertisement covers the address, that the nodes peer with their "
             "routers, and that they lack the label "
             "node.kubernetes.io/exclude-from-external-load-balancers"
         )

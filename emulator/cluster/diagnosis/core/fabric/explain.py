@@ -64,7 +64,7 @@ class _Loss:
             return self._of_reply(self._no_route(end["node"]))
         found = fabric.lookup(end["node"], self._ip)
         if found and end["reason"].startswith(found[0]["type"]):
-            return routes.useless(fabric, end["node"], found[0])
+            return routes.useless(end["node"], found[0])
         return drops.explain_drop(place, end, self._journey, self._evidence)
 
     def _of_reply(self, found: Finding | None) -> Finding | None:
@@ -85,7 +85,9 @@ class _Loss:
         if obstacle := fabric.blocking(Crossing(name, far, nic.segment)) if far else None:
             return obstacle.finding
         if not far and name in fabric.routers:
-            return routes.useless(fabric, name, {**route}) if route["via"] else self._unowned(name)
+            if route["protocol"] != "kernel":
+                return routes.useless(name, {**route})
+            return self._of_service(name) or self._unowned(name)
         segment = next(each for each in fabric.topology.segments if each.name == nic.segment)
         # A NIC gives this reason for a link's own loss, also when it is that of an ARP request.
         if not far or not segment.loss or "(cluster file)" not in end["detail"]:
@@ -95,8 +97,8 @@ class _Loss:
         return Finding(
             "link-loss",
             Depth.LINK,
-            f"The cluster file makes the link between {listed({name, far})} lose {segment.loss:g} % of "
-            f"packets{count}.",
+            f"The cluster file makes the link between {listed({name, far})} lose "
+            f"{segment.loss:g} % of packets{count}.",
             "Lower the link's 'loss' in the cluster file; 'podwire heal' does not change it",
             Subject("Machine", name),
             node=name,
@@ -119,16 +121,22 @@ class _Loss:
             return None
         return self._of_reply(routes.loop(self._fabric, circle, self._target, self._ip))
 
+    def _of_service(self, router: str) -> Finding | None:
+        """Explain why a router cannot reach the external address of a Service."""
+        fabric, ip = self._fabric, self._ip
+        for service in addresses.services_at(self._address, self._evidence):
+            if self._address in external_addresses(service):
+                if found := why_no_endpoints(service, self._evidence):
+                    return punctuated(found)
+                root = balancers.silenced_by(fabric, router, service, ip)
+                return root.finding if root else balancers.unannounced(fabric, router, service, ip)
+        return None
+
     def _no_route(self, router: str) -> Finding | None:
         fabric, evidence, ip = self._fabric, self._evidence, self._ip
         source = self._steps[0]["node"]
-        for service in addresses.services_at(self._address, evidence):
-            if self._address not in external_addresses(service):
-                return None
-            if found := why_no_endpoints(service, evidence):
-                return punctuated(found)
-            root = balancers.silenced_by(fabric, router, service, ip)
-            return root.finding if root else balancers.unannounced(fabric, router, service, ip)
+        if addresses.services_at(self._address, evidence):
+            return self._of_service(router)
         if self._target is None:
             found = addresses.unused_address(self._address, evidence)
             return punctuated(found) if found else self._unowned(router)
@@ -141,7 +149,9 @@ class _Loss:
             is_default = all(each["dst"].endswith("/0") for each in fabric.lookup(source, ip))
             if state and is_default and not state["misconfigurations"]:
                 return None
-        root = routes.withdrawn_by(fabric, router, self._target, ip, source)
+        root = routes.withdrawn_by(
+            fabric, router, self._target, ip, source, is_tunnel=bool(self._end["outer"])
+        )
         return root.finding if root else routes.missing(fabric, router, self._target, ip)
 
     def _routers_know_pods(self) -> bool:

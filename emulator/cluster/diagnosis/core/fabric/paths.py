@@ -30,7 +30,9 @@ class Crossing(NamedTuple):
 class DeadEnd(NamedTuple):
     """Where a walk ends although the links work; ``path`` has the machines up to there."""
 
-    kind: Literal["no-route", "discard", "no-gateway", "loop", "not-forwarding", "rp-filter"]
+    kind: Literal[
+        "no-route", "discard", "no-gateway", "no-answer", "loop", "not-forwarding", "rp-filter"
+    ]
     path: tuple[str, ...]
     # The device on which the packet arrived.
     device: str = ""
@@ -207,6 +209,8 @@ class Fabric:
             if not far:
                 if device and route["via"] and route["via"] not in self.evidence.owners:
                     walk.dead_ends.append(DeadEnd("no-gateway", path, device, route))
+                elif device and not route["via"]:
+                    walk.dead_ends.append(DeadEnd("no-answer", path, device, route))
                 continue
             crossing = Crossing(name, far, nic.segment)
             walk.crossings.append(crossing)
@@ -234,7 +238,7 @@ class Fabric:
     # Samples
 
     def groups(self) -> dict[str, list[str]]:
-        """Return the hosts that have the same links and obstacles, by one of them that runs."""
+        """Return the hosts that have the same links, routes and obstacles, by one of them."""
         named = {name for each in self.obstacles for name in each.nodes | each.peers}
         alike: dict[object, list[str]] = {}
         for host in self.hosts:
@@ -244,9 +248,17 @@ class Fabric:
                 (host.name in each.nodes, host.name in each.peers) for each in self.obstacles
             ]
             key = tuple(each.segment for each in host.interfaces), tuple(own or ())
-            alike.setdefault(key, []).append(host.name)
+            static = tuple(address_of(host) in each for each in self._static_prefixes)
+            alike.setdefault((key, static), []).append(host.name)
         known = self.evidence.nodes
         return {next((n for n in names if n in known), names[0]): names for names in alike.values()}
+
+    @cached_property
+    def _static_prefixes(self) -> list[Prefix]:
+        states = (self.evidence.nodes[name] for name in self.routers & self.evidence.nodes.keys())
+        routes = (route for state in states for route in state["namespaces"][0]["routes"])
+        static = {each["dst"] for each in routes if each["protocol"] not in ("bird", "kernel")}
+        return [Prefix.parse(each) for each in sorted(static)]
 
     def address_pairs(self) -> Iterator[tuple[str, Machine, int]]:
         """Yield a sample of the sources, destinations and addresses that routers should connect."""

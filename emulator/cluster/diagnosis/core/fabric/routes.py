@@ -16,7 +16,7 @@ from podwire.emulator.cluster.diagnosis.core.routing.obstacle import (
     listed,
     on_node,
 )
-from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
+from podwire.emulator.net.addr import Prefix, format_ip
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -76,7 +76,7 @@ def _pod_pairs(fabric: Fabric) -> Iterator[tuple[str, Machine, int]]:
 
 
 def withdrawn_by(
-    fabric: Fabric, router: str, target: Machine, ip: int, source: str
+    fabric: Fabric, router: str, target: Machine, ip: int, source: str, *, is_tunnel: bool = False
 ) -> Obstacle | None:
     """Return the obstacle because of which a router has not learned a route, or None."""
     is_on_link = any(ip in nic.addresses[0].subnet for nic in fabric.nics(target.name))
@@ -91,12 +91,14 @@ def withdrawn_by(
     for origin in origins if is_on_link else [target.name]:
         if origin != router and (cut := fabric.cut_set(router, origin, needs_sessions=True)):
             return cut[0]
+    if ip in target.addresses and (not is_tunnel or fabric.path(router, target.name)):
+        return None
     settings_between = (
         each
         for each in fabric.obstacles
         if each.finding.depth is Depth.CONFIGURATION and each.adjoins(source, target.name)
     )
-    return None if is_on_link and fabric.path(router, target.name) else next(settings_between, None)
+    return next(settings_between, None)
 
 
 def describe(fabric: Fabric, end: DeadEnd, target: Machine, ip: int) -> Finding | None:
@@ -114,15 +116,21 @@ def describe(fabric: Fabric, end: DeadEnd, target: Machine, ip: int) -> Finding 
         source = format_ip(address_of(fabric.topology.by_name[end.path[0]]))
         return addresses.reverse_path(place, source, end.device, fabric.evidence)
     assert end.route is not None
-    return useless(fabric, place.node, end.route)
+    return (
+        useless(place.node, end.route)
+        if end.kind != "no-answer" or end.route["protocol"] != "kernel"
+        else None
+    )
 
 
-def useless(fabric: Fabric, router: str, route: Route) -> Finding:
+def useless(router: str, route: Route) -> Finding:
     """Describe a router's route that discards packets, or whose gateway does not exist."""
     text = route_text(route)
     effect = "leads to a gateway that no machine has"
     if route["type"] != "unicast":
         effect = "discards the packets for these addresses"
+    elif not route["via"]:
+        effect = "has no gateway, and looks for these addresses on the wrong link"
     remedy = f"Correct or remove it: {on_node(router, [f'ip route del {text}'])}"
     return _finding("stray-route", router, f"{router}'s route '{text}' {effect}", remedy)
 
@@ -163,7 +171,13 @@ def missing(fabric: Fabric, router: str, target: Machine, ip: int) -> Finding:
         on_node(each.near, [f"ip route add {prefix} via {_via(fabric, each)}"])
         for each in lacking or path[:1]
     )
-    if static:
+    state = fabric.evidence.nodes.get(router)
+    lost = (each for each in (state["mismatches"] if state else ()) if each["kind"] == "route")
+    if wanted := next((each for each in lost if ip in Prefix.parse(each["subject"])), None):
+        cause += f"; {wanted['daemon']} has learned one, but the kernel lacks it"
+        line = wanted["repair"] or f"systemctl restart {wanted['daemon']}"
+        remedy = f"Restore it: {on_node(router, [line])}"
+    elif static:
         verb = "learns" if router in static else "announces"
         who = "it" if router in static else static[0]
         cause += f"; {who} has 'bgp: false', and {verb} no routes by itself"
@@ -181,15 +195,15 @@ def loop(fabric: Fabric, routers: Sequence[str], target: Machine | None, ip: int
     routers = [*routers[first:], *routers[:first]]
     routes = {name: found[0] for name in routers if (found := fabric.lookup(name, ip))}
 
-    def is_astray(name: str) -> bool:
-        """Whether the next router of the loop is no closer to the target."""
+    def detour(name: str) -> int:
+        """Return how much farther from the target the next router of the loop is."""
         after = routers[(routers.index(name) + 1) % len(routers)]
         distances = [len(fabric.path(each, target.name)) for each in (name, after) if target]
-        return not distances or distances[1] >= distances[0]
+        return distances[1] - distances[0] if distances else 0
 
     name = max(
         routes or routers,
-        key=lambda each: (each in routes and routes[each]["protocol"] != "bird", is_astray(each)),
+        key=lambda each: (each in routes and routes[each]["protocol"] != "bird", detour(each)),
     )
     whom = _whom(fabric, target, ip) if target else format_ip(ip)
     cause = f"Packets for {whom} circle between {in_order(routers)} until their TTL expires"
@@ -200,8 +214,9 @@ def loop(fabric: Fabric, routers: Sequence[str], target: Machine | None, ip: int
         path = fabric.path(name, target.name) if target else []
         if target and path and not fabric.topology.by_name[name].speaks_bgp:
             via = _via(fabric, path[0])
-            if parse_ip(via) != parse_ip(route["via"] or via):
-                line = f"ip route replace {_prefix(fabric, target, ip)} via {via}"
+            if via != route["via"]:
+                prefixes = _prefix(fabric, target, ip), Prefix.parse(route["dst"])
+                line = f"ip route replace {max(prefixes, key=lambda each: each.length)} via {via}"
         remedy = f"Correct the route: {on_node(name, [line])}"
     return _finding("routing-loop", name, cause, remedy)
 

@@ -57,7 +57,7 @@ def mismatches(evidence: Evidence, roots: Sequence[Obstacle]) -> Iterator[Obstac
         own = [root for root in roots if name in root.nodes or name in root.peers]
         groups: dict[tuple[str, str], list[Mismatch]] = {}
         for each in node["mismatches"]:
-            if each["subject"] == "net.ipv4.ip_forward" and is_router(evidence, name):
+            if each["kind"] in ("sysctl", "route", "shadow") and is_router(evidence, name):
                 continue  # reported with the paths that it breaks
             root = next((root for root in own if _explains(root, name, each)), None)
             if root is not None and each["daemon"] == "node":
