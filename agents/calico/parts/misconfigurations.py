@@ -62,7 +62,7 @@ def misconfigurations(
             'bgpconfiguration default -p \'{"spec":{"nodeToNodeMeshEnabled":true}}\'',
             is_local=False,
         )
-    if settings.get("nodeToNodeMeshEnabled") is False and peers and routed and has_others:
+    if not (has_mesh or needs_routers) and peers and routed and has_others:
         yield from _without_peer(config, items, peers)
     for reason in missing_passwords:
         yield Misconfiguration(

@@ -95,7 +95,7 @@ def _no_peer(
     router, address = port.machine, format_ip(port.ip)
     effect = "no routes to pods are exchanged with that router"
     kind, is_local, ends = "no-bgp-peers", False, [router.name]
-    cause = f"No BGPPeer has the address of {router.name} ({address}), so {effect}."
+    cause = f"There is no BGPPeer for {router.name} ({address}), so {effect}."
     remedy = (
         f"Create a BGPPeer with peerIP {address}, asNumber {router.asn} and nodeSelector "
         f"rack == '{config.machine.rack}'."

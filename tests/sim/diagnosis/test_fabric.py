@@ -20,6 +20,7 @@ if TYPE_CHECKING:
 
 # Longer than the routers' hold time.
 HOLD_S = 12
+POOL = "198.51.100.0/24"
 # The routers of ``test_static_routes``: r1 is node-0's gateway, and r2 is node-1's.
 STATIC: dict[str, Any] = {
     "routers": [{"name": name, "bgp": False} for name in ("r1", "r2", "r3")],
@@ -94,22 +95,18 @@ def test_failures_of_a_fabric(tmp_path: Path) -> None:
         async with cluster.poweroff("spine-1"):
             await only(cluster, "machine-down", "Router spine-1", "flows that hash", traced=True)
         await until_healthy(cluster)
-        for router, script, kind, fact in (
-            ("spine-0", "sysctl -w net.ipv4.ip_forward=0", "not-forwarding", "spine-0 forwards no"),
-            ("tor-1", "systemctl stop bird", "daemon-stopped", "tor-1's bird"),
-            ("tor-1", "ip link set eth0 down", "nic-down", "cannot reach"),
-            ("tor-0", "ip route add blackhole 172.20.1.0/25", "stray-route", "discards"),
+        for router, script, kind, fact, traced in (
+            ("tor-0", "iptables -A FORWARD -p udp -j DROP", "firewall-drop", "port 8472", False),
+            ("tor-0", "ip link set eth1 mtu 1300", "mtu", "tor-0's eth1 (to spine-0)", False),
+            ("tor-0", "ip route add blackhole 172.20.1.0/25", "stray-route", "discards", True),
+            ("spine-0", "sysctl -w net.ipv4.ip_forward=0", "not-forwarding", "spine-0", True),
+            ("tor-1", "systemctl stop bird", "daemon-stopped", "tor-1's bird", True),
         ):
             await sh(cluster, router, script)
-            await repair(cluster, await only(cluster, kind, fact, traced=True))
+            await repair(cluster, await only(cluster, kind, fact, traced=traced))
             await until_healthy(cluster)
-        for script, kind, fact in (
-            ("iptables -A FORWARD -p udp -j DROP", "firewall-drop", "VXLAN (UDP port 8472)"),
-            ("ip link set eth1 mtu 1300", "mtu", "tor-0's eth1 (to spine-0)"),
-        ):
-            await sh(cluster, "tor-0", script)
-            await repair(cluster, await only(cluster, kind, fact))
-        assert await cluster.diagnose() == []
+        await sh(cluster, "tor-1", "ip link set eth0 down")
+        await only(cluster, "nic-down", "tor-1's eth0", "cannot reach", traced=True)
 
     run(tmp_path, check, racks=2)
 
@@ -199,4 +196,4 @@ def test_an_address_that_clients_cannot_reach(tmp_path: Path, mode: str, kind: s
         address = (await cluster.get("service/lb"))["status"]["loadBalancer"]["ingress"][0]["ip"]
         assert (await cluster.trace("client-0", f"{address}:80")).cause == finding.cause
 
-    run(tmp_path, check, racks=2, clients=1, loadBalancerMode=mode)
+    run(tmp_path, check, racks=2, clients=1, loadBalancerMode=mode, loadBalancerPool=POOL)

@@ -91,8 +91,8 @@ def unannounced(fabric: Fabric, router: str, service: Object, ip: int) -> Findin
             f"{router} {effect}"
         )
         remedy = (
-            "Announce it by BGP (loadBalancerMode bgp, or a BGPAdvertisement), or let an "
-            "L2Advertisement select only nodes in the subnet of the address"
+            "Announce it by BGP (loadBalancerMode bgp, or a BGPAdvertisement), or take the "
+            "address from the subnet of the nodes"
         )
     elif informed and not routes:
         kind = "route-missing"
@@ -109,4 +109,9 @@ def unannounced(fabric: Fabric, router: str, service: Object, ip: int) -> Findin
             "routers, and that they lack the label "
             "node.kubernetes.io/exclude-from-external-load-balancers"
         )
+        if routes:
+            remedy = (
+                f"Make a node in {routes[0]['dst']} eligible (with externalTrafficPolicy Local, it "
+                "needs an endpoint), or announce the address by BGP"
+            )
     return Finding(kind, Depth.SERVICE, f"{cause}.", remedy, subject("Service", service))

@@ -89,8 +89,10 @@ class _Loss:
                 return routes.useless(name, {**route})
             return self._of_service(name) or self._unowned(name)
         segment = next(each for each in fabric.topology.segments if each.name == nic.segment)
-        # A NIC gives this reason for a link's own loss, also when it is that of an ARP request.
-        if not far or not segment.loss or "(cluster file)" not in end["detail"]:
+        # A lost ARP request or reply leaves no drop, but an injected fault would be named.
+        is_asking = end["event"] == "neigh" or end["reason"] == "neigh_failed"
+        is_own = "(cluster file)" in end["detail"] or (is_asking and "heal" not in end["detail"])
+        if not far or not segment.loss or not is_own:
             return None
         attempt = self._attempt
         count = f", so {attempt.lost} of {attempt.sent} probes were lost" if attempt.lost else ""

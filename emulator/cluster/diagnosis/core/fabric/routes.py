@@ -212,7 +212,7 @@ def loop(fabric: Fabric, routers: Sequence[str], target: Machine | None, ip: int
         cause += f": {name} has the route '{route_text(route)}'"
         line = f"ip route del {route_text(route)}"
         path = fabric.path(name, target.name) if target else []
-        if target and path and not fabric.topology.by_name[name].speaks_bgp:
+        if target and path[1:] and not fabric.topology.by_name[name].speaks_bgp:
             via = _via(fabric, path[0])
             if via != route["via"]:
                 prefixes = _prefix(fabric, target, ip), Prefix.parse(route["dst"])
