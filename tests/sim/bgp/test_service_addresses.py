@@ -120,7 +120,7 @@ def test_a_client_reaches_a_service(network: str, tmp_path: Path) -> None:
         await fabric.cluster.delete("pod/web-node-1")
         await fabric.until_routed("border", ADDRESS)
 
-    simulate(f"racks: 2\nnodes: 2\nclients: 1\nnetwork: {network}", tmp_path, scenario)
+    simulate(f"racks: 2\nspines: 1\nnodes: 2\nclients: 1\nnetwork: {network}", tmp_path, scenario)
 
 
 @pytest.mark.parametrize(
@@ -241,4 +241,12 @@ def test_calico_announces_cluster_and_external_addresses(tmp_path: Path) -> None
         ):
             await fabric.fetch(address)
 
-    simulate("{racks: 2, nodes: 2, clients: 1, network: calico}", tmp_path, scenario)
+        # MetalLB cannot have a second session with the router that Calico uses.
+        peer = {"myASN": 64500, "peerASN": 65000, "peerAddress": "172.20.0.1"}
+        await cluster.apply(metallb("BGPPeer", "tor", **peer, nodeSelectors=on("node-0")))
+        await asyncio.sleep(3)
+        (finding,) = await cluster.diagnose()
+        assert "one session per address, and the pod network peers with it" in finding.cause
+        await fabric.fetch()
+
+    simulate("{racks: 2, spines: 1, nodes: 2, clients: 1, network: calico}", tmp_path, scenario)
