@@ -93,7 +93,19 @@ def misconfigurations(
                 f'-p \'{{"spec":{{"asNumber":{own_as}}}}}\'',
                 needs_failed_session=True,
             )
+    only_routers = peers and all(_is_router(config, spec) for spec in peers.values())
     for pool, spec in routed.items():
+        is_tunneled = spec.get("ipipMode") == "Always" and only_routers and not has_mesh
+        if is_tunneled and (far := nodes_off_link(config.topology, config.name, own[address])):
+            yield Misconfiguration(
+                "tunnel-to-router",
+                f"IPPool {pool} has ipipMode Always, but a router is the next hop of the routes to "
+                "other subnets' pods, so the tunnel ends at the router, which drops its packets.",
+                f"Remove the tunnel: podwire calicoctl patch ippool {pool} "
+                '-p \'{"spec":{"ipipMode":"Never"}}\'',
+                far,
+                is_local=False,
+            )
         # A BGPPeer may tell the router about the pods.
         if spec.get("ipipMode", "Never") == "Never" and not (peers or needs_routers):
             far = nodes_off_link(config.topology, config.name, own[address])
@@ -107,6 +119,12 @@ def misconfigurations(
                     far,
                     is_local=False,
                 )
+
+
+def _is_router(config: NodeConfig, peer: Mapping[str, Any]) -> bool:
+    routers = config.topology.of_kind("router")
+    address = str(peer.get("peerIP")).partition(":")[0]
+    return any(format_ip(ip) == address for each in routers for ip in each.addresses)
 
 
 def _without_peer(
@@ -130,7 +148,7 @@ def _without_peer(
         "no-bgp-peers",
         f"Calico's node-to-node mesh is off and no BGPPeer selects {name}, so it exchanges no "
         "routes with its rack's router.",
-        f"Give the node the label rack={machine.rack}, and create a BGPPeer with peerIP "
+        f"The node needs the label rack={machine.rack}, and a BGPPeer with peerIP "
         f"{format_ip(machine.gateways[0])}, asNumber {machine.asn} and nodeSelector "
         f"\"rack == '{machine.rack}'\".",
     )

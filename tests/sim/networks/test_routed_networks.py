@@ -99,6 +99,16 @@ def test_calico_has_an_as_per_rack_in_objects_that_users_change(run: Run) -> Non
         assert "ttl=60" in await sh(cluster, "node-0", f"ping -c1 {far}")
         assert await reaches(cluster, "here", near)
 
+        patch = json.dumps({"spec": {"ipipMode": "Always"}})
+        await sh(cluster, "node-0", f"calicoctl patch ippool default-ipv4-ippool -p '{patch}'")
+        await asyncio.sleep(5)
+        assert not await reaches(cluster, "here", far)
+        assert "the tunnel ends at the router" in str(await cluster.diagnose())
+        patch = json.dumps({"spec": {"ipipMode": "Never"}})
+        await sh(cluster, "node-0", f"calicoctl patch ippool default-ipv4-ippool -p '{patch}'")
+        await asyncio.sleep(5)
+        assert await reaches(cluster, "here", far)
+
         await sh(cluster, "node-0", "calicoctl delete bgppeer tor-1")
         patch = json.dumps({"spec": {"bgp": {"asNumber": 65099}}})
         await sh(cluster, "node-0", f"calicoctl patch node node-1 -p '{patch}'")
