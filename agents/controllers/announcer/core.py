@@ -77,8 +77,9 @@ def candidate_of(node: Object) -> Candidate | None:
     """Return the facts of a Node that announcements depend on; None if it cannot announce."""
     if not can_announce(node):
         return None
-    found = (each for each in items(node, "status", "addresses") if each["type"] == "InternalIP")
-    return Candidate(labels_of(node), address_or_none(next(found, {}).get("address", "")))
+    addresses = items(node, "status", "addresses")
+    found = (each["address"] for each in addresses if each["type"] == "InternalIP")
+    return Candidate(labels_of(node), address_or_none(next(found, "")))
 
 
 def elect(nodes: Iterable[str], address: str) -> str:
