@@ -40,6 +40,8 @@ class Links:
         # The gateway represents everything outside the cluster.
         owners = config.topology.by_address.items()
         self._machines = {ip: each.name for ip, each in owners if each.kind != "gateway"}
+        # The latest address of each added node: it may have been in another rack before.
+        self._added: dict[str, int] | None = {} if config.topology.is_routed else None
         self._faults: tuple[LinkFault, ...] = ()
         # In a routed cluster: the machines of further addresses, such as pods', that faults name.
         self.reported: Mapping[int, str] = {}
@@ -117,6 +119,8 @@ class Links:
         """The address of this node or another machine, but not of a server; "" if there is none."""
         if name == self._own:
             return format_ip(self._own_ip)
+        if self._added and name in self._added:
+            return format_ip(self._added[name])
         if (known := self._planned.get(name)) is not None and known.loopback:
             return format_ip(known.loopback)
         return "" if name in self._servers else self.address_of(name)
@@ -164,7 +168,12 @@ class Links:
 
     def add_nodes(self, entries: Iterable[UnderlayEntry]) -> None:
         """Learn the names of nodes, which may not be in the cluster file."""
-        self.add_names({parse_ip(entry.ip): entry.name for entry in entries})
+        names = {parse_ip(entry.ip): entry.name for entry in entries}
+        if (added := self._added) is not None:
+            for ip, name in names.items():
+                if name in added or self._machines.get(ip) != name:
+                    added[name] = ip
+        self.add_names(names)
 
     def add_names(self, new: dict[int, str]) -> None:
         """Learn the names of machines by their addresses."""

@@ -97,11 +97,19 @@ class ProcessPlatform:
     ) -> None:
         """See ``Platform``.  The requests use the host's network, so link faults do not apply."""
         config, env = self._config, self._env
+        # A stale entry would disconnect the neighbor that has its socket now.
+        planned = (*config.nodes, *config.machines) if config.topology.is_routed else ()
         async with EtcdClient(
             config.etcd_endpoints, access=config.etcd_access, rng=env.rng, notices=env.server(ETCD)
         ) as client:
             await UnderlayMap(
-                client, own, report, env.log, barrier.reading_nodes, in_large_cluster=env.gathers
+                client,
+                own,
+                report,
+                env.log,
+                barrier.reading_nodes,
+                in_large_cluster=env.gathers,
+                planned=planned,
             ).run()
 
     def daemon_sockets(self, network: StackNetwork) -> StackNetwork:

@@ -24,7 +24,7 @@ from podwire.etcd.client import Code, CompactedError, EtcdError
 
 if TYPE_CHECKING:
     import logging
-    from collections.abc import Callable, Iterable, Mapping
+    from collections.abc import Callable, Collection, Iterable, Mapping
     from contextlib import AbstractAsyncContextManager
 
     from podwire.etcd.client import EtcdClient
@@ -106,6 +106,20 @@ def changes(
     return updated, removed
 
 
+def _without_stale(
+    entries: Mapping[bytes, UnderlayEntry], planned: Collection[UnderlayEntry]
+) -> dict[bytes, UnderlayEntry]:
+    """Drop the entries that give a planned machine another socket, or its socket to another."""
+    sockets = {each.name: (each.underlay, each.carrier_port) for each in planned}
+    owners = {socket: name for name, socket in sockets.items()}
+    return {
+        key: each
+        for key, each in entries.items()
+        for socket in [(each.underlay, each.carrier_port)]
+        if sockets.get(each.name, socket) == socket and owners.get(socket, each.name) == each.name
+    }
+
+
 class UnderlayMap:
     """Publishes this node's entry and calls ``on_change(updated, removed)`` for the others'."""
 
@@ -118,8 +132,13 @@ class UnderlayMap:
         reading_nodes: Callable[[], AbstractAsyncContextManager[object]] = contextlib.nullcontext,
         *,
         in_large_cluster: bool = False,
+        planned: Iterable[UnderlayEntry] = (),
     ) -> None:
-        """For ``reading_nodes`` see ``StartupBarrier``."""
+        """For ``reading_nodes`` see ``StartupBarrier``.
+
+        Entries that contradict the ``planned`` ones at the start are left from an earlier run.
+        """
+        self._planned = tuple(planned)
         self._reading_nodes = reading_nodes
         self._early_renewals = EARLY_RENEWALS if in_large_cluster else 0
         self._client = client
@@ -196,6 +215,8 @@ class UnderlayMap:
     def _resync(self, values: Mapping[bytes, bytes]) -> None:
         read = {key: self._parse_other(value) for key, value in values.items()}
         entries = {key: entry for key, entry in read.items() if entry is not None}
+        if self._planned:
+            entries, self._planned = _without_stale(entries, self._planned), ()
         updated, removed = changes(self._entries, entries)
         self._entries = entries
         self._notify(updated, removed)

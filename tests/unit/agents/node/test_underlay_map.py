@@ -183,3 +183,20 @@ async def test_the_first_renewals_of_a_large_cluster_leave_a_wider_margin(
     task.cancel()
     await asyncio.wait([task])
     assert periods[:8] == [10] * early + [20] * (8 - early)
+
+
+async def test_entries_of_an_earlier_run_that_contradict_the_plan_are_ignored() -> None:
+    planned = [entry("tor-0", "10.0.0.1", 5000), entry("tor-1", "10.0.1.1", 5002)]
+    later = entry("kube-9", "10.0.0.9", 5008)
+    stale = [entry("tor-1", "10.0.1.1", 5006), entry("client-0", "10.0.2.1", 5000)]
+    reported: list[UnderlayEntry] = []
+    async with memory_etcd() as server, EtcdClient([server.endpoint]) as client:
+        for each in (planned[0], later, *stale):
+            await client.put(PREFIX + each.ip.encode(), each.value())
+        log = logging.getLogger("u")
+        known = UnderlayMap(client, OWN, lambda up, _: reported.extend(up), log, planned=planned)
+        task = asyncio.create_task(known.run())
+        await until(lambda: bool(reported))
+        task.cancel()
+        await asyncio.wait([task])
+    assert reported == [planned[0], later]
