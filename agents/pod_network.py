@@ -251,6 +251,13 @@ class Network:
         a node that has crashed.
         """
 
+    async def remembers_node(self, etcd: EtcdClient, name: str) -> bool:
+        """Return whether a controller has yet to delete the keys of a removed Kubernetes node.
+
+        ``podwire nodes add`` waits for that, because a new node may have the same ``name``.
+        """
+        return False
+
     @classmethod
     def variants(cls, subnet_length: int) -> Mapping[str, Mapping[str, Any]]:
         """Return the variants for ``podwire compare``: each name with its ``network`` fields.

@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.spec.fields import Fields
     from podwire.emulator.kube.client.resource import Resource
     from podwire.emulator.net.addr import Prefix
+    from podwire.etcd.client import EtcdClient
 
 _MILLISECONDS: Final = re.compile(r"([0-9]{1,5})ms")
 # With shorter intervals, late timers on a busy host would make live peers look dead.
@@ -267,6 +268,12 @@ class Calico(Network):
         # Without ipipMode, nodes in racks would peer with their routers instead.
         reflected = {**blocks, "nodeToNodeMesh": False, "ipipMode": "Always"}
         return {cls.name: blocks, "reflectors": reflected}
+
+    async def remembers_node(self, etcd: EtcdClient, name: str) -> bool:
+        """Whether Calico's Node still exists."""
+        from podwire.agents.calico.parts.control_plane import has_node
+
+        return await has_node(etcd, name)
 
     async def prepare_comparison(
         self, etcd_endpoint: str, nodes: Sequence[str], clock: Clock, rng: random.Random

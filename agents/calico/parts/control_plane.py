@@ -19,8 +19,14 @@ if TYPE_CHECKING:
 
     from podwire.agents.pod_network import ControlPlane, DaemonEnv
     from podwire.emulator.kube.apimachinery.objects import Object
+    from podwire.etcd.client import EtcdClient
 
 CONTROLLERS: Final = "calico-kube-controllers"
+
+
+async def has_node(etcd: EtcdClient, name: str) -> bool:
+    """Return whether Calico has a Node of this name."""
+    return bool((await etcd.get(resources.resource_key("Node", name).encode())).kvs)
 
 
 def _balancer_ranges(configuration: Mapping[str, Any]) -> list[str]:

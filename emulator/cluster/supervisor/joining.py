@@ -17,6 +17,7 @@ from podwire.emulator.cluster.supervisor.membership import (
     plan_with_node,
     release_node,
     remove_node,
+    until_forgotten,
     zygote_fields,
 )
 from podwire.emulator.cluster.supervisor.process_faults import (
@@ -45,6 +46,8 @@ class Joining:
         # Held while a node leaves, or the last two could leave together.
         self._removing = asyncio.Lock()
         self._leaving: set[asyncio.Task[str | None]] = set()
+        # The Kubernetes names of the nodes that were removed since the last addition.
+        self._removed: set[str] = set()
         # The certificate was issued for the nodes that the cluster started with.
         self._certified = frozenset(kubelet_hosts(supervisor.plan))
         self.handlers: dict[str, Handler] = {
@@ -67,6 +70,10 @@ class Joining:
         supervisor = self._supervisor
         if call.param("machine", str, None) is not None:
             raise UsageError("--machine: this cluster was started without --listen")
+        if removed := [*self._removed]:
+            # A late cleanup would delete the keys of a new node of the same name.
+            await until_forgotten(supervisor.plan, removed)
+            self._removed.difference_update(removed)
         wanted, ip = call.param("node", str), call.param("ip", str)
         following = [(str(name), "") for name in call.param("following", list, [])]
         rack = call.param("rack", str, "")
@@ -146,6 +153,7 @@ class Joining:
             if warning := await release_node(supervisor.plan, nodes[name]):
                 self._log.warning("%s", warning)
             supervisor.plan = remove_node(supervisor.plan, name)  # others may have joined since
+            self._removed.add(supervisor.plan.spec.node_name(nodes[name].spec))
             del supervisor.components[name]
             supervisor.topology.update()
             await forget_node(supervisor.node_sockets(), nodes[name])

@@ -25,6 +25,9 @@ if TYPE_CHECKING:
 
 # How long the removal of a node waits for etcd.
 RELEASE_TIMEOUT_S: Final = 30.0
+# Controllers clean up a second after a Node is deleted, and never while it exists.
+CLEANUP_TIMEOUT_S: Final = 15.0
+CLEANUP_POLL_S: Final = 0.1
 
 
 def plan_with_node(plan: ClusterPlan, name: str, ip: str, rack: str = "") -> ClusterPlan:
@@ -72,6 +75,22 @@ async def release_node(plan: ClusterPlan, node: NodePlan) -> str | None:
             f"keep their routes to it until its key under {prefix} expires or is deleted"
         )
     return None
+
+
+async def until_forgotten(plan: ClusterPlan, names: Iterable[str]) -> None:
+    """Wait until the pod network has cleaned up after removed nodes, if it can."""
+    from podwire.etcd.client import EtcdClient, EtcdError
+
+    with contextlib.suppress(EtcdError, OSError, UsageError):
+        async with (
+            asyncio.timeout(CLEANUP_TIMEOUT_S),
+            EtcdClient(plan.etcd_endpoints, access=plan.spec.etcd_access) as etcd,
+        ):
+            for name in names:
+                while True:
+                    if not await plan.spec.network.remembers_node(etcd, name):
+                        break
+                    await asyncio.sleep(CLEANUP_POLL_S)
 
 
 def delete_files(root: Path, volumes: Iterable[str]) -> None:
