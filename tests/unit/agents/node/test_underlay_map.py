@@ -165,7 +165,7 @@ def test_an_entry_is_parsed_exactly_or_rejected(broken: dict[str, object]) -> No
         UnderlayEntry.parse(value)
 
 
-@pytest.mark.parametrize(("in_large_cluster", "early"), [(True, 6), (False, 0)])
+@pytest.mark.parametrize(("in_large_cluster", "early"), [(True, 24), (False, 0)])
 async def test_the_first_renewals_of_a_large_cluster_leave_a_wider_margin(
     client: EtcdClient, monkeypatch: pytest.MonkeyPatch, in_large_cluster: bool, early: int
 ) -> None:
@@ -179,10 +179,10 @@ async def test_the_first_renewals_of_a_large_cluster_leave_a_wider_margin(
     log = logging.getLogger("u")
     found = UnderlayMap(client, OWN, lambda *_: None, log, in_large_cluster=in_large_cluster)
     task = asyncio.create_task(found.run())
-    await until(lambda: len(periods) >= 8)
+    await until(lambda: len(periods) >= early + 2)
     task.cancel()
     await asyncio.wait([task])
-    assert periods[:8] == [10] * early + [20] * (8 - early)
+    assert periods[: early + 2] == [10] * early + [20] * 2
 
 
 async def test_entries_of_an_earlier_run_that_contradict_the_plan_are_ignored() -> None:

@@ -29,8 +29,9 @@ async def test_a_node_gives_way_before_it_does_anything(monkeypatch: pytest.Monk
     monkeypatch.setattr(nodes, "run_node", run_node)
     monkeypatch.setattr(nodes, "collect_by_need", lambda in_large_cluster: None)
     env = types.SimpleNamespace(gathers=False)
-    await nodes._run_node("config", 10, env)  # type: ignore[arg-type]
-    assert done == [10, ("config", env)]
+    config = types.SimpleNamespace(cluster_range="", nodes=())
+    await nodes._run_node(config, 10, env)  # type: ignore[arg-type]
+    assert done == [10, (config, env)]
 
 
 def test_every_endpoint_of_etcd_has_an_emulated_address() -> None:
