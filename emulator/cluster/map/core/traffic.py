@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import math
 from typing import TYPE_CHECKING, Final
 
@@ -141,7 +142,7 @@ class Traffic:
         counts: dict[_Ident, list[int]] = {}
         dropped = []
         for machine, conversations in reports.items():
-            for each in conversations:
+            for each in itertools.filterfalse(names.is_routing, conversations):
                 ident = names.ident(each)
                 if (
                     each["packets"]
@@ -214,13 +215,16 @@ class _Names:
         ends = self._key(each["client"]), self._key(each["server"])
         return *ends, service, each["protocol"], each["port"]
 
+    def is_routing(self, each: Conversation) -> bool:
+        """Whether it is a session between a routed cluster's machines."""
+        is_between = each["client"] in self._machines and each["server"] in self._machines
+        return is_between and each["port"] in _ROUTING_PORTS and self._evidence.topology.is_routed
+
     def is_routine(self, each: Conversation) -> bool:
-        """Whether it is the control plane's scrape of a node, or a kubelet's check, or BGP."""
+        """Whether it is the control plane's scrape of a node, or a kubelet's check of a pod."""
         client = self._evidence.topology.by_name.get(self._machines.get(each["client"], ""))
         if client is not None and client.kind == "server" and each["server"] in self._machines:
             return True
-        if self._evidence.topology.is_routed and each["port"] in _ROUTING_PORTS:
-            return client is not None and each["server"] in self._machines
         pod = self._evidence.pods_by_address.get(each["address"])
         if pod is None or self._key(each["client"]) != key("machine", self._home(each["address"])):
             return False

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.cluster.map.core.element import Element, element
 from podwire.emulator.cluster.map.core.scene import arrangement
+from podwire.emulator.cluster.map.core.scene.fabric.places import FabricLayout
 from podwire.emulator.cluster.map.core.scene.geometry import Box, width_of
 from podwire.emulator.cluster.map.core.scene.inventory import DOWN, TONES
 from podwire.emulator.cluster.map.core.scene.shapes import (
@@ -278,7 +279,7 @@ def _group(name: str, layout: Layout, *, is_open: bool) -> Element:
     else:
         share = f"{len(alike)} of {len(members)}"
         content.append(text(share, box.x + 8, box.cy + 1, "faint", box.w - 10))
-    if box.h < _MIN_TWO_LINES:
+    if isinstance(layout, FabricLayout):
         hidden = [each for each in members if key("machine", each) not in layout.boxes]
         label = f"+{len(hidden)} more" if hidden else "show fewer"
         content = [*_line(label, summary, worst, 0, box)]

@@ -36,4 +36,6 @@ def legend(snapshot: Snapshot, view: View) -> list[tuple[Element, str]]:
         ("traffic", sample("flow", path("M2 6h16V2l9 5l-9 5V8H2z", "head")), "traffic"),
         ("", sample("mark", element("circle", cx=14, cy=7, r=7)), "finding"),
     )
-    return [(shape, name) for layer, shape, name in entries if not layer or layer in view.layers]
+    is_on_links = kind == "direct" and snapshot.evidence.topology.is_routed
+    layers = view.layers - {"tunnels"} if is_on_links else view.layers
+    return [(shape, name) for layer, shape, name in entries if not layer or layer in layers]

@@ -7,8 +7,10 @@ import math
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.cluster.map.core.element import Element, element
+from podwire.emulator.cluster.map.core.scene.fabric.places import FabricLayout
 from podwire.emulator.cluster.map.core.scene.geometry import Box, rounded, width_of
 from podwire.emulator.cluster.map.core.scene.shapes import path, pill
+from podwire.emulator.cluster.map.core.snapshot import key
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -107,9 +109,12 @@ def endpoints(layout: Layout, chosen: set[str]) -> Iterator[Element]:
 def flows(recent: Sequence[Flow], layout: Layout, chosen: set[str]) -> Iterator[Element]:
     """Yield an arrow for each flow, through its Service, and then the labels."""
     legs: dict[tuple[str, str], list[Flow]] = {}
+    machines = layout.topology.of_kind("router") if isinstance(layout, FabricLayout) else ()
+    routers = {key("machine", each.name) for each in machines}
     for flow in recent:
         stops = [layout.shown(each) for each in (flow.client, flow.service, flow.server)]
-        if stops[0]:
+        # Without conntrack, routers report the drops of a session with either of its ports.
+        if stops[0] and not routers >= {flow.client, flow.server}:
             stops = [each for each in stops if each]
             for leg in itertools.pairwise(stops):
                 if leg[0] != leg[1]:

@@ -54,7 +54,8 @@ def place_bars(layout: FabricLayout, top: float) -> float:
             level = next((at for at, is_free in enumerate(free) if is_free), len(levels))
             levels += [[]] * (level == len(levels))
             levels[level].append((left, right))
-        y = top + level * _BAR_PITCH
+        # A line bends where no bar is, so that the bend does not look like a joint.
+        y = top + (0.5 if is_line else level) * _BAR_PITCH
         cables = {card: [*start, (start[-1][0], y)] for card, start in starts.items()}
         bar = None if is_line else ((left, y), (right, y))
         layout.wirings[segment.name] = Wiring(key("segment", segment.name), segment, cables, bar)
