@@ -63,6 +63,7 @@ def warm_up(plan: ClusterPlan, profile_file: ProfileFile | None) -> dict[str, Co
     is_large = is_large_cluster(len(plan.nodes), os.cpu_count() or 1)
     if plan.spec.routers:
         import podwire.agents.node.units.bgp_speaker
+        import podwire.agents.router.daemon
     if plan.is_disposable and not is_large:
         # In a test's small cluster, saving memory would cost a tenth of the start.
         _share_beginning(plan.spec.network)

@@ -134,7 +134,11 @@ class Start:
             return
         clock = asyncio.get_running_loop().time
         began_at = clock()
-        for state in [each for name, each in self._planned.items() if name not in self._plan.roles]:
+        # Routers first: a node whose first BGP connection fails waits seconds before the next.
+        routers = {router.name for router in self._plan.spec.routers}
+        names = [name for name in self._planned if name not in self._plan.roles]
+        for name in sorted(names, key=lambda name: name not in routers):
+            state = self._planned[name]
             if self.is_at_barrier and not await self._until_ready(begun, but=AT_ONCE):
                 return
             state.waits_at_barrier = self.is_at_barrier
