@@ -40,8 +40,13 @@ async def test_routers_recover_from_failures(podwire_cluster: Cluster) -> None:
         return await until_hops(cluster, "tor-0", "172.20.1.0/24", wanted)
 
     assert await next_hops(cluster, "tor-0", "172.20.1.0/24") == SPINES
-    protocols = await sh(cluster, "birdc show protocols", "tor-0")
-    assert protocols.count("BGP") == protocols.count("Established") == 2
+    await sh(
+        cluster, "echo this is not the OPEN of a BGP speaker | nc -w1 172.20.1.1 179", "spine-0"
+    )
+    await asyncio.sleep(5)
+    # Two spines and the node's speaker.
+    protocols = await sh(cluster, "birdc show protocols", "tor-1")
+    assert protocols.count("BGP") == protocols.count("Established") == 3
 
     async with cluster.cut("tor-0", "spine-0"):
         assert 6 <= await until(SPINES[1:]) <= 9.5
