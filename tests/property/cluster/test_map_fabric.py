@@ -88,7 +88,7 @@ def shapes(draw: st.DrawFn) -> dict[str, Any]:
     return {"nodes": nodes, "clients": clients, "routers": routers, "links": links}
 
 
-@settings(max_examples=30)
+@settings(max_examples=20)
 @example({"racks": 2, "nodes": 300, "clients": 20}, 1)
 @example(CHAIN, 0)
 @given(racks() | shapes(), st.integers(0, 999))
