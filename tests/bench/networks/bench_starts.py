@@ -13,6 +13,7 @@ from __future__ import annotations
 import argparse
 import asyncio
 import contextlib
+import functools
 import signal
 import statistics
 import sys
@@ -110,10 +111,16 @@ def rows(
             yield from (Row(what, value, "s", {BASELINE: baseline[what]}) for what, value in others)
 
 
+def _cpu_s(role: str, result: Start) -> float:
+    return result.cpu_s[role]
+
+
 def rack_rows(
     version: Tree, network: str, nodes: int, racks: int, *, rounds: int = 1
 ) -> Iterator[Row]:
     """Yield the medians of alternating starts in racks and on one segment."""
+    with version.cluster(2, f"--network={network}", "--racks=2"):
+        pass  # compiles the modules that only routed clusters import
     pairs = [[start(version, network, nodes, each) for each in (racks, 0)] for _ in range(rounds)]
     routed, flat = zip(*pairs, strict=True)
     what = f"Start of {nodes} nodes in {racks} racks, {network} (target: {RACKS_TARGET} ×)"
@@ -121,10 +128,12 @@ def rack_rows(
         what: lambda each: each.converged_s,
         "… CPU time": lambda each: sum(each.cpu_s.values()),
     }
+    for role in flat[0].cpu_s:
+        figures[f"… of {role}"] = functools.partial(_cpu_s, role)
     for title, figure in figures.items():
         ours, theirs = (statistics.median(map(figure, starts)) for starts in (routed, flat))
         yield Row(title, ours, "s", {"one segment": theirs})
-    yield Row("… of the routers", statistics.median(each.cpu_s["routers"] for each in routed), "s")
+    yield Row("… of routers", statistics.median(each.cpu_s["routers"] for each in routed), "s")
 
 
 def main(arguments: Sequence[str] = ()) -> None:
