@@ -226,7 +226,8 @@ def _in_rack(node: NodeSpec, rack: Rack, routers: Mapping[str, Router], where: s
         return node
     loopback = racks.subnet_of(rack, racks.LOOPBACKS).network + (node.ip & 0xFF)
     second = racks.subnet_of(rack, racks.RACK_SUBNETS[1]).network + 1
-    return replace(node, loopback=loopback, other_gateways=(second,))
+    # Only the pod network announces the address on lo.
+    return replace(node, loopback=loopback if node.has_kubelet else 0, other_gateways=(second,))
 
 
 def _router(bare: NodeSpec, router: Router, wires: Sequence[Wire]) -> NodeSpec:

@@ -85,3 +85,8 @@ def test_only_racks_without_an_encapsulation_get_an_as_each(file: str, wanted: o
     network = load_spec(file).network
     assert isinstance(network, Calico)
     assert (network.as_per_rack, network.mesh, network.ipip_mode) == wanted
+
+
+def test_a_machine_without_calico_has_no_address_to_announce() -> None:
+    file = "{network: calico, racks: [{routers: 2}], nodes: [a, {name: m, kubelet: false}]}"
+    assert [bool(node.loopback) for node in load_spec(file).nodes] == [True, False]
