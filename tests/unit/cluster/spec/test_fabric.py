@@ -59,7 +59,7 @@ def test_addresses_and_as_numbers_of_racks() -> None:
 
 
 def test_two_routers_in_a_rack() -> None:
-    found = topology("racks: [{name: a, routers: 2, nodes: 1}]")
+    found = topology("{network: calico, racks: [{name: a, routers: 2, nodes: 1}]}")
     assert addresses(found, "node-0") == {"node-0": "172.20.0.11/24 172.21.0.11/24"}
     assert format_ip(found.by_name["node-0"].loopback) == "172.22.0.11"
     assert [found.by_address[ip].name for ip in found.by_name["node-0"].gateways] == [
@@ -133,7 +133,7 @@ def test_an_added_node_goes_to_the_emptiest_rack() -> None:
         ("racks: 0", "racks: must be between 1 and 32"),
         ("racks: true", "racks: expected a number or a list"),
         ("racks: [a, a]", "racks[1].name: 'a' is already"),
-        ("racks: [{name: a, routers: 2}, ab]", "racks[1].name: "),
+        ("{network: calico, racks: [{name: a, routers: 2}, ab]}", "racks[1].name: "),
         ("racks: [{zone: west}, {}]", "racks[1].zone: required"),
         ("{racks: [{nodes: 2}], nodes: 3}", "nodes: the cluster has 3"),
         ("{racks: 1, nodes: 245}", "nodes[244]: rack-0 has no room"),
