@@ -48,14 +48,24 @@ FIELDS = [("", *each) for each in walk(SCHEMA)] + [
 ]
 
 
+# The mandatory fields of list entries.
+REQUIRED = {
+    "taints[]": {"key": "a"},
+    "routers[]": {"name": "tor-0"},
+    "links[]": {"ends": ["spine-0", "spine-1"]},
+}
+
+
 def document_with(network: str, path: str, value: Any) -> dict[str, Any]:
     """The smallest cluster file that has this value at this path."""
     for part in reversed(path.split(".")):
-        if part == "taints[]":
-            value = {"key": "a", **value}
+        if part in REQUIRED:
+            value = {**REQUIRED[part], **value}
         if part == "zones" and "." in path:
             value = {"count": 2, **value}
         value = {part[:-2]: [value]} if part.endswith("[]") else {part: value}
+    if path.startswith(("spines", "routers[]", "links[]", "loadBalancerMode")):
+        value = {"racks": 1, **value}
     if network:
         value["network"]["type"] = network
     return value

@@ -124,8 +124,6 @@ def test_clients_take_free_addresses_and_keep_them_when_nodes_are_removed() -> N
             f"{{zones: 2, nodes: [{{labels: {{{ZONE_LABEL}: east}}}}]}}",
             "'east' conflicts with the node's zone 'zone-0'",
         ),
-        *((f"{name}: 2", f"{name}: unknown field") for name in ("racks", "spines", "routers")),
-        ("links: []", "links: unknown field"),
     ],
 )
 def test_bad_values_are_rejected_in_one_line(text: str, message: str) -> None:
