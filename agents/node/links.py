@@ -168,7 +168,7 @@ class Links:
 
     def add_nodes(self, entries: Iterable[UnderlayEntry]) -> None:
         """Learn the names of nodes, which may not be in the cluster file."""
-        names = {parse_ip(entry.ip): entry.name for entry in entries}
+        names: dict[int, str] = {parse_ip(entry.ip): entry.name for entry in entries}
         if (added := self._added) is not None:
             for ip, name in names.items():
                 if name in added or self._machines.get(ip) != name:
