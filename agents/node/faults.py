@@ -37,6 +37,7 @@ from podwire.emulator.net.topology import Machine
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
+    from podwire.agents.kubelet.core.sandbox import Sandbox
     from podwire.agents.kubelet.daemon import Kubelet
     from podwire.agents.node.config import NodeConfig
     from podwire.agents.node.fault_store import Faults
@@ -64,6 +65,8 @@ class NodeFaults:
         # The faults that this node's report is for.
         self._reported: tuple[LinkFault, ...] = ()
         self._kubelet: Kubelet | None = None
+        # The pods of a node without a kubelet; their owner calls ``pods_changed``.
+        self.sandboxes: Mapping[str, Sandbox] = {}
         # The running nodes know neither the zone of one that joins nor, without etcd, the laptop.
         is_unknown = config.is_laptop or (config.joins_later and bool(config.topology.links))
         self._report = Report(config.name, machine=config.machine.to_json() if is_unknown else None)
@@ -286,6 +289,8 @@ class NodeFaults:
             # IPVS puts the addresses of all Services on a dummy device.
             if not is_loopback(address.ip) and root.device(address.dev).kind != "dummy":
                 yield Member(format_ip(address.ip), "", own)
+        for sandbox in self.sandboxes.values() if own else ():
+            yield Member(sandbox.ip, "", own)
         if self._kubelet is None or not faults:
             return
         # A node that has failed cannot withdraw an address that a pod here now has.

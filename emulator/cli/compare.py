@@ -126,6 +126,11 @@ def _jobs(args: argparse.Namespace) -> list[Job]:
     fabrics = _numbers("--racks", args.racks, 0, MAX_RACKS)
     if any(fabrics) and max(sizes) > MAX_PROCESSES:
         raise UsageError(f"--nodes: at most {MAX_PROCESSES} nodes can be compared on racks")
+    if max(fabrics) > min(sizes):
+        raise UsageError(
+            f"--racks: {min(sizes)} nodes would leave some of {max(fabrics)} racks empty; "
+            "use fewer racks or more nodes"
+        )
     clocks = {"virtual": VIRTUAL_TIME, "processes": PROCESSES}
     chosen = [*dict.fromkeys(args.clocks.split(","))]
     if not {*chosen} <= {*clocks}:

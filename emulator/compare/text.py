@@ -38,6 +38,7 @@ RACKS: Final = "racks"
 LEGEND: Final = """\
 median (p99): the median of all samples, with the 99th percentile in parentheses
 >N: not within N seconds    -: not applicable to this network    machine: a node, or etcd
+link failure: two nodes and their pods cannot reach each other directly; in racks, no uplink fails
 for scale: one ping per second is 84 B/s
 """
 

@@ -204,6 +204,7 @@ class SimulatedNode:
         self._machine.mtu = self.mtu
         self._machine.start()
         self._machine.node.services.renew_pods = self._renew_pods
+        self._machine.node.services.faults.sandboxes = self.pods
 
     async def kill(self) -> None:
         """Kill the node's programs: its connections are reset, then it sends nothing."""
@@ -229,6 +230,7 @@ class SimulatedNode:
     async def delete_pod(self, pod: Sandbox) -> None:
         """Delete a pod, by its sandbox."""
         del self.pods[pod.sandbox_id]
+        self._machine.node.services.faults.pods_changed()
         await delete_sandbox(pod, self.kernel, self.network.plugin)
 
     async def _create(self, spec: PodSpec, sandbox_id: str) -> Sandbox:
@@ -239,6 +241,7 @@ class SimulatedNode:
         )
         self.pods[sandbox_id] = sandbox
         self._specs[sandbox_id] = spec
+        await self._machine.node.services.faults.until_announced()
         return sandbox
 
     def _renew_pods(self, sandbox_ids: Iterable[str]) -> None:

@@ -8,7 +8,7 @@ from podwire.emulator.compare.scenario import Pace
 from podwire.emulator.compare.variants import find
 from podwire.emulator.compare.virtual import run_in_virtual_time
 
-PACE = Pace(change_s=20, death_s=20, break_s=0, idle_s=10, look_s=0.05, settle_s=2, watch_s=2)
+PACE = Pace(change_s=20, death_s=20, break_s=2, idle_s=10, look_s=0.05, settle_s=2, watch_s=2)
 
 
 @pytest.mark.slow
@@ -18,6 +18,8 @@ def test_a_racks_router_notices_a_dead_node_within_its_hold_time() -> None:
     )
     assert max(found["block"]) < 2
     assert 5 < max(found["poweroff"]) < 10
+    # The link failure also affects packets that have only the pods' addresses.
+    assert (found["lost"], found["heal"]) == ([100], [0])
     # Keepalives leave by eth0, and requests to etcd by the management network.
     assert min(found["octets"][:3]) > 0
     assert found["change_octets"][0] > 1000

@@ -29,6 +29,7 @@ if TYPE_CHECKING:
         ),
         (["--runs", "-1"], "--runs must not be negative, got -1"),
         (["--runs", "0"], "--runs 0 only draws"),
+        (["--racks", "6", "--nodes", "3"], "3 nodes would leave some of 6 racks empty"),
         (["--networks", "token-ring"], "'token-ring' is not a known network"),
         (["--with", "magic"], "--with must be virtual, processes or both, got 'magic'"),
         (["--with", "processes", "--nodes", "500"], "only in virtual time"),
