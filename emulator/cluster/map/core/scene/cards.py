@@ -164,8 +164,15 @@ def _header(name: str, address: str, subnets: str, state: State, box: Box) -> It
         yield text(address, box.x + 12, box.y + 40, "faint")
     room -= width_of(address) + 6
     if subnets and room >= 80:
-        label = f"pods {subnets}" if width_of(f"pods {subnets}") <= room else subnets
-        yield text(label, box.right - 10, box.y + 40, "end faint", room)
+        yield text(subnets_label(subnets, room), box.right - 10, box.y + 40, "end faint", room)
+
+
+def subnets_label(subnets: str, room: float) -> str:
+    """Label a node's subnets; one that is too wide loses the octets that nodes have in common."""
+    labels = [f"pods {subnets}", subnets]
+    if subnets.count(".") == 3:
+        labels.append("…" + subnets.split(".", 2)[2])
+    return next((each for each in labels if width_of(each) <= room), subnets)
 
 
 def _pod_summary(pods: list[Pod], layout: Layout, box: Box) -> Iterator[Element]:
