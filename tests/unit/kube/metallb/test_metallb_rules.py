@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from podwire.emulator.kube.apimachinery.kinds.core.configmap import KIND as CONFIG_MAP
 from podwire.emulator.kube.metallb.advertising import peers_of, routes_of
 from podwire.emulator.kube.metallb.allocation import AllocationError, Allocator, size_of
 from podwire.emulator.kube.metallb.model import Defaults, Peer
@@ -85,6 +86,12 @@ def test_an_update_does_not_overlap_its_former_self() -> None:
     validate(pool("a", "10.0.0.0/23"), [pool("a", "10.0.0.0/24"), pool("b", "10.0.2.0/24")], [])
     assert "spec.vrf" in "".join(warnings("BGPPeer", peer(vrf="red"), has_routers=True))
     assert not [*warnings("BGPPeer", peer(), has_routers=True)]
+
+
+def test_the_config_map_of_old_releases_draws_a_warning() -> None:
+    old = obj("ConfigMap", "config") | {"data": {"config": "address-pools: []"}}
+    assert "create an IPAddressPool" in CONFIG_MAP.strategy.advise(old)[0]
+    assert not CONFIG_MAP.strategy.advise(obj("ConfigMap", "config"))
 
 
 def test_own_pools_replace_the_cluster_files() -> None:

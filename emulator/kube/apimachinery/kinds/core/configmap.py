@@ -9,7 +9,7 @@ from podwire.emulator.kube.apimachinery.kinds.core.validation.configdata import 
     validate_data,
     validate_data_update,
 )
-from podwire.emulator.kube.apimachinery.objects import name_of
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.apimachinery.resources import ResourceType, Strategy
 
 if TYPE_CHECKING:
@@ -21,6 +21,16 @@ def _row(obj: Object, now: float) -> list[Any]:
     return [name_of(obj), count, age_of(obj, now)]
 
 
+def _advise(obj: Object) -> list[str]:
+    is_metallbs = namespace_of(obj).startswith("metallb")
+    if is_metallbs and "address-pools" in (obj.get("data") or {}).get("config", ""):
+        return [
+            "the ConfigMap of MetalLB before 0.13 is not emulated, and has no effect; "
+            "create an IPAddressPool and an L2Advertisement or a BGPAdvertisement instead"
+        ]
+    return []
+
+
 KIND: Final = ResourceType(
     group="",
     version="v1",
@@ -29,5 +39,5 @@ KIND: Final = ResourceType(
     short_names=("cm",),
     schema="core.v1.ConfigMap",
     printer=Printer((NAME, Column("Data", "Number of keys."), AGE), _row),
-    strategy=Strategy(validate=validate_data, validate_update=validate_data_update),
+    strategy=Strategy(validate=validate_data, validate_update=validate_data_update, advise=_advise),
 )
