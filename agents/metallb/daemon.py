@@ -10,11 +10,14 @@ import asyncio
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
+from podwire.agents.bird.core.events import SessionDown, SessionUp
 from podwire.agents.bird.wire_speaker import WireSpeaker
-from podwire.agents.metallb.core.speaker import speaker_config
+from podwire.agents.metallb.core.speaker import protocol_name, speaker_config
+from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.notices import API_SERVER
 from podwire.emulator.host.control.wants import Wants, restart_command, session
 from podwire.emulator.kube.apimachinery.objects import namespace_of
+from podwire.emulator.kube.client.announcements import BGP_PEERS, PEER_ASN, TAKEN, established_peers
 from podwire.emulator.kube.client.events import EventRecorder
 from podwire.emulator.kube.client.informer import SharedInformers
 from podwire.emulator.kube.client.meta import join_key, key_of, labels_of
@@ -30,6 +33,7 @@ from podwire.emulator.net.topology import Address
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
+    from podwire.agents.bird.core.events import Event
     from podwire.agents.metallb.core.speaker import Rejected
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.kube.apimachinery.objects import Object
@@ -46,7 +50,8 @@ if TYPE_CHECKING:
 COMPONENT: Final = "metallb-speaker"
 # Changes that arrive within this time are applied together.
 BATCH_S: Final = 0.02
-_TAKEN: Final = "the router accepts one session per address, and the pod network peers with it"
+# The wait after a failed update of the Node's annotation.
+RETRY_S: Final = 1.0
 _BY_SERVICE: Final = "service"
 _SELECTORS: Final = {SERVICES: "spec.type=LoadBalancer"}
 # These matter only while there is a LoadBalancer Service.
@@ -111,14 +116,32 @@ class BgpSpeaker:
         if run is None or run.bgp is None:
             return Wants(SPEAKER, restart_command(SPEAKER))
         wants = run.bgp.wants(SPEAKER)
+        expected = {format_ip(peer.address or 0): peer.peer_asn for peer in run.peers}
         for each in wants.sessions:
             if not each["up"] and each["address"] in self._node.taken:
-                each["error"] += f"; {_TAKEN}"
+                each["error"] = "; ".join(filter(None, (each["error"], TAKEN)))
+            elif "Bad peer AS" in each["error"] and (asn := expected.get(each["address"])):
+                each["error"] += f"; {PEER_ASN}{asn}"
         idle = [
             session(SPEAKER, "BGP", format_ip(peer.address or 0), "Idle", up=False, error=reason)
             for peer, reason in run.rejected
         ]
         return wants._replace(sessions=[*wants.sessions, *idle])
+
+
+class _Sessions(WireSpeaker):
+    """Calls ``on_change`` when a session is established or ends."""
+
+    on_change: Callable[[], None]
+
+    def established(self) -> set[str]:
+        """Return the names of the established sessions."""
+        peers = () if self.speaker is None else self.speaker.peers.values()
+        return {each.config.name for each in peers if each.session is not None}
+
+    def _event(self, event: Event) -> None:
+        if isinstance(event, SessionUp | SessionDown):
+            self.on_change()
 
 
 class _Run:
@@ -134,12 +157,16 @@ class _Run:
         self._stale = asyncio.Event()
         # The prefixes that the peers receive, by the key of their Service.
         self._announced: dict[str, list[Prefix]] = {}
-        self.bgp: WireSpeaker | None = None
+        self._client = client
+        self._unreported = asyncio.Event()
+        self.bgp: _Sessions | None = None
+        self.peers: Sequence[Peer] = ()
         self.rejected: list[Rejected] = []
 
     async def follow(self) -> None:
         self._group.create_task(self._shared.run(), name="speaker.informers")
         self._group.create_task(self._events.run(), name="speaker.events")
+        self._group.create_task(self._report_sessions(), name="speaker.sessions")
         while True:
             while missing := [each for each in self._needed() if each not in self._informers]:
                 for resource in missing:
@@ -151,6 +178,27 @@ class _Run:
                 self._update()
                 await self._stale.wait()
                 await asyncio.sleep(BATCH_S)
+
+    async def _report_sessions(self) -> None:
+        """Keep the Node's annotation current, while the Node is watched."""
+        while await self._unreported.wait():
+            await asyncio.sleep(BATCH_S)
+            await self._env.gate.before_sync()
+            self._unreported.clear()
+            names = tuple(sorted(each.name for each in self._established(self.peers)))
+            if all(established_peers(node) == names for node in self._list(NODES)):
+                continue
+            body = {"metadata": {"annotations": {BGP_PEERS: ",".join(names) or None}}}
+            try:
+                await self._client.patch(NODES, "", self._node.name, body)
+            except (PodwireError, OSError) as error:
+                self._env.log.debug("cannot report the sessions: %s", error)
+                self._unreported.set()
+                await asyncio.sleep(RETRY_S)
+
+    def _established(self, peers: Sequence[Peer]) -> list[Peer]:
+        up = set() if self.bgp is None else self.bgp.established()
+        return [each for each in peers if protocol_name(each) in up]
 
     def _needed(self) -> list[Resource]:
         needed = [kinds.PEERS]
@@ -181,10 +229,16 @@ class _Run:
         else:
             informer.add_handler(self._node_changed if resource == NODES else self._changed)
 
+    def _sessions_changed(self) -> None:
+        self._unreported.set()
+        if self._list(SERVICES):
+            self._stale.set()
+
     def _changed(self, event: str, old: Object | None, new: Object | None) -> None:
         self._stale.set()
 
     def _node_changed(self, event: str, old: Object | None, new: Object | None) -> None:
+        self._unreported.set()
         if old is None or new is None or labels_of(old) != labels_of(new):
             self._stale.set()
 
@@ -200,6 +254,8 @@ class _Run:
         labels = next(map(labels_of, self._list(NODES)), {})
         peers = peers_of(config, labels, node.routers)
         routes = self._routes(config, labels, peers)
+        self.peers = peers
+        self._unreported.set()
         if self.bgp is None and not peers:
             return
         addresses = [Address(each.ip, each.length) for each in node.namespace.addrs()]
@@ -209,7 +265,8 @@ class _Run:
                 self._env.log.warning("no session with BGPPeer %s: %s", each.peer.name, each.reason)
         self.rejected = rejected
         if self.bgp is None:
-            self.bgp = WireSpeaker(node.sockets, speaker, listens=False, name_of=node.name_of)
+            self.bgp = _Sessions(node.sockets, speaker, listens=False, name_of=node.name_of)
+            self.bgp.on_change = self._sessions_changed
             self._group.create_task(self.bgp.run(self._env), name="speaker.bgp")
         else:
             self.bgp.configure(speaker)
@@ -217,15 +274,16 @@ class _Run:
     def _routes(self, config: Config, labels: Labels, peers: Sequence[Peer]) -> list[Route]:
         """Return the routes of all Services, and report those that have changed."""
         found: list[Route] = []
+        established = self._established(peers)
         former, self._announced = self._announced, {}
         for service in self._list(SERVICES):
             key = key_of(service)
             slices = self._informers[ENDPOINTSLICES].lister.by_index(_BY_SERVICE, key)
             routes = routes_of(config, service, serving_nodes(slices), self._node.name, labels)
             routes = [route for route in routes if any(map(route.is_for, peers))]
-            if routes:
-                found += routes
-                self._announced[key] = sorted({route.prefix for route in routes})
+            found += routes
+            if received := {x.prefix for x in routes if any(map(x.is_for, established))}:
+                self._announced[key] = sorted(received)
                 if self._announced[key] != former.get(key):
                     self._report(service)
         for key in former:

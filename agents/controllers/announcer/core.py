@@ -1,7 +1,7 @@
 """Decides which nodes announce a LoadBalancer Service, by MetalLB's rules.
 
 In layer 2 mode, the condition that this module writes appoints the node.  For BGP it only reports
-what each node's speaker decides from the same objects.
+what each node's speaker decides from the same objects, and which sessions it has reported.
 """
 
 from __future__ import annotations
@@ -12,7 +12,16 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from podwire.agents.controllers.shared.core.actions import Emit, Patch, Plan
 from podwire.agents.controllers.shared.core.pods import condition_of
 from podwire.emulator.kube.apimachinery.objects import items, name_of, namespace_of
-from podwire.emulator.kube.client.announcements import ANNOUNCED, announcement, announcing_node
+from podwire.emulator.kube.client.announcements import (
+    ADD_POOL,
+    ANNOUNCED,
+    BY_BGP,
+    NO_COMMUNITY,
+    NO_SESSION,
+    announcement,
+    announcing_node,
+    established_peers,
+)
 from podwire.emulator.kube.client.meta import format_time, labels_of, object_reference
 from podwire.emulator.kube.client.resource import SERVICES
 from podwire.emulator.kube.metallb import advertising
@@ -36,10 +45,11 @@ MAX_NAMED: Final = 8
 
 
 class Candidate(NamedTuple):
-    """A Node that can announce addresses."""
+    """A Node that can announce addresses; ``peers`` have an established session with it."""
 
     labels: Labels
     address: int | None = None
+    peers: tuple[str, ...] = ()
 
 
 class Cluster(NamedTuple):
@@ -79,7 +89,7 @@ def candidate_of(node: Object) -> Candidate | None:
         return None
     addresses = items(node, "status", "addresses")
     found = (each["address"] for each in addresses if each["type"] == "InternalIP")
-    return Candidate(labels_of(node), address_or_none(next(found, "")))
+    return Candidate(labels_of(node), address_or_none(next(found, "")), established_peers(node))
 
 
 def elect(nodes: Iterable[str], address: str) -> str:
@@ -143,11 +153,13 @@ def _decide(service: Object, serving: Set[str], cluster: Cluster) -> list[_Verdi
         return [_Verdict(f"{silence}: {every} is not ready or labeled {EXCLUDED}")]
     verdicts = [_by_arp(l2, ip, nodes, cluster.topology, every)] if l2 else []
     if routed:
-        text = f'the pod network is announcing {routed} with protocol "bgp"'
+        text = f"the pod network is configured to announce {routed} with {BY_BGP}"
         return [*verdicts, _Verdict(text, _SUCCESS)]
     if missing := [name for each in bgp for name in advertising.missing_aliases(config, each)]:
-        text = f"a BGPAdvertisement waits for a Community that defines {missing[0]!r}"
+        text = f"{NO_COMMUNITY} that defines {missing[0]!r}"
         verdicts.append(_Verdict(text, reason="NoCommunity"))
+        if all(advertising.missing_aliases(config, each) for each in bgp):
+            return verdicts
     return [*verdicts, _by_bgp(service, serving, nodes, cluster)] if bgp else verdicts
 
 
@@ -162,7 +174,7 @@ def _by_arp(
     scores: dict[str, int] = {}
     limits: dict[str, list[str]] = {}
     links = _Links(topology, ip)
-    for name, (labels, address) in nodes.items():
+    for name, (labels, address, _) in nodes.items():
         own = [each for each in advertisements if each.scope.has_node(labels)]
         usable = links.usable(address)
         if all(each.interfaces for each in own):
@@ -208,8 +220,8 @@ def _covers(nic: Interface, ip: int | None) -> bool:
 def _by_bgp(
     service: Object, serving: Set[str], nodes: Mapping[str, Candidate], cluster: Cluster
 ) -> _Verdict:
-    config, speakers, has_routes = cluster.config, [], False
-    for name, (labels, _) in sorted(nodes.items()):
+    config, speakers, has_routes, has_peers = cluster.config, [], False, False
+    for name, (labels, _, established) in sorted(nodes.items()):
         routes = advertising.routes_of(config, service, serving, name, labels)
         peers = advertising.peers_of(config, labels)
         has_routes = has_routes or bool(routes)
@@ -217,17 +229,23 @@ def _by_bgp(
             (cluster.has_routers and not route.peers) or any(map(route.is_for, peers))
             for route in routes
         ):
-            speakers.append(name)
+            has_peers = True
+            if any(not x.peers or peer in x.peers for x in routes for peer in established):
+                speakers.append(name)
     if speakers:
         names = ", ".join(f'"{name}"' for name in speakers[:MAX_NAMED])
         more = f" and {len(speakers) - MAX_NAMED} more" if len(speakers) > MAX_NAMED else ""
-        return _Verdict(f'announcing from nodes {names}{more} with protocol "bgp"', _SUCCESS)
-    if has_routes and cluster.ranges_setting:
-        why = f"the pod network has the routers' sessions; add the pool to {cluster.ranges_setting}"
-        return _Verdict(f"{_NO_ROUTE}: {why}", "NoPeers")
+        return _Verdict(f"announcing from nodes {names}{more} with {BY_BGP}", _SUCCESS)
+    advice = ADD_POOL + cluster.ranges_setting if cluster.ranges_setting else ""
+    if has_peers:
+        return _Verdict(
+            f"{_NO_ROUTE}: {NO_SESSION}; {advice or 'see podwire diagnose'}", "NoSession"
+        )
+    if has_routes and advice:
+        return _Verdict(f"{_NO_ROUTE}: {advice}", "NoPeers")
     if has_routes:
         return _Verdict(f"{_NO_ROUTE}: no selected node has a selected BGPPeer", "NoPeers")
-    return _Verdict(f"{_NO_ROUTE}: no BGPAdvertisement applies to a node that can")
+    return _Verdict(f"{_NO_ROUTE}: no BGPAdvertisement selects an eligible node")
 
 
 def _patch(service: Object, conditions: list[Object]) -> Patch:

@@ -8,6 +8,7 @@ ACCOUNT: Final = "metallb-speaker"
 _READ: Final = ["get", "list", "watch"]
 RULES: Final = (
     {"apiGroups": [""], "resources": ["nodes", "services"], "verbs": _READ},
+    {"apiGroups": [""], "resources": ["nodes"], "verbs": ["patch"]},
     {"apiGroups": ["discovery.k8s.io"], "resources": ["endpointslices"], "verbs": _READ},
     {"apiGroups": ["metallb.io"], "resources": ["*"], "verbs": _READ},
     {"apiGroups": [""], "resources": ["events"], "verbs": ["create", "patch"]},

@@ -28,6 +28,7 @@ from podwire.agents.bird.core.filters.language import (
 )
 from podwire.agents.bird.core.net import Net
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.kube.client.announcements import OFF_LINK
 from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
@@ -80,6 +81,11 @@ def speaker_config(
     return config, rejected
 
 
+def protocol_name(peer: Peer) -> str:
+    """Return the name of a peer's session; the speaker's other protocols have no slash."""
+    return f"bgppeer/{peer.name}"
+
+
 class _Source(NamedTuple):
     ip: int
     is_on_link: bool
@@ -94,14 +100,13 @@ def _source(peer: Peer, ip: int, addresses: Sequence[Address]) -> _Source:
         raise UsageError(f"sourceAddress {format_ip(peer.source)} is not an address of this node")
     near = next((each.ip for each in addresses if (peer.address or 0) in each.subnet), None)
     if near is None and peer.my_asn != peer.peer_asn and not peer.is_multihop:
-        raise UsageError("the peer is on no link of this node, and ebgpMultiHop is not set")
+        raise UsageError(OFF_LINK)
     return _Source(peer.source or near or ip, near is not None)
 
 
 def _session(peer: Peer, source: _Source, routes: Iterable[Route]) -> BgpConfig:
     return BgpConfig(
-        # The speaker's other protocols have names without a slash.
-        name=f"bgppeer/{peer.name}",
+        name=protocol_name(peer),
         neighbor=peer.address or 0,
         peer_as=peer.peer_asn,
         local_as=peer.my_asn,

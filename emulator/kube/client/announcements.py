@@ -14,6 +14,16 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.client.resource import Resource
 
 ANNOUNCED: Final = "podwire.dev/Announced"
+# The annotation in which a Node's speaker lists the peers of its established sessions.
+BGP_PEERS: Final = "podwire.dev/established-bgp-peers"
+# Parts of the condition's message and of sessions' errors, by which others recognize them.
+BY_BGP: Final = 'protocol "bgp"'
+NO_SESSION: Final = "no selected node has an established BGP session"
+NO_COMMUNITY: Final = "a BGPAdvertisement waits for a Community"
+ADD_POOL: Final = "the pod network has the routers' sessions; add the pool to "
+OFF_LINK: Final = "the peer is on no link of this node, and ebgpMultiHop is not set"
+TAKEN: Final = "the router accepts one session per address, and the pod network peers with it"
+PEER_ASN: Final = "peerASN is "
 
 
 class NetworkRoutes(NamedTuple):
@@ -47,15 +57,26 @@ def announcing_interfaces(service: Mapping[str, Any]) -> list[str]:
 
 
 def uses_bgp(service: Mapping[str, Any]) -> bool:
-    """Return whether some node is to announce a Service by BGP."""
-    return 'protocol "bgp"' in _message(service)
+    """Return whether some node is to announce a Service by BGP, even if it cannot yet."""
+    message = announced_condition(service).get("message", "")
+    return any(part in message for part in (BY_BGP, NO_SESSION, NO_COMMUNITY))
+
+
+def established_peers(node: Mapping[str, Any]) -> tuple[str, ...]:
+    """Return the names of the peers with which a Node's speaker has reported a session."""
+    text = (node["metadata"].get("annotations") or {}).get(BGP_PEERS, "")
+    return tuple(filter(None, text.split(",")))
+
+
+def announced_condition(service: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Return a Service's condition; it is empty if there is none."""
+    conditions = (service.get("status") or {}).get("conditions") or ()
+    return next((each for each in conditions if each.get("type") == ANNOUNCED), {})
 
 
 def _message(service: Mapping[str, Any]) -> str:
-    for condition in (service.get("status") or {}).get("conditions") or ():
-        if condition.get("type") == ANNOUNCED and condition.get("status") == "True":
-            return str(condition.get("message", ""))
-    return ""
+    condition = announced_condition(service)
+    return str(condition.get("message", "")) if condition.get("status") == "True" else ""
 
 
 def addresses_of(service: Mapping[str, Any]) -> tuple[str, ...]:

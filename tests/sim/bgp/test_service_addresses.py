@@ -89,6 +89,13 @@ class Fabric:
     async def fetch(self, address: str = ADDRESS) -> str:
         return await self.until_shown("client-0", f"curl -s -m 2 {address}", "Hostname: web")
 
+    async def verdict(self) -> tuple[str, list[str]]:
+        """Return the Service's condition, and the findings with their remedies."""
+        await asyncio.sleep(12)  # of virtual time
+        (condition,) = (await self.cluster.get("service/web"))["status"]["conditions"]
+        findings = [f"{each.cause} {each.remedy}" for each in await self.cluster.diagnose()]
+        return f"{condition['status']}: {condition['message']}", findings
+
     async def responders(self) -> set[str]:
         output = await self.run("client-0", f"for i in $(seq 24); do curl -s -m 2 {ADDRESS}; done")
         assert output.count("RemoteAddr: 203.0.113.10:") == 24
@@ -116,6 +123,7 @@ def test_a_client_reaches_a_service(network: str, tmp_path: Path) -> None:
         await fabric.until_routed("tor-0", ADDRESS, NODE_0)
         await fabric.until_routed("tor-1", ADDRESS, NODE_1)
         await fabric.fetch()
+        assert 'from nodes "node-0", "node-1"' in (await fabric.verdict())[0]
         assert ADDRESS not in await fabric.run("node-0", "ip route")
         await fabric.cluster.delete("pod/web-node-1")
         await fabric.until_routed("border", ADDRESS)
@@ -247,6 +255,68 @@ def test_calico_announces_cluster_and_external_addresses(tmp_path: Path) -> None
         await asyncio.sleep(3)
         (finding,) = await cluster.diagnose()
         assert "one session per address, and the pod network peers with it" in finding.cause
+        assert finding.remedy.startswith("Delete MetalLB's BGPPeer")
         await fabric.fetch()
 
+        pool = metallb("IPAddressPool", "own", addresses=["192.168.10.0/24"])
+        await cluster.apply([pool, metallb("BGPAdvertisement", "own"), service("192.168.10.1")])
+        condition, (_, unannounced) = await fabric.verdict()
+        assert re.match("False: .* established BGP session; .* serviceLoadBalancerIPs", condition)
+        assert re.search("Add the pool's range to .*serviceLoadBalancerIPs", unannounced)
+
     simulate("{racks: 2, spines: 1, nodes: 2, clients: 1, network: calico}", tmp_path, scenario)
+
+
+def test_mistakes_in_peers_and_advertisements_are_named(tmp_path: Path) -> None:
+    peer = {"myASN": 64500, "peerAddress": "172.20.0.1"}
+
+    async def scenario(fabric: Fabric) -> None:
+        cluster = fabric.cluster
+        await cluster.apply(
+            [
+                metallb("IPAddressPool", "own", addresses=["192.0.2.0/24"]),
+                metallb("BGPAdvertisement", "own", peers=["tor"]),
+                metallb("BGPPeer", "tor", **peer, peerASN=64501),
+                pod("node-0"),
+                service("192.0.2.1"),
+            ]
+        )
+        condition, findings = await fabric.verdict()
+        assert re.match("False: .* established BGP session", condition)
+        text = "\n".join(findings)
+        assert re.search("on node-0 has .* peerASN is 64501, but the peer is in AS 65000", text)
+        assert re.search("on node-1 has .* another link.* nodeSelectors", text)
+
+        right = metallb("BGPPeer", "tor", **peer, peerASN=65000, nodeSelectors=on("node-0"))
+        await cluster.apply(right)
+        announced = 'True: announcing from nodes "node-0" with protocol "bgp"'
+        assert await fabric.verdict() == (announced, [])
+        async with cluster.cut("node-0", "tor-0"):
+            assert (await fabric.verdict())[0].startswith("False")
+
+        kept = metallb("BGPAdvertisement", "own", communities=["65535:65282"])
+        await cluster.apply([kept, metallb("L2Advertisement", "own")])
+        _, (finding,) = await fabric.verdict()
+        assert re.match("border has no route .* no-advertise", finding)
+
+    simulate("{racks: 2, spines: 1, nodes: 2, clients: 1, dns: false}", tmp_path, scenario)
+
+
+def test_an_unannounced_address_on_one_segment(tmp_path: Path) -> None:
+    async def scenario(fabric: Fabric) -> None:
+        await fabric.cluster.apply(
+            [
+                metallb("IPAddressPool", "own", addresses=["172.17.6.0/30"]),
+                metallb("L2Advertisement", "own", interfaces=["ens18"]),
+                metallb("BGPAdvertisement", "own", communities=["nope"]),
+                metallb("BGPPeer", "far", myASN=64500, peerASN=64501, peerAddress="10.0.0.1"),
+                pod("node-0"),
+                service("172.17.6.1"),
+            ]
+        )
+        condition, (session, unannounced) = await fabric.verdict()
+        assert condition.endswith("a Community that defines 'nope'")
+        assert "no BGP session with 10.0.0.1" in session
+        assert "address 172.17.6.1 (no node answers ARP" in unannounced
+
+    simulate("{nodes: 1, clients: 1, dns: false}", tmp_path, scenario)

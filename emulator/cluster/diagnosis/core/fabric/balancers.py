@@ -13,6 +13,13 @@ from podwire.emulator.cluster.diagnosis.core.services.objects import (
     subject,
 )
 from podwire.emulator.kube.apimachinery.objects import items
+from podwire.emulator.kube.client.announcements import (
+    ADD_POOL,
+    BY_BGP,
+    NO_SESSION,
+    announced_condition,
+    uses_bgp,
+)
 from podwire.emulator.net.addr import format_ip, parse_ip
 
 if TYPE_CHECKING:
@@ -24,8 +31,6 @@ if TYPE_CHECKING:
 
 
 _ENDS: Final = ("no-route", "no-answer")
-# The control plane's verdict on who announces a Service.
-_CONDITION: Final = "podwire.dev/Announced"
 
 
 def unreachable_balancers(fabric: Fabric) -> Iterator[Finding]:
@@ -63,25 +68,23 @@ def silenced_by(fabric: Fabric, router: str, service: Object, ip: int) -> Obstac
         # The router has no route to the owner's own link, if the address is on that.
         is_on_link = any(ip in nic.addresses[0].subnet for nic in fabric.nics(owner))
         return next(iter(fabric.cut_set(router, owner)), None) if is_on_link else None
-    if _condition(service).get("status") == "False":
+    condition = announced_condition(service)
+    if condition.get("status") == "False" and condition.get("reason") != "NoSession":
         return None
     names = _announcers(fabric, service)
     cuts = [fabric.cut_set(router, name, needs_sessions=True) for name in names]
     return cuts[0][0] if cuts and all(cuts) else None
 
 
-def _condition(service: Object) -> Object:
-    conditions = items(service, "status", "conditions")
-    return next((each for each in conditions if each.get("type") == _CONDITION), {})
-
-
 def unannounced(fabric: Fabric, router: str, service: Object, ip: int) -> Finding:
     """Describe why a router does not reach a Service's address, although the fabric works."""
     address, owner = _address(service, ip), dict(fabric.topology.floating).get(ip, "")
     informed = [name for name in fabric.routers if name != router and fabric.lookup(name, ip)]
-    routes, condition = fabric.lookup(router, ip), _condition(service)
+    routes, condition = fabric.lookup(router, ip), announced_condition(service)
+    message = condition.get("message", "")
     is_on_link = any(ip in nic.addresses[0].subnet for nic in fabric.nics(owner))
-    if owner and not is_on_link:
+    # If BGP is meant to carry the address, ARP is not the cause.
+    if owner and not is_on_link and not uses_bgp(service):
         kind = "layer-2-behind-router"
         effect = (
             f"asks for it on another link ({routes[0]['dst']})" if routes else "has no route to it"
@@ -98,18 +101,28 @@ def unannounced(fabric: Fabric, router: str, service: Object, ip: int) -> Findin
         kind = "route-missing"
         cause = f"{router} has no route to {address}, unlike {listed(informed, 'routers')}"
         remedy = f"Add a route there, or see what BGP brings: {on_node(router, ['ip route'])}"
+        if BY_BGP in message:
+            remedy = (
+                "Remove the community no-advertise (65535:65282) or no-export (65535:65281) if "
+                "the BGPAdvertisement has one, or add a route there; see what BGP brings: "
+                + on_node(router, ["ip route"])
+            )
     else:
         kind = "not-announced"
         effect = "gets no ARP reply for it" if routes else "has no route to it"
         cause = f"No node announces {address}{'' if routes else ' by BGP'}, so {router} {effect}"
-        if condition.get("status") == "False" and condition.get("message"):
-            cause += f" ({condition['message']})"
+        if message and (owner or condition.get("status") == "False"):
+            cause += f" ({message.removesuffix('; see podwire diagnose')})"
         remedy = (
             "Check that an advertisement covers the address, that the nodes peer with their "
             "routers, and that they lack the label "
             "node.kubernetes.io/exclude-from-external-load-balancers"
         )
-        if routes:
+        if setting := message.partition(ADD_POOL)[2]:
+            remedy = f"Add the pool's range to {setting}"
+        elif NO_SESSION in message:
+            remedy = "Give each node a BGPPeer with the address and AS of a router on its link"
+        elif routes:
             remedy = (
                 f"Make a node in {routes[0]['dst']} eligible (with externalTrafficPolicy Local, it "
                 "needs an endpoint), or announce the address by BGP"

@@ -6,6 +6,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.cluster.diagnosis.core.finding import Depth, Finding, Subject
+from podwire.emulator.cluster.diagnosis.core.routing import bgp_peers
 from podwire.emulator.cluster.diagnosis.core.routing.obstacle import (
     API_SERVER,
     ETCD,
@@ -67,7 +68,11 @@ def failed_sessions(
         for at, pairs in by_root.items():
             if at >= 0:
                 candidates[at].add_effects(f"{_down(protocol, *each)}." for each in sides(pairs))
-        for near, far in sides(by_root.get(-1, ())):
+        unexplained = {pair: sessions[pair] for pair in by_root.get(-1, ())}
+        for mistake in bgp_peers.mistakes(unexplained, evidence):
+            yield mistake
+            unexplained = {x: each for x, each in unexplained.items() if not mistake.adjoins(*x)}
+        for near, far in sides(unexplained):
             own = {pair: each for pair, each in sessions.items() if {*pair} <= near | far}
             (name, _), session = max(own.items(), key=lambda item: bool(item[1]["error"]))
             state = ": ".join(filter(None, (session["state"], session["error"])))

@@ -28,7 +28,10 @@ from podwire.emulator.cluster.diagnosis.core.services.objects import (
     subject,
 )
 from podwire.emulator.cluster.diagnosis.core.services.pods import TRANSIENT, why_not_ready
-from podwire.emulator.cluster.diagnosis.core.services.traffic import pending_load_balancer
+from podwire.emulator.cluster.diagnosis.core.services.traffic import (
+    pending_load_balancer,
+    unannounced_on_segment,
+)
 from podwire.emulator.kube.apimachinery.objects import dig, items
 
 if TYPE_CHECKING:
@@ -92,6 +95,7 @@ def _is_warming_up(pod: Object, evidence: Evidence) -> bool:
 
 def _of_service(service: Object, evidence: Evidence) -> Iterator[Finding | None]:
     yield pending_load_balancer(service, evidence)
+    yield unannounced_on_segment(service, evidence)
     if not ports_of(service):
         yield why_no_endpoints(service, evidence)
     for port in ports_of(service):

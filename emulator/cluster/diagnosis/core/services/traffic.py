@@ -22,6 +22,7 @@ from podwire.emulator.cluster.diagnosis.core.services.objects import (
     quoted,
 )
 from podwire.emulator.kube.apimachinery.objects import items
+from podwire.emulator.kube.client.announcements import addresses_of, announced_condition
 
 if TYPE_CHECKING:
     from podwire.emulator.cluster.diagnosis.core.attempt import Client, Exchange
@@ -100,3 +101,19 @@ def pending_load_balancer(service: Object, evidence: Evidence) -> Finding | None
         return None
     cause = f"The load balancer address of Service {label(service)} is pending: {why}"
     return about_service("load-balancer-pending", service, cause, remedy)
+
+
+def unannounced_on_segment(service: Object, evidence: Evidence) -> Finding | None:
+    """Explain why clients cannot reach a Service's address in a cluster without routers."""
+    condition, topology = announced_condition(service), evidence.topology
+    if topology.is_routed or not topology.of_kind("client") or condition.get("status") != "False":
+        return None
+    if condition.get("reason") == "NoEndpoints" or not (addresses := addresses_of(service)):
+        return None
+    why = condition.get("message", "").removesuffix("; see podwire diagnose")
+    cause = f"No node announces Service {label(service)}'s address {addresses[0]} ({why})"
+    remedy = (
+        "Make an advertisement select the pool, an eligible node, and an interface or a peer of "
+        "that node: kubectl get l2advertisements,bgpadvertisements -A -o yaml"
+    )
+    return about_service("not-announced", service, cause, remedy)

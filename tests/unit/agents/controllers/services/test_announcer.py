@@ -83,11 +83,15 @@ def test_with_bgp_the_condition_names_all_speakers_and_no_node_answers_arp() -> 
     config = read_config((), Defaults(POOL, "bgp"))
     slices = [{"endpoints": [{"nodeName": "a"}, {"nodeName": "c"}]}]
     obj = service(externalTrafficPolicy="Local")
-    for has_routers, status, message in (
-        (True, "True", 'announcing from nodes "a", "c" with protocol "bgp"'),
-        (False, "False", "no node announces a route: no selected node has a selected BGPPeer"),
+    silent = "no node announces a route: no selected node has an established BGP session"
+    for has_routers, peers, status, message in (
+        (True, (), "False", f"{silent}; see podwire diagnose"),
+        (True, ("tor",), "True", 'announcing from nodes "a", "c" with protocol "bgp"'),
+        (False, (), "False", "no node announces a route: no selected node has a selected BGPPeer"),
     ):
-        cluster = Cluster(config, dict.fromkeys(NODES, Candidate({})), None, has_routers)
+        cluster = Cluster(
+            config, dict.fromkeys(NODES, Candidate({}, peers=peers)), None, has_routers
+        )
         (patch,) = plan_announcement(obj, slices, cluster, 0).actions
         assert isinstance(patch, Patch)
         condition = patch.body["status"]["conditions"][1]
