@@ -31,6 +31,8 @@ if TYPE_CHECKING:
     from podwire.emulator.net.aio.stack import StackNetwork
     from podwire.emulator.net.stack.kernel import Kernel
 
+# Where Debian's bird2 has its control socket.
+SOCKETS: Final = ("/run/bird/bird.ctl", "/var/run/bird/bird.ctl")
 # The delay before bird starts again after `birdc down`, as with systemd's Restart=always.
 RESPAWN_S: Final = 1.0
 # Sessions with machines that are not routers; a /24 has fewer addresses.
@@ -60,7 +62,7 @@ class RouterBird(WireSpeaker):
         self._node = node
         self._kernel = kernel
         self._socket = node.control_socket.with_suffix(".bird.ctl")
-        birdc = client_command(self._socket)
+        birdc = client_command(self._socket, SOCKETS)
         self.commands = {"birdc": birdc, "birdcl": birdc}
         self._accepted: dict[int, BgpConfig] = {}
         self._control: BirdControl | None = None

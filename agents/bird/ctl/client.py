@@ -27,21 +27,25 @@ USAGE: Final = "Usage: birdc [-s <control-socket>] [-v] [-r] [-l]"
 EXIT_SIGINT: Final = 130
 
 
-def client_command(socket: Path) -> Command:
-    """Return the command for the daemon with this control socket on the host."""
+def client_command(socket: Path, paths: tuple[str, ...] = SOCKETS) -> Command:
+    """Return the command for the daemon with this control socket on the host.
+
+    ``paths`` are the socket's names on the machine; the first is the default.
+    """
 
     async def run(ctx: ShellContext, argv: list[str]) -> int:
         try:
-            name, flags, words = _parse(argv[1:])
+            name, flags, words = _parse(argv[1:], paths[0])
         except UsageError as error:
             ctx.err(f"{argv[0]}: {error}\n{USAGE}\n")
             return 1
         try:
-            if name not in SOCKETS:
+            if name not in paths:
                 raise FileNotFoundError(2, os.strerror(2))
             reader, writer = await asyncio.open_unix_connection(str(socket), limit=MAX_LINE)
         except OSError as error:
-            ctx.err(f"Unable to connect to server control socket ({name}): {error.strerror}\n")
+            reason = os.strerror(error.errno) if error.errno else error
+            ctx.err(f"Unable to connect to server control socket ({name}): {reason}\n")
             return 1
         try:
             client = _Client(ctx, reader, writer, verbose="v" in flags)
@@ -60,9 +64,9 @@ def client_command(socket: Path) -> Command:
     return Command(run, usage=USAGE, interruptible=True)
 
 
-def _parse(words: list[str]) -> tuple[str, set[str], list[str]]:
+def _parse(words: list[str], path: str) -> tuple[str, set[str], list[str]]:
     """The socket's path, the flags and the BIRD command."""
-    path, flags = SOCKETS[0], set()
+    flags = set()
     while words and words[0].startswith("-") and len(words[0]) > 1:
         letters = words.pop(0)[1:]
         if letters == "-":

@@ -59,11 +59,20 @@ async def test_routers_recover_from_failures(podwire_cluster: Cluster) -> None:
     await sh(cluster, "ip link set eth0 up", "spine-0")
     assert await until(SPINES) < 3
 
-    await sh(cluster, "ip route replace 172.20.1.0/24 via 172.23.1.0", "tor-0")
-    await asyncio.sleep(5)
-    assert await next_hops(cluster, "tor-0", "172.20.1.0/24") == SPINES[1:]
-    await sh(cluster, "ip route del 172.20.1.0/24", "tor-0")
-    await until(SPINES)
+    static = "172.20.1.0/24 via 172.23.1.0 dev eth2"
+    assert "File exists" in await sh(cluster, f"ip route add {static} 2>&1", "tor-0")
+    # BGP's route changes before the next scan of the kernel's table.
+    for change in ("true", "birdc restart spine_0", "birdc restart all", "systemctl restart bird"):
+        await sh(cluster, f"ip route replace {static}; {change}", "tor-0")
+        await asyncio.sleep(10)
+        assert (await sh(cluster, "ip route show 172.20.1.0/24", "tor-0")).strip() == static
+        await sh(cluster, "ip route del 172.20.1.0/24", "tor-0")
+        assert await until(SPINES) < 2.5
+
+    await sh(cluster, "ip link set eth0 down; sleep 15; ip link set eth0 up", "tor-1")
+    async with asyncio.timeout(300):
+        while (await sh(cluster, "birdc show protocols", "tor-1")).count("Established") < 3:
+            await asyncio.sleep(2)
 
     for fault in (cluster.crash, cluster.poweroff, cluster.hang):
         async with fault("spine-1"):
@@ -74,6 +83,8 @@ async def test_routers_recover_from_failures(podwire_cluster: Cluster) -> None:
     async with cluster.crash("spine-0/bird"):
         await until(SPINES[1:])
         assert await next_hops(cluster, "spine-0", "172.20.1.0/24") == ["172.23.0.3"]
+        refused = await sh(cluster, "birdc show status 2>&1", "spine-0")
+        assert "(/run/bird/bird.ctl): Connection refused" in refused
     await until(SPINES)
     await sh(cluster, "systemctl stop bird", "spine-0")
     assert await until(SPINES[1:]) < 1

@@ -102,6 +102,8 @@ class KernelProtocol:
         self._devices: frozenset[str] = frozenset()
         # The networks and metrics of routes that ours must not replace.
         self._occupied: set[tuple[bytes, int]] = set()
+        # The kernel's generation for which they are known.
+        self._occupied_in: object = None
         self._dirty: dict[bytes, None] = dict.fromkeys(table.routes)
 
     def set_trace(self, trace: Trace | None) -> None:
@@ -162,10 +164,16 @@ class KernelProtocol:
         """Write a slice of changes."""
         if self.held:
             return
+        yields = self.config.yields and bool(self._dirty)
+        if yields and self._occupied_in != self._port.generation:
+            # A route may have been added since the last scan.
+            self._note_occupied(self._port.routes())
         some = list(self._dirty)[:SYNC_SLICE]
         for key in some:
             del self._dirty[key]
             self._write(key)
+        if yields:
+            self._occupied_in = self._port.generation
 
     def _write(self, key: bytes) -> None:
         self.rejected.pop(key, None)
