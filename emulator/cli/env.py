@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
 from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async
+from podwire.emulator.cluster.state.contents import KUBECTL_CACHE
 
 if TYPE_CHECKING:
     import argparse
@@ -49,6 +50,9 @@ def client_environment(status: ClusterStatus, environ: Mapping[str, str]) -> dic
         "ETCDCTL_API": "3",
         "ETCDCTL_ENDPOINTS": ",".join(etcd["endpoints"]),
     }
+    # kubectl caches the API's kinds by server address, which an earlier cluster may have had.
+    if os.path.basename(environ.get("KUBECACHEDIR") or KUBECTL_CACHE) == KUBECTL_CACHE:
+        variables["KUBECACHEDIR"] = os.path.join(status["directory"], KUBECTL_CACHE)
     # No password: etcdctl asks for it.
     for name in ("user", "cacert", "cert", "key"):
         if value := etcd.get(name):

@@ -13,6 +13,7 @@ from podwire.agents.apiserver.protocol.forms import LIST_KINDS, OBJECT_KINDS, Fo
 from podwire.agents.apiserver.protocol.negotiate import YAML, accepted, respond
 from podwire.agents.apiserver.protocol.patching import APPLY, PATCH_TYPES, apply_patch
 from podwire.agents.apiserver.registry.conversion import seen
+from podwire.agents.apiserver.registry.metallb_hooks import ambiguity_warnings
 from podwire.agents.apiserver.storage.lists import ListPages
 from podwire.agents.apiserver.storage.selection import select
 from podwire.emulator.kube.apimachinery import status as errors
@@ -97,8 +98,9 @@ class Rest:
         await form.prepare(entries)
         body = await form.many(entries, metadata)
         media, request = form.content_type, call.request
+        warnings = () if entries else ambiguity_warnings(self.objects, call)
         return await self._workers.run_if_large(
-            len(body), lambda: respond(body, media=media, request=request)
+            len(body), lambda: respond(body, media=media, request=request, warnings=warnings)
         )
 
     async def watch(self, call: Call) -> web.StreamResponse:

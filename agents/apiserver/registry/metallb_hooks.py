@@ -6,6 +6,9 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.agents.apiserver.admission.core.review import denied
 from podwire.agents.apiserver.registry.crd_hooks import CustomResourceHooks
+from podwire.emulator.kube.apimachinery.kinds.apiextensions.customresourcedefinition import (
+    KIND as CUSTOM_RESOURCE_DEFINITION,
+)
 from podwire.emulator.kube.apimachinery.kinds.core.namespace import KIND as NAMESPACE
 from podwire.emulator.kube.apimachinery.kinds.core.node import KIND as NODE
 from podwire.emulator.kube.apimachinery.kinds.core.service import KIND as SERVICE
@@ -14,10 +17,13 @@ from podwire.emulator.kube.apimachinery.status import StatusError
 from podwire.emulator.kube.metallb import kinds
 
 if TYPE_CHECKING:
+    from podwire.agents.apiserver.protocol.call import Call
+    from podwire.agents.apiserver.registry.objects import Objects
     from podwire.emulator.kube.apimachinery.objects import Object
 
 # The Service that marks the namespace of an installation, by a manifest or the Helm chart.
 _WEBHOOK_SERVICE: Final = "metallb-webhook-service"
+_CALICO_PEERS: Final = "bgppeers.crd.projectcalico.org"
 
 
 class MetalLbHooks(CustomResourceHooks):
@@ -53,6 +59,23 @@ class MetalLbHooks(CustomResourceHooks):
             kind = "bgppeers" if new["kind"] == "BGPPeer" else new["kind"].lower()
             result = {"code": 403, "reason": "Forbidden", "message": str(error)}
             raise denied(f"{kind}validationwebhook.{kinds.GROUP}", result) from None
+
+
+def ambiguity_warnings(objects: Objects, call: Call) -> tuple[str, ...]:
+    """Return the warnings for an empty list.
+
+    With the cached discovery of a cluster without Calico, kubectl takes "bgppeers" for MetalLB's.
+    """
+    if (
+        (call.resource.group, call.resource.plural) != (kinds.GROUP, kinds.PEERS.plural)
+        or not call.request.headers.get("User-Agent", "").startswith("kubectl")
+        or objects.peek(CUSTOM_RESOURCE_DEFINITION, "", _CALICO_PEERS) is None
+    ):
+        return ()
+    return (
+        f"this lists MetalLB's BGPPeers; for Calico's, use {_CALICO_PEERS}, or refresh "
+        "kubectl's cache with 'kubectl api-resources'",
+    )
 
 
 def _labels(obj: Object) -> object:

@@ -41,7 +41,10 @@ RECORD: Final = "cluster.json"
 # first while a component claims the loopback range, the second as long as it shares the claim.
 CLAIMING: Final = "block.claiming"
 CLAIMED: Final = "block.claimed"
-# Everything that a cluster has in its directory; any other entry is never removed.
+# kubectl's cache with ``podwire env``.  A shell can recreate it after the cluster is gone, so it is
+# removed with a cluster but is no sign of one.
+KUBECTL_CACHE: Final = "kubectl-cache"
+# Everything else that a cluster has in its directory; any other entry is never removed.
 CONTENTS: Final = frozenset(
     (*FOLDERS, RUN, CUTS, RECORD, DISPOSABLE, PROCESSES, "etcd", "kubeconfig", CLAIMING, CLAIMED)
 ) | {NODE_IMAGES, SWITCHES, LESSON, LOCK_ID, REJECTION, ROSTER, SHARED_FAULTS}
@@ -53,7 +56,7 @@ _SIGNATURES: Final = (f"{PKI}/system-node.kubeconfig", PROCESSES, CLAIMED)
 
 def _entries(directory: Path) -> list[str]:
     try:
-        return sorted(os.listdir(directory))
+        return sorted({*os.listdir(directory)} - {KUBECTL_CACHE})
     except OSError:
         return []  # it does not exist, or using it fails with a better message
 
@@ -101,7 +104,7 @@ def remove_contents(directory: Path, *, keep_directory: bool = False) -> None:
     real = os.path.realpath(directory)
     reject_mounts(directory / "nodes")
     errors = []
-    for name in own_entries(directory):
+    for name in (*own_entries(directory), KUBECTL_CACHE):
         path = os.path.join(real, name)
         shutil.rmtree(path, ignore_errors=True)
         if not os.path.lexists(path):

@@ -1,12 +1,21 @@
-"""What ``podwire env`` makes of the lists of addresses that need no proxy."""
+"""The variables of ``podwire env``: the addresses that need no proxy, and kubectl's cache."""
 
 from __future__ import annotations
+
+from pathlib import Path
 
 import pytest
 
 from podwire.emulator.cli.env import client_environment, without_proxy
+from podwire.emulator.cluster.state.contents import (
+    foreign_entry,
+    own_entries,
+    remove_contents,
+    user_entries,
+)
 
 STATUS = {
+    "directory": "/home/it's me",
     "kubeconfig": "/home/it's me/kubeconfig",
     "etcd": {"endpoints": ["http://127.40.0.51:2379", "https://etcd.example:2379"], "user": "root"},
     "controlplane": {"server": "https://127.40.0.101:6443"},
@@ -57,3 +66,19 @@ def test_both_variables_have_the_clusters_addresses(
 def test_an_endpoint_without_a_scheme_needs_no_proxy_either() -> None:
     status = {**STATUS, "etcd": {"endpoints": ["127.40.0.51:2379", "etcd.example:2379"]}}
     assert client_environment(status, {})["no_proxy"] == OURS
+
+
+def test_each_cluster_has_a_kubectl_cache_unless_the_user_chose_one() -> None:
+    for before in ({}, {"KUBECACHEDIR": "/other/kubectl-cache"}):
+        assert client_environment(STATUS, before)["KUBECACHEDIR"] == "/home/it's me/kubectl-cache"
+    assert "KUBECACHEDIR" not in client_environment(STATUS, {"KUBECACHEDIR": "/mine"})
+
+
+def test_the_kubectl_cache_is_no_cluster_and_is_removed_with_one(tmp_path: Path) -> None:
+    directory = tmp_path / "cluster"
+    cache = Path(client_environment({**STATUS, "directory": str(directory)}, {})["KUBECACHEDIR"])
+    cache.mkdir(parents=True)
+    (cache / "servergroups.json").touch()
+    assert not any(find(directory) for find in (own_entries, user_entries, foreign_entry))
+    remove_contents(directory)
+    assert not directory.exists()
