@@ -14,7 +14,7 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterable
 
 T = TypeVar("T")
 
@@ -200,7 +200,17 @@ class Fields:
             if name not in self._known:
                 raise UsageError(
                     f"{self.path(str(name))}: unknown field (known: {', '.join(self._known)})"
+                    + suggestion(str(name), self._known)
                 )
+
+
+def suggestion(name: str, known: Iterable[str]) -> str:
+    """Return the end of an error message that names a similar known name, or ""."""
+    from difflib import get_close_matches
+
+    by_lower = {each.lower(): each for each in known}
+    close = get_close_matches(name.lower(), by_lower, n=1)
+    return f"; did you mean {by_lower[close[0]]}?" if close else ""
 
 
 def type_name(value: object) -> str:

@@ -106,6 +106,10 @@ def _rack(item: object, at: int, zones: Zones) -> Rack:
             f"{fields.path('name')}: {name!r} is not a valid rack name (lower-case letters, "
             f"digits, '-' and '.', at most {MAX_RACK_NAME})"
         )
+    if name in zones.names:
+        raise UsageError(
+            f"{fields.path('name')}: {name!r} is also the name of a zone; rename one of them"
+        )
     nodes = fields.number("nodes", 0, 0, MAX_NODES_PER_RACK)
     fields.declare("nodes", default=None)
     routers, zone = fields.number("routers", 1, 1, 2), read_zone(fields, zones, at, {})

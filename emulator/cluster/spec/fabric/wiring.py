@@ -16,6 +16,8 @@ from podwire.emulator.cluster.spec.fabric.layout import (
     RACK_LABEL,
     Fabric,
 )
+from podwire.emulator.cluster.spec.fields import suggestion
+from podwire.emulator.cluster.spec.names import ROLES
 from podwire.emulator.cluster.spec.node_spec import NodeSpec
 from podwire.emulator.net.addr import format_ip
 from podwire.emulator.net.topology import Address, Interface, Segment, mac_of
@@ -62,6 +64,13 @@ def wire(
     hosts |= dict.fromkeys(client_names, "clients")
     wires = _with_clients([*wires, *layout.wires], nodes, client_names)
     _check_names(by_name, hosts, wires, removed)
+    # Commands take the names of racks where they take those of machines.
+    for rack in layout.racks:
+        if rack.name in {*hosts, *by_name, *RESERVED_NAMES, *ROLES}:
+            raise UsageError(
+                f"racks[{rack.number}].name: {rack.name!r} is also the name of a machine; "
+                "rename one of them"
+            )
     attached = _attached(
         with_subnets(wires, by_name, _with_loopbacks(layout, ranges)), by_name, pinned
     )
@@ -135,6 +144,7 @@ def _check_names(
             elif end not in removed:
                 raise UsageError(
                     f"{each.where}: unknown machine {end!r}; add it to nodes or routers"
+                    + suggestion(end, counts)
                 )
     for name, count in counts.items():
         where = hosts.get(name) or routers[name].where

@@ -150,6 +150,18 @@ def test_an_added_node_goes_to_the_emptiest_rack() -> None:
         ("loadBalancerMode: bgp", "loadBalancerMode: bgp needs a router"),
         ("links: [[node-0, x]]", "links[0]: unknown machine 'x'"),
         ("links: [[node-0, node-1]]", "nodes[2]: node-2 has no link"),
+        (
+            "{nodes: 1, routers: [r1], links: [[node-0, R1]]}",
+            "links[0]: unknown machine 'R1'; add it to nodes or routers; did you mean r1?",
+        ),
+        (
+            "routers: [{name: r, asn: 1}]",
+            "routers[0].asn: unknown field (known: name, as, bgp); did you mean as?",
+        ),
+        ("racks: [node-1, b]", "racks[0].name: 'node-1' is also the name of a machine"),
+        ("racks: [a, tor-a]", "racks[1].name: 'tor-a' is also the name of a machine"),
+        ("racks: [etcd]", "racks[0].name: 'etcd' is also the name of a machine"),
+        ("{zones: 2, racks: [zone-1]}", "racks[0].name: 'zone-1' is also the name of a zone"),
         ("links: [[node-0]]", "links[0]: a link needs"),
         ("links: [[node-0, node-0]]", "links[0]: node-0 is listed twice"),
         ("{racks: 1, routers: [r]}", "routers[0]: r has no link"),
