@@ -7,7 +7,13 @@ from typing import TYPE_CHECKING
 from podwire.agents.bird.core.net import Afi, Net
 from podwire.agents.bird.core.snapshot import peer_state
 from podwire.agents.bird.netlink import namespace_route
-from podwire.emulator.host.control.wants import WantedRoute, Wants, restart_command, session
+from podwire.emulator.host.control.wants import (
+    DISABLED,
+    WantedRoute,
+    Wants,
+    restart_command,
+    session,
+)
 from podwire.emulator.net.addr import Prefix, format_ip
 from podwire.emulator.net.faults import BIRD
 from podwire.emulator.net.stack.ip.fib import Route
@@ -48,7 +54,7 @@ def _bgp_session(peer: Peer, now: float) -> Session:
     address, state = format_ip(peer.config.neighbor), peer_state(peer)
     connection = peer.session
     if connection is None:
-        error = "".join(peer.last_error) if peer.enabled else "disabled with birdc"
+        error = "".join(peer.last_error) if peer.enabled else DISABLED
         timer = _next_timer(peer, now)
         return session(BIRD, "BGP", address, state, up=False, error=error, timer=timer)
     hold_at, negotiated = connection.timers.hold_at, connection.negotiated

@@ -77,7 +77,7 @@ class Node:
         commands |= container_commands(services.kubelet, config.era.kubelet)
         if services.router is not None:
             commands |= services.router.commands
-        if services.units:
+        if services.units or config.machine.kind == "router":
             from podwire.agents.node.units.commands import unit_commands  # few nodes get a shell
 
             commands |= unit_commands(services.units, services.change_unit)

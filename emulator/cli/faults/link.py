@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     import argparse
 
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
-    from podwire.emulator.net.faults import Impairment
+    from podwire.emulator.net.faults import Impairment, LinkFault
 
 
 def add_namespace_option(parser: argparse.ArgumentParser) -> None:
@@ -60,8 +60,25 @@ async def inject(args: argparse.Namespace, impairment: Impairment) -> int:
     for old in await injector.add([fault], replace=True):
         print(f"podwire: replaced the earlier fault: {old}", file=sys.stderr)
     show(args, f"{fault}; 'podwire heal' restores the link")
+    _warn_about_transit(fault, status)
     await warn_about_lost(args, status)
     return 0
+
+
+def _warn_about_transit(fault: LinkFault, status: ClusterStatus) -> None:
+    """A fault between routers that are not neighbors leaves the traffic through them alone."""
+    near, far = ({each.name for each in side} for side in (fault.near, fault.far))
+    routers = {each["name"] for each in status.get("routers", ())}
+    if not far or fault.involves_pods or not near | far <= routers:
+        return
+    if not any(
+        near & {*each["ends"]} and far & {*each["ends"]} for each in status.get("links", ())
+    ):
+        print(
+            "podwire: warning: these routers share no link, so the packets that they forward are "
+            "not affected; name two neighbors, or two racks",
+            file=sys.stderr,
+        )
 
 
 async def warn_about_lost(args: argparse.Namespace, before: ClusterStatus) -> None:

@@ -9,6 +9,7 @@ import itertools
 from typing import TYPE_CHECKING, Any
 
 from podwire.agents.node.daemon import Node
+from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.components import etcd
 from podwire.emulator.cluster.faults.stores import MemoryStore
 from podwire.emulator.cluster.virtual.sockets import SimGuard
@@ -98,7 +99,8 @@ class Component:
     def _ended(self, task: asyncio.Task[None]) -> None:
         self.is_ready = False
         if not task.cancelled() and (error := task.exception()) is not None:
-            self.error = error
+            # A wrong setting needs no traceback.
+            self.error = error.with_traceback(None) if isinstance(error, UsageError) else error
             context = {"message": f"{self.name} failed", "exception": error}
             self._site.world.loop.call_exception_handler(context)
         self._site.on_change()

@@ -12,6 +12,8 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.ip.fib import Route
 
 FORWARDING: Final = ("net.ipv4.ip_forward", 1)
+# The error of a session that the user has disabled.
+DISABLED: Final = "disabled with birdc"
 # Replies between two pods on one bridge must pass NAT too.
 BRIDGE_FILTERING: Final = ("net.bridge.bridge-nf-call-iptables", 1)
 

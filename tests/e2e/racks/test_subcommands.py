@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import sys
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -62,6 +63,20 @@ def test_errors_name_routers_and_racks(cluster: Podwire) -> None:
         (("nodes", "add", "--rack", "rack-7"), "rack-7"),
     ):
         assert message in cluster.podwire(*argv, check=False).err
+
+
+def test_a_cut_of_routers_without_a_link_warns(cluster: Podwire) -> None:
+    assert "share no link" in cluster.podwire("cut", "tor-0", "tor-1").err
+    assert not cluster.podwire("impair", "--delay=1ms", "tor-0", "spine-0").err
+    cluster.podwire("heal")
+
+
+def test_an_empty_list_of_metallbs_peers_names_calicos(cluster: Podwire) -> None:
+    get = [sys.executable, "-m", "podwire", "kubectl", "--name", cluster.name, "get"]
+    assert "bgppeers.crd.projectcalico.org" in cluster.run([*get, "bgppeers.metallb.io"]).err
+    listed = cluster.run([*get, "bgppeers"])
+    assert "tor-0" in listed.out
+    assert not listed.err
 
 
 def test_a_rack_loses_power_and_is_healed_by_its_name(cluster: Podwire) -> None:

@@ -112,6 +112,7 @@ async def test_one_as_and_static_routes(podwire_cluster: Cluster) -> None:
     async with cluster.cut("r1", "r2"):
         await until_hops(cluster, "r2", "10.1.0.0/24", ["10.0.23.1"])
 
+    assert "0 loaded units" in await sh(cluster, "systemctl list-units", "r5")
     ping = "ping -c1 -W1 10.5.0.11"
     assert " 0% packet loss" not in await sh(cluster, ping, "node-0")
     await sh(cluster, "ip route add 10.5.0.0/24 via 10.0.15.1", "r1")

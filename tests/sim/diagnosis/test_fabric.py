@@ -101,6 +101,7 @@ def test_failures_of_a_fabric(tmp_path: Path) -> None:
             ("tor-0", "ip route add blackhole 172.20.1.0/25", "stray-route", "discards", True),
             ("spine-0", "sysctl -w net.ipv4.ip_forward=0", "not-forwarding", "spine-0", True),
             ("tor-1", "systemctl stop bird", "daemon-stopped", "tor-1's bird", True),
+            ("tor-0", "birdc disable spine_0", "session-down", "disabled with birdc", False),
         ):
             await sh(cluster, router, script)
             await repair(cluster, await only(cluster, kind, fact, traced=traced))

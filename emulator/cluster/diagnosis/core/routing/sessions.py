@@ -16,6 +16,7 @@ from podwire.emulator.cluster.diagnosis.core.routing.obstacle import (
     on_node,
     sides,
 )
+from podwire.emulator.host.control.wants import DISABLED
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -94,6 +95,9 @@ def failed_sessions(
                     cause=f"{peer} is not running, so its {protocol} sessions are down.",
                     remedy=f"Start it with 'podwire node --name {peer}' and its earlier options",
                 )
+            elif disabled := {at for (at, _), each in own.items() if each["error"] == DISABLED}:
+                commands = (on_node(at, ["birdc enable all"]) for at in sorted(disabled))
+                finding = replace(finding, remedy=f"Enable the sessions: {' && '.join(commands)}")
             yield Obstacle(finding, breaks, near, far)
 
 
