@@ -51,6 +51,7 @@ if TYPE_CHECKING:
         Kind,
         Link,
         Machine,
+        Role,
         Segment,
         State,
         Topology,
@@ -112,6 +113,7 @@ __all__ = [
     "ProcessFault",
     "Program",
     "Response",
+    "Role",
     "Segment",
     "Snapshot",
     "State",
@@ -145,7 +147,7 @@ _SOURCES = {
     "emulator.net.faults": "Fault Impairment Incident LinkFault ProcessFault Target",
     "emulator.net.sim.loop": "NotSimulatedError",
     "emulator.net.topology": (
-        "ActiveFault Address Interface Kind Link Machine Segment State Topology"
+        "ActiveFault Address Interface Kind Link Machine Role Segment State Topology"
     ),
     "emulator.testing.cluster": "Cluster",
     "emulator.testing.objects": "Manifest",

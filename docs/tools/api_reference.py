@@ -70,7 +70,7 @@ ALIASES: Final = {
     addr: ("Addr",),
     events: ("Event",),
     faults: ("Fault",),
-    topology: ("Kind", "State"),
+    topology: ("Kind", "Role", "State"),
     programs: ("Program", "AsgiApp", "Message", "StreamHandler"),
     schedule: ("Timetable",),
 }
