@@ -128,7 +128,10 @@ class Sender:
             if is_shared:
                 times = [each.get("round_trip_s", 0.0) for each in outcomes]
                 is_even = max(times) - min(times) < RETRANSMITTED_S
-                if not is_even or len({(each["ok"], each["answered"]) for each in outcomes}) > 1:
+                # ICMP errors are rate-limited, so after one, a missing answer is no difference.
+                has_icmp = any(step["header"]["protocol"] == "icmp" for step in steps[0])
+                results = {(each["ok"], has_icmp or each["answered"]) for each in outcomes}
+                if not is_even or len(results) > 1:
                     are_alike = False
                     continue
                 steps *= len(plans)
