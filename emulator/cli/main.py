@@ -210,7 +210,9 @@ def _run(arguments: list[str]) -> int:
         # Behind an option, argparse takes no more words for an argument that may have none.
         args.argv, rest = rest[1:], []
     if rest:
-        parser.error(f"unrecognized arguments: {' '.join(rest)}")
+        lacks_dashes = chosen in _COMMANDS and "--" not in arguments
+        hint = "; put '--' before the command and its options" if lacks_dashes else ""
+        parser.error(f"unrecognized arguments: {' '.join(rest)}{hint}")
     if command:
         before = args.argv[:-1]
         args.argv = [*before, "--", *command] if before else command

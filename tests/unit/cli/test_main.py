@@ -68,3 +68,12 @@ def test_options_may_stand_on_either_side_of_the_target(
     monkeypatch.setattr(f"podwire.emulator.cli.{verb}.run", run)
     assert main([verb, *words, "--", "curl", "-s"]) == 0
     assert found == [["curl", "-s"]]
+
+
+@pytest.mark.parametrize("verb", ["join", "exec"])
+def test_a_command_with_options_needs_dashes(verb: str, capsys: pytest.CaptureFixture[str]) -> None:
+    for words, has_hint in ((["sh", "-c", "true"], True), (["--bogus", "--", "true"], False)):
+        with pytest.raises(SystemExit) as ended:
+            main([verb, "web", *words])
+        assert ended.value.code == 2
+        assert ("put '--' before the command" in capsys.readouterr().err) == has_hint
