@@ -32,6 +32,9 @@ if TYPE_CHECKING:
 
 # Writing this much to an empty buffer never pauses a transport.
 MAX_WRITE_BYTES: Final = 32 * 1024
+# Pipelined requests that aiohttp gets one by one when it takes over.
+MAX_SEPARATE_HEADS: Final = 16
+_END_OF_HEAD: Final = b"\r\n\r\n"
 
 
 def head_of(request: web.BaseRequest) -> RequestHead:
@@ -193,7 +196,12 @@ class _Connection(asyncio.Protocol):
         protocol = self._streaming()
         self._transport.set_protocol(protocol)
         protocol.connection_made(self._transport)
-        protocol.data_received(data)
+        # aiohttp's parser discards the valid requests of a read that also contains an error.
+        *heads, rest = data.split(_END_OF_HEAD, MAX_SEPARATE_HEADS)
+        for head in heads:
+            protocol.data_received(head + _END_OF_HEAD)
+        if rest:
+            protocol.data_received(rest)
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._owner.open.pop(self._transport, None)

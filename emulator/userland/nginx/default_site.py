@@ -13,10 +13,12 @@ import posixpath
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.userland.nginx import connections
+from podwire.emulator.userland.nginx.core.conditions import CONDITIONS, select
+from podwire.emulator.userland.nginx.core.request_head import BAD_HOST
 from podwire.emulator.userland.nginx.core.response import FilePart, Response
 from podwire.emulator.userland.nginx.pages import TITLES, error_body, error_time
 from podwire.emulator.userland.workloads.httpd import peer_of
-from podwire.emulator.userland.workloads.web_site import byte_range, log_time, path_of, type_of
+from podwire.emulator.userland.workloads.web_site import log_time, path_of, type_of
 
 if TYPE_CHECKING:
     import asyncio
@@ -53,7 +55,10 @@ class DefaultSite:
     async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
         """Stream the response to a request."""
         head = connections.head_of(request)
-        answer, error = self._respond(head)
+        if BAD_HOST.search(head.values.get("host", "")):
+            answer, error = self._page(head._replace(keep_alive=False), 400), ""
+        else:
+            answer, error = self._respond(head)
         self._log(head, peer_of(request)[0], answer, error)
         return await connections.stream(
             request, answer, connections.content(answer, self._ctx.files)
@@ -93,22 +98,27 @@ class DefaultSite:
     def _file(self, head: RequestHead, target: str, size: int, modified: int) -> Response:
         etag, date, values = _etag(modified, size), _http_date(modified), head.values
         validators = (("Last-Modified", date), _connection(head), ("ETag", etag))
-        if values.get("if-none-match") == etag or values.get("if-modified-since") == date:
-            return self._response(head, 304, validators, b"")
-        span = byte_range(values["range"], size) if "range" in values else None
-        if span is None:
-            status, begin, end, last = 200, 0, size, ("Accept-Ranges", "bytes")
-        else:
-            status, begin, end = 206, span[0], span[1] + 1
-            last = ("Content-Range", f"bytes {begin}-{end - 1}/{size}")
+        status, begin, end, last = 200, 0, size, ("Accept-Ranges", "bytes")
+        if not CONDITIONS.isdisjoint(values):
+            status, begin, end = select(values, etag, modified, size)
+            if status == 304:
+                return self._response(head, 304, validators, b"")
+            if status == 412:
+                return self._page(head, 412)
+            if status == 416:
+                return self._page(head, 416, tail=(("Content-Range", f"bytes */{size}"),))
+            if status == 206:
+                last = ("Content-Range", f"bytes {begin}-{end - 1}/{size}")
         described = (("Content-Type", type_of(target)), ("Content-Length", str(end - begin)))
         body = FilePart(target, begin, end)
         return self._response(head, status, (*described, *validators, last), body)
 
-    def _page(self, head: RequestHead, status: int, *extra: tuple[str, str]) -> Response:
+    def _page(
+        self, head: RequestHead, status: int, *extra: tuple[str, str], tail: Headers = ()
+    ) -> Response:
         body = error_body(status, self._version)
         described = (("Content-Type", "text/html"), ("Content-Length", str(len(body))))
-        return self._response(head, status, (*described, *extra, _connection(head)), body)
+        return self._response(head, status, (*described, *extra, _connection(head), *tail), body)
 
     def _response(
         self, head: RequestHead, status: int, headers: Headers, body: bytes | FilePart

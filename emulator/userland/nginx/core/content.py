@@ -5,12 +5,11 @@ from __future__ import annotations
 import datetime
 import email.utils
 import html
-import re
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.userland.nginx.core.conditions import CONDITIONS, select
 from podwire.emulator.userland.nginx.core.response import FilePart
 from podwire.emulator.userland.nginx.core.uri import escaped
-from podwire.emulator.userland.workloads.web_site import byte_range
 
 if TYPE_CHECKING:
     from podwire.emulator.userland.nginx.core.response import Outcome
@@ -60,38 +59,29 @@ def file_response(visit: Visit, path: str) -> Outcome:
     last = email.utils.formatdate(int(modified), usegmt=True)
     etag = f'"{int(modified):x}-{size:x}"' if visit.scope.is_on("etag", default=True) else ""
     tags = (("ETag", etag),) if etag else ()
-    unmodified = request.header("If-Unmodified-Since")
-    match = request.header("If-Match")
-    if (unmodified and _seconds(unmodified) < int(modified)) or (
-        match and match != "*" and etag not in _tags(match)
-    ):
+    given = (
+        {}
+        if whole
+        else {name.lower(): value for name, value in request.headers if name.lower() in CONDITIONS}
+    )
+    status, begin, end = select(given, etag, int(modified), size) if given else (200, 0, size)
+    if status == 304:
+        return visit.response(304, b"", modified=last, headers=tags)
+    if status == 412:
         return visit.fail(412)
-    none, since = request.header("If-None-Match"), request.header("If-Modified-Since")
-    if none or since:
-        same = not since or _seconds(since) == int(modified)
-        same_tag = not none or none == "*" or etag in _tags(none)
-        if same and same_tag and not whole:
-            return visit.response(304, b"", modified=last, headers=tags)
-    kind = content_type(visit.scope, visit.uri)
-    wanted = request.header("Range")
-    condition = request.header("If-Range")
-    if not wanted or whole or (condition and condition not in (etag, last)):
-        body = FilePart(path, 0, size)
-        tail = () if whole else (("Accept-Ranges", "bytes"),)
-        return visit.response(200, body, kind=kind, modified=last, headers=tags, tail=tail)
-    span = byte_range(wanted, size)
-    if span is None:
-        if re.fullmatch(r"bytes=[0-9]+-[0-9]*", wanted):
-            return visit.fail(416, headers=(("Content-Range", f"bytes */{size}"),))
-        body, tail = FilePart(path, 0, size), (("Accept-Ranges", "bytes"),)
-        return visit.response(200, body, kind=kind, modified=last, headers=tags, tail=tail)
+    if status == 416:
+        return visit.fail(416, headers=(("Content-Range", f"bytes */{size}"),))
+    if status == 206:
+        described = ("Content-Range", f"bytes {begin}-{end - 1}/{size}")
+    else:
+        described = ("Accept-Ranges", "bytes")
     return visit.response(
-        206,
-        FilePart(path, span[0], span[1] + 1),
-        kind=kind,
+        status,
+        FilePart(path, begin, end),
+        kind=content_type(visit.scope, visit.uri),
         modified=last,
         headers=tags,
-        tail=(("Content-Range", f"bytes {span[0]}-{span[1]}/{size}"),),
+        tail=() if whole else (described,),
     )
 
 
@@ -101,17 +91,6 @@ def why_missing(files: Files, path: str) -> str:
         if files.exists(path):
             return "2: No such file or directory" if files.is_dir(path) else "20: Not a directory"
     return "2: No such file or directory"
-
-
-def _tags(header: str) -> list[str]:
-    return [each.strip().removeprefix("W/") for each in header.split(",")]
-
-
-def _seconds(text: str) -> float:
-    try:
-        return email.utils.parsedate_to_datetime(text).timestamp()
-    except (ValueError, OverflowError):
-        return -1.0
 
 
 def listing(files: Files, path: str, uri: str, scope: Scope) -> bytes:

@@ -14,6 +14,7 @@ _REQUEST: Final = re.compile(
     rf"((?:[\w-]+: [!-~](?:[ -~]*[!-~])?\r\n){{1,{MAX_HEADERS}}})\r\n",
     re.ASCII,
 )
+BAD_HOST: Final = re.compile(r"[\x00-\x20/\x7f]")
 # Headers that announce more data on the connection.
 _STREAMING: Final = frozenset(("content-length", "transfer-encoding", "expect", "upgrade"))
 
@@ -47,6 +48,6 @@ def parse_head(data: bytes) -> RequestHead | None:
         return None
     connection = values.get("connection", "keep-alive" if protocol == "HTTP/1.1" else "close")
     keep_alive = {"keep-alive": True, "close": False}.get(connection.lower())
-    if keep_alive is None:
+    if keep_alive is None or BAD_HOST.search(values["host"]):
         return None
     return RequestHead(method, target, protocol, headers, values, keep_alive)

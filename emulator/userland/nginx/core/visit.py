@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import sys
 from typing import TYPE_CHECKING, Final
 
@@ -17,6 +16,7 @@ from podwire.emulator.userland.nginx.core.content import (
 )
 from podwire.emulator.userland.nginx.core.headers import ordered_headers
 from podwire.emulator.userland.nginx.core.proxy import forward
+from podwire.emulator.userland.nginx.core.request_head import BAD_HOST
 from podwire.emulator.userland.nginx.core.response import NO_ANSWER, Attempt, FilePart, Response
 from podwire.emulator.userland.nginx.core.rewrite import Rewriter
 from podwire.emulator.userland.nginx.core.scope import Choice, Location, Scope
@@ -26,6 +26,8 @@ from podwire.emulator.userland.nginx.core.variables import value_of
 from podwire.emulator.userland.nginx.pages import TITLES, error_body, error_time
 
 if TYPE_CHECKING:
+    import re
+
     from podwire.emulator.userland.nginx.core.config import Server
     from podwire.emulator.userland.nginx.core.maps import Map
     from podwire.emulator.userland.nginx.core.response import Headers, Outcome
@@ -36,7 +38,6 @@ if TYPE_CHECKING:
 # NGX_HTTP_MAX_URI_CHANGES: how often a request may get another path.
 MAX_URI_CHANGES: Final = 10
 DEFAULT_MAX_BODY: Final = 1024 * 1024
-_BAD_HOST: Final = re.compile(r"[\x00-\x20/\x7f]")
 # After these answers nginx closes the connection.
 _LAST: Final = frozenset((400, 413, 414, 500, 501, 505))
 # Status lines that differ from the title of the page.
@@ -186,7 +187,7 @@ class Visit:
         host = self.request.header("Host")
         if not host and self.request.protocol == "HTTP/1.1":
             parts = None
-        if parts is None or _BAD_HOST.search(host):
+        if parts is None or BAD_HOST.search(host):
             return self.fail(400)
         self.uri, self.args = parts
         if not self.request.protocol.startswith("HTTP/1."):

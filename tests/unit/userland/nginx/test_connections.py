@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import contextvars
+import re
 from typing import TYPE_CHECKING
 
 import pytest
@@ -175,3 +176,22 @@ def test_aiohttp_works_for_the_server_and_not_for_who_has_sent_the_request(
         pod.loop.run_until_complete(_talk(pod, [GET, GET.replace(b"GET", b"PUT")]))
         pod.stop()
     assert seen == ["nginx"]
+
+
+@pytest.mark.parametrize("site", SITES)
+@pytest.mark.parametrize(
+    ("sent", "statuses"),
+    [
+        (GET.replace(b"web", b"web\r\nConnection: close") + GET, [b"200"]),
+        (GET.replace(b"web", b"web\r\nConnection: foo, Close") + GET, [b"200"]),
+        (b"GET / HTTP/1.0\r\n\r\n" * 2, [b"200"]),
+        (GET + b"BAD\r\n\r\n", [b"200", b"400"]),
+        (GET * 40, [b"200"] * 40),
+    ],
+    ids=["close", "list", "1.0", "malformed", "many"],
+)
+def test_a_request_is_served_whatever_follows_it(
+    site: type, sent: bytes, statuses: list[bytes]
+) -> None:
+    [(answer, _)] = _observed(site, [sent])[0]
+    assert re.findall(rb"HTTP/1.1 (\d+)", answer) == statuses
