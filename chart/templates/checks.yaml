@@ -26,8 +26,11 @@
   "apiVersion" "kind" "name" "nodes" "network" "serviceCIDR" "nodeNetwork" "controlPlane" "etcd"
   "nodePortRange" "dockerBridge" "dns" "externalDNS" "controlTraffic" "era" "open" "nodeNames"
   "timings" "rbac" "systemPods" "images" "kubeProxy" "zones" "loadBalancerMode" "loadBalancerPool"
-  "addons" "clients" }}
-{{- range $field, $_ := $file }}
+  "addons" "clients" "racks" "spines" "routers" "links" }}
+{{- range $field, $value := $file }}
+{{- if and $value (has $field (list "racks" "spines" "routers" "links")) }}
+{{- fail (printf "clusterFile has the field %s, but routers on many machines are not emulated" $field) }}
+{{- end }}
 {{- if not (has $field $fields) }}
 {{- fail (printf "clusterFile has the unknown field %s (see docs/cluster-file.md)" $field) }}
 {{- end }}

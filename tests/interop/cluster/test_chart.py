@@ -170,6 +170,11 @@ def test_every_field_of_a_cluster_file_is_known(helm: Helm) -> None:
     assert helm.render({"clusterFile": file, "image": {"repository": "registry.example:5000/a"}})
 
 
+def test_racks_are_rejected(helm: Helm) -> None:
+    with pytest.raises(AssertionError, match="has the field racks, but routers"):
+        helm.render({"clusterFile": "racks: 2"})
+
+
 def test_requests_follow_the_size_but_one_more_machine_restarts_no_pod(helm: Helm) -> None:
     small, grown, large = (
         helm.render({"machines": machines, "nodesPerMachine": nodes, "clusterFile": LARGE_RANGES})
