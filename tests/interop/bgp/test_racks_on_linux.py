@@ -16,7 +16,6 @@ import pytest
 from tests.support.bgp import linux_racks
 from tests.support.bgp.bgp_peers import NO_BIRD2, bird2
 from tests.support.cluster.daemon_faults import pod, sh
-from tests.support.harness import wait_for
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -93,13 +92,8 @@ async def test_tables_and_traceroutes_match_before_and_after_an_uplink_fails(
     assert after[1][1] == {"spine-1"}
 
     def compare(tables: Tables, hops: Hops) -> None:
-        def real() -> Tables:
-            return {name: lines(text) for name, text in linux("tables").items()}
-
-        try:
-            wait_for("equal tables", lambda: real() == tables, within_s=30, every_s=0.2)
-        finally:
-            assert real() == tables
+        # The other process waits, because this one's clock is virtual.
+        assert linux("tables", tables, 60) == tables
         assert machines(linux("traceroute", target)) == hops
 
     blocks = {

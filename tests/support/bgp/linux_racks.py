@@ -12,6 +12,7 @@ import socket
 import struct
 import subprocess
 import sys
+import time
 from pathlib import Path
 
 # Each end is a machine, its interface and its address.
@@ -125,6 +126,17 @@ def probe(target: str, ttl: int, port: int) -> str:
         return socket.inet_ntoa(struct.unpack_from("20x4s", ancillary[0][2])[0])
 
 
+def tables_when_equal(wanted: dict[str, list[str]], within_s: float) -> dict[str, list[str]]:
+    """Return BIRD's routes when they are the ``wanted`` ones, or after that much real time."""
+    deadline = time.monotonic() + within_s
+    while True:
+        texts = {name: run(f"ip -n {name} route show proto bird") for name in AS}
+        found = {name: [*map(str.rstrip, text.splitlines())] for name, text in texts.items()}
+        if found == wanted or time.monotonic() > deadline:
+            return found
+        time.sleep(0.2)
+
+
 def serve() -> None:
     for line in sys.stdin:
         command, *arguments = json.loads(line)
@@ -134,7 +146,7 @@ def serve() -> None:
         elif command == "cut":
             cut()
         elif command == "tables":
-            result = {name: run(f"ip -n {name} route show proto bird") for name in AS}
+            result = tables_when_equal(*arguments)
         else:
             here = f"{sys.executable} -I {__file__}"
             result = json.loads(run(f"ip netns exec node-0 {here} {arguments[0]}"))
