@@ -37,6 +37,9 @@ BOTH = pytest.mark.parametrize("password", [None, "secret"], ids=["plain", "encr
 class HostNetwork:
     """The functions of ``StackNetwork`` that the daemon uses, on the host's real network."""
 
+    def set_min_rto(self, port: int, seconds: float) -> None:
+        assert not seconds, "only a dense mesh changes TCP's timers"
+
     async def create_datagram_endpoint(self, factory: Any, local: tuple[str, int]) -> Any:
         return await asyncio.get_running_loop().create_datagram_endpoint(factory, local_addr=local)
 
