@@ -6,7 +6,7 @@ import random
 from typing import TYPE_CHECKING
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from podwire.emulator.net.addr import Prefix, parse_ip
@@ -106,6 +106,7 @@ steps = st.lists(
 
 
 @settings(max_examples=examples(30))
+@example("ipip", 1500, [*[(False, 5000, 0, False)] * 3, (True, 5000, 3 * MSS, False)])
 @given(st.sampled_from(["vxlan", "ipip"]), st.sampled_from([1500, 900]), steps)
 def test_the_same_bytes_arrive(tunnel: str, mtu: int, sent: list) -> None:
     fast, slow = (World(tunnel, mtu, cached=cached) for cached in (True, False))

@@ -50,6 +50,13 @@ def _send_outer(device: Vxlan | Ipip, packet: Packet) -> Drop | None:
         kernel.nested_tunnels -= 1
 
 
+def _further_segments(skb: Skb) -> int:
+    """Count a GSO packet's segments after the first; each needs an outer identification."""
+    if not skb.gso_size:
+        return 0
+    return (len(skb.data) - gso.segment_length(skb.data, 0) - 1) // skb.gso_size
+
+
 class Vxlan(Device):
     """A VTEP.  ``srcport`` (0, 0) takes the local port range."""
 
@@ -175,10 +182,7 @@ class Vxlan(Device):
             # The checksum is for another address, as if NAT had not updated it.
             datagram = udp.build(src ^ 1, remote, sport, self.port, payload)
         data = ipv4.build(src, remote, udp.PROTO, datagram, ttl=ttl, ident=self.next_ident())
-        if skb.gso_size:
-            # Each segment needs an identification, because routers may fragment it.
-            headers = gso.segment_length(skb.data, 0)
-            self._ident += (len(skb.data) - headers - 1) // skb.gso_size
+        self._ident += _further_segments(skb)
         packet = Packet(data, gso_size=skb.gso_size)
         packet.mark, packet.flow, packet.trace = skb.mark, skb.flow, skb.trace
         if skb.trace is not None:
@@ -258,6 +262,7 @@ class Ipip(Device):
             data = ipip.encapsulate(skb.data, src, far, ttl=self.ttl, ident=self.next_ident())
         except WireError as error:
             return Drop(DropReason.TOO_BIG, f"{self.name}: {error}")
+        self._ident += _further_segments(skb)
         packet = Packet(data, gso_size=skb.gso_size)
         packet.mark, packet.trace = skb.mark, skb.trace
         flow = packet.flow = skb.flow
