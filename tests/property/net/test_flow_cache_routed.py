@@ -110,9 +110,12 @@ steps = st.lists(
 @given(st.sampled_from(["vxlan", "ipip"]), st.sampled_from([1500, 900]), steps)
 def test_the_same_bytes_arrive(tunnel: str, mtu: int, sent: list) -> None:
     fast, slow = (World(tunnel, mtu, cached=cached) for cached in (True, False))
+    # A traced kernel receives segments.  As in Linux, an unsegmented packet with DF that is too big
+    # is dropped with its short last segment, so these can be compared only as segments.
+    is_too_big = tunnel == "ipip" and mtu < MSS
     for number, (is_tcp, port, size, is_segmented) in enumerate(sent * 3):
         for world in (fast, slow):
-            world.send(*packet(number, is_tcp, port, size), is_segmented=is_segmented)
+            world.send(*packet(number, is_tcp, port, size), is_segmented=is_segmented or is_too_big)
     assert fast.wire == slow.wire
     assert fast.delivered == slow.delivered
 
