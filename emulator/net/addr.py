@@ -84,6 +84,22 @@ def unmapped(ip: Addr) -> Addr:
     return Addr(ip & IP_MAX) if ip ^ _V4_MAPPED <= IP_MAX else ip
 
 
+def mapped(ip: int) -> int:
+    """Return an address as an IPv6 socket names it: ``a.b.c.d`` becomes ``::ffff:a.b.c.d``."""
+    return ip if ip > IP_MAX else _V4_MAPPED | ip
+
+
+def any_address(ip: int) -> int:
+    """Return the wildcard of the family of ``ip``: 0.0.0.0 or ``::``."""
+    return V6 if ip > IP_MAX else 0
+
+
+def needs_scope(ip: int) -> bool:
+    """Return True for IPv6 addresses that are valid on one link: fe80::/10, ff01:: and ff02::."""
+    first = (ip ^ V6) >> 112
+    return first >> 6 == 0x3FA or (first >> 8 == 0xFF and first & 0xF in (1, 2))
+
+
 def is_loopback(ip: int) -> bool:
     """Return True for 127.0.0.0/8 and ::1."""
     return ip >> 24 == 127 or ip == LOOPBACK6
