@@ -6,6 +6,9 @@ INPUT: mangle, filter, nat (source), confirm.  POSTROUTING: mangle, nat (source)
 tables see only the first packet of a connection.  A table exists from the first time a tool touches
 it, and connections are tracked from the first rule that needs them, as in Linux.  nftables tables
 run before and after destination NAT, and translate before iptables does.
+
+Each IP version has a ``Netfilter`` with separate tables.  IPv4's creates IPv6's on first use, and
+the two share connection tracking and the IP sets.
 """
 
 from __future__ import annotations
@@ -87,7 +90,7 @@ class TableInfo(NamedTuple):
 
 
 class Netfilter(PacketFilter):
-    """The packet filter of a namespace, with iptables' tables."""
+    """The packet filter of a namespace for one IP version, with iptables' or ip6tables' tables."""
 
     def __init__(
         self,
@@ -100,27 +103,39 @@ class Netfilter(PacketFilter):
         root_sysctl: Mapping[str, int] = _DEFAULTS,
         log: KernelLog | None = None,
         find_owner: Callable[[Tuple], tuple[int, int] | None] = lambda _: None,
+        ipv4: Netfilter | None = None,
     ) -> None:
         """``clock`` gives seconds; ``netns`` names the namespace in traces.
 
         ``sysctl`` and ``root_sysctl`` are the changed settings of this and of the root namespace.
         ``find_owner`` returns the user and group of the socket that sends packets of a tuple.
+        ``ipv4`` is for ``of``, which creates the filter of IPv6.
         """
+        self.version = 4 if ipv4 is None else 6
+        self.v6: Netfilter | None = None
+        self._ipv4 = ipv4
         self.view = view
         self.clock = clock
         self.rng = rng
         self.netns = netns
         self.log = log or KernelLog(clock)
         self._is_root = sysctl is root_sysctl
+        self._sysctl = sysctl
         self._root_sysctl = root_sysctl
         self._find_owner = find_owner
         # The tables as they are; ``tables`` has what waits, too.
         self.made_tables: dict[str, Table] = {}
         self._waiting: Callable[[], None] | None = None
-        self.conntrack = ConntrackTable(clock, sysctl, root_sysctl)
+        self.conntrack: ConntrackTable = (
+            ConntrackTable(clock, sysctl, root_sysctl) if ipv4 is None else ipv4.conntrack
+        )
         self.nat = Nat(self.conntrack, rng)
         self.recent = RecentLists()
-        self.sets = IpSets(rng=rng, changed=view.invalidate_flows, references=self._set_references)
+        self.sets: IpSets = (
+            IpSets(rng=rng, changed=view.invalidate_flows, references=self._set_references)
+            if ipv4 is None
+            else ipv4.sets
+        )
         self.tracking = False
         # False until a table has been installed, which never happens in most pods.
         self._has_chains = False
@@ -140,6 +155,31 @@ class Netfilter(PacketFilter):
         self._mangle = [nothing] * len(Hook)
         self._nat = [nothing] * len(Hook)
         self._filter = [nothing] * len(Hook)
+
+    def of(self, version: int) -> Netfilter:
+        """Return this namespace's filter for an IP version, 4 or 6."""
+        if version == self.version:
+            return self
+        if self._ipv4 is not None:
+            return self._ipv4
+        if self.v6 is None:
+            self.v6 = Netfilter(
+                self.view,
+                clock=self.clock,
+                rng=self.rng,
+                netns=self.netns,
+                sysctl=self._sysctl,
+                root_sysctl=self._root_sysctl,
+                log=self.log,
+                find_owner=self._find_owner,
+                ipv4=self,
+            )
+        return self.v6
+
+    def families(self) -> tuple[Netfilter, ...]:
+        """Return the filters that this namespace has so far, IPv4's first."""
+        ipv4 = self.of(4)
+        return (ipv4,) if ipv4.v6 is None else (ipv4, ipv4.v6)
 
     # -- the packet path -------------------------------------------------------------------------
 
@@ -369,7 +409,8 @@ class Netfilter(PacketFilter):
         """How many matches of rules look into an IP set."""
         return sum(
             match.sets.count(name)
-            for table in self.tables.values()
+            for family in self.families()
+            for table in family.tables.values()
             for chain in table.chains.values()
             for rule in chain.rules
             for match in rule.spec.matches
