@@ -94,6 +94,11 @@ def any_address(ip: int) -> int:
     return V6 if ip > IP_MAX else 0
 
 
+def is_link_local(ip: int) -> bool:
+    """Return True for fe80::/10."""
+    return ip >> 118 == V6 >> 118 | 0x3FA
+
+
 def needs_scope(ip: int) -> bool:
     """Return True for IPv6 addresses that are valid on one link: fe80::/10, ff01:: and ff02::."""
     first = (ip ^ V6) >> 112

@@ -10,7 +10,8 @@ from __future__ import annotations
 import enum
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.emulator.net.wire import icmpv4, ipv4
+from podwire.emulator.net.addr import IP_MAX
+from podwire.emulator.net.wire import icmpv4, ip, ipv4, ipv6
 
 if TYPE_CHECKING:
     from podwire.emulator.net.addr import Addr
@@ -18,7 +19,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.netfilter.conntrack.table import Connection
     from podwire.emulator.net.stack.trace import Trace
 
-ICMP, IPIP, TCP, UDP = 1, 4, 6, 17
+ICMP, IPIP, TCP, UDP, ICMPV6 = 1, 4, 6, 17, 58
 _PLAIN_SIZE: Final = ipv4.PLAIN_HEADER.size
 
 
@@ -68,6 +69,9 @@ class IcmpError(enum.Enum):
     NET_PROHIBITED = enum.auto()
     HOST_PROHIBITED = enum.auto()
     ADMIN_PROHIBITED = enum.auto()
+    BEYOND_SCOPE = enum.auto()
+    POLICY_FAILED = enum.auto()
+    REJECT_ROUTE = enum.auto()
     TTL_EXCEEDED = enum.auto()
     REASSEMBLY_TIMEOUT = enum.auto()
 
@@ -93,6 +97,9 @@ class Packet:
     fields are parsed once: ``frag`` is the word with the flags and the fragment offset, and the
     ports are 0 except in TCP and UDP headers.  A non-zero ``gso_size`` marks a TCP super-segment,
     whose payload is split into segments of that size when it leaves the host, as in Linux.
+
+    In IPv6, ``header_len`` includes the extension headers, ``proto`` is the protocol after them,
+    ``ttl`` is the hop limit, and ``frag`` has IPv4's layout with DF always set.
     """
 
     __slots__ = (
@@ -127,7 +134,7 @@ class Packet:
     dport: int
 
     def __init__(self, data: bytes, *, in_dev: str = "", gso_size: int = 0) -> None:
-        """``data`` must hold a validated IPv4 header (see podwire.emulator.net.wire.ipv4)."""
+        """``data`` must hold a validated IP header (see podwire.emulator.net.wire.ip)."""
         self.mark = 0
         self.ct: Connection | None = None
         self.ct_reply = False
@@ -152,14 +159,18 @@ class Packet:
                 if proto not in (TCP, UDP):
                     self.sport = self.dport = 0
                 return
-        self.header_len, self.frag, self.ttl, self.proto, self.src, self.dst = ipv4.fields(data)
-        ports = ipv4.ports(data) if self.proto in (TCP, UDP) else None
-        self.sport, self.dport = ports or (0, 0)
+        self.header_len, self.frag, self.ttl, self.proto, self.src, self.dst = ip.fields(data)
+        at = self.header_len
+        if self.proto in (TCP, UDP) and len(data) >= at + 4 and not self.frag & ipv4.OFFSET_MASK:
+            self.sport, self.dport = ip.PORTS.unpack_from(data, at)
+        else:
+            self.sport = self.dport = 0
 
     def quoted(self) -> Packet | None:
         """Return the truncated packet that this ICMP error quotes; None if it has no IP header."""
         inner = self.data[self.header_len + icmpv4.HEADER_LEN :]
-        return Packet(inner) if ipv4.has_header(inner) else None
+        has_header = ipv6.has_header(inner) if self.dst > IP_MAX else ipv4.has_header(inner)
+        return Packet(inner) if has_header else None
 
     @property
     def payload_len(self) -> int:

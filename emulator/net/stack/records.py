@@ -69,7 +69,7 @@ class LinkInfo:
 
 @dataclass(frozen=True, slots=True)
 class AddrInfo:
-    """One address of a device; ``broadcast`` None if none was set."""
+    """One address of a device; ``broadcast`` None if none was set, the last three are IPv6's."""
 
     index: int
     dev: str
@@ -78,6 +78,9 @@ class AddrInfo:
     scope: str = "global"
     broadcast: int | None = None
     secondary: bool = False
+    nodad: bool = False
+    tentative: bool = False
+    dadfailed: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,6 +91,7 @@ class NeighInfo:
     ip: int
     mac: bytes | None
     state: NeighState
+    router: bool = False
 
 
 @dataclass(frozen=True, slots=True)

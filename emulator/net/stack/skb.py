@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from podwire.emulator.net.addr import IP_MAX
 from podwire.emulator.net.stack.packet import Packet
-from podwire.emulator.net.wire.ethernet import ETHERTYPE_IPV4, HEADER_LEN
+from podwire.emulator.net.wire.ethernet import ETHERTYPE_IPV4, ETHERTYPE_IPV6, HEADER_LEN
 
 if TYPE_CHECKING:
     from podwire.emulator.net.stack.flow_cache.log import FlowLog
@@ -13,10 +14,10 @@ if TYPE_CHECKING:
 
 
 class Skb:
-    """One Ethernet frame (or bare IPv4 packet on devices without Ethernet) inside the host.
+    """One Ethernet frame (or bare IP packet on devices without Ethernet) inside the host.
 
     ``data`` is the payload behind the Ethernet header.  ``packet`` is set once netfilter has seen
-    the payload (bridge-nf), ``prerouted`` tells the IPv4 layer not to run PREROUTING again.
+    the payload (bridge-nf), ``prerouted`` tells the IP layer not to run PREROUTING again.
     """
 
     __slots__ = (
@@ -50,8 +51,9 @@ class Skb:
 
     @classmethod
     def of(cls, packet: Packet, dst: bytes, src: bytes) -> Skb:
-        """Frame an IPv4 packet."""
-        skb = cls(dst, src, ETHERTYPE_IPV4, packet.data, gso_size=packet.gso_size)
+        """Frame an IP packet."""
+        ethertype = ETHERTYPE_IPV6 if packet.dst > IP_MAX else ETHERTYPE_IPV4
+        skb = cls(dst, src, ethertype, packet.data, gso_size=packet.gso_size)
         skb.mark = packet.mark
         skb.flow = packet.flow
         skb.trace = packet.trace
@@ -75,7 +77,7 @@ class Skb:
         return HEADER_LEN + len(self.data)
 
     def as_packet(self, in_dev: str = "") -> Packet:
-        """The payload as a packet of the IPv4 layer; it must have been validated."""
+        """The payload as a packet of the IP layer; it must have been validated."""
         packet = Packet(self.data, in_dev=in_dev, gso_size=self.gso_size)
         packet.mark, packet.flow, packet.trace = self.mark, self.flow, self.trace
         return packet

@@ -21,7 +21,7 @@ def checksum(data: bytes | memoryview, initial: int = 0) -> int:
 
 
 def pseudo_header_sum(src: int, dst: int, proto: int, length: int) -> int:
-    """Return the unfolded sum of the IPv4 pseudo header (RFC 793, RFC 768)."""
+    """Return the unfolded sum of the pseudo header (RFC 793, RFC 768, RFC 8200)."""
     return (src >> 16) + (src & 0xFFFF) + (dst >> 16) + (dst & 0xFFFF) + proto + length
 
 

@@ -9,6 +9,8 @@ from podwire.emulator.base.errors import WireError
 HEADER_LEN: Final = 14
 ETHERTYPE_IPV4: Final = 0x0800
 ETHERTYPE_ARP: Final = 0x0806
+ETHERTYPE_IPV6: Final = 0x86DD
+IP_ETHERTYPES: Final = (ETHERTYPE_IPV4, ETHERTYPE_IPV6)
 
 
 class Frame(NamedTuple):

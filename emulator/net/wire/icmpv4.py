@@ -50,19 +50,19 @@ class Icmp(NamedTuple):
     payload: bytes
 
     @classmethod
-    def parse(cls, data: bytes) -> Icmp:
+    def parse(cls, data: bytes, pseudo_sum: int = 0) -> Icmp:
         """Read and check a message; WireError if short or corrupt."""
         if len(data) < HEADER_LEN:
             raise WireError(f"truncated ICMP header: {len(data)} bytes of {HEADER_LEN}")
-        if checksum(data):
+        if checksum(data, pseudo_sum):
             raise WireError("bad ICMP checksum")
         kind, code, _, rest = _HEADER.unpack_from(data)
         return cls(kind, code, rest, data[HEADER_LEN:])
 
-    def emit(self) -> bytes:
-        """Return the bytes, checksum included."""
+    def emit(self, pseudo_sum: int = 0) -> bytes:
+        """Return the bytes, checksum included; only ICMPv6 has a ``pseudo_sum``."""
         data = _HEADER.pack(self.type, self.code, 0, self.rest) + self.payload
-        return data[:2] + checksum(data).to_bytes(2, "big") + data[4:]
+        return data[:2] + checksum(data, pseudo_sum).to_bytes(2, "big") + data[4:]
 
     @property
     def ident(self) -> int:

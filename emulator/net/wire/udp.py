@@ -6,6 +6,7 @@ import struct
 from typing import Final, NamedTuple
 
 from podwire.emulator.base.errors import WireError
+from podwire.emulator.net.addr import IP_MAX
 from podwire.emulator.net.wire.checksum import checksum
 
 HEADER_LEN: Final = 8
@@ -23,7 +24,7 @@ class Udp(NamedTuple):
 
     @classmethod
     def parse(cls, data: bytes, src: int, dst: int) -> Udp:
-        """Parse and validate a datagram; a checksum of 0 means that there is none."""
+        """Parse and validate a datagram; in IPv4, a checksum of 0 means that there is none."""
         if len(data) < HEADER_LEN:
             raise WireError(f"truncated UDP header: {len(data)} bytes of {HEADER_LEN}")
         sport, dport, length, _ = _HEADER.unpack_from(data)
@@ -57,7 +58,7 @@ def length_of(data: bytes, at: int) -> int:
 
 
 def is_corrupt(data: bytes, at: int, length: int, src: int, dst: int) -> bool:
-    """Return True if the datagram at ``data[at]`` has a checksum and it is wrong."""
+    """Return True if the datagram at ``data[at]`` has a wrong checksum, or none in IPv6."""
     if not (data[at + 6] or data[at + 7]):
-        return False
+        return dst > IP_MAX
     return checksum(data[at : at + length], src + dst + PROTO + length) != 0

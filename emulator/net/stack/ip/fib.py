@@ -27,6 +27,8 @@ class RouteType(enum.StrEnum):
     UNICAST = "unicast"
     LOCAL = "local"
     BROADCAST = "broadcast"
+    ANYCAST = "anycast"
+    MULTICAST = "multicast"
     BLACKHOLE = "blackhole"
     UNREACHABLE = "unreachable"
     PROHIBIT = "prohibit"

@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.addr import Prefix
     from podwire.emulator.net.stack.netns import NetNs
 
-_TYPES: Final = tuple(each.value for each in RouteType)
+_TYPES: Final = tuple(each.value for each in RouteType if each not in ("anycast", "multicast"))
 _SYNONYMS: Final = {
     "oif": "dev",
     "protocol": "proto",
