@@ -14,7 +14,8 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from dataclasses import field as dataclass_field
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, ClassVar, Final, NamedTuple, Protocol, Self
 
@@ -114,6 +115,8 @@ class Network:
 
     name: ClassVar[str]
     default_pod_cidr: ClassVar[str] = "10.244.0.0/16"
+    # The IP versions that the network supports; with 6, see ``with_ipv6``.
+    families: ClassVar[tuple[int, ...]] = (4,)
     # True if the network's daemons discover the other nodes and report their real
     # addresses to ``Machine.nodes_changed``.  Otherwise nodes publish these addresses in etcd.
     discovers_nodes: ClassVar[bool] = False
@@ -147,6 +150,16 @@ class Network:
     field_descriptions: ClassVar[Mapping[str, str]] = MappingProxyType({})
 
     pod_cidr: Prefix
+    # Set by ``with_ipv6``: the IPv6 pod range, and the IP versions of the cluster's pods, primary
+    # first.  Without 4, ``pod_cidr`` is the default, and pods get no address from it.
+    pod_cidr6: Prefix | None = dataclass_field(default=None, kw_only=True)
+    ip_families: tuple[int, ...] = dataclass_field(default=(4,), kw_only=True)
+
+    @property
+    def pod_cidrs(self) -> tuple[Prefix, ...]:
+        """The ranges from which pods get addresses, primary first."""
+        by_version = {each.version: each for each in (self.pod_cidr, self.pod_cidr6) if each}
+        return tuple(by_version[version] for version in self.ip_families)
 
     @classmethod
     def read(cls, fields: Fields, pod_cidr: Prefix) -> Self:
@@ -155,6 +168,13 @@ class Network:
         Fields that are not read here are rejected as unknown.
         """
         return cls(pod_cidr)
+
+    def with_ipv6(self, pod_cidr6: Prefix, ip_families: tuple[int, ...]) -> Self:
+        """Return the settings for a cluster with IPv6; raises UsageError if they cannot work.
+
+        This is called after ``read``, and only if ``families`` contains 6.
+        """
+        return replace(self, pod_cidr6=pod_cidr6, ip_families=ip_families)
 
     def check_capacity(self, nodes: int) -> None:
         """Raise UsageError if the network cannot fit this many nodes; see ``require_subnets``."""

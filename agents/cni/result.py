@@ -35,13 +35,18 @@ class CniResult(NamedTuple):
     """The result of ADD."""
 
     interfaces: tuple[Interface, ...]
-    ips: tuple[AddressConf, ...]
+    addresses: tuple[AddressConf, ...]
     routes: tuple[RouteConf, ...]
 
     @property
     def ip(self) -> str:
-        """The pod's address as text."""
-        return format_ip(self.ips[0].ip)
+        """The pod's first address as text."""
+        return self.ips[0]
+
+    @property
+    def ips(self) -> tuple[str, ...]:
+        """The pod's addresses as text, one per family."""
+        return tuple(format_ip(address.ip) for address in self.addresses)
 
     def to_json(self, cni_version: str) -> dict[str, Any]:
         """The result in a version's format, which up to 0.2.0 has only one IPv4 address."""
@@ -50,7 +55,7 @@ class CniResult(NamedTuple):
             for route in self.routes
         ]
         if _version_tuple(cni_version) < (0, 3):
-            first = self.ips[0]
+            first = self.addresses[0]
             return {
                 "cniVersion": cni_version,
                 "ip4": {
@@ -78,7 +83,7 @@ class CniResult(NamedTuple):
                     "address": f"{format_ip(address.ip)}/{address.length}",
                     "gateway": format_ip(address.gateway),
                 }
-                for address in self.ips
+                for address in self.addresses
             ],
             "routes": routes,
             "dns": {},

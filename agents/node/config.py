@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from podwire.emulator.base.eras import MODERN
+from podwire.emulator.net.addr import IP_MAX
 from podwire.emulator.net.topology import MANAGEMENT
 from podwire.etcd.core.access import NO_ACCESS, EtcdAccess
 
@@ -129,6 +130,9 @@ class NodeConfig:
     # The cluster file's ``loadBalancerMode`` and ``loadBalancerPool``.
     balancer_mode: str = "l2"
     balancer_pool: Prefix | None = None
+    balancer_pool6: Prefix | None = None
+    # The IP versions of pods and Services, primary first; the machine always has IPv4.
+    families: tuple[int, ...] = (4,)
 
     @property
     def machine(self) -> Machine:
@@ -137,7 +141,7 @@ class NodeConfig:
 
     @property
     def ip(self) -> int:
-        """The address by which Kubernetes knows the machine."""
+        """The IPv4 address by which other machines, and Kubernetes with IPv4, know the machine."""
         return self.machine.loopback or self.machine.ip
 
     @property
@@ -151,6 +155,26 @@ class NodeConfig:
         if self.topology.is_routed:
             return next(each.ip for each in self.topology.machines if each.kind == "gateway")
         return self.machine.gateways[0]
+
+    @property
+    def ip6(self) -> int:
+        """The machine's IPv6 address; 0 without IPv6."""
+        return self.machine.ip6
+
+    @property
+    def ips(self) -> tuple[int, ...]:
+        """The addresses of the Node object, primary first."""
+        return tuple(self.ip if version == 4 else self.ip6 for version in self.families)
+
+    @property
+    def network6(self) -> Prefix | None:
+        """The IPv6 subnet of the first NIC."""
+        return next((each.subnet for each in self.machine.nic.addresses if each.ip > IP_MAX), None)
+
+    @property
+    def gateway6(self) -> int:
+        """The gateway stack's IPv6 address; 0 without IPv6."""
+        return self.machine.gateway6
 
     @property
     def site(self) -> Prefix:

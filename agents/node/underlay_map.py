@@ -1,8 +1,8 @@
 """The map from emulated to underlay addresses: every node publishes its entry in etcd.
 
 Key ``/podwire/underlay/<emulated ip>``, value JSON ``{"name", "ip", "mac", "underlay",
-"vxlan_port", "carrier_port", "bgp_port"}``, with a lease that expires after the node's process has
-ended, like a switch port that loses its link.
+"vxlan_port", "carrier_port", "bgp_port"}`` and, with IPv6, ``"ip6"``.  Its lease expires after the
+node's process has ended, like a switch port that loses its link.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ import orjson
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.notices import level_of
 from podwire.emulator.base.ticks import until_tick
-from podwire.emulator.net.addr import parse_ip, parse_mac
+from podwire.emulator.net.addr import parse_address, parse_ip, parse_mac
 from podwire.etcd.client import Code, CompactedError, EtcdError
 
 if TYPE_CHECKING:
@@ -55,6 +55,15 @@ class UnderlayEntry:
     carrier_port: int
     # Port of its BGP speaker; 0 if it has none.
     bgp_port: int = 0
+    # Its IPv6 address; empty without IPv6.
+    ip6: str = ""
+
+    @functools.cached_property
+    def ip6_number(self) -> int:
+        """``ip6``, parsed, or 0; UsageError if it is invalid."""
+        if self.ip6 != "" and ":" not in self.ip6:
+            raise UsageError(f"{self.ip6!r} is not an IPv6 address")
+        return parse_address(self.ip6) if self.ip6 else 0
 
     @functools.cached_property
     def ip_number(self) -> int:
@@ -67,14 +76,16 @@ class UnderlayEntry:
         return parse_mac(self.mac)
 
     def value(self) -> bytes:
-        return json.dumps(asdict(self), separators=(",", ":")).encode()
+        # Nodes of earlier releases reject unknown fields.
+        fields = {name: each for name, each in asdict(self).items() if each or name != "ip6"}
+        return json.dumps(fields, separators=(",", ":")).encode()
 
     @classmethod
     def parse(cls, value: bytes) -> UnderlayEntry:
         """Parse a value; UsageError if it is invalid."""
         try:
             entry = cls(**orjson.loads(value))
-            _ = entry.ip_number, entry.mac_bytes, parse_ip(entry.underlay)
+            _ = entry.ip_number, entry.ip6_number, entry.mac_bytes, parse_ip(entry.underlay)
             vxlan, carrier, bgp = entry.vxlan_port, entry.carrier_port, entry.bgp_port
             if not type(vxlan) is type(carrier) is type(bgp) is int:
                 raise ValueError("ports must be numbers")
@@ -93,7 +104,7 @@ def expect(entries: Iterable[UnderlayEntry]) -> None:
     """Before a fork: nodes share these entries, and need not parse their values."""
     _expected.clear()
     for entry in entries:
-        _ = entry.ip_number, entry.mac_bytes
+        _ = entry.ip_number, entry.ip6_number, entry.mac_bytes
         _expected[entry.value()] = entry
 
 

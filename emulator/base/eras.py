@@ -166,6 +166,8 @@ class Era(NamedTuple):
     has_default_balancer_pool: bool = True
     # Not flannel 0.7 and Calico 3.1, which ran on etcd alone: Nodes show their network's addresses.
     network_annotates_nodes: bool = True
+    # Dual stack (Kubernetes 1.21, flannel 0.15) and IPv6 alone can be selected.
+    has_ipv6: bool = True
 
 
 _EXTENSIONS: Final = (
@@ -216,6 +218,7 @@ KUBEADM_2018: Final = Era(
     calico_annotates_pods=False,
     network_annotates_nodes=False,
     has_default_balancer_pool=False,
+    has_ipv6=False,
 )
 COREOS_2017: Final = Era(
     "2017",
@@ -269,6 +272,7 @@ COREOS_2017: Final = Era(
     has_vagrant_laptop=True,
     network_annotates_nodes=False,
     has_default_balancer_pool=False,
+    has_ipv6=False,
 )
 ERAS: Final = {era.name: era for era in (MODERN, KUBEADM_2018, COREOS_2017)}
 

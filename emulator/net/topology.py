@@ -13,7 +13,15 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import Prefix, format_ip, format_mac, parse_ip, parse_mac
+from podwire.emulator.net.addr import (
+    IP_MAX,
+    Prefix,
+    format_ip,
+    format_mac,
+    parse_address,
+    parse_ip,
+    parse_mac,
+)
 from podwire.emulator.net.faults import Fault, Impairment, from_json, to_json
 
 if TYPE_CHECKING:
@@ -53,7 +61,7 @@ class Address(NamedTuple):
     def parse(cls, text: str) -> Address:
         """Parse ``address/length``."""
         ip, _, length = text.partition("/")
-        return cls(parse_ip(ip), int(length))
+        return cls(parse_address(ip), int(length))
 
     def __str__(self) -> str:
         return f"{format_ip(self.ip)}/{self.length}"
@@ -66,7 +74,10 @@ class Address(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Interface:
-    """A NIC as it is configured at boot, and the name of the segment that it is attached to."""
+    """A NIC as it is configured at boot, and the name of the segment that it is attached to.
+
+    ``addresses`` lists IPv4 before IPv6, without link-local addresses.
+    """
 
     name: str
     mac: bytes
@@ -95,10 +106,10 @@ class Interface:
 class Machine:
     """A node, client, router, server or gateway.
 
-    ``gateways`` are the next hops of its default routes.  A server that shares another machine's
-    address has no interface; ``runs_on`` names that machine.  Addresses are integers, which
-    ``ipaddress.ip_address`` converts.  ``podwire.networks.Machine`` is a different class: a node as
-    a pod network's code sees it.
+    ``gateways`` are the next hops of its IPv4 default routes, and ``gateway6`` that of IPv6, or 0.
+    A server that shares another machine's address has no interface; ``runs_on`` names that machine.
+    Addresses are integers, which ``podwire.networks.format_ip`` formats.
+    ``podwire.networks.Machine`` is a different class: a node as a pod network's code sees it.
 
     ``asn`` is the AS number of a router, or of a node's rack.  A router with ``speaks_bgp`` runs
     Podwire's BGP speaker.  ``loopback`` is the address on ``lo`` of a node with two routers.
@@ -116,6 +127,7 @@ class Machine:
     asn: int = 0
     speaks_bgp: bool = False
     loopback: int = 0
+    gateway6: int = 0
 
     @property
     def nic(self) -> Interface:
@@ -128,6 +140,11 @@ class Machine:
         return self.interfaces[0].addresses[0].ip
 
     @property
+    def ip6(self) -> int:
+        """The first IPv6 address of the first interface; 0 if it has none."""
+        return next((each.ip for each in self.nic.addresses if each.ip > IP_MAX), 0)
+
+    @property
     def addresses(self) -> tuple[int, ...]:
         """The addresses of all interfaces, and ``loopback``."""
         own = (address.ip for interface in self.interfaces for address in interface.addresses)
@@ -136,6 +153,7 @@ class Machine:
     def to_json(self) -> dict[str, Any]:
         routed = {"rack": self.rack, "role": self.role, "as": self.asn, "bgp": self.speaks_bgp}
         routed["loopback"] = self.loopback and format_ip(self.loopback)
+        routed["gateway6"] = self.gateway6 and format_ip(self.gateway6)
         return {
             "name": self.name,
             "kind": self.kind,
@@ -162,6 +180,7 @@ class Machine:
             value.get("as", 0),
             value.get("bgp", False),
             parse_ip(value["loopback"]) if "loopback" in value else 0,
+            parse_address(value["gateway6"]) if "gateway6" in value else 0,
         )
 
 
@@ -189,7 +208,7 @@ class Segment:
     @classmethod
     def from_json(cls, value: Mapping[str, Any]) -> Segment:
         properties = {name: value[name] for name in _PROPERTIES if name in value}
-        return cls(value["name"], tuple(map(Prefix.parse, value["prefixes"])), **properties)
+        return cls(value["name"], tuple(map(Prefix.parse_any, value["prefixes"])), **properties)
 
 
 class Port(NamedTuple):
@@ -358,5 +377,5 @@ class Topology:
             tuple(map(Segment.from_json, value["segments"])),
             tuple(map(Link.from_json, value["links"])),
             tuple(map(ActiveFault.from_json, value["faults"])),
-            tuple((parse_ip(ip), owner) for ip, owner in value["floating"].items()),
+            tuple((parse_address(ip), owner) for ip, owner in value["floating"].items()),
         )

@@ -31,7 +31,8 @@ class Cluster(ClusterHostPrograms, ClusterChaos):
     network (default ``"flannel"``), and ``era`` the period of the emulated node software
     (``"modern"``, the default, ``"2018"`` or ``"2017"``).  ``dns=False`` omits cluster DNS, and
     ``rbac=True`` enforces roles and bindings.  ``system_pods=True`` runs kube-proxy and the
-    network's daemons as DaemonSets.
+    network's daemons as DaemonSets.  ``ip_family`` is ``"ipv4"``, the default, ``"dual"`` or
+    ``"ipv6"``.
 
     ``clients`` is the number of machines outside the cluster, and ``zones`` the number of zones, or
     a mapping such as ``{"count": 2, "delay": "10ms"}``.  ``timings`` and ``images`` are mappings

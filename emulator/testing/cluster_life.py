@@ -74,6 +74,7 @@ class ClusterLife:
         network: str | None = None,
         name: str | None = None,
         era: str | None = None,
+        ip_family: Literal["ipv4", "dual", "ipv6"] | None = None,
         dns: bool = True,
         rbac: bool = False,
         clients: int | None = None,
@@ -98,6 +99,7 @@ class ClusterLife:
                 nodes=nodes,
                 network=network,
                 era=era,
+                ip_family=ip_family,
                 clients=clients,
                 zones=zones,
                 racks=racks,
@@ -112,6 +114,7 @@ class ClusterLife:
         elif time == "real":
             options = {"nodes": nodes, "network": network, "era": era, "clients": clients}
             words = [f"--{key}={value}" for key, value in options.items() if value is not None]
+            words += [] if ip_family is None else [f"--ip-family={ip_family}"]
             words += [] if zones is None else [_zones_option(zones)]
             words += [] if racks is None else [_racks_option(racks)]
             words += [] if dns else ["--no-dns"]

@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import json
 import threading
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypeVar
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.testing.cluster import Cluster
@@ -79,6 +79,7 @@ class SyncCluster:
         network: str | None = None,
         name: str | None = None,
         era: str | None = None,
+        ip_family: Literal["ipv4", "dual", "ipv6"] | None = None,
         dns: bool = True,
         rbac: bool = False,
         clients: int | None = None,
@@ -92,7 +93,7 @@ class SyncCluster:
         """Prepare a new cluster, or wrap the running ``cluster``."""
         settings = (file, nodes, network, name, era, clients, zones, racks, timings, images)
         is_configured = any(each is not None for each in settings) or rbac or not dns
-        if cluster is not None and (is_configured or system_pods):
+        if cluster is not None and (is_configured or system_pods or ip_family):
             raise UsageError(
                 "SyncCluster(cluster=…) wraps a running cluster and takes no other arguments; "
                 "pass them to that Cluster"
@@ -104,6 +105,7 @@ class SyncCluster:
             network=network,
             name=name,
             era=era,
+            ip_family=ip_family,
             dns=dns,
             rbac=rbac,
             clients=clients,

@@ -17,6 +17,7 @@ from podwire.emulator.base.imports import importing
 from podwire.emulator.cli.components.etcd_access import add_etcd_access_options, etcd_access
 from podwire.emulator.cli.lifecycle.running import add_lifetime_options, run_cluster
 from podwire.emulator.cluster.spec.cluster_file import CONTROL_TRAFFIC
+from podwire.emulator.cluster.spec.ip_families import IP_FAMILIES
 from podwire.emulator.cluster.spec.request import Request, with_absolute_files
 
 if TYPE_CHECKING:
@@ -70,11 +71,12 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         help=f"pod network: {', '.join(networks.NAMES)} (default: the cluster file's, or "
         f"{networks.DEFAULT})",
     )
+    add_ip_family_option(parser)
     parser.add_argument(
         "--pod-cidr",
         metavar="PREFIX",
-        help="address range for pods, such as 10.244.0.0/16 (default: the cluster file's, or the "
-        "pod network's)",
+        help="address range for pods, such as 10.244.0.0/16, or one per IP family with a comma "
+        "(default: the cluster file's, or the pod network's)",
     )
     parser.add_argument(
         "--etcd-endpoints",
@@ -176,6 +178,16 @@ def parse_fields(text: str) -> dict[str, Any]:
         ) from None
 
 
+def add_ip_family_option(parser: argparse.ArgumentParser) -> None:
+    """Add the option that overrides ``ipFamily``."""
+    parser.add_argument(
+        "--ip-family",
+        choices=tuple(IP_FAMILIES),
+        help="IP families of pods and Services; the host needs no IPv6 (default: the cluster "
+        "file's, or ipv4)",
+    )
+
+
 def add_open_option(parser: argparse.ArgumentParser) -> None:
     """Add the option that turns the guard off."""
     parser.add_argument(
@@ -227,6 +239,7 @@ def request_of(args: argparse.Namespace) -> tuple[Request, ClusterSpec]:
         system_pods=args.system_pods,
         timings=args.timings,
         images=args.images,
+        ip_family=args.ip_family,
     )
     if args.listen is None and args.machine is not None:
         raise UsageError("--machine requires --listen")

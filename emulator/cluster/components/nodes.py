@@ -24,8 +24,8 @@ from podwire.emulator.cluster.state.credentials import ADMIN, KUBELET_CLIENT, NO
 from podwire.emulator.cluster.state.home import image_directory
 from podwire.emulator.cluster.state.sockets import PORT_LISTS
 from podwire.emulator.host.oci.node_images import node_names
-from podwire.emulator.net.addr import Prefix, format_ip, format_mac
-from podwire.emulator.net.topology import Interface
+from podwire.emulator.net.addr import Prefix, format_ip, format_mac, parse_address
+from podwire.emulator.net.topology import Address, Interface
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine, Mapping, Sequence
@@ -102,6 +102,9 @@ def _added(plan: ClusterPlan, fields: Mapping[str, Any]) -> NodePlan:
         zone=zone,
         is_client=is_client,
     )
+    if "address6" in fields:
+        address, gateway6 = Address.parse(fields["address6"]), parse_address(fields["gateway6"])
+        spec = replace(spec, ip6=address.ip, network6=address.subnet, gateway6=gateway6)
     if routed := fields.get("routed"):
         spec = replace(
             spec,
@@ -179,6 +182,7 @@ def nodes_of(plan: ClusterPlan, *, kubelets: bool = True) -> tuple[UnderlayEntry
             node.vxlan_port,
             node.carrier_port,
             plan.spec.network.ports.bgp,
+            format_ip(node.spec.ip6) if node.spec.ip6 else "",
         )
         for node in plan.all_nodes
         if node.spec.has_kubelet == kubelets
@@ -224,13 +228,15 @@ def node_config(
         pod_network=plan.spec.network,
         nodes=nodes,
         machines=nodes_of(plan, kubelets=False),
-        cluster_dns=plan.spec.service_cidr.host(10),
+        cluster_dns=plan.spec.cluster_dns,
         external_dns=plan.spec.external_dns,
         era=plan.spec.era,
         proxy_mode=plan.spec.proxy_mode,
         system_pods=plan.spec.system_pods,
         balancer_mode=plan.spec.balancer_mode,
         balancer_pool=plan.spec.balancer_pool,
+        balancer_pool6=plan.spec.balancer_pool6,
+        families=plan.spec.families,
         relays=tuple(relays),
         labels=node.spec.labels,
         taints=node.spec.taints,

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.base.cpython.code_layout import FEW_NODES, intern_strings
 from podwire.emulator.base.cpython.profile_file import ProfileFile
 from podwire.emulator.base.imports import import_aiohttp
-from podwire.emulator.cluster.spec.cluster_file import SPANNING_ROLES
+from podwire.emulator.cluster.spec.names import SPANNING_ROLES
 from podwire.emulator.cluster.supervisor.process import run_component
 from podwire.emulator.cluster.supervisor.zygote import NODES
 

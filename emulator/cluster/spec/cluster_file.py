@@ -17,21 +17,38 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.spec.addons import DEFAULT_ADDONS, Addons, read_addons
 from podwire.emulator.cluster.spec.balancer_pool import read_pool
 from podwire.emulator.cluster.spec.clients import client_addresses, read_client_count
+from podwire.emulator.cluster.spec.conflicts import address_ranges, check_conflicts
 from podwire.emulator.cluster.spec.default_networks import (
     FIRST_NODE_OFFSET,
     SPANNING_NODES,
     default_node_network,
+    default_pod_cidr6,
     with_default_pod_cidr,
 )
 from podwire.emulator.cluster.spec.external_dns import read_external_dns
 from podwire.emulator.cluster.spec.fabric.reading import read_layout
 from podwire.emulator.cluster.spec.fields import PREFIX_PATTERN, TOP, Fields, type_name
 from podwire.emulator.cluster.spec.image_settings import read_image_settings
-from podwire.emulator.cluster.spec.names import CLUSTER_NAME, MAX_NAME, ROLES, check_cluster_name
+from podwire.emulator.cluster.spec.ip_families import (
+    NodeSegment,
+    in_order,
+    parse_pair,
+    parse_range,
+    read_families,
+    read_ranges,
+)
+from podwire.emulator.cluster.spec.names import (
+    CLUSTER_NAME,
+    MAX_NAME,
+    ROLES,
+    SPANNING_ROLES,
+    check_cluster_name,
+)
 from podwire.emulator.cluster.spec.node_spec import (
     MAX_NODES,
     NODE_NAME,
     NodeSpec,
+    client_spec,
     read_node,
     read_nodes,
 )
@@ -57,8 +74,6 @@ DEFAULT_NODE_COUNT: Final = 3
 # CPU time per node, so that a cluster of 5 starts 0.2 s later, and one of 100 would 4 s.
 MAX_EMULATED_CONTROL: Final = 5
 CONTROL_TRAFFIC: Final = ("auto", "emulated", "host")
-# The processes that each machine of a cluster with ``--listen`` has in addition to ROLES.
-SPANNING_ROLES: Final = ("gateway", "hub")
 _ETCD_ENDPOINT: Final = re.compile(r"(https?://)?[^\s/,]+:[0-9]{1,5}/?")
 
 # What Kubernetes calls a node: its host name, or its address as CoreOS' scripts have it.
@@ -119,6 +134,51 @@ class ClusterSpec:
     routers: tuple[NodeSpec, ...] = ()
     # How the addresses of ``balancer_pool`` are announced: "l2" or "bgp".
     balancer_mode: str = "l2"
+    # The IP versions of pods and Services, primary first.  Machines always have IPv4, too.  Without
+    # 4, ``service_cidr`` is unused; without 6, the following fields are unset.
+    families: tuple[int, ...] = (4,)
+    service_cidr6: Prefix | None = None
+    node_network6: Prefix | None = None
+    gateway6: int = 0
+    balancer_pool6: Prefix | None = None
+
+    @property
+    def ip_family(self) -> str:
+        """The cluster file's ``ipFamily``."""
+        return "dual" if len(self.families) > 1 else f"ipv{self.families[0]}"
+
+    @property
+    def service_cidrs(self) -> tuple[Prefix, ...]:
+        """The ranges of ClusterIPs, primary first."""
+        return in_order(self.families, self.service_cidr, self.service_cidr6)
+
+    @property
+    def balancer_pools(self) -> tuple[Prefix, ...]:
+        """The default ranges of LoadBalancer addresses, primary first."""
+        return in_order(self.families, self.balancer_pool, self.balancer_pool6)
+
+    @property
+    def cluster_dns(self) -> int:
+        """The ClusterIP of cluster DNS."""
+        return self.service_cidrs[0].host(10)
+
+    @property
+    def segment(self) -> NodeSegment:
+        """The cluster file's ``nodeNetwork``."""
+        return NodeSegment(self.node_network, self.gateway, self.node_network6, self.gateway6)
+
+    @property
+    def control_plane_ip6(self) -> int:
+        """The API server's IPv6 address, which is a node's if its IPv4 address is; 0 for none."""
+        if self.node_network6 is None:
+            return 0
+        shared = (node.ip6 for node in self.machines if node.ip == self.control_plane_ip)
+        return next(shared, 0) or self.segment.address6(self.control_plane_ip)
+
+    @property
+    def advertise_ip(self) -> int:
+        """The endpoint of the Service ``kubernetes``, which has the primary family."""
+        return self.control_plane_ip if self.families[0] == 4 else self.control_plane_ip6
 
     @property
     def machines(self) -> tuple[NodeSpec, ...]:
@@ -157,6 +217,7 @@ def load_spec(
     images: Mapping[str, Any] | None = None,
     changed_nodes: Sequence[Mapping[str, Any]] = (),
     spans_machines: bool = False,
+    ip_family: str | None = None,
 ) -> ClusterSpec:
     """Parse the text of a cluster file (None: an empty one); the other arguments override fields.
 
@@ -183,12 +244,15 @@ def load_spec(
         listed = layout.node_count(listed)
     asked = listed if nodes is None else nodes
     size = SPANNING_NODES if spans_machines else asked
-    network_spec = _network(top.get("network", {}), network, pod_cidr, size, layout)
-    service_cidr = top.prefix("serviceCIDR", "10.3.0.0/16")
+    network_value = top.get("network", {})
+    families, service_cidr, service_cidr6 = read_families(top, ip_family)
+    if 6 in families and (layout is not None or spans_machines):
+        what = "many machines (--listen)" if spans_machines else "racks, routers or links"
+        raise UsageError(f"ipFamily: IPv6 with {what} is not emulated; use ipv4")
+    network_spec = _network(network_value, network, pod_cidr, size, layout, families)
     node_net = Fields(top.get("nodeNetwork", {}), "nodeNetwork")
-    node_network = node_net.prefix("cidr", default_node_network(size))
-    gateway = node_net.ip("gateway", node_network.network + 1)
-    node_net.refuse_unknown()
+    segment = NodeSegment.read(node_net, default_node_network(size), has_ipv6=6 in families)
+    node_network, gateway = segment.cidr, segment.gateway
     control_plane = Fields(top.get("controlPlane", {}), "controlPlane")
     control_plane_ip = control_plane.ip("ip", node_network.network + 101)
     control_plane.refuse_unknown()
@@ -215,6 +279,8 @@ def load_spec(
     system_pods_in_file = top.boolean("systemPods", default=False)
     image_settings = read_image_settings(top.overridden("images", images))
     behaviors = find_era(era or era_in_file)
+    if 6 in families and not behaviors.has_ipv6:
+        raise UsageError(f"ipFamily: the era {behaviors.name} has no IPv6; use ipv4, or era modern")
     proxy_mode = read_mode(Fields(top.get("kubeProxy", {}), "kubeProxy"), behaviors)
     client_count = read_client_count(top, clients)
     client_specs: tuple[NodeSpec, ...] = ()
@@ -222,14 +288,14 @@ def load_spec(
     fabric = None
     if layout is None:
         has_none = spans_machines and asked in (0, []) and asked is not False
-        asked_specs = () if has_none else read_nodes(asked, node_network, gateway, zone_spec)
+        asked_specs = () if has_none else read_nodes(asked, segment, zone_spec)
         node_specs = asked_specs
         if changed_nodes:
-            node_specs = read_nodes(list(changed_nodes), node_network, gateway, zone_spec)
+            node_specs = read_nodes(list(changed_nodes), segment, zone_spec)
     else:
         from podwire.emulator.cluster.spec.fabric.machines import Site, routed_machines
 
-        ranges = _ranges(network_spec, service_cidr, node_network, docker_bridge)
+        ranges = address_ranges(network_spec, service_cidr, node_network, docker_bridge)
         site = Site(node_network, gateway, zone_spec, client_count, ranges)
         node_specs, client_specs, routers, fabric = routed_machines(
             layout, site, asked, changed_nodes
@@ -237,10 +303,13 @@ def load_spec(
     if not (changed_nodes or spans_machines):
         network_spec.check_nodes({node.name for node in node_specs})
     machines = [gateway, control_plane_ip, etcd_ip]
+    machines += [segment.gateway6, segment.address6(control_plane_ip)] if 6 in families else []
     machines += [ip for each in (*node_specs, *client_specs, *routers) for ip in each.addresses]
-    mode, pool = read_pool(
+    mode, pool, pool6 = read_pool(
         top,
-        node_network if fabric is None else node_specs[0].network,
+        in_order(
+            families, node_network if fabric is None else node_specs[0].network, segment.cidr6
+        ),
         machines,
         layout,
         by_default=behaviors.has_default_balancer_pool,
@@ -251,7 +320,7 @@ def load_spec(
         every_node = (*node_specs, *asked_specs)
         taken = {*machines, *(ip for node in every_node for ip in (node.ip, node.gateway))}
         client_specs = tuple(
-            NodeSpec(f"client-{at}", ip, node_network, gateway, has_kubelet=False, is_client=True)
+            client_spec(f"client-{at}", ip, segment)
             for at, ip in enumerate(client_addresses(client_count, node_network, taken, pool))
         )
     _declare_custom_fields(top, etcd)
@@ -291,8 +360,13 @@ def load_spec(
         fabric,
         routers,
         mode,
+        families,
+        service_cidr6,
+        segment.cidr6,
+        segment.gateway6,
+        pool6,
     )
-    _check_conflicts(spec)
+    check_conflicts(spec)
     return spec
 
 
@@ -366,15 +440,17 @@ def with_node(spec: ClusterSpec, name: str, ip: str, rack: str = "") -> ClusterS
         if spec.fabric is None:
             if zone := spec.zones.emptiest(node.zone for node in spec.nodes):
                 entry["zone"] = zone
-            node = read_node(entry, index, spec.node_network, spec.gateway, spec.zones)
+            node = read_node(entry, index, spec.segment, spec.zones)
         else:
             from podwire.emulator.cluster.spec.fabric.machines import Site, add_node
 
-            ranges = _ranges(spec.network, spec.service_cidr, spec.node_network, spec.docker_bridge)
+            ranges = address_ranges(
+                spec.network, spec.service_cidr, spec.node_network, spec.docker_bridge
+            )
             site = Site(spec.node_network, spec.gateway, spec.zones, len(spec.clients), ranges)
             node = add_node(spec.fabric.layout, site, spec.nodes, entry)
         wanted = replace(spec, nodes=(*spec.nodes, node))
-        _check_conflicts(wanted)
+        check_conflicts(wanted)
     except UsageError as error:
         raise UsageError(str(error).replace(f"nodes[{index}].", "").replace(
             f"nodes[{len(spec.nodes)}].", "")) from None  # fmt: skip
@@ -387,22 +463,28 @@ def _network(
     cidr_override: str | None,
     nodes: object,
     layout: Layout | None,
+    families: tuple[int, ...],
 ) -> Network:
     """Read ``network``, a name or a mapping; options of the command line override its fields."""
     fields = Fields({"type": value} if isinstance(value, str) else value, "network")
     in_file = fields.text("type", networks.DEFAULT)
     kind = networks.find(type_override or in_file)
-    pod_cidr = fields.prefix("podCIDR", kind.default_pod_cidr)
+    for version in families:
+        if version not in kind.families:
+            raise UsageError(
+                f"ipFamily: the pod network {kind.name} does not support IPv{version}; use "
+                f"ipv{kind.families[0]}, or another network"
+            )
+    given = read_ranges(fields, "podCIDR", kind.default_pod_cidr, families)
     if cidr_override is not None:
-        try:
-            pod_cidr = Prefix.parse(cidr_override)
-        except UsageError as error:
-            raise UsageError(f"--pod-cidr: {error}") from None
-    if cidr_override is None and "podCIDR" not in fields:
-        network = with_default_pod_cidr(kind, fields, nodes)
+        given |= parse_pair(cidr_override, "--pod-cidr", families, parse_range)
+    if 4 in given:
+        network = kind.read(fields, given[4])
     else:
-        network = kind.read(fields, pod_cidr)
+        network = with_default_pod_cidr(kind, fields, nodes)
     fields.refuse_unknown()
+    if 6 in families:
+        network = network.with_ipv6(given.get(6) or default_pod_cidr6(nodes), families)
     return network.in_racks(fields, layout.racks) if layout and layout.racks else network
 
 
@@ -430,60 +512,3 @@ def _endpoints(listed: object, override: tuple[str, ...]) -> tuple[str, ...]:
         if not isinstance(url, str) or not _ETCD_ENDPOINT.fullmatch(url):
             raise UsageError(f"{where}: {url!r} is not an endpoint (expected http://HOST:PORT)")
     return override or tuple(listed)
-
-
-def _ranges(
-    network: Network, services: Prefix, nodes: Prefix, docker_bridge: Address | None
-) -> list[tuple[str, Prefix]]:
-    """Return the address ranges that must not overlap, with their fields."""
-    ranges = [
-        ("network.podCIDR", network.pod_cidr),
-        ("serviceCIDR", services),
-        ("nodeNetwork.cidr", nodes),
-    ]
-    return ranges if docker_bridge is None else [*ranges, ("dockerBridge", docker_bridge.subnet)]
-
-
-def _check_conflicts(spec: ClusterSpec) -> None:
-    """Check names, addresses and ranges for duplicates and overlaps."""
-    names: dict[str, int] = {}
-    addresses: dict[int, str] = {spec.gateway: "nodeNetwork.gateway"}
-    addresses |= {
-        node.gateway: f"nodes[{index}].gateway"
-        for index, node in enumerate(spec.nodes)
-        if node.gateway != spec.gateway and not node.interfaces
-    }
-    addresses |= {client.ip: f"the address of {client.name}" for client in spec.clients}
-    clients = {client.name for client in spec.clients}
-    if not (spec.spans_machines or any(node.has_kubelet for node in spec.nodes)):
-        raise UsageError("nodes: a cluster needs at least 1 node with a kubelet")
-    for index, node in enumerate(spec.nodes):
-        if node.name in names:
-            raise UsageError(
-                f"nodes[{index}].name: {node.name!r} is already the name of "
-                f"nodes[{names[node.name]}]"
-            )
-        if spec.spans_machines and node.name in SPANNING_ROLES:
-            raise UsageError(f"nodes[{index}].name: {node.name!r} is the name of another process")
-        if node.name in clients:
-            raise UsageError(f"nodes[{index}].name: {node.name!r} is already the name of a client")
-        names[node.name] = index
-        if node.ip in addresses:
-            raise UsageError(
-                f"nodes[{index}].ip: {format_ip(node.ip)} is already {addresses[node.ip]}"
-            )
-        addresses[node.ip] = f"nodes[{index}].ip"
-        if node.rack and not node.interfaces:
-            raise UsageError(f"nodes[{index}].rack: the cluster has no racks; set racks")
-        if node.ip not in spec.node_network and not node.interfaces:
-            raise UsageError(
-                f"nodes[{index}].ip: {format_ip(node.ip)} is not in nodeNetwork {spec.node_network}"
-            )
-    ranges = _ranges(spec.network, spec.service_cidr, spec.node_network, spec.docker_bridge)
-    for index, (name, prefix) in enumerate(ranges):
-        for other_name, other in ranges[index + 1 :]:
-            if prefix.overlaps(other):
-                raise UsageError(f"{name}: {prefix} overlaps {other_name} {other}")
-    if spec.service_cidr.length > 28:
-        raise UsageError(f"serviceCIDR: {spec.service_cidr} is too small (at most /28)")
-    spec.network.check_capacity(len(spec.nodes))

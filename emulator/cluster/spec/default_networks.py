@@ -20,6 +20,9 @@ LARGE_NODE_NETWORK: Final = "172.17.0.0/21"
 USUAL_NODES: Final = 255
 # The ranges that are tried for more; the usual ones cannot grow, as the Service range is next.
 LARGE_POD_CIDRS: Final = ("10.128.0.0/15", "10.128.0.0/14", "10.128.0.0/13", "10.128.0.0/12")
+# kind's IPv6 range, and the one for more than USUAL_NODES.
+POD_CIDR6: Final = "fd00:10:244::/56"
+LARGE_POD_CIDR6: Final = "fd00:10:244::/48"
 # A cluster that spans machines cannot know its size; its default ranges fit this many nodes.
 SPANNING_NODES: Final = 2000
 SPANNING_NODE_NETWORK: Final = "172.17.0.0/20"
@@ -31,6 +34,13 @@ def default_node_network(nodes: object) -> str:
         return SPANNING_NODE_NETWORK
     room = Prefix.parse(DEFAULT_NODE_NETWORK).size - 1 - FIRST_NODE_OFFSET
     return LARGE_NODE_NETWORK if isinstance(nodes, int) and nodes > room else DEFAULT_NODE_NETWORK
+
+
+def default_pod_cidr6(nodes: object) -> Prefix:
+    """Return the IPv6 pod range for ``nodes`` of a cluster file."""
+    count = len(nodes) if isinstance(nodes, list) else nodes
+    is_large = isinstance(count, int) and count > USUAL_NODES
+    return Prefix.parse_any(LARGE_POD_CIDR6 if is_large else POD_CIDR6)
 
 
 def with_default_pod_cidr(kind: type[Network], fields: Fields, nodes: object) -> Network:

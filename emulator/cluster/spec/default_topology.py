@@ -46,6 +46,10 @@ def default_topology(spec: ClusterSpec, members: Sequence[NodeSpec] = ()) -> Top
     gateways = {spec.gateway: spec.node_network.length}
     for node in members if spec.fabric is None else ():
         gateways.setdefault(node.gateway, node.network.length)
+    if spec.node_network6 is not None:
+        gateways[spec.gateway6] = spec.node_network6.length
+        for node in members:
+            gateways.setdefault(node.gateway6, (node.network6 or spec.node_network6).length)
     nic = Interface(NIC, mac, MTU, tuple(map(Address._make, gateways.items())), segment)
     # A node may be called "gateway", but its name cannot contain an underscore.
     others = [Machine(f"_{GATEWAY}" if GATEWAY in names.values() else GATEWAY, "gateway", (nic,))]
@@ -54,9 +58,13 @@ def default_topology(spec: ClusterSpec, members: Sequence[NodeSpec] = ()) -> Top
             others.append(Machine(name, "server", (), runs_on=names[ip]))
         else:
             length = spec.node_network.length if ip in spec.node_network else 32
-            nic = Interface(NIC, mac, MTU, (Address(ip, length),), segment)
-            others.append(Machine(name, "server", (nic,), (spec.gateway,)))
-    shared = Segment(segment, (spec.node_network,))
+            addresses, gateway6 = [Address(ip, length)], 0
+            if name == "controlplane" and spec.node_network6 is not None:
+                addresses.append(Address(spec.control_plane_ip6, spec.node_network6.length))
+                gateway6 = spec.gateway6
+            nic = Interface(NIC, mac, MTU, tuple(addresses), segment)
+            others.append(Machine(name, "server", (nic,), (spec.gateway,), gateway6=gateway6))
+    shared = Segment(segment, tuple(filter(None, (spec.node_network, spec.node_network6))))
     if spec.fabric is not None:
         return Topology((*others, *machines), (shared, *spec.fabric.segments))
     links = (Link(*spec.zones),) if spec.zones.delay_s else ()
@@ -65,7 +73,8 @@ def default_topology(spec: ClusterSpec, members: Sequence[NodeSpec] = ()) -> Top
 
 def _machine(node: NodeSpec) -> Machine:
     kind: Kind = "node" if node.has_kubelet else "client" if node.is_client else "machine"
-    nic = Interface(NIC, mac_of(node.ip), MTU, (Address(node.ip, node.network.length),), SEGMENT)
+    addresses = filter(None, (Address(node.ip, node.network.length), node.address6))
+    nic = Interface(NIC, mac_of(node.ip), MTU, tuple(addresses), SEGMENT)
     return Machine(
         node.name,
         "router" if node.is_router else kind,
@@ -77,4 +86,5 @@ def _machine(node: NodeSpec) -> Machine:
         asn=node.asn,
         speaks_bgp=node.speaks_bgp,
         loopback=node.loopback,
+        gateway6=node.gateway6,
     )

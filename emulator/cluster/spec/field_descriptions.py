@@ -42,17 +42,29 @@ DESCRIPTIONS: Final = {
         "The latency in each direction between machines in different zones, such as `10ms`; at "
         "most `5s`. `podwire heal` does not remove it, and `podwire impair` adds to it."
     ),
+    "ipFamily": (
+        "The IP families of pods, Services and Nodes. With `ipv6`, machines keep an IPv4 address. "
+        "Ranges and node addresses take one value per family, separated by a comma, and a missing "
+        "one gets its default. The host needs no IPv6."
+    ),
     "network": "The pod network: its name, or a mapping with `type` and that network's fields.",
     "network.type": "The name of the pod network.",
-    "network.podCIDR": "The range of pod addresses.",
-    "serviceCIDR": "The range of ClusterIPs, /28 or larger.",
+    "network.podCIDR": (
+        "The range of pod addresses. The IPv6 default is `fd00:10:244::/56`, or a /48 for more "
+        "than 255 nodes."
+    ),
+    "serviceCIDR": (
+        "The range of ClusterIPs, /28 or larger; for IPv6, /64 to /124, by default "
+        "`fd00:10:96::/112`. In a `dual` cluster, the first range sets the primary family."
+    ),
     "nodePortRange": "The range of NodePorts, within 1024-65535.",
     "loadBalancerPool": (
         "The address range for Services of type LoadBalancer to which no IPAddressPool applies, "
         "or `none`. Nodes, pods and "
         "clients reach these addresses; `podwire status` shows how to reach them from the host. In "
         "the `modern` era, the default is the last /25 of `nodeNetwork.cidr`, if that network "
-        "is /23 or larger and no machine has an address in the /25."
+        "is /23 or larger and no machine has an address in the /25. For IPv6, it is `::ff:0/112` "
+        "in that network."
     ),
     "loadBalancerMode": (
         "How machines outside the cluster find the node behind a LoadBalancer address: `l2`, "
@@ -60,7 +72,7 @@ DESCRIPTIONS: Final = {
         "routers. The default is `bgp` with `racks`, and otherwise `l2`."
     ),
     "nodeNetwork": "The emulated network that connects the nodes.",
-    "nodeNetwork.cidr": "The range of node addresses.",
+    "nodeNetwork.cidr": "The range of node addresses. The IPv6 default is `fd00:172:17::/64`.",
     "nodeNetwork.gateway": (
         "The default gateway of the nodes: by default, the first address of `cidr`."
     ),
@@ -144,7 +156,8 @@ DESCRIPTIONS: Final = {
     "nodes[].ip": (
         "The node's address: by default, counted from address 201 of the node network. With a "
         "prefix length, such as `10.10.95.205/20`, the node is in a separate subnet behind a "
-        "gateway."
+        "gateway. The default IPv6 address repeats the last octets: 172.17.4.201 has "
+        "`fd00:172:17::4:201`."
     ),
     "nodes[].gateway": (
         "The node's default gateway: by default, that of the node network, or the first "

@@ -15,6 +15,8 @@ MAX_NAME: Final = 40
 CLUSTER_NAME: Final = re.compile(r"[a-z0-9]([-a-z0-9]*[a-z0-9])?")
 # The processes of a cluster besides its nodes; their logs and sockets have these names.
 ROLES: Final = ("supervisor", "etcd", "controlplane")
+# The processes that each machine of a cluster with ``--listen`` has in addition to ROLES.
+SPANNING_ROLES: Final = ("gateway", "hub")
 LAPTOP: Final = "laptop"
 
 

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.spec.default_networks import FIRST_NODE_OFFSET
 from podwire.emulator.cluster.spec.fields import Fields, type_name
+from podwire.emulator.cluster.spec.ip_families import read_interfaces, read_ips
 from podwire.emulator.cluster.spec.names import ROLES
 from podwire.emulator.cluster.spec.node_fields import (
     read_files,
@@ -18,9 +19,11 @@ from podwire.emulator.cluster.spec.node_fields import (
 )
 from podwire.emulator.cluster.spec.zones import read_zone
 from podwire.emulator.net.addr import Prefix, format_ip
+from podwire.emulator.net.topology import Address
 
 if TYPE_CHECKING:
     from podwire.agents.node.core.published import PublishedPort
+    from podwire.emulator.cluster.spec.ip_families import NodeSegment
     from podwire.emulator.cluster.spec.zones import Zones
     from podwire.emulator.net.topology import Interface, Role
 
@@ -64,16 +67,38 @@ class NodeSpec:
     is_router: bool = False
     role: Role = ""
     speaks_bgp: bool = False
+    # Set only in a cluster with IPv6.
+    ip6: int = 0
+    network6: Prefix | None = None
+    gateway6: int = 0
 
     @property
     def addresses(self) -> list[int]:
         """The addresses of all its interfaces."""
         on_links = [address.ip for each in self.interfaces for address in each.addresses]
-        return [*(on_links or [self.ip]), *([self.loopback] if self.loopback else [])]
+        return [ip for ip in (*(on_links or (self.ip, self.ip6)), self.loopback) if ip]
+
+    @property
+    def address6(self) -> Address | None:
+        """``ip6`` with its prefix length."""
+        return None if self.network6 is None else Address(self.ip6, self.network6.length)
 
     @property
     def takes_pods(self) -> bool:
         return self.has_kubelet and self.is_schedulable
+
+
+def plain_node(name: str, ip: int, segment: NodeSegment) -> NodeSpec:
+    """Return a node at ``ip`` that has the segment's subnets, gateways and default IPv6 address."""
+    node = NodeSpec(name, ip, segment.cidr, segment.gateway)
+    return replace(
+        node, ip6=segment.address6(ip), network6=segment.cidr6, gateway6=segment.gateway6
+    )
+
+
+def client_spec(name: str, ip: int, segment: NodeSegment) -> NodeSpec:
+    """Return a machine outside the cluster, on the nodes' segment."""
+    return replace(plain_node(name, ip, segment), has_kubelet=False, is_client=True)
 
 
 def check_node_name(name: str, where: str, kind: str = "node") -> None:
@@ -99,33 +124,31 @@ def node_entries(value: object) -> list[Any]:
     return [{}] * count if isinstance(value, int) else value
 
 
-def read_nodes(value: object, network: Prefix, gateway: int, zones: Zones) -> tuple[NodeSpec, ...]:
-    """Read ``nodes``; ``network`` and ``gateway`` supply the default addresses."""
+def read_nodes(value: object, segment: NodeSegment, zones: Zones) -> tuple[NodeSpec, ...]:
+    """Read ``nodes``; ``segment`` supplies the default addresses."""
     items = enumerate(node_entries(value))
-    return tuple(read_node(item, at, network, gateway, zones) for at, item in items)
+    return tuple(read_node(item, at, segment, zones) for at, item in items)
 
 
-def read_node(item: object, index: int, network: Prefix, gateway: int, zones: Zones) -> NodeSpec:
+def read_node(item: object, index: int, segment: NodeSegment, zones: Zones) -> NodeSpec:
     """Read one entry of ``nodes``."""
     where = f"nodes[{index}]"
     fields = Fields({"name": item} if isinstance(item, str) else item, where)
     name = fields.text("name", f"node-{index}")
     fields.declare("name", pattern=NODE_NAME.pattern, maxLength=MAX_NODE_NAME)
     check_node_name(name, f"{where}.name")
-    offset = FIRST_NODE_OFFSET + index
-    if offset >= network.size - 1 and "ip" not in fields:
+    network, offset = segment.cidr, FIRST_NODE_OFFSET + index
+    default = Address(network.network + offset, 0)
+    given = read_interfaces(fields, "ip", default, segment.families)
+    if offset >= network.size - 1 and ("ip" not in fields or given[4] is default):
         raise UsageError(
             f"nodeNetwork.cidr: {network} has no address for node number {index + 1}; "
             "use a shorter prefix"
         )
-    ip, length = fields.interface("ip", network.network + offset, network.length)
-    own = Prefix.of(ip, length)
-    own_gateway = fields.ip("gateway", gateway if gateway in own else own.network + 1)
-    if own_gateway not in own:
-        raise UsageError(
-            f"{where}.gateway: {format_ip(own_gateway)} is not in {own}, the network of "
-            f"{format_ip(ip)}/{length}"
-        )
+    ip, length = given[4]
+    own = Prefix.of(ip, length or network.length)
+    gateways = read_ips(fields, "gateway", _default_gateway(own, segment.gateway), segment.families)
+    _check_gateway(gateways[4], ip, own, where)
     labels, taints = read_labels_and_taints(fields)
     is_schedulable = fields.boolean("schedulable", default=True)
     has_kubelet = fields.boolean("kubelet", default=True)
@@ -134,7 +157,7 @@ def read_node(item: object, index: int, network: Prefix, gateway: int, zones: Zo
         name,
         ip,
         own,
-        own_gateway,
+        gateways[4],
         labels,
         taints,
         is_schedulable,
@@ -147,7 +170,27 @@ def read_node(item: object, index: int, network: Prefix, gateway: int, zones: Zo
         rack=fields.text("rack", ""),
     )
     fields.refuse_unknown()
-    return node
+    if segment.cidr6 is None:
+        return node
+    ip6, length = given.get(6) or Address(segment.address6(ip), 0)
+    own = Prefix.of(ip6, length or segment.cidr6.length)
+    if ip6 == own.network:
+        raise UsageError(f"{where}.ip: {format_ip(ip6)} is not a host address in {own}")
+    gateway6 = gateways.get(6) or _default_gateway(own, segment.gateway6)
+    _check_gateway(gateway6, ip6, own, where)
+    return replace(node, ip6=ip6, network6=own, gateway6=gateway6)
+
+
+def _default_gateway(subnet: Prefix, of_segment: int) -> int:
+    return of_segment if of_segment in subnet else subnet.network + 1
+
+
+def _check_gateway(gateway: int, ip: int, subnet: Prefix, where: str) -> None:
+    if gateway not in subnet:
+        raise UsageError(
+            f"{where}.gateway: {format_ip(gateway)} is not in {subnet}, the network of "
+            f"{format_ip(ip)}/{subnet.length}"
+        )
 
 
 def node_entry(node: NodeSpec) -> dict[str, Any]:
@@ -155,8 +198,8 @@ def node_entry(node: NodeSpec) -> dict[str, Any]:
     length = "" if node.interfaces else f"/{node.network.length}"
     return {
         "name": node.name,
-        "ip": format_ip(node.ip) + length,
-        "gateway": format_ip(node.gateway),
+        "ip": format_ip(node.ip) + length + (f",{node.address6}" if node.ip6 else ""),
+        "gateway": ",".join(format_ip(ip) for ip in (node.gateway, node.gateway6) if ip),
         "labels": node.labels,
         "ports": [str(port) for port in node.published],
         "taints": list(node.taints),

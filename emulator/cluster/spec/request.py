@@ -52,6 +52,7 @@ class Request(NamedTuple):
     first: str | None = None
 
     racks: int | Sequence[Any] | None = None
+    ip_family: str | None = None
 
     def spec(self) -> ClusterSpec:
         """The cluster that is asked for; raises UsageError."""
@@ -71,6 +72,7 @@ class Request(NamedTuple):
             clients=self.clients,
             zones=self.zones,
             racks=self.racks,
+            ip_family=self.ip_family,
             system_pods=self.system_pods,
             timings=self.timings,
             images=self.images,

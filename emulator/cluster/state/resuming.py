@@ -10,7 +10,7 @@ from enum import Enum
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import parse_ip
+from podwire.emulator.net.addr import parse_address
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -38,6 +38,10 @@ FIELDS: Final = {
     "addons": "addons",
     "system_pods": "systemPods",
     "spans_machines": "--listen",
+    "families": "ipFamily",
+    "service_cidr6": "serviceCIDR",
+    "node_network6": "nodeNetwork.cidr",
+    "gateway6": "nodeNetwork.gateway",
 }
 IGNORED: Final = frozenset(
     {
@@ -48,6 +52,7 @@ IGNORED: Final = frozenset(
         "external_dns",
         "rbac",
         "balancer_pool",
+        "balancer_pool6",
         "image_source",
         "host_paths",
         "has_stand_ins",
@@ -108,6 +113,9 @@ def differences(stored: ClusterSpec, wanted: ClusterSpec) -> tuple[str, ...]:
     if stored.spans_machines != wanted.spans_machines:
         # It changes the defaults of many other fields.
         return (FIELDS["spans_machines"],)
+    if stored.families != wanted.families:
+        # It changes the addresses of nodes, pods and Services.
+        return ("serviceCIDR" if stored.ip_family == wanted.ip_family else FIELDS["families"],)
     if stored.spans_machines:
         # The roster has the nodes, with their zones.
         stored = dataclasses.replace(
@@ -118,11 +126,12 @@ def differences(stored: ClusterSpec, wanted: ClusterSpec) -> tuple[str, ...]:
     if found := _routed_differences(stored, wanted):
         # They change the nodes' addresses, and the pod network's defaults.
         return found
-    return tuple(
+    changed = (
         FIELDS[field.name]
         for field in dataclasses.fields(wanted)
         if field.name not in IGNORED and getattr(stored, field.name) != getattr(wanted, field.name)
     )
+    return tuple(dict.fromkeys(changed))
 
 
 def _routed_differences(stored: ClusterSpec, wanted: ClusterSpec) -> tuple[str, ...]:
@@ -149,9 +158,12 @@ def _routed_differences(stored: ClusterSpec, wanted: ClusterSpec) -> tuple[str, 
 def _differences_of_traces(stored: Traces, wanted: ClusterSpec) -> tuple[str, ...]:
     """Compare as far as is known; a node that never ran left nothing."""
     found = []
-    if stored.networks and wanted.network.name not in stored.networks:
+    if wanted.families != (4,) and (stored.networks or stored.nodes):
+        # Clusters without a record are older than IPv6.
+        found.append("ipFamily")
+    elif stored.networks and wanted.network.name not in stored.networks:
         found.append("network")
-    elif any(parse_ip(ip) not in wanted.network.pod_cidr for ip in stored.pod_ips):
+    elif any(parse_address(ip) not in wanted.network.pod_cidr for ip in stored.pod_ips):
         found.append("network.podCIDR")
     if stored.nodes and stored.nodes != {node.name for node in wanted.nodes}:
         found.append("nodes")

@@ -21,8 +21,7 @@ import msgpack
 from podwire.agents.node.core.fault_state import FaultState
 from podwire.emulator.base.control_methods import SupervisorMethod
 from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.emulator.cluster.spec.cluster_file import SPANNING_ROLES
-from podwire.emulator.cluster.spec.names import LAPTOP
+from podwire.emulator.cluster.spec.names import LAPTOP, SPANNING_ROLES
 from podwire.emulator.cluster.state.resuming import End
 from podwire.emulator.cluster.supervisor.component_state import RESTART_FIRST_S, ComponentState
 from podwire.emulator.cluster.supervisor.joining import SERVERS, Joining

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.spec.names import LAPTOP
-from podwire.emulator.cluster.spec.node_spec import NodeSpec
+from podwire.emulator.cluster.spec.node_spec import NodeSpec, client_spec
 from podwire.emulator.cluster.spec.plan import (
     CARRIER_PORT,
     KUBELET_PORT,
@@ -59,7 +59,7 @@ def _on_shared_segment(plan: ClusterPlan) -> NodeSpec:
     network = plan.spec.node_network
     if (ip := _free_address(plan, network)) is None:
         raise UsageError(f"nodeNetwork.cidr: {network} has no address left for a laptop")
-    return NodeSpec(LAPTOP, ip, network, plan.spec.gateway, has_kubelet=False, is_client=True)
+    return client_spec(LAPTOP, ip, plan.spec.segment)
 
 
 def _on_link(plan: ClusterPlan) -> NodeSpec:

@@ -129,7 +129,8 @@ def write_credentials(
     For ``rng`` see ``Credentials.make``.  Raises UsageError if the directory cannot be written.
     """
     spec = plan.spec
-    emulated = (format_ip(spec.service_cidr.host(1)), format_ip(spec.control_plane_ip))
+    addresses = (spec.service_cidrs[0].host(1), spec.control_plane_ip, spec.control_plane_ip6)
+    emulated = [format_ip(ip) for ip in addresses if ip]
     # A port of the node that has the API server's address may lead there from other machines.
     published = {port.host for node in spec.nodes for port in node.published} - {"127.0.0.1"}
     with _report_unwritable(plan.directory):

@@ -16,6 +16,7 @@ from podwire.emulator.cluster.spec.request import Record
 from podwire.emulator.cluster.state.contents import reject_mounts
 from podwire.emulator.cluster.state.stored import PROVISIONED_VOLUMES, read_record, write_record
 from podwire.emulator.host.linux.user_namespace import remove_all
+from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -150,8 +151,10 @@ def zygote_fields(node: NodePlan) -> dict[str, Any]:
         "asn": spec.asn,
         "labels": spec.labels,
     }
+    ipv6 = {"address6": str(spec.address6), "gateway6": format_ip(spec.gateway6)}
     return {
         **({"routed": routed} if spec.interfaces else {}),
+        **(ipv6 if spec.ip6 else {}),
         "name": spec.name,
         "ip": spec.ip,
         "length": spec.network.length,

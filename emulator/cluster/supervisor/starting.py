@@ -12,7 +12,7 @@ import os
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.cluster.spec.cluster_file import SPANNING_ROLES
+from podwire.emulator.cluster.spec.names import SPANNING_ROLES
 from podwire.emulator.host.control.node import NodeClient
 
 if TYPE_CHECKING:

@@ -13,8 +13,9 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.multihost.core.roster import Member, Roster, RosterNode
-from podwire.emulator.cluster.spec.cluster_file import DEFAULT_NODE_COUNT, SPANNING_ROLES
+from podwire.emulator.cluster.spec.cluster_file import DEFAULT_NODE_COUNT
 from podwire.emulator.cluster.spec.default_networks import FIRST_NODE_OFFSET
+from podwire.emulator.cluster.spec.names import SPANNING_ROLES
 from podwire.emulator.cluster.spec.node_spec import MAX_NODES, check_node_name
 from podwire.emulator.cluster.spec.plan import (
     MAX_ADDED,

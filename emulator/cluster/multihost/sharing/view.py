@@ -5,8 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from podwire.emulator.cluster.spec.cluster_file import SPANNING_ROLES
-from podwire.emulator.cluster.spec.names import LAPTOP
+from podwire.emulator.cluster.spec.names import LAPTOP, SPANNING_ROLES
 from podwire.emulator.cluster.supervisor.component_state import ComponentState
 from podwire.emulator.cluster.supervisor.joining import SERVERS
 from podwire.emulator.cluster.supervisor.laptop import plan_laptop

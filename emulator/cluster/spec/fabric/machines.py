@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.spec.fabric.racks import place
 from podwire.emulator.cluster.spec.fabric.wiring import wire
+from podwire.emulator.cluster.spec.ip_families import NodeSegment
 from podwire.emulator.cluster.spec.node_spec import node_entries, node_entry, read_nodes
 from podwire.emulator.net.addr import Prefix, format_ip
 
@@ -70,7 +71,7 @@ def _wired(
     if layout.racks:
         entries = place(entries, layout.racks, has_counts=has_counts)
     # Links replace the default addresses; a length of 0 shows that the file gives none.
-    nodes = read_nodes([*entries], Prefix.of(0, 0), site.gateway, site.zones)
+    nodes = read_nodes([*entries], NodeSegment(Prefix.of(0, 0), site.gateway), site.zones)
     given = [entry if isinstance(entry, dict) else {} for entry in entries]
     pinned: dict[str, int] = {}
     names: dict[str, int] = {}

@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING
 import pytest
 
 import podwire
-from podwire.emulator.cluster.spec.cluster_file import SPANNING_ROLES, load_spec
+from podwire.emulator.cluster.spec.cluster_file import load_spec
+from podwire.emulator.cluster.spec.names import SPANNING_ROLES
 from podwire.emulator.cluster.spec.plan import ClusterPlan, Membership, make_plan
 from podwire.emulator.cluster.supervisor.component_state import ComponentState
 from podwire.emulator.cluster.supervisor.starting import Start

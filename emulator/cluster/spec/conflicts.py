@@ -1,0 +1,94 @@
+"""Checks the names, addresses and ranges of a cluster file against each other."""
+
+from __future__ import annotations
+
+import itertools
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cluster.spec.names import SPANNING_ROLES
+from podwire.emulator.net.addr import format_ip
+
+if TYPE_CHECKING:
+    from podwire.agents.pod_network import Network
+    from podwire.emulator.cluster.spec.cluster_file import ClusterSpec
+    from podwire.emulator.net.addr import Prefix
+    from podwire.emulator.net.topology import Address
+
+# The API server's allocator counts addresses in 64 bits.
+MAX_SERVICE_BITS: Final = 64
+MIN_SERVICE_BITS: Final = 4
+
+
+def address_ranges(
+    network: Network, services: Prefix, nodes: Prefix, docker_bridge: Address | None
+) -> list[tuple[str, Prefix]]:
+    """Return the IPv4 ranges that must not overlap, with their fields."""
+    ranges = [
+        ("network.podCIDR", network.pod_cidr),
+        ("serviceCIDR", services),
+        ("nodeNetwork.cidr", nodes),
+    ]
+    return ranges if docker_bridge is None else [*ranges, ("dockerBridge", docker_bridge.subnet)]
+
+
+def check_conflicts(spec: ClusterSpec) -> None:
+    """Check names, addresses and ranges for duplicates and overlaps."""
+    _check_nodes(spec)
+    ranges = [
+        *(("network.podCIDR", prefix) for prefix in spec.network.pod_cidrs),
+        *(("serviceCIDR", prefix) for prefix in spec.service_cidrs),
+        *(("nodeNetwork.cidr", each) for each in (spec.node_network, spec.node_network6) if each),
+    ]
+    if spec.docker_bridge is not None:
+        ranges.append(("dockerBridge", spec.docker_bridge.subnet))
+    for (name, prefix), (other_name, other) in itertools.combinations(ranges, 2):
+        if prefix.overlaps(other):
+            raise UsageError(f"{name}: {prefix} overlaps {other_name} {other}")
+    for prefix in spec.service_cidrs:
+        longest, shortest = prefix.width - MIN_SERVICE_BITS, prefix.width - MAX_SERVICE_BITS
+        if prefix.length > longest:
+            raise UsageError(f"serviceCIDR: {prefix} is too small (at most /{longest})")
+        if prefix.length < shortest:
+            raise UsageError(f"serviceCIDR: {prefix} is too large (at least /{shortest})")
+    spec.network.check_capacity(len(spec.nodes))
+
+
+def _check_nodes(spec: ClusterSpec) -> None:
+    names: dict[str, int] = {}
+    addresses = dict.fromkeys((spec.gateway, spec.gateway6), "nodeNetwork.gateway")
+    addresses |= {
+        gateway: f"nodes[{index}].gateway"
+        for index, node in enumerate(spec.nodes)
+        for gateway in (node.gateway, node.gateway6)
+        if gateway not in addresses and not node.interfaces
+    }
+    addresses |= {
+        ip: f"the address of {each.name}" for each in spec.clients for ip in (each.ip, each.ip6)
+    }
+    if all(node.ip != spec.control_plane_ip for node in spec.machines):
+        addresses[spec.control_plane_ip6] = "the control plane's address"
+    clients = {client.name for client in spec.clients}
+    if not (spec.spans_machines or any(node.has_kubelet for node in spec.nodes)):
+        raise UsageError("nodes: a cluster needs at least 1 node with a kubelet")
+    for index, node in enumerate(spec.nodes):
+        where = f"nodes[{index}]"
+        if node.name in names:
+            raise UsageError(
+                f"{where}.name: {node.name!r} is already the name of nodes[{names[node.name]}]"
+            )
+        if spec.spans_machines and node.name in SPANNING_ROLES:
+            raise UsageError(f"{where}.name: {node.name!r} is the name of another process")
+        if node.name in clients:
+            raise UsageError(f"{where}.name: {node.name!r} is already the name of a client")
+        names[node.name] = index
+        if node.rack and not node.interfaces:
+            raise UsageError(f"{where}.rack: the cluster has no racks; set racks")
+        for ip, network in ((node.ip, spec.node_network), (node.ip6, spec.node_network6)):
+            if network is None:
+                continue
+            if ip in addresses:
+                raise UsageError(f"{where}.ip: {format_ip(ip)} is already {addresses[ip]}")
+            addresses[ip] = f"{where}.ip"
+            if ip not in network and not node.interfaces:
+                raise UsageError(f"{where}.ip: {format_ip(ip)} is not in nodeNetwork {network}")
