@@ -6,12 +6,11 @@ import datetime
 import functools
 from typing import TYPE_CHECKING, Any
 
-from podwire.emulator.base.errors import UsageError
 from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
-from podwire.emulator.net.addr import Addr, parse_ip
+from podwire.emulator.net.addr import Addr, address_or_none, ip_version
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Iterable, Mapping
 
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.resource import Resource
@@ -52,17 +51,38 @@ def join_key(namespace: str, name: str) -> str:
     return f"{namespace}/{name}" if namespace else name
 
 
-def pod_address_of(pod: Mapping[str, Any]) -> Addr | None:
-    """The address that a pod's status reports.
+def pod_ips(pod: Mapping[str, Any]) -> tuple[str, ...]:
+    """Return the addresses in a pod's status, the primary one first."""
+    status = pod.get("status") or {}
+    listed = (each.get("ip") for each in status.get("podIPs") or ())
+    return tuple(filter(None, dict.fromkeys((status.get("podIP"), *listed))))
+
+
+def node_ips(node: Mapping[str, Any]) -> tuple[str, ...]:
+    """Return a Node's InternalIPs, the primary one first."""
+    found = (node.get("status") or {}).get("addresses") or ()
+    return tuple(each["address"] for each in found if each.get("type") == "InternalIP")
+
+
+def ip_of_version(texts: Iterable[str], version: int) -> Addr | None:
+    """Return the first valid address of an IP version."""
+    found = map(address_or_none, texts)
+    return next((ip for ip in found if ip is not None and ip_version(ip) == version), None)
+
+
+def pod_address_of(pod: Mapping[str, Any], version: int = 4) -> Addr | None:
+    """The address of an IP version that a pod's status reports.
 
     A pod that starts again after a crash of its node should get it again, if it is free: others
     have connections to it, or are just opening them.
     """
-    text = (pod.get("status") or {}).get("podIP")
-    try:
-        return parse_ip(text) if text else None
-    except UsageError:
-        return None
+    return ip_of_version(pod_ips(pod), version)
+
+
+def service_versions(service: Mapping[str, Any]) -> tuple[int, ...]:
+    """Return the IP versions of a Service, the primary one first; IPv4 if it names none."""
+    families = service["spec"].get("ipFamilies") or ("IPv4",)
+    return tuple(6 if each == "IPv6" else 4 for each in families)
 
 
 def is_deleting(obj: Mapping[str, Any]) -> bool:
