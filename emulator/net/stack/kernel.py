@@ -61,8 +61,13 @@ class Kernel:
         *,
         clock: Callable[[], float],
         rng: random.Random,
+        ipv6: bool = False,
     ) -> None:
-        """``clock`` gives seconds (the loop's time)."""
+        """``clock`` gives seconds (the loop's time).
+
+        Without ``ipv6``, devices other than lo start with ``disable_ipv6=1``.
+        """
+        self.ipv6 = ipv6
         self.hostname = hostname
         self.clock = clock
         self.rng = rng
@@ -101,6 +106,9 @@ class Kernel:
         # kubelet and the bridge plugin need both; br_netfilter's default is 1 once loaded.
         self.root.sysctl["net.ipv4.ip_forward"] = 1
         self.root.sysctl["net.bridge.bridge-nf-call-iptables"] = 1
+        self.root.sysctl["net.bridge.bridge-nf-call-ip6tables"] = 1
+        if ipv6:
+            self.root.sysctl["net.ipv6.conf.all.forwarding"] = 1
 
     def new_netfilter(self, ns: NetNs) -> Netfilter:
         """The packet filter of a new namespace."""

@@ -16,7 +16,7 @@ from podwire.emulator.net.stack.devices.tap import Tap
 from podwire.emulator.net.stack.devices.tunnel import Ipip, Vxlan
 from podwire.emulator.net.stack.devices.underlay import Underlay
 from podwire.emulator.net.stack.records import FdbInfo
-from podwire.emulator.net.wire import vxlan
+from podwire.emulator.net.wire import ipv6, vxlan
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -265,7 +265,8 @@ class Links:
 
     def _detach(self, device: Device) -> None:
         """Addresses, routes and neighbours go with a device."""
-        self._ns.addressing.forget_device(device)
+        for layer in self._ns.layers():
+            layer.addressing.forget_device(device)
         self._ns.neigh.flush_device(device)
 
     # -- set -------------------------------------------------------------------------------------
@@ -323,6 +324,7 @@ class Links:
         if up is not None:
             self.set_up(device, up)
         device.on_change()
+        self.update_ipv6(device)
         self._ns.kernel.invalidate_flows()
 
     @staticmethod
@@ -362,7 +364,8 @@ class Links:
         self.by_name[new_name] = device
         if master is not None:
             master.ports = {port.name: port for port in master.ports.values()}
-        self._ns.addressing.rename_device(old, new_name)
+        for layer in self._ns.layers():
+            layer.addressing.rename_device(old, new_name)
         self._ns.sysctl.device_renamed(old, new_name)
 
     def _enslave(self, device: Device, master: str) -> None:
@@ -403,8 +406,32 @@ class Links:
         if device.master is not None:
             device.master.port_changed()
         device.on_change()
+        self.update_ipv6(device)
         ns.kernel.invalidate_flows()
         self._notify(device)
+
+    def supports_ipv6(self, device: Device) -> bool:
+        """Report whether a device can have IPv6 addresses."""
+        is_disabled = self._ns.sysctl.ipv6_conf(device.name, "disable_ipv6")
+        return not is_disabled and device.ethernet and device.mtu >= ipv6.MIN_MTU
+
+    def update_ipv6(self, device: Device) -> None:
+        """Apply a change of a device's state, carrier, MTU or settings to IPv6.
+
+        The carrier of a veth's peer, and the carrier and MTU of a bridge, may have changed too.
+        """
+        for end in (device, device.peer if isinstance(device, Veth) else None):
+            for each in () if end is None else (end, end.master):
+                if each is not None:
+                    each.ns.link_table._update_ipv6(each)
+
+    def _update_ipv6(self, device: Device) -> None:
+        ns = self._ns
+        device.has_ipv6 = device.up and self.supports_ipv6(device)
+        if ns.v6 is not None:
+            ns.v6.addrconf.update(device)
+        elif device.has_ipv6 and device.kind != "lo":
+            ns.ipv6()
 
     def _notify(self, device: Device) -> None:
         """arp_notify: announce the address of a device that is up (inetdev_event)."""

@@ -7,28 +7,27 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import format_ip
-from podwire.emulator.net.stack.ip.addressing import Addressing
-from podwire.emulator.net.stack.ip.arp import ArpLayer
-from podwire.emulator.net.stack.ip.fib import Fib, Route
-from podwire.emulator.net.stack.ip.icmp import IcmpLayer
-from podwire.emulator.net.stack.ip.ipv4_path import Ipv4Path
+from podwire.emulator.net.addr import IP_MAX, LOOPBACK6, Prefix, format_ip
+from podwire.emulator.net.stack.ip.fib import Fib, Route, RouteType, ipv6_kernel_route
+from podwire.emulator.net.stack.ip.ipv4_layer import Ipv4Layer
 from podwire.emulator.net.stack.ip.lookups import Lookups
 from podwire.emulator.net.stack.ip.neigh import NeighbourTable
 from podwire.emulator.net.stack.links import Links
 from podwire.emulator.net.stack.packet import Counter, Drop, DropReason, Packet
-from podwire.emulator.net.stack.records import NeighState
+from podwire.emulator.net.stack.records import AddrInfo, NeighState
 from podwire.emulator.net.stack.skb import Skb
 from podwire.emulator.net.stack.sysctl import Sysctl
-from podwire.emulator.net.wire.ethernet import ETHERTYPE_IPV4
+from podwire.emulator.net.wire.ethernet import IP_ETHERTYPES, is_group
+from podwire.emulator.net.wire.ip import has_header
 
 if TYPE_CHECKING:
     from podwire.emulator.net.stack.devices.base import Device
-    from podwire.emulator.net.stack.devices.tunnel import Ipip, Vxlan
+    from podwire.emulator.net.stack.devices.tunnel import Ipip
     from podwire.emulator.net.stack.hooks import LocalDelivery
+    from podwire.emulator.net.stack.ip.ipv6_layer import Ipv6Layer
     from podwire.emulator.net.stack.ip.rules import RoutingPolicy
     from podwire.emulator.net.stack.kernel import Kernel
-    from podwire.emulator.net.stack.records import AddrInfo, FdbInfo, LinkInfo, NeighInfo
+    from podwire.emulator.net.stack.records import FdbInfo, LinkInfo, NeighInfo
     from podwire.emulator.net.stack.timers import Timer
     from podwire.emulator.net.steps import Facts
 
@@ -59,13 +58,7 @@ class NetNs(Lookups):
         self.sysctl = Sysctl(self)
         # Only of reasons that occurred: most pods never drop anything.
         self.drops: dict[DropReason, Counter] = defaultdict(Counter)
-        self.main = Fib()
-        self.local = Fib()
-        # None while there are only the default rules and these two tables.
-        self.policy = None
         self.link_table = Links(self)
-        self.addressing = Addressing(self)
-        self.vteps: dict[tuple[int, int], Vxlan] = {}
         self.tunnels: list[Ipip] = []
         # Explanations of routes, by destination, from the agents that set them; traces show them.
         self.route_notes = {}
@@ -73,10 +66,11 @@ class NetNs(Lookups):
         self._ident = kernel.rng.getrandbits(16)
         self._sweep: Timer | None = None
         self.neigh = NeighbourTable(self)
-        self.arp = ArpLayer(self)
-        self.icmp = IcmpLayer(self)
-        self.ip = Ipv4Path(self)
         self.netfilter = kernel.new_netfilter(self)
+        self.v4 = v4 = Ipv4Layer(self)
+        # The parts of IPv4 also have short names.
+        self.main, self.local, self.addressing = v4.main, v4.local, v4.addressing
+        self.arp, self.icmp, self.ip, self.vteps = v4.arp, v4.icmp, v4.ip, v4.vteps
         self.sockets = kernel.new_sockets(self)
         self.sockets.log = kernel.log.write_limited
         # Who takes what arrives: the sockets, unless real programs share the namespace with them.
@@ -84,6 +78,21 @@ class NetNs(Lookups):
         self.devices = self.link_table.by_name
         self.link_table.add("lo", "lo", None, None, {})
         self.lo = self.link_table.by_name["lo"]
+
+    def ipv6(self) -> Ipv6Layer:
+        """Return the IPv6 layer; its modules are imported on first use."""
+        if self.v6 is None:
+            from podwire.emulator.net.stack.ip.ipv6_layer import Ipv6Layer
+
+            self.v6 = layer = Ipv6Layer(self)
+            for device in self.link_table.sorted():
+                layer.addrconf.update(device)
+        return self.v6
+
+    @property
+    def policy(self) -> RoutingPolicy | None:
+        """IPv4's routing rules; None while there are only the default rules and tables."""
+        return self.v4.policy
 
     # -- rtnetlink-like requests -------------------------------------------------------------------
 
@@ -135,43 +144,53 @@ class NetNs(Lookups):
         )
 
     def addr_add(
-        self, dev: str, ip: int, length: int, scope: str = "global", broadcast: int | None = None
+        self,
+        dev: str,
+        ip: int,
+        length: int,
+        scope: str = "global",
+        broadcast: int | None = None,
+        *,
+        nodad: bool = False,
     ) -> None:
-        """Add an address to a device, and the routes that come with it."""
-        self.addressing.add(dev, ip, length, scope, broadcast)
+        """Add an address to a device, and the routes that come with it.
+
+        An IPv6 address is unusable during duplicate address detection, which ``nodad`` skips.
+        """
+        self.layer(ip).addressing.add(dev, ip, length, scope, broadcast, nodad)
 
     def addr_del(self, dev: str, ip: int, length: int) -> None:
         """Remove an address from a device."""
-        self.addressing.delete(dev, ip, length)
+        self.layer(ip).addressing.delete(dev, ip, length)
 
     def route_add(self, route: Route) -> None:
         """Add a route; UsageError ``RTNETLINK answers: File exists`` if there is one."""
-        self.addressing.route_add(route, mode="add")
+        self.layer(route.dst.network).addressing.route_add(route, mode="add")
 
     def route_replace(self, route: Route) -> None:
         """Add a route or replace the one of the same prefix and metric."""
-        self.addressing.route_add(route, mode="replace")
+        self.layer(route.dst.network).addressing.route_add(route, mode="replace")
 
     def route_change(self, route: Route, *, mode: str) -> None:
         """Apply ``ip route append``, ``prepend`` or ``change``."""
-        self.addressing.route_add(route, mode=mode)
+        self.layer(route.dst.network).addressing.route_add(route, mode=mode)
 
     def route_del(self, route: Route) -> None:
         """Remove the first route that has the given fields."""
-        self.addressing.route_del(route)
+        self.layer(route.dst.network).addressing.route_del(route)
 
-    def routing_policy(self) -> RoutingPolicy:
-        """The routing rules; from the first call on, every lookup follows them."""
-        if self.policy is None:
-            from podwire.emulator.net.stack.ip.rules import RoutingPolicy
+    def routing_policy(self, version: int = 4) -> RoutingPolicy:
+        """The routing rules of an IP version; from the first call on, every lookup follows them."""
+        return self.layer_of(version).routing_policy()
 
-            self.policy = RoutingPolicy(self)
-        return self.policy
-
-    def tables(self) -> dict[str, Fib]:
-        """The routing tables, by name or decimal number."""
-        policy = self.policy
-        return {"main": self.main, "local": self.local} if policy is None else policy.tables
+    def tables(self, version: int = 4) -> dict[str, Fib]:
+        """The routing tables of an IP version by name or decimal number, for reading."""
+        if version == 4 or self.v6 is not None:
+            return self.layer_of(version).tables()
+        local = Fib(128)
+        for addr in self.addrs(version):
+            local.insert(ipv6_kernel_route(RouteType.LOCAL, Prefix.single(addr.ip), addr.dev))
+        return {"main": Fib(128), "local": local}
 
     def neigh_replace(
         self,
@@ -179,9 +198,11 @@ class NetNs(Lookups):
         ip: int,
         mac: bytes | None,
         state: NeighState | str = NeighState.PERMANENT,
+        *,
+        router: bool = False,
     ) -> None:
-        """Set a neighbor entry."""
-        self.neigh.replace(self.link_table.get(dev), ip, mac, NeighState(state))
+        """Set a neighbor entry; ``router`` is the flag of IPv6 neighbors."""
+        self.neigh.replace(self.link_table.get(dev), ip, mac, NeighState(state), router)
 
     def neigh_del(self, dev: str, ip: int) -> None:
         """Remove a neighbor entry."""
@@ -213,25 +234,28 @@ class NetNs(Lookups):
         """Every device, by index."""
         return tuple(device.info() for device in self.link_table.sorted())
 
-    def addrs(self) -> tuple[AddrInfo, ...]:
-        """Every address, by device index."""
-        return self.addressing.dump()
+    def addrs(self, version: int = 4) -> tuple[AddrInfo, ...]:
+        """Every address of an IP version, by device index."""
+        if version == 4 or self.v6 is not None:
+            return self.layer_of(version).addressing.dump()
+        lo = self.lo
+        return (AddrInfo(lo.index, lo.name, LOOPBACK6, 128, "host"),) if lo.has_ipv6 else ()
 
-    def routes(self, table: str = "main") -> tuple[Route, ...]:
+    def routes(self, table: str = "main", version: int = 4) -> tuple[Route, ...]:
         """The routes of a table in the order of ``ip route``."""
-        fib = self.tables().get(table)
+        fib = self.tables(version).get(table)
         if fib is None:
             if table.isdigit() or table == "default":
-                raise UsageError("Error: ipv4: FIB table does not exist.\nDump terminated")
+                raise UsageError(f"Error: ipv{version}: FIB table does not exist.\nDump terminated")
             raise UsageError(f'Error: argument "{table}" is wrong: table id value is invalid')
-        if table == "local":
+        if table == "local" and version == 4:
             return tuple(fib)
         no_carrier = {name for name, device in self.devices.items() if not device.carrier}
         return tuple(_with_linkdown(route, no_carrier) if no_carrier else route for route in fib)
 
-    def neighs(self) -> tuple[NeighInfo, ...]:
-        """Every neighbor, by device and address."""
-        return self.neigh.dump()
+    def neighs(self, version: int = 4) -> tuple[NeighInfo, ...]:
+        """Every neighbor of an IP version, by device and address."""
+        return self.neigh.dump(version)
 
     def fdb(self) -> tuple[FdbInfo, ...]:
         """Every forwarding entry, by device and MAC."""
@@ -268,16 +292,21 @@ class NetNs(Lookups):
 
     # -- what sockets use ------------------------------------------------------------------------
 
-    def output(self, data: bytes, *, gso_size: int = 0) -> Drop | None:
-        """Send a locally generated IP packet; return a Drop if it was not sent."""
+    def output(self, data: bytes, *, gso_size: int = 0, oif: str = "") -> Drop | None:
+        """Send a locally generated IP packet; return a Drop if it was not sent.
+
+        ``oif`` is the scope of a link-local destination; such packets bypass the flow cache.
+        """
         kernel = self.kernel
         kernel.enter()
         try:
+            if oif:
+                return self.send(Packet(data, gso_size=gso_size), oif)
             return kernel.flows.output(self, data, gso_size)
         finally:
             kernel.leave()
 
-    def send(self, packet: Packet) -> Drop | None:
+    def send(self, packet: Packet, oif: str = "") -> Drop | None:
         """Send a locally made packet through every layer."""
         tracer = self.kernel.tracer
         if tracer is not None and packet.trace is None:
@@ -286,7 +315,17 @@ class NetNs(Lookups):
                 packet.trace.step(
                     self.name, "device", "locally generated", packet, {"event": "sent"}
                 )
-        return self.ip.output_packet(packet)
+        return (self.v4 if packet.dst <= IP_MAX else self.ipv6()).ip.output_packet(packet, oif)
+
+    def receive_ipv6(self, dev: Device, skb: Skb) -> None:
+        """Receive an IPv6 frame that is addressed to a device."""
+        if dev.has_ipv6:
+            layer = self.ipv6()
+            layer.ndp.last_sender = skb.src
+            layer.ip.receive(dev, skb)
+        elif not is_group(skb.dst):
+            detail = f"IPv6 is disabled on dev {dev.name}"
+            self.count_drop(Drop(DropReason.IPV6_DISABLED, detail), skb, dev.name)
 
     def poke(self) -> None:
         """Have ``handle_timer`` called soon: the sockets have something to send."""
@@ -302,10 +341,10 @@ class NetNs(Lookups):
         """Drop a packet: count it, and send its ICMP error or reset."""
         self.count_drop(drop, packet)
         if drop.icmp is not None:
-            self.icmp.send_error(packet, drop.icmp, mtu=drop.mtu)
+            self.layer(packet.dst).icmp.send_error(packet, drop.icmp, mtu=drop.mtu)
         elif drop.reset:
-            self.icmp.send_reset(packet)
-        elif drop.reason is DropReason.MARTIAN:
+            self.layer(packet.dst).icmp.send_reset(packet)
+        elif drop.reason is DropReason.MARTIAN and packet.dst <= IP_MAX:
             self._log_martian(packet, drop)
 
     def _log_martian(self, packet: Packet, drop: Drop) -> None:
@@ -339,7 +378,7 @@ class NetNs(Lookups):
         if carrier.trace is not None:
             packet = carrier
             if isinstance(packet, Skb):
-                if packet.ethertype != ETHERTYPE_IPV4:
+                if packet.ethertype not in IP_ETHERTYPES or not has_header(packet.data):
                     return drop
                 packet = packet.as_packet()
             detail = f"{drop.reason}: {drop.detail}" if drop.detail else str(drop.reason)
@@ -350,7 +389,7 @@ class NetNs(Lookups):
 
 def _with_linkdown(route: Route, no_carrier: set[str]) -> Route:
     """A route of a dump, with ``linkdown`` set for devices without a carrier."""
-    if route.dev in no_carrier:
+    if route.dev in no_carrier and route.type not in (RouteType.LOCAL, RouteType.ANYCAST):
         return replace(route, linkdown=True)
     if any(hop.dev in no_carrier for hop in route.nexthops):
         hops = tuple(replace(hop, linkdown=hop.dev in no_carrier) for hop in route.nexthops)

@@ -35,6 +35,7 @@ class DropReason(enum.StrEnum):
     PROHIBITED = "prohibited"
     MARTIAN = "martian"
     NOT_FORWARDING = "not_forwarding"
+    IPV6_DISABLED = "ipv6_disabled"
     DEVICE_DOWN = "device_down"
     NOT_FOR_US = "not_for_us"
     NEIGH_FAILED = "neigh_failed"
@@ -110,6 +111,7 @@ class Packet:
         "dst",
         "flow",
         "frag",
+        "frag_size",
         "gso_size",
         "header_len",
         "in_dev",
@@ -143,6 +145,8 @@ class Packet:
         self.in_dev = in_dev
         self.physdev_in = ""
         self.gso_size = gso_size
+        # The length of the largest fragment, if the packet was reassembled.
+        self.frag_size = 0
         self.flow: FlowLog | None = None
         self.trace: Trace | None = None
         self.replace(data)

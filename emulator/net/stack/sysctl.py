@@ -1,4 +1,4 @@
-"""The settings of a namespace by dotted name (net/ipv4/devinet.c, neighbour.c, route.c).
+"""The settings of a namespace by dotted name (devinet.c, addrconf.c, neighbour.c, route.c).
 
 Only settings that were changed are stored, the others have the kernel's default, so that a
 namespace of many devices costs nothing.  A device starts with the settings of ``default``, as in
@@ -41,6 +41,9 @@ GLOBAL: Final = {
     "net.ipv4.tcp_synack_retries": 5,
     "net.ipv4.tcp_syncookies": 1,
     "net.ipv4.tcp_tw_reuse": 2,
+    "net.ipv6.bindv6only": 0,
+    "net.ipv6.fib_multipath_hash_policy": 0,
+    "net.ipv6.icmp.echo_ignore_all": 0,
     conntrack.BUCKETS: conntrack.DEFAULT_BUCKETS,
     conntrack.COUNT: 0,  # computed when it is read
     conntrack.MAX: conntrack.DEFAULT_MAX,
@@ -88,7 +91,17 @@ CONF: Final = {
     "shared_media": 1,
     "src_valid_mark": 0,
 }
-# net.ipv4.neigh.DEVICE.*, for ``default`` too.  proxy_delay is in hundredths of a second.
+# net.ipv6.conf.DEVICE.*, for ``all`` and ``default`` too; ``ipv6_conf`` has the exceptions.
+IPV6_CONF: Final = {
+    "accept_dad": 1,
+    "accept_ra": 0,
+    "dad_transmits": 1,
+    "disable_ipv6": 0,
+    "forwarding": 0,
+    "hop_limit": 64,
+    "proxy_ndp": 0,
+}
+# net.ipv{4,6}.neigh.DEVICE.*, for IPv4's ``default`` too.  proxy_delay is in units of 10 ms.
 NEIGH: Final = {
     "base_reachable_time_ms": 30000,
     "delay_first_probe_time": 5,
@@ -104,16 +117,27 @@ NEIGH: Final = {
 # Settings that can be read, but are neither listed nor writable; a device's by their last word.
 NOT_EMULATED: Final = frozenset(
     {
+        "accept_ra",
         "accept_source_route",
         "net.ipv4.conf.all.medium_id",
+        "net.ipv6.conf.all.dad_transmits",
+        "net.ipv6.conf.all.hop_limit",
         "unres_qlen_bytes",
     }
 )
 _ALL_FORWARDING: Final = "net.ipv4.conf.all.forwarding"
 _CONF: Final = "net.ipv4.conf."
 _NEIGH: Final = "net.ipv4.neigh."
+_IPV6_CONF: Final = "net.ipv6.conf."
+# The settings of devices: their prefix, their defaults, and the names that are not devices.
+_GROUPS: Final[tuple[tuple[str, dict[str, int], tuple[str, ...]], ...]] = (
+    (_CONF, CONF, ("all", "default")),
+    (_NEIGH, NEIGH, ("default",)),
+    (_IPV6_CONF, IPV6_CONF, ("all", "default")),
+    ("net.ipv6.neigh.", NEIGH, ()),
+)
 # The beginning and the end of the name of each setting that a device has.
-_OF_DEVICE: Final = (*((_CONF, f".{key}") for key in CONF), *((_NEIGH, f".{key}") for key in NEIGH))
+_OF_DEVICE: Final = tuple((prefix, f".{key}") for prefix, known, _ in _GROUPS for key in known)
 
 
 def _apply(sockets: SocketSettings, name: str, value: int) -> None:
@@ -144,6 +168,8 @@ def _apply(sockets: SocketSettings, name: str, value: int) -> None:
         sockets.mtu_probing = value
     elif name == "net.ipv4.tcp_syncookies":
         sockets.syncookies = value
+    elif name == "net.ipv6.bindv6only":
+        sockets.bindv6only = value
 
 
 class Sysctl(dict[str, int]):
@@ -154,6 +180,9 @@ class Sysctl(dict[str, int]):
         self._ns = ns
         # False while no device answers or learns ARP for other hosts; each message checks it.
         self.has_arp_settings = False
+        # Likewise, False while all of these have their defaults.
+        self.has_ipv4_conf = False
+        self.has_hop_limits = False
         self._vectors: dict[str, tuple[int, ...]] = {}
 
     def __setitem__(self, name: str, value: int) -> None:
@@ -162,12 +191,39 @@ class Sysctl(dict[str, int]):
         if name == IP_FORWARD and value != self.get(name, 0):
             # A change applies to every device (inet_forward_change).
             for each in [each for each in self if each.endswith(".forwarding")]:
-                self.pop(each)
+                if each.startswith(_CONF):
+                    self.pop(each)
             super().__setitem__("net.ipv4.conf.all.accept_redirects", int(not value))
         super().__setitem__(name, value)
         _apply(self._ns.sockets.settings, name, value)
         self.has_arp_settings |= name.endswith((".proxy_arp", ".proxy_arp_pvlan", ".arp_accept"))
+        self.has_ipv4_conf |= name.startswith(_CONF)
+        self.has_hop_limits |= name.endswith(".hop_limit")
+        if name.startswith(_IPV6_CONF) and name.endswith((".disable_ipv6", ".forwarding")):
+            self._apply_to_devices(name, value)
         self._ns.kernel.invalidate_flows()
+
+    def _apply_to_devices(self, name: str, value: int) -> None:
+        """For these two IPv6 settings, ``all`` overwrites ``default`` and every device."""
+        links = self._ns.link_table
+        dev, _, key = name.removeprefix(_IPV6_CONF).rpartition(".")
+        if dev == "all":
+            for each in ("default", *links.by_name):
+                super().__setitem__(f"{_IPV6_CONF}{each}.{key}", value)
+        for device in links.sorted():
+            if dev in ("all", device.name):
+                links.update_ipv6(device)
+
+    def ipv6_conf(self, dev: str, key: str) -> int:
+        """net.ipv6.conf.DEV.KEY; ``dev`` may be ``all`` or ``default``."""
+        value = self.get(f"{_IPV6_CONF}{dev}.{key}")
+        if value is not None:
+            return value
+        if key == "disable_ipv6":
+            return int(dev != "lo" and not self._ns.kernel.ipv6)
+        if key == "accept_dad" and dev in ("all", "lo"):
+            return 0 if dev == "all" else -1
+        return IPV6_CONF[key]
 
     def vector(self, name: str) -> tuple[int, ...]:
         """The value of one of ``VECTORS``."""
@@ -194,14 +250,13 @@ class Sysctl(dict[str, int]):
             return self[name]
         if name in GLOBAL:
             return GLOBAL[name]
-        for prefix, known, special in (
-            (_CONF, CONF, ("all", "default")),
-            (_NEIGH, NEIGH, ("default",)),
-        ):
+        for prefix, known, special in _GROUPS:
             if name.startswith(prefix):
                 dev, _, key = name[len(prefix) :].rpartition(".")
                 if key not in known or (dev not in special and dev not in devices):
                     return None
+                if prefix == _IPV6_CONF:
+                    return self.ipv6_conf(dev, key)
                 if key == "forwarding":
                     return self.get(IP_FORWARD, 0)
                 return known[key]
@@ -210,10 +265,7 @@ class Sysctl(dict[str, int]):
     def names(self, devices: Iterable[str]) -> list[str]:
         """Every emulated setting of a namespace with these devices, sorted."""
         every = dict.fromkeys((*self, *VECTORS, *GLOBAL))
-        for prefix, known, special in (
-            (_CONF, CONF, ("all", "default")),
-            (_NEIGH, NEIGH, ("default",)),
-        ):
+        for prefix, known, special in _GROUPS:
             for dev in (*special, *devices):
                 every |= dict.fromkeys(f"{prefix}{dev}.{key}" for key in known)
         return sorted(

@@ -7,7 +7,13 @@ from typing import TYPE_CHECKING, ClassVar, Final
 from podwire.emulator.net.addr import format_mac
 from podwire.emulator.net.stack.packet import Counter, Drop, DropReason
 from podwire.emulator.net.stack.records import LinkInfo
-from podwire.emulator.net.wire.ethernet import ETHERTYPE_ARP, ETHERTYPE_IPV4, HEADER_LEN
+from podwire.emulator.net.wire.ethernet import (
+    ETHERTYPE_ARP,
+    ETHERTYPE_IPV4,
+    ETHERTYPE_IPV6,
+    HEADER_LEN,
+    IP_ETHERTYPES,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -54,6 +60,8 @@ class Device:
         self.mtu = self.default_mtu
         self.up = False
         self.ever_up = False
+        # True while the device is up, IPv6 is enabled on it, and its MTU is large enough.
+        self.has_ipv6 = False
         self.txqlen = 1000
         self.master: Bridge | None = None
         self.hairpin = False
@@ -213,6 +221,8 @@ class Device:
             self.ns.ip.receive(self, skb)
         elif skb.ethertype == ETHERTYPE_ARP:
             self.ns.arp.receive(self, skb)
+        elif skb.ethertype == ETHERTYPE_IPV6:
+            self.ns.receive_ipv6(self, skb)
         else:
             detail = f"ethertype {skb.ethertype:#06x}"
             self.ns.count_drop(Drop(DropReason.UNKNOWN_PROTOCOL, detail), skb)
@@ -229,7 +239,7 @@ class Device:
 
     def trace(self, skb: Skb, stage: str, detail: str, facts: Facts) -> None:
         """Record a step of a traced frame."""
-        if skb.trace is not None and skb.ethertype == ETHERTYPE_IPV4:
+        if skb.trace is not None and skb.ethertype in IP_ETHERTYPES:
             skb.trace.step(self.ns.name, stage, detail, skb.as_packet(self.name), facts)
 
     def __repr__(self) -> str:

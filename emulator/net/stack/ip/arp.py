@@ -11,10 +11,11 @@ from __future__ import annotations
 import functools
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.base.errors import UsageError, WireError
-from podwire.emulator.net.addr import BROADCAST_MAC, ZERO_MAC, Prefix, is_loopback
+from podwire.emulator.base.errors import WireError
+from podwire.emulator.net.addr import BROADCAST_MAC, IP_MAX, ZERO_MAC, Prefix, is_loopback
 from podwire.emulator.net.stack.hooks import AddressType
 from podwire.emulator.net.stack.ip.fib import RouteType
+from podwire.emulator.net.stack.ip.resolver import Resolver
 from podwire.emulator.net.stack.packet import Drop, DropReason
 from podwire.emulator.net.stack.skb import Skb
 from podwire.emulator.net.wire.arp import REPLY, REQUEST, Arp
@@ -24,44 +25,21 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from podwire.emulator.net.stack.devices.base import Device
-    from podwire.emulator.net.stack.netns import NetNs
-
-USER_HZ: Final = 100  # the unit of proxy_delay
-# Addresses that programs of one namespace answer for with ``answer_for``.
-MAX_ANSWERED: Final = 65536
+    from podwire.emulator.net.stack.ip.layer import IpLayer
 
 # A bridge passes one message to all its ports: to as many pods as the node has.
 _parse: Final = functools.lru_cache(maxsize=1)(Arp.parse)
 
 
-class ArpLayer:
+class ArpLayer(Resolver):
     """Sends and receives the ARP messages of a namespace."""
 
-    def __init__(self, ns: NetNs) -> None:
-        self._ns = ns
-        self._delayed = 0
-        self._answered: dict[int, list[Device]] = {}
+    def __init__(self, layer: IpLayer) -> None:
+        super().__init__(layer, "ARP", "ARP reply")
         # Called with the device, the frame's destination and the message, for each that arrives.
         self.listeners: tuple[Callable[[Device, bytes, Arp], None], ...] = ()
 
     # -- programs --------------------------------------------------------------------------------
-
-    def answer_for(self, dev: Device, ip: int) -> None:
-        """Reply to requests on ``dev`` for an address that is on no interface."""
-        if ip not in self._answered and len(self._answered) >= MAX_ANSWERED:
-            raise UsageError(f"cannot answer ARP for more than {MAX_ANSWERED} addresses")
-        devices = self._answered.setdefault(ip, [])
-        if dev not in devices:
-            devices.append(dev)
-        dev.address_added(ip)
-
-    def stop_answering(self, ip: int) -> None:
-        """Undo ``answer_for`` on all devices; unknown addresses are ignored."""
-        self._answered.pop(ip, None)
-
-    def answers(self, ip: int) -> bool:
-        """Report whether an address is local, or a program answers for it."""
-        return ip in self._answered or self._ns.is_local(ip)
 
     def announce(self, dev: Device, ip: int) -> None:
         """Broadcast a gratuitous request and reply, which move ``ip`` to ``dev`` in ARP caches."""
@@ -82,39 +60,22 @@ class ArpLayer:
         for address in self._ns.addressing.of(dev.name):
             self.send(dev, BROADCAST_MAC, Arp(REQUEST, dev.mac, address.ip, ZERO_MAC, address.ip))
 
-    def solicit(self, dev: Device, target: int, to: bytes, source: int) -> None:
+    def solicit(self, dev: Device, target: int, to: bytes | None, source: int) -> None:
         """Request ``target``; ``source`` is that of the waiting packet, or 0 (arp_solicit)."""
         ns = self._ns
         mode = ns.device_sysctl("arp_announce", dev.name)
         if (
-            not source
+            not 0 < source <= IP_MAX
             or mode == 2
             or not ns.is_local(source)
             or (mode == 1 and not self.is_on_link(dev, target, source))
         ):
             source = ns.select_address(dev, target) or 0
-        self.send(dev, to, Arp(REQUEST, dev.mac, source, ZERO_MAC, target))
+        self.send(dev, to or BROADCAST_MAC, Arp(REQUEST, dev.mac, source, ZERO_MAC, target))
 
     def _reply(self, dev: Device, request: Arp) -> None:
         reply = Arp(REPLY, dev.mac, request.target_ip, request.sender_mac, request.sender_ip)
         self.send(dev, request.sender_mac, reply)
-
-    def _reply_later(self, dev: Device, request: Arp, delay: int) -> None:
-        """Wait up to proxy_delay, so that the address's owner can reply first (pneigh_enqueue)."""
-        ns = self._ns
-        if self._delayed > ns.neigh_sysctl("proxy_qlen", dev.name):
-            detail = f"dev {dev.name}: {self._delayed} proxy ARP replies are queued (proxy_qlen)"
-            ns.count_drop(Drop(DropReason.QUEUE_FULL, detail), None)
-            return
-        self._delayed += 1
-        kernel = ns.kernel
-
-        def reply() -> None:
-            self._delayed -= 1
-            if ns.devices.get(dev.name) is dev:
-                self._reply(dev, request)
-
-        kernel.timers.at(kernel.clock() + kernel.rng.random() * delay / USER_HZ, reply)
 
     # -- input -----------------------------------------------------------------------------------
 
@@ -185,11 +146,10 @@ class ArpLayer:
         ):
             return True
         ns.neigh.update(dev, sender, request.sender_mac, create=True, override=True)
-        delay = 0 if is_local or is_unicast else ns.neigh_sysctl("proxy_delay", dev.name)
-        if delay:
-            self._reply_later(dev, request, delay)
-        else:
+        if is_local or is_unicast:
             self._reply(dev, request)
+        else:
+            self._reply_later(dev, lambda: self._reply(dev, request))
         return True
 
     # -- settings --------------------------------------------------------------------------------

@@ -167,12 +167,20 @@ class Route:
         return "global"
 
 
+def ipv6_kernel_route(kind: RouteType, dst: Prefix, dev: str) -> Route:
+    """Return a route that the kernel adds for an IPv6 address or device."""
+    metric = 0 if kind in (RouteType.LOCAL, RouteType.ANYCAST) else 256
+    table = "main" if kind is RouteType.UNICAST else "local"
+    return Route(dst, dev, metric=metric, protocol="kernel", type=kind, table=table)
+
+
 class Fib:
-    """One table."""
+    """One table, for addresses of ``width`` bits."""
 
-    __slots__ = ("_by_length", "_count", "_lengths", "multipaths", "on_change")
+    __slots__ = ("_by_length", "_count", "_lengths", "_width", "multipaths", "on_change")
 
-    def __init__(self) -> None:
+    def __init__(self, width: int = 32) -> None:
+        self._width = width
         # Called for each route that is added (1) or removed (-1), like a listener of rtnetlink.
         self.on_change: Callable[[Route, int], None] | None = None
         self._by_length: dict[int, dict[int, list[Route]]] = {}
@@ -187,17 +195,22 @@ class Fib:
 
     def __iter__(self) -> Iterator[Route]:
         """Iterate in the order of ``ip route``."""
+        # IPv6 lists a prefix after all its subnets, so its order is that of the last addresses.
         found = [
-            (network, -length, routes)
+            (network if self._width == 32 else network | ~self._mask(length), -length, routes)
             for length, table in self._by_length.items()
             for network, routes in table.items()
         ]
         found.sort(key=lambda item: item[:2])
         return iter([route for _, _, routes in found for route in routes])
 
+    def _mask(self, length: int) -> int:
+        """An IPv6 mask is negative, so that it keeps the tag."""
+        return mask_of(length) if self._width == 32 else -1 << 128 - length
+
     def _reindex(self) -> None:
         self._lengths = [
-            (mask_of(length), self._by_length[length])
+            (self._mask(length), self._by_length[length])
             for length in sorted(self._by_length, reverse=True)
         ]
 

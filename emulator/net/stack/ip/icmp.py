@@ -1,29 +1,29 @@
-"""ICMP of one namespace: echo replies, errors sent and received (net/ipv4/icmp.c, RFC 1122)."""
+"""ICMP and ICMPv6 of one namespace: echo replies, errors, their rate limit, and path MTUs."""
 
 from __future__ import annotations
 
+from abc import ABC, abstractmethod
 from collections import defaultdict
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import WireError
-from podwire.emulator.net.addr import IP_MAX
-from podwire.emulator.net.stack.ip.family import IPV4
+from podwire.emulator.net.addr import IP_MAX, needs_scope
 from podwire.emulator.net.stack.ip.fib import RouteType
-from podwire.emulator.net.stack.packet import ICMP, TCP, Drop, DropReason, IcmpError, Packet
-from podwire.emulator.net.wire import icmpv4, ipv4, tcp
+from podwire.emulator.net.stack.packet import TCP, Drop, DropReason, IcmpError, Packet
+from podwire.emulator.net.wire import icmpv4, ip, ipv4, tcp
 from podwire.emulator.net.wire.checksum import checksum
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from podwire.emulator.net.stack.ip.layer import IpLayer
     from podwire.emulator.net.stack.ip.redirects import Redirects
-    from podwire.emulator.net.stack.netns import NetNs
+    from podwire.emulator.net.stack.trace import Trace
 
 # All errors of a host: net.ipv4.icmp_msgs_per_sec and icmp_msgs_burst.
 GLOBAL_RATE: Final = 1000
 GLOBAL_BURST: Final = 50
-# To one destination: net.ipv4.icmp_ratelimit (one a second) with XRLIM_BURST_FACTOR saved up.
-PEER_INTERVAL_S: Final = 1.0
+# Errors to one destination that can be saved up (XRLIM_BURST_FACTOR).
 PEER_BURST: Final = 6
 # Destinations remembered for the limit; beyond it the oldest is forgotten, which allows it one more
 # burst (inet_peer_threshold is larger).
@@ -32,9 +32,6 @@ MAX_PEERS: Final = 1024
 # (net.ipv4.route.mtu_expires).
 MAX_PATH_MTUS: Final = 2048
 PATH_MTU_EXPIRES_S: Final = 600.0
-# TOS of errors: the precedence "internetwork control" (RFC 1812 section 4.3.2.5).
-_ERROR_TOS: Final = 0xC0
-_TOS_MASK: Final = 0x1E  # IPTOS_TOS_MASK
 
 
 class TokenBucket:
@@ -58,18 +55,24 @@ class TokenBucket:
         return True
 
 
-class IcmpLayer:
-    """The ICMP module of a namespace."""
+class IcmpLayer(ABC):
+    """The ICMP module of one IP version in a namespace."""
 
-    def __init__(self, ns: NetNs) -> None:
-        self._ns = ns
-        self._clock = ns.kernel.clock
+    def __init__(self, layer: IpLayer, ignore_sysctl: str, error_interval_s: float) -> None:
+        """``ignore_sysctl`` disables echo replies; ``error_interval_s`` is per destination."""
+        self._layer = layer
+        self._ns = layer.ns
+        self._family = layer.family
+        self._ignore_sysctl = ignore_sysctl
+        self._error_interval_s = error_interval_s
+        self._clock = layer.kernel.clock
         self._global = TokenBucket(GLOBAL_RATE, GLOBAL_BURST, self._clock())
         # Messages by ICMP type.
         self.received: dict[int, int] = defaultdict(int)
         self.sent: dict[int, int] = defaultdict(int)
         self._peers: dict[int, TokenBucket] = {}
         self._path_mtus: dict[int, tuple[int, float]] = {}
+        # Only IPv4 has redirects.
         self.redirects: Redirects | None = None
         # Called with each redirect and the packet that it quotes; sockets do not get redirects.
         self.redirect_listeners: list[Callable[[Packet, Packet], None]] = []
@@ -82,6 +85,32 @@ class IcmpLayer:
             self.redirects = Redirects(self._ns)
         return self.redirects
 
+    # -- specific to the IP version --------------------------------------------------------------
+
+    def _receive_other(self, packet: Packet, kind: int) -> Drop | None:
+        """Handle a message that is neither an echo nor an error."""
+        return Drop(DropReason.UNKNOWN_PROTOCOL, f"ICMP type {kind}")
+
+    @abstractmethod
+    def _ignore_group_echo(self) -> Drop | None:
+        """Return a Drop if echo requests to broadcast and multicast addresses are ignored."""
+
+    @abstractmethod
+    def _echo_reply(self, packet: Packet, source: int, oif: str) -> bytes:
+        """Return the packet that replies to an echo request."""
+
+    @abstractmethod
+    def _may_answer(self, packet: Packet, kind: int) -> bool:
+        """Report whether an error of this type may be sent about a packet."""
+
+    @abstractmethod
+    def _error_source(self, packet: Packet) -> int | None:
+        """Return the source of an error about a packet whose destination is not local."""
+
+    @abstractmethod
+    def _error_packet(self, packet: Packet, source: int, message: icmpv4.Icmp, oif: str) -> bytes:
+        """Return the packet that carries an error about ``packet``."""
+
     # -- in --------------------------------------------------------------------------------------
 
     def receive(self, packet: Packet) -> Drop | None:
@@ -90,76 +119,66 @@ class IcmpLayer:
         data = packet.data
         start = packet.header_len
         if len(data) < start + icmpv4.HEADER_LEN:
-            ns.sockets.mib["IcmpInErrors"] += 1
+            self._layer.count("Icmp", "InErrors")
             return Drop(DropReason.BAD_HEADER, "ICMP message of less than 8 bytes")
-        if checksum(data[start:]):
-            ns.sockets.mib["IcmpInCsumErrors"] += 1
+        src, dst = packet.src, packet.dst
+        if checksum(data[start:], ip.icmp_sum(src, dst, len(data) - start) if dst > IP_MAX else 0):
+            self._layer.count("Icmp", "InCsumErrors")
             return Drop(DropReason.BAD_CHECKSUM, "ICMP")
         kind = data[start]
         self.received[kind] += 1
-        if kind == icmpv4.ECHO_REQUEST:
+        family = self._family
+        if kind == family.echo_request:
             return self._reply(packet)
-        if kind == icmpv4.ECHO_REPLY:
+        if kind == family.echo_reply:
             if packet.trace is not None:
                 packet.trace.step(ns.name, "deliver", "ICMP echo reply", packet)
             ns.delivery.icmp_echo_reply(packet)
             return None
-        if kind == icmpv4.REDIRECT:
-            if (quoted := packet.quoted()) is not None:
-                self.use_redirects().receive(packet, quoted)
-                for listener in self.redirect_listeners:
-                    listener(packet, quoted)
-            return None
-        if kind in icmpv4.ERROR_TYPES:
+        if kind in family.error_types and (dst > IP_MAX or kind != icmpv4.REDIRECT):
             if packet.trace is not None:
                 packet.trace.step(ns.name, "deliver", "ICMP error", packet)
             self._note_path_mtu(packet)
             ns.delivery.icmp_error(packet)
             return None
-        return Drop(DropReason.UNKNOWN_PROTOCOL, f"ICMP type {kind}")
+        return self._receive_other(packet, kind)
 
     def _reply(self, packet: Packet) -> Drop | None:
         """Reply to an echo request (icmp_echo)."""
         ns = self._ns
-        if ns.sysctl.get("net.ipv4.icmp_echo_ignore_all"):
-            return Drop(DropReason.NOT_FOR_US, "echo request (icmp_echo_ignore_all)")
+        if ns.sysctl.get(self._ignore_sysctl):
+            setting = self._ignore_sysctl.removeprefix(f"{self._family.sysctl_prefix}.")
+            return Drop(DropReason.NOT_FOR_US, f"echo request ({setting})")
+        oif = _scope(packet) if packet.src > IP_MAX else ""
         source: int | None = packet.dst
         if not ns.is_local(packet.dst):
-            if ns.sysctl.get("net.ipv4.icmp_echo_ignore_broadcasts", 1):
-                detail = "echo to a broadcast (icmp_echo_ignore_broadcasts)"
-                return Drop(DropReason.NOT_FOR_US, detail)
-            source = ns.source_address(packet.src)
+            if (drop := self._ignore_group_echo()) is not None:
+                return drop
+            source = ns.source_address(packet.src, oif)
         if source is None:
             return Drop(DropReason.NO_ROUTE, "no route for the echo reply")
         if packet.trace is not None:
             packet.trace.step(ns.name, "deliver", "ICMP echo request, reply sent", packet)
-        data = packet.data
-        message = icmpv4.echo_reply(data, packet.header_len)
-        reply = ipv4.build(
-            *(source, packet.src, ICMP, message),
-            ttl=ns.sockets.settings.default_ttl,
-            ident=ns.next_ident(),
-            tos=ipv4.tos_of(data) & _TOS_MASK,
-        )
-        self.sent[icmpv4.ECHO_REPLY] += 1
+        reply = self._echo_reply(packet, source, oif)
+        self.sent[self._family.echo_reply] += 1
         if packet.trace is None:
-            ns.output(reply)
+            ns.output(reply, oif=oif)
         else:
             response = Packet(reply)
             response.trace = packet.trace
-            ns.ip.output_packet(response)
+            self._layer.ip.output_packet(response, oif)
         return None
 
     def _note_path_mtu(self, packet: Packet) -> None:
-        mtu = icmpv4.next_hop_mtu(packet.data, packet.header_len)
+        mtu = self._family.next_hop_mtu(packet.data, packet.header_len)
         if mtu is None or (quoted := packet.quoted()) is None:
             return
         dst = quoted.dst
-        route = self._ns.route_output(dst)
+        route = self._layer.route_output(dst, packet.in_dev if needs_scope(dst) else "")
         if route is None or route.type is not RouteType.UNICAST:
             return
         known = self.path_mtu(dst) or self._ns.devices[route.dev].mtu
-        mtu = max(mtu, IPV4.min_path_mtu)
+        mtu = max(mtu, self._family.min_path_mtu)
         if mtu >= known:
             return
         if len(self._path_mtus) >= MAX_PATH_MTUS:
@@ -200,67 +219,30 @@ class IcmpLayer:
 
     def send_error(self, packet: Packet, reason: IcmpError, mtu: int = 0) -> bool:
         """Send an error to the source of ``packet``; False if that is not allowed (icmp_send)."""
-        if not self._may_answer(packet) or not self._allowed(packet.src, reason):
+        kind, code = self._family.icmp_errors[reason]
+        if not self._may_answer(packet, kind) or not self._allowed(packet.src, reason):
             return False
-        kind, code = IPV4.icmp_errors[reason]
-        return self._send(packet, kind, code, mtu)
+        return self._send(packet, kind, code, mtu, packet.trace)
 
     def send_redirect(self, packet: Packet, gateway: int) -> None:
         """Tell the source of ``packet`` to use another gateway for its destination."""
-        if self._may_answer(packet):
-            self._send(packet, icmpv4.REDIRECT, icmpv4.HOST, gateway)
+        if self._may_answer(packet, icmpv4.REDIRECT):
+            # A redirect does not end the packet's way, so it is no part of its trace.
+            self._send(packet, icmpv4.REDIRECT, icmpv4.HOST, gateway, None)
 
-    def _may_answer(self, packet: Packet) -> bool:
-        ns = self._ns
-        data = packet.data
-        if packet.frag & ipv4.OFFSET_MASK:
-            return False
-        src, dst = packet.src, packet.dst
-        if dst == IP_MAX or dst >> 28 == 0xE or src >> 28 == 0xE or src in (0, IP_MAX):
-            return False
-        local = ns.local.lookup(dst)
-        if local is not None and local.type is RouteType.BROADCAST:
-            return False
-        if packet.proto == ICMP and len(data) > packet.header_len:
-            # RFC 1122 section 3.2.2: no error about an error.
-            about = data[packet.header_len]
-            if about not in icmpv4.QUERY_TYPES:
-                return False
-        return True
-
-    def _send(self, packet: Packet, kind: int, code: int, rest: int) -> bool:
-        ns, data, src, dst = self._ns, packet.data, packet.src, packet.dst
+    def _send(self, packet: Packet, kind: int, code: int, rest: int, trace: Trace | None) -> bool:
         # An error about a packet to a local address comes from that address.
-        source = dst if ns.is_local(dst) else self._error_source(packet)
+        source = packet.dst if self._ns.is_local(packet.dst) else self._error_source(packet)
         if source is None:
             return False
-        quoted = data[: IPV4.max_error_length - IPV4.header_len - icmpv4.HEADER_LEN]
-        message = icmpv4.Icmp(kind, code, rest, quoted).emit()
-        error = Packet(
-            ipv4.build(
-                source,
-                src,
-                ICMP,
-                message,
-                ttl=ns.sockets.settings.default_ttl,
-                ident=ns.next_ident(),
-                tos=ipv4.tos_of(data) & _TOS_MASK | _ERROR_TOS,
-            )
-        )
-        # A redirect does not end the packet's way, so it is no part of its trace.
-        error.trace = packet.trace if kind != icmpv4.REDIRECT else None
+        family, oif = self._family, _scope(packet)
+        quoted = packet.data[: family.max_error_length - family.header_len - icmpv4.HEADER_LEN]
+        message = icmpv4.Icmp(kind, code, rest, quoted)
+        error = Packet(self._error_packet(packet, source, message, oif))
+        error.trace = trace
         self.sent[kind] += 1
-        ns.ip.output_packet(error)
+        self._layer.ip.output_packet(error, oif)
         return True
-
-    def _error_source(self, packet: Packet) -> int | None:
-        """Of several next hops back, the hash of the offending packet selects one."""
-        ns = self._ns
-        source = ns.source_address(packet.src)
-        if source is None or not ns.main.multipaths:
-            return source
-        route = ns.route_output(packet.src, flow_hash=ns.path_hash(packet))
-        return source if route is None else ns.preferred_source(route, packet.src)
 
     def _allowed(self, to: int, reason: IcmpError) -> bool:
         """icmp_ratelimit; path MTU discovery and the host's own packets are never limited."""
@@ -275,7 +257,7 @@ class IcmpLayer:
         if bucket is None:
             if len(self._peers) >= MAX_PEERS:
                 del self._peers[next(iter(self._peers))]
-            bucket = self._peers[to] = TokenBucket(1 / PEER_INTERVAL_S, PEER_BURST, now)
+            bucket = self._peers[to] = TokenBucket(1 / self._error_interval_s, PEER_BURST, now)
         return bucket.take(now)
 
     def send_reset(self, packet: Packet) -> None:
@@ -298,9 +280,13 @@ class IcmpLayer:
             seq, ack, flags = 0, (segment.seq + length) & 0xFFFFFFFF, tcp.RST | tcp.ACK
         response = tcp.Tcp(segment.dport, segment.sport, seq, ack, flags, 0)
         body = response.emit(packet.dst, packet.src)
-        ttl = self._ns.sockets.settings.default_ttl
-        reset = Packet(
-            ipv4.build(packet.dst, packet.src, TCP, body, ttl=ttl, ident=0, frag=ipv4.DF)
-        )
+        oif = _scope(packet)
+        ttl = self._layer.hop_limit(packet.src, oif)
+        reset = Packet(ip.build(packet.dst, packet.src, TCP, body, ttl=ttl, ident=0, frag=ipv4.DF))
         reset.trace = packet.trace
-        self._ns.ip.output_packet(reset)
+        self._layer.ip.output_packet(reset, oif)
+
+
+def _scope(packet: Packet) -> str:
+    """Return the device that a response must leave by; "" if the routing tables decide."""
+    return packet.in_dev if needs_scope(packet.src) else ""

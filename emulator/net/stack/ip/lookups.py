@@ -2,86 +2,79 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 
-from podwire.emulator.net.addr import Prefix, format_ip
+from podwire.emulator.net.addr import IP_MAX, Prefix, format_ip, needs_scope
 from podwire.emulator.net.stack.hooks import AddressType
-from podwire.emulator.net.stack.ip.family import IPV4
-from podwire.emulator.net.stack.ip.fib import Fib, Route, RouteType, path_hash
+from podwire.emulator.net.stack.ip.fib import Route, RouteType, path_hash
 from podwire.emulator.net.stack.ip.path import REJECTING_ROUTES
-from podwire.emulator.net.stack.packet import DropReason, Packet
-from podwire.emulator.net.stack.sysctl import NEIGH, Sysctl
-from podwire.emulator.net.wire.ipv4 import FRAGMENT_MASK
+from podwire.emulator.net.stack.packet import DropReason
+from podwire.emulator.net.wire import ipv6
 
 if TYPE_CHECKING:
     from podwire.emulator.net.stack.devices.base import Device
-    from podwire.emulator.net.stack.ip.addressing import Addressing
-    from podwire.emulator.net.stack.ip.icmp import IcmpLayer
-    from podwire.emulator.net.stack.ip.rules import RoutingPolicy
-    from podwire.emulator.net.stack.kernel import Kernel
-
-_ADDRESS_TYPES = {
-    RouteType.UNICAST: AddressType.UNICAST,
-    RouteType.LOCAL: AddressType.LOCAL,
-    RouteType.BROADCAST: AddressType.BROADCAST,
-    RouteType.BLACKHOLE: AddressType.BLACKHOLE,
-    RouteType.UNREACHABLE: AddressType.UNREACHABLE,
-    RouteType.PROHIBIT: AddressType.PROHIBIT,
-}
-
-
-class _CachedRoute(NamedTuple):
-    dst: int
-    generation: int
-    route: Route | None
-    source: int | None
+    from podwire.emulator.net.stack.ip.ipv4_layer import Ipv4Layer
+    from podwire.emulator.net.stack.ip.ipv6_layer import Ipv6Layer
+    from podwire.emulator.net.stack.ip.layer import IpLayer
 
 
 class Lookups:
-    """The base class of ``NetNs``, which creates these tables."""
+    """The base class of ``NetNs``: each lookup goes to the layer of its address's family.
 
-    addressing: Addressing
+    Methods without an address are IPv4's.  ``oif`` is the scope of a link-local address, or the
+    device that a sender is bound to.
+    """
+
     devices: dict[str, Device]
-    icmp: IcmpLayer
-    kernel: Kernel
     lo: Device
-    local: Fib
-    main: Fib
-    policy: RoutingPolicy | None
     route_notes: dict[Prefix, str]
-    sysctl: Sysctl
+    v4: Ipv4Layer
 
     def __init__(self) -> None:
-        self._last_route = _CachedRoute(0, -1, None, None)
+        # None until the namespace has an IPv6 address other than ::1, or uses that one.
+        self.v6: Ipv6Layer | None = None
         # Varies the choice among next hops from machine to machine.
         self.hash_seed = 0
 
+    def ipv6(self) -> Ipv6Layer:
+        """Return the IPv6 layer, creating it if necessary."""
+        raise NotImplementedError
+
+    def layer(self, ip: int) -> IpLayer:
+        """Return the layer of an address's family."""
+        if ip <= IP_MAX:
+            return self.v4
+        return self.v6 or self.ipv6()
+
+    def layer_of(self, version: int) -> IpLayer:
+        """Return the layer of an IP version, 4 or 6."""
+        return self.v4 if version == 4 else self.ipv6()
+
+    def layers(self) -> tuple[IpLayer, ...]:
+        """Return the layers that exist so far, IPv4's first."""
+        return (self.v4,) if self.v6 is None else (self.v4, self.v6)
+
     def forwards(self, dev: str) -> bool:
-        """True if packets that arrive by ``dev`` may be forwarded."""
-        everywhere = self.sysctl.get(IPV4.forwarding_sysctl, 0)
-        return bool(self.sysctl.get(f"net.ipv4.conf.{dev}.forwarding", everywhere))
+        """True if IPv4 packets that arrive by ``dev`` may be forwarded."""
+        return self.v4.forwards(dev)
 
     def device_sysctl(self, name: str, dev: str) -> int:
         """net.ipv4.conf.{all,DEV}.NAME: the larger of the two."""
-        sysctl = self.sysctl
-        if not sysctl:
-            return 0
-        return max(
-            sysctl.get(f"net.ipv4.conf.all.{name}", 0), sysctl.get(f"net.ipv4.conf.{dev}.{name}", 0)
-        )
+        sysctl = self.v4.sysctl
+        return self.v4.device_sysctl(name, dev) if sysctl.has_ipv4_conf else 0
 
     def neigh_sysctl(self, name: str, dev: str) -> int:
         """net.ipv4.neigh.DEV.NAME."""
-        return self.sysctl.get(f"net.ipv4.neigh.{dev}.{name}", NEIGH[name])
+        return self.v4.neigh_sysctl(name, dev)
 
     def is_local(self, ip: int) -> bool:
-        """True for an address of this namespace, 127/8 included."""
-        route = self.local.match(ip)
+        """True for an address of this namespace, 127/8 included, unless it is tentative."""
+        route = (self.v4 if ip <= IP_MAX else self.ipv6()).local.match(ip)
         return route is not None and route.type is RouteType.LOCAL
 
     def local_type(self, ip: int) -> RouteType | None:
-        """LOCAL, BROADCAST or None by the local table."""
-        route = self.local.match(ip)
+        """The type of an address in the local table; None if it is not there."""
+        route = self.layer(ip).local.match(ip)
         return None if route is None else route.type
 
     def route_output(
@@ -91,73 +84,42 @@ class Lookups:
 
         ``flow_hash`` is the path_hash of its flow, for routes with several next hops.
         """
-        if self.policy is not None:
-            route = self.policy.lookup(dst, src, "lo", oif, mark)
-            route = route.path(flow_hash) if route is not None else None
-        else:
-            route = self.local.lookup(dst)
-            if route is not None and (not oif or route.type is RouteType.LOCAL or route.dev == oif):
-                return route
-            route = self.main.lookup(dst, oif, flow_hash)
-        if route is None and oif and oif in self.devices:
-            # A socket bound to a device takes anything as on link (ip_route_output_key).
-            return Route(Prefix(dst, 32), dev=oif, scope="link")
-        return route
+        return self.layer(dst).route_output(dst, oif, flow_hash, src, mark)
 
     def route_input(self, dst: int, src: int, iif: str, mark: int = 0) -> Route | None:
         """The route of a packet that arrived by ``iif``, with all its next hops."""
-        if self.policy is not None:
-            return self.policy.lookup(dst, src, iif, "", mark)
-        return self.local.lookup(dst) or self.main.match(dst)
+        return self.layer(dst).route_input(dst, src, iif, mark)
 
     def passes_rp_filter(
         self, src: int, dst: int, iif: str, route: Route | None, mark: int
     ) -> bool:
-        """Apply rp_filter to a packet that takes ``route`` (__fib_validate_source)."""
+        """Apply rp_filter to an IPv4 packet that takes ``route`` (__fib_validate_source)."""
         mode = self.device_sysctl("rp_filter", iif)
         if not mode:
             return True
-        if self.policy is None:
-            back = self.main.match(src)
+        if self.v4.policy is None:
+            back = self.v4.main.match(src)
         else:
             out = route.dev if route is not None and route.type is RouteType.UNICAST else ""
             mark = mark if self.device_sysctl("src_valid_mark", iif) else 0
-            back = self.policy.lookup(src, dst, out or "lo", "", mark)
+            back = self.v4.policy.lookup(src, dst, out or "lo", "", mark)
         return back is not None and back.type is RouteType.UNICAST and (mode != 1 or back.uses(iif))
-
-    def path_hash(self, packet: Packet) -> int:
-        """The path_hash of a packet: of its addresses, with ports if the policy is 1 (layer 4)."""
-        if self.sysctl.get("net.ipv4.fib_multipath_hash_policy"):
-            if packet.flow is not None:
-                packet.flow.is_general = False
-            # All fragments of a packet take one path, although only the first has ports.
-            ports = 0 if packet.frag & FRAGMENT_MASK else packet.sport << 16 | packet.dport
-            more = packet.proto << 32 | ports
-            return self.flow_hash(packet.src, packet.dst, more)
-        return self.flow_hash(packet.src, packet.dst)
 
     def flow_hash(self, src: int, dst: int, more: int = 0) -> int:
         """This namespace's path_hash of a flow."""
         return path_hash(src, dst, more ^ self.hash_seed)
 
-    def source_address(self, dst: int) -> int | None:
+    def source_address(self, dst: int, oif: str = "") -> int | None:
         """The source address of a packet to ``dst``; None if there is no route."""
-        return self._cached_route(dst).source
+        return (self.v4 if dst <= IP_MAX else self.ipv6()).cached_route(dst, oif).source
 
-    def _cached_route(self, dst: int) -> _CachedRoute:
-        """Look up the route for a socket's datagram; the last result is cached until a change."""
-        cached = self._last_route
-        if cached.dst != dst or cached.generation != self.kernel.generation:
-            route = self.route_output(dst)
-            source = None
-            if route is not None and route.type not in REJECTING_ROUTES:
-                source = self.preferred_source(route, dst)
-            cached = self._last_route = _CachedRoute(dst, self.kernel.generation, route, source)
-        return cached
+    def hop_limit(self, dst: int, oif: str = "") -> int:
+        """The default TTL or hop limit of packets to ``dst``."""
+        return self.layer(dst).hop_limit(dst, oif)
 
-    def route_rejection(self, dst: int, src: int = 0) -> DropReason | None:
+    def route_rejection(self, dst: int, src: int = 0, oif: str = "") -> DropReason | None:
         """Why packets to ``dst`` cannot be sent from here; None if they can."""
-        route = self.route_output(dst, src=src)
+        route = self.layer(dst).route_output(dst, oif, 0, src)
         if route is None:
             return DropReason.NO_ROUTE
         rejection = REJECTING_ROUTES.get(route.type)
@@ -165,59 +127,59 @@ class Lookups:
 
     def preferred_source(self, route: Route, dst: int) -> int | None:
         """The source a route gives to packets for ``dst``."""
-        if route.type is RouteType.LOCAL:
-            return dst
-        if route.src is not None:
-            return route.src
-        if route.gateway is None:
-            return self.select_address(self.devices[route.dev], dst)
-        return self.addressing.select(self.devices[route.dev], route.gateway)
+        return self.layer(dst).preferred_source(route, dst)
 
     def select_address(self, dev: Device, dst: int) -> int | None:
-        """inet_select_addr for a neighbor on a device; addresses of scope link qualify."""
-        return self.addressing.select(dev, dst, "link")
+        """The source address for a neighbor on a device; addresses of scope link qualify."""
+        return self.layer(dst).addressing.select(dev, dst, "link")
 
-    def address_on(self, dev: Device) -> int | None:
-        """The primary address of a device itself; None if it has none."""
-        found = self.addressing.of(dev.name)
+    def address_on(self, dev: Device, version: int = 4) -> int | None:
+        """The first address of a device itself; None if it has none."""
+        layer = self.v4 if version == 4 else self.v6
+        found = [] if layer is None else layer.addressing.of(dev.name)
         return found[0].ip if found else None
 
-    def route_mtu(self, dst: int, src: int = 0) -> int:
-        """The MTU of the route to ``dst``, in bytes; 576 without a route."""
-        policy = self.policy
-        route = self._cached_route(dst).route if policy is None else self.route_output(dst, src=src)
+    def route_mtu(self, dst: int, src: int = 0, oif: str = "") -> int:
+        """The MTU of the route to ``dst``, in bytes; without a route, 576 or IPv6's minimum."""
+        layer = self.v4 if dst <= IP_MAX else self.ipv6()
+        if layer.policy is None:
+            route = layer.cached_route(dst, oif).route
+        else:
+            route = layer.route_output(dst, oif, 0, src)
         if route is None or not route.dev:
-            return 576
+            return 576 if dst <= IP_MAX else ipv6.MIN_MTU
         if route.type is RouteType.LOCAL:
             # A super-segment's length field is 16 bits, lo's MTU is one more than fits.
             return min(self.lo.mtu, 65535)
         mtu = route.mtu or self.devices[route.dev].mtu
-        return min(mtu, self.path_mtu(dst) or mtu)
+        return min(mtu, layer.icmp.path_mtu(dst) or mtu)
 
     def path_mtu(self, dst: int) -> int | None:
         """The path MTU to ``dst`` that a router reported; None if there is none."""
-        return self.icmp.path_mtu(dst)
+        return self.layer(dst).icmp.path_mtu(dst)
 
     def address_type(self, ip: int) -> AddressType:
-        """inet_addr_type: what an address is to this namespace."""
-        if ip >> 28 == 0xE:
-            return AddressType.MULTICAST
-        if ip in (0, 0xFFFFFFFF):
-            return AddressType.BROADCAST
-        route = self.local.lookup(ip)
-        return AddressType.UNICAST if route is None else _ADDRESS_TYPES[route.type]
+        """What an address is to this namespace."""
+        return self.layer(ip).address_type(ip)
 
     def address_type_on(self, ip: int, dev: str) -> AddressType:
         """inet_dev_addr_type: an address of another device counts as unicast."""
         kind = self.address_type(ip)
-        route = self.local.lookup(ip)
-        return kind if route is None or route.dev == dev else AddressType.UNICAST
+        route = self.layer(ip).local.lookup(ip)
+        return (
+            kind
+            if route is None or route.dev == dev or kind is AddressType.MULTICAST
+            else AddressType.UNICAST
+        )
 
     def reverse_path_ok(
         self, src: int, dev: str, *, loose: bool, accept_local: bool, dst: int = 0, mark: int = 0
     ) -> bool:
         """rpfilter_lookup_reverse."""
-        route = self.route_input(src, dst, "lo", mark)
+        if needs_scope(src):
+            route = self.route_output(src, dev)
+        else:
+            route = self.route_input(src, dst, "lo", mark)
         if route is None:
             return False
         if route.type is RouteType.LOCAL:
@@ -229,14 +191,7 @@ class Lookups:
 
     def primary_address(self, dev: str, dst: int) -> int | None:
         """The address MASQUERADE takes on ``dev`` for a packet to ``dst``; None if it has none."""
-        device = self.devices.get(dev)
-        if device is None:
-            return None
-        route = self.route_output(dst)
-        nexthop = dst
-        if route is not None and route.dev == dev and route.gateway is not None:
-            nexthop = route.gateway
-        return self.addressing.select(device, nexthop)
+        return self.layer(dst).primary_address(dev, dst)
 
     def route_text(self, route: Route, dst: int) -> str:
         """A route in one line, for traces."""

@@ -1,4 +1,4 @@
-"""The neighbour table: the MAC addresses of next hops, resolved by ARP.
+"""The neighbour table: the MAC addresses of next hops, resolved by ARP or neighbor discovery.
 
 Theory of operation (net/core/neighbour.c, RFC 4861's states applied to ARP): a nexthop that is not
 known yet is INCOMPLETE; its packets wait while ARP sends three requests, one a second.  Without a
@@ -10,7 +10,7 @@ Garbage collection follows net.ipv4.neigh.default.gc_thresh1 to 3 of the root na
 first threshold on, entries that were unused for gc_stale_time are removed periodically.  From the
 second, a new entry forces a collection of idle ones.  At the third, it is rejected if none is idle.
 Permanent entries are never collected and do not count towards the last two.  Unlike in Linux, each
-namespace is counted separately.
+namespace is counted separately, and the entries of both IP versions count together.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ import math
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import BROADCAST_MAC, format_ip, format_mac
+from podwire.emulator.net.addr import format_ip, format_mac, ip_version
 from podwire.emulator.net.stack.packet import Drop, DropReason, IcmpError
 from podwire.emulator.net.stack.records import NeighInfo, NeighState
 from podwire.emulator.net.stack.skb import Skb
@@ -54,13 +54,25 @@ _VALID: Final = frozenset(
 class Neighbour:
     """One nexthop on one device."""
 
-    __slots__ = ("dev", "ip", "mac", "probes", "queue", "state", "timer", "updated_at", "used_at")
+    __slots__ = (
+        "dev",
+        "ip",
+        "mac",
+        "probes",
+        "queue",
+        "router",
+        "state",
+        "timer",
+        "updated_at",
+        "used_at",
+    )
 
     def __init__(self, dev: Device, ip: int, now: float) -> None:
         self.dev = dev
         self.ip = ip
         self.mac: bytes | None = None
         self.state = NeighState.NONE
+        self.router = False
         self.probes = 0
         self.queue: list[Packet] = []
         self.timer: Timer | None = None
@@ -84,7 +96,7 @@ class NeighbourTable:
     # -- the packet path -------------------------------------------------------------------------
 
     def send(self, dev: Device, nexthop: int, packet: Packet) -> Drop | None:
-        """Frame a packet for a nexthop and transmit it, or queue it until ARP has an answer."""
+        """Frame a packet for a nexthop and transmit it, or queue it until its MAC is known."""
         entry = self._entries.get((dev.index, nexthop))
         if entry is None:
             made = self._create(dev, nexthop)
@@ -110,16 +122,19 @@ class NeighbourTable:
         if flow is not None:
             flow.cacheable = False
             packet.flow = None
+        resolver = self._ns.layer(nexthop).resolver
         if packet.trace is not None:
-            detail = f"{format_ip(nexthop)} dev {dev.name} INCOMPLETE: waiting for an ARP reply"
+            awaited = f"{'a' if ip_version(nexthop) == 6 else 'an'} {resolver.reply_name}"
+            detail = f"{format_ip(nexthop)} dev {dev.name} INCOMPLETE: waiting for {awaited}"
             if reason := dev.broken_link(nexthop):
                 detail += f", {reason}"
             facts = {"device": dev.name, "next_hop": format_ip(nexthop)}
             packet.trace.step(self._ns.name, "neigh", detail, packet, facts)
-        limit = self._ns.neigh_sysctl("unres_qlen", dev.name)
+        limit = self._setting("unres_qlen", entry)
         while entry.queue and len(entry.queue) >= limit:
             lost = entry.queue.pop(0)
-            detail = f"{format_ip(nexthop)} dev {dev.name}: {limit} packets are waiting for ARP"
+            waiting = f"{limit} packets are waiting for {resolver.protocol}"
+            detail = f"{format_ip(nexthop)} dev {dev.name}: {waiting}"
             self._ns.count_drop(Drop(DropReason.NEIGH_QUEUE_FULL, detail), lost)
         entry.queue.append(packet)
         if state is not NeighState.INCOMPLETE:
@@ -202,7 +217,7 @@ class NeighbourTable:
             return
         now = self._kernel.clock()
         for entry in list(self._idle):
-            stale_s = self._ns.neigh_sysctl("gc_stale_time", entry.dev.name)
+            stale_s = self._setting("gc_stale_time", entry)
             if entry.state is NeighState.FAILED or now > entry.used_at + stale_s:
                 self._remove(entry)
         self._schedule_gc()
@@ -233,15 +248,18 @@ class NeighbourTable:
         else:
             self._idle.pop(entry, None)
 
+    def _setting(self, name: str, entry: Neighbour) -> int:
+        return self._ns.layer(entry.ip).neigh_sysctl(name, entry.dev.name)
+
     def _reachable_s(self, entry: Neighbour) -> float:
-        base_s = self._ns.neigh_sysctl("base_reachable_time_ms", entry.dev.name) / 1000
+        base_s = self._setting("base_reachable_time_ms", entry) / 1000
         return base_s * (0.5 + self._kernel.rng.random())
 
     def _retrans_s(self, entry: Neighbour) -> float:
-        return self._ns.neigh_sysctl("retrans_time_ms", entry.dev.name) / 1000
+        return self._setting("retrans_time_ms", entry) / 1000
 
     def _delay_s(self, entry: Neighbour) -> float:
-        return float(self._ns.neigh_sysctl("delay_first_probe_time", entry.dev.name))
+        return float(self._setting("delay_first_probe_time", entry))
 
     def _expire(self, entry: Neighbour) -> None:
         """neigh_timer_handler."""
@@ -266,7 +284,7 @@ class NeighbourTable:
                 self._solicit(entry)
             case NeighState.PROBE | NeighState.INCOMPLETE:
                 limit = "ucast_solicit" if entry.state is NeighState.PROBE else "mcast_solicit"
-                if entry.probes >= self._ns.neigh_sysctl(limit, entry.dev.name):
+                if entry.probes >= self._setting(limit, entry):
                     self._fail(entry)
                 else:
                     self._enter(entry, entry.state, self._retrans_s(entry))
@@ -277,7 +295,8 @@ class NeighbourTable:
     def _fail(self, entry: Neighbour) -> None:
         queue, entry.queue = entry.queue, []
         self._enter(entry, NeighState.FAILED, None)
-        detail = f"{format_ip(entry.ip)} dev {entry.dev.name}: no ARP reply"
+        reply = self._ns.layer(entry.ip).resolver.reply_name
+        detail = f"{format_ip(entry.ip)} dev {entry.dev.name}: no {reply}"
         if reason := entry.dev.broken_link(entry.ip):
             detail += f", {reason}"
         for packet in queue:
@@ -285,12 +304,11 @@ class NeighbourTable:
             self._ns.discard(packet, drop)
 
     def _solicit(self, entry: Neighbour) -> None:
-        """arp_solicit: broadcast a request, or in PROBE send it to the neighbour itself."""
+        """Send a request to all hosts, or in PROBE to the neighbour itself."""
         entry.probes += 1
-        to = BROADCAST_MAC
-        if entry.state is NeighState.PROBE and entry.mac is not None:
-            to = entry.mac
-        self._ns.arp.solicit(entry.dev, entry.ip, to, entry.queue[-1].src if entry.queue else 0)
+        to = entry.mac if entry.state is NeighState.PROBE else None
+        source = entry.queue[-1].src if entry.queue else 0
+        self._ns.layer(entry.ip).resolver.solicit(entry.dev, entry.ip, to, source)
 
     def update(
         self,
@@ -302,7 +320,7 @@ class NeighbourTable:
         override: bool,
         confirmed: bool = False,
     ) -> None:
-        """Learn a neighbour's address from ARP (neigh_update).
+        """Learn a neighbour's address from one of its messages (neigh_update).
 
         ``confirmed`` is for a unicast reply; ``override`` ignores the lock time.
         """
@@ -331,9 +349,40 @@ class NeighbourTable:
         for packet in queue:
             self.send(dev, ip, packet)
 
+    def advertised(
+        self,
+        dev: Device,
+        ip: int,
+        mac: bytes | None,
+        *,
+        solicited: bool,
+        override: bool,
+        router: bool,
+    ) -> None:
+        """Apply a neighbor advertisement (RFC 4861 section 7.2.5); it never creates an entry."""
+        entry = self._entries.get((dev.index, ip))
+        if entry is None or entry.state in (
+            NeighState.FAILED,
+            NeighState.PERMANENT,
+            NeighState.NOARP,
+        ):
+            return
+        known = entry.mac if entry.state in _VALID else None
+        mac = mac or known
+        if mac is None:
+            return
+        if known not in (None, mac) and not override:
+            if entry.state is NeighState.REACHABLE:
+                self._enter(entry, NeighState.STALE, None)
+            return
+        entry.router = router
+        self.update(dev, ip, mac, create=False, override=True, confirmed=solicited)
+
     # -- ip neigh ----------------------------------------------------------------------------------
 
-    def replace(self, dev: Device, ip: int, mac: bytes | None, state: NeighState) -> None:
+    def replace(
+        self, dev: Device, ip: int, mac: bytes | None, state: NeighState, router: bool = False
+    ) -> None:
         """``ip neigh replace``; UsageError without an address for a state that needs one."""
         if mac is None and state in _VALID:
             raise UsageError("Error: No link layer address given.")
@@ -344,6 +393,7 @@ class NeighbourTable:
         if entry is None:
             raise UsageError("RTNETLINK answers: No buffer space available")
         entry.mac = mac if mac is not None else dev.mac
+        entry.router = router
         timeout = self._reachable_s(entry) if state is NeighState.REACHABLE else None
         self._enter(entry, state, timeout)
         self._kernel.invalidate_flows()
@@ -358,10 +408,14 @@ class NeighbourTable:
             raise UsageError("RTNETLINK answers: No such file or directory")
         self._remove(entry)
 
-    def flush_device(self, dev: Device, *, keeps_permanent: bool = False) -> None:
-        """Remove the neighbours of a device that is down, removed or without a carrier."""
+    def flush_device(self, dev: Device, *, keeps_permanent: bool = False, version: int = 0) -> None:
+        """Remove the neighbours of a device that is down, removed or without a carrier.
+
+        ``version`` selects one IP version.
+        """
         for entry in [e for e in self._entries.values() if e.dev is dev]:
-            if not (keeps_permanent and entry.state is NeighState.PERMANENT):
+            is_kept = keeps_permanent and entry.state is NeighState.PERMANENT
+            if not is_kept and version in (0, ip_version(entry.ip)):
                 self._remove(entry)
 
     def _remove(self, entry: Neighbour) -> None:
@@ -374,10 +428,11 @@ class NeighbourTable:
         self._ns.sockets.progress_at.pop(entry.ip, None)
         self._kernel.invalidate_flows()
 
-    def dump(self) -> tuple[NeighInfo, ...]:
-        """Every entry, by device and address."""
+    def dump(self, version: int = 4) -> tuple[NeighInfo, ...]:
+        """Every entry of an IP version, by device and address."""
         found = sorted(self._entries.items())
         return tuple(
-            NeighInfo(e.dev.name, e.ip, e.mac if e.state in _VALID else None, e.state)
+            NeighInfo(e.dev.name, e.ip, e.mac if e.state in _VALID else None, e.state, e.router)
             for _, e in found
+            if ip_version(e.ip) == version
         )

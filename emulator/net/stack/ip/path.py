@@ -13,7 +13,14 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import WireError
-from podwire.emulator.net.addr import format_ip, pack_ip
+from podwire.emulator.net.addr import (
+    IP_MAX,
+    Prefix,
+    format_ip,
+    join_host_port,
+    needs_scope,
+    pack_ip,
+)
 from podwire.emulator.net.stack import gso
 from podwire.emulator.net.stack.flow_cache.log import FlowOutput
 from podwire.emulator.net.stack.hooks import FORWARD, INPUT, OUTPUT, POSTROUTING, PREROUTING, Hook
@@ -26,8 +33,7 @@ from podwire.emulator.net.wire.ipv4 import DF, FRAGMENT_MASK
 
 if TYPE_CHECKING:
     from podwire.emulator.net.stack.devices.base import Device
-    from podwire.emulator.net.stack.ip.family import Family
-    from podwire.emulator.net.stack.netns import NetNs
+    from podwire.emulator.net.stack.ip.layer import IpLayer
     from podwire.emulator.net.steps import Facts, Hop
 
 # Route types that reject packets: the drop reason, and the ICMP error when forwarding.
@@ -36,15 +42,18 @@ REJECTING_ROUTES: Final = {
     RouteType.UNREACHABLE: (DropReason.UNREACHABLE, IcmpError.HOST_UNREACHABLE),
     RouteType.PROHIBIT: (DropReason.PROHIBITED, IcmpError.ADMIN_PROHIBITED),
 }
+_DELIVERING_ROUTES: Final = (RouteType.LOCAL, RouteType.BROADCAST, RouteType.ANYCAST)
+_LOOPING_ROUTES: Final = (RouteType.LOCAL, RouteType.ANYCAST)
 
 
 class IpPath(ABC):
     """Takes packets through the hooks and routing tables of a namespace."""
 
-    def __init__(self, ns: NetNs, family: Family) -> None:
-        self._ns = ns
-        self.family = family
-        self._reassembler = Reassembler(ns)
+    def __init__(self, layer: IpLayer) -> None:
+        self._layer = layer
+        self._ns = layer.ns
+        self.family = layer.family
+        self._reassembler = Reassembler(layer)
 
     # -- specific to the IP version --------------------------------------------------------------
 
@@ -69,8 +78,28 @@ class IpPath(ABC):
         """Split a packet into fragments of at most ``mtu`` bytes."""
 
     @abstractmethod
-    def _is_member(self, ip: int) -> bool:
-        """Report whether this namespace receives a broadcast or multicast address."""
+    def _ignores_df(self, packet: Packet, mtu: int) -> bool:
+        """Report whether a packet that exceeds ``mtu`` is fragmented despite its DF flag."""
+
+    @abstractmethod
+    def split_fragment(self, packet: Packet) -> tuple[int, bytes, bytes]:
+        """Return the number that identifies a fragment's packet, its header and its data."""
+
+    @abstractmethod
+    def join_fragments(self, header: bytes, body: bytes) -> bytes:
+        """Return a reassembled packet, given the header of its first fragment."""
+
+    @abstractmethod
+    def _validate_source(self, dev: Device, packet: Packet, route: Route | None) -> Drop | None:
+        """Reject a received packet because of its source address."""
+
+    @abstractmethod
+    def _send_redirect(self, packet: Packet, route: Route) -> None:
+        """Notify the source of a packet that is forwarded back out of the same device."""
+
+    @abstractmethod
+    def _gets_copy(self, dev: Device, packet: Packet) -> bool:
+        """Report whether this namespace receives a broadcast or multicast that it sends."""
 
     @abstractmethod
     def _group_mac(self, dst: int, route: Route) -> bytes | None:
@@ -78,7 +107,7 @@ class IpPath(ABC):
 
     def hook(self, hook: Hook, packet: Packet, in_dev: str, out_dev: str) -> Drop | None:
         """Run a hook of netfilter, and add what it counted and tracked to the flow log."""
-        drop: Drop | None = self._ns.netfilter.hook(hook, packet, in_dev, out_dev)
+        drop: Drop | None = self._layer.netfilter.hook(hook, packet, in_dev, out_dev)
         flow = packet.flow
         connection = packet.ct
         if connection is not None:
@@ -111,7 +140,7 @@ class IpPath(ABC):
                 except WireError as error:
                     bad = "checksum" in str(error)
                     reason = DropReason.BAD_CHECKSUM if bad else DropReason.BAD_HEADER
-                    ns.sockets.mib["IpInHdrErrors"] += 1
+                    self._layer.count("Ip", "InHdrErrors")
                     ns.count_drop(Drop(reason, str(error)), skb)
                     return
             packet = skb.as_packet(dev.name)
@@ -130,70 +159,68 @@ class IpPath(ABC):
 
     def defragment(self, packet: Packet) -> Packet | None:
         """Reassemble for connection tracking (nf_defrag); None until the packet is complete."""
-        if not packet.frag & FRAGMENT_MASK or not self._ns.netfilter.tracking:
+        if not packet.frag & FRAGMENT_MASK or not self._layer.netfilter.tracking:
             return packet
         return self._reassembler.add(packet)
 
     def _receive_loopback(self, dev: Device, packet: Packet) -> None:
         # The packet kept its connection and its route on the way through lo.
-        packet.in_dev = dev.name
+        # One for a link-local address has the device of that address already.
+        packet.in_dev = packet.in_dev or dev.name
         drop = self.hook(PREROUTING, packet, dev.name, "")
         if drop is None:
             drop = self._deliver(dev, packet)
         if drop is not None:
             self._ns.discard(packet, drop)
 
-    def _route_unicast(self, dev: Device, packet: Packet) -> Drop | None:
+    def _route_unicast(self, dev: Device, packet: Packet, scope: str = "") -> Drop | None:
         """Deliver or forward a received packet, as the routing tables decide."""
         ns = self._ns
+        layer = self._layer
         dst = packet.dst
-        if ns.policy is None:
-            route = ns.local.lookup(dst) or ns.main.match(dst)
+        if layer.policy is not None:
+            route = self._route_by_rules(packet, dev.name, scope)
+        elif scope:
+            route = layer.route_through(dst, scope)
         else:
-            route = self._route_by_rules(packet, dev.name)
+            route = layer.local.lookup(dst) or layer.main.match(dst)
         drop = self._validate_source(dev, packet, route)
         if drop is not None:
             return drop
-        if route is not None and route.type in (RouteType.LOCAL, RouteType.BROADCAST):
+        if route is not None and route.type in _DELIVERING_ROUTES:
             if packet.trace is not None:
                 packet.trace.step(
-                    ns.name, "route", f"{format_ip(dst)} is {route.type}", packet, _facts(ns, route)
+                    ns.name,
+                    "route",
+                    f"{format_ip(dst)} is {route.type}",
+                    packet,
+                    _facts(self._layer, route),
                 )
             return self._deliver(dev, packet)
-        if not ns.forwards(dev.name):
-            sysctl = self.family.forwarding_sysctl.rpartition(".")[2]
-            detail = f"{format_ip(dst)} is not a local address and {sysctl} is 0"
-            return Drop(DropReason.NOT_FORWARDING, detail)
+        if not layer.forwards(dev.name):
+            return self._not_forwarded(packet, route)
         if route is None:
             return self._rejection(packet, None)
         if route.nexthops:
-            route = route.path(ns.path_hash(packet))
+            route = route.path(layer.path_hash(packet))
         return self._forward(dev, packet, route)
 
-    def _route_by_rules(self, packet: Packet, iif: str) -> Route | None:
+    def _route_by_rules(self, packet: Packet, iif: str, oif: str) -> Route | None:
         ns = self._ns
-        route, rule = ns.routing_policy().decide(packet.dst, packet.src, iif, "", packet.mark)
+        policy = self._layer.routing_policy()
+        route, rule = policy.decide(packet.dst, packet.src, iif, oif, packet.mark)
         if packet.trace is not None and rule is not None:
             packet.trace.step(
                 ns.name, "route", f"rule {rule.pref}: {rule.text()}", packet, {"event": "ip-rule"}
             )
         return route
 
-    def _validate_source(self, dev: Device, packet: Packet, route: Route | None) -> Drop | None:
-        """Reject local source addresses, and apply reverse path filtering (fib_validate_source)."""
-        ns = self._ns
-        src = packet.src
-        back = ns.local.lookup(src)
-        if back is not None and back.type is not RouteType.UNICAST:
-            if ns.device_sysctl("accept_local", dev.name):
-                return None
-            detail = f"martian source {format_ip(src)} from dev {dev.name}: it is a local address"
-            return Drop(DropReason.MARTIAN, detail)
-        if not ns.passes_rp_filter(src, packet.dst, dev.name, route, packet.mark):
-            ns.sockets.mib["TcpExtIPReversePathFilter"] += 1
-            detail = f"reverse path of {format_ip(src)} is not dev {dev.name}"
-            return Drop(DropReason.MARTIAN, detail)
-        return None
+    def _not_forwarded(self, packet: Packet, route: Route | None) -> Drop:
+        """Drop a packet for another host because forwarding is disabled."""
+        sysctl = self.family.forwarding_sysctl.removeprefix("net.ipv4.")
+        detail = f"{format_ip(packet.dst)} is not a local address and {sysctl} is 0"
+        self._layer.count("Ip", "InAddrErrors")
+        return Drop(DropReason.NOT_FORWARDING, detail)
 
     # -- local delivery --------------------------------------------------------------------------
 
@@ -218,7 +245,7 @@ class IpPath(ABC):
         ns = self._ns
         proto = packet.proto
         if proto in (TCP, UDP):
-            if proto == UDP and ns.vteps:
+            if proto == UDP and self._layer.vteps:
                 handled, drop = self._to_vtep(packet)
                 if handled:
                     return drop
@@ -233,20 +260,23 @@ class IpPath(ABC):
         if proto == self.family.icmp_proto:
             if packet.flow is not None:
                 packet.flow.outputs.append(FlowOutput("local", ns, packet.data, dev=dev.name))
-            return ns.icmp.receive(packet)
+            return self._layer.icmp.receive(packet)
         return self._to_other_protocol(packet)
 
     def _to_vtep(self, packet: Packet) -> tuple[bool, Drop | None]:
         """Offer a datagram to the vxlan devices, which have priority over programs' sockets."""
         ns = self._ns
         port = packet.dport
-        if port not in ns.vtep_ports():
+        vteps = self._layer.vteps
+        if all(port != bound for bound, _ in vteps):
             return False, None
         at = packet.header_len
-        length = udp.length_of(packet.data, at)
+        # Segmentation computes the checksums of a super-segment.
+        length = 0 if packet.gso_size else udp.length_of(packet.data, at)
         if length and udp.is_corrupt(packet.data, at, length, packet.src, packet.dst):
-            ns.sockets.mib["UdpInCsumErrors"] += 1
-            ends = f"{format_ip(packet.src)}:{packet.sport} to {format_ip(packet.dst)}:{port}"
+            self._layer.count("Udp", "InCsumErrors")
+            source = join_host_port(format_ip(packet.src), packet.sport)
+            ends = f"{source} to {join_host_port(format_ip(packet.dst), port)}"
             ns.kernel.log.write_limited(f"UDP: bad checksum. From {ends} ulen {length}")
             return True, Drop(DropReason.BAD_CHECKSUM, "UDP")
         data = packet.data[packet.header_len + udp.HEADER_LEN :]
@@ -254,7 +284,7 @@ class IpPath(ABC):
             vni = vxlan.vni_of(data)
         except WireError:
             return True, Drop(DropReason.BAD_HEADER, f"not VXLAN on port {port}")
-        vtep = ns.vteps.get((port, vni))
+        vtep = vteps.get((port, vni))
         if vtep is None:
             return True, Drop(DropReason.BAD_VNI, f"no vxlan device has vni {vni}, port {port}")
         vtep.receive_encapsulated(packet, data[vxlan.HEADER_LEN :])
@@ -269,9 +299,14 @@ class IpPath(ABC):
             return self._rejection(packet, route)
         if packet.trace is not None:
             packet.trace.step(
-                ns.name, "route", ns.route_text(route, packet.dst), packet, _facts(ns, route)
+                ns.name,
+                "route",
+                ns.route_text(route, packet.dst),
+                packet,
+                _facts(self._layer, route),
             )
         if packet.ttl <= 1:
+            self._layer.count("Ip", "InHdrErrors")
             return Drop(
                 DropReason.TTL_EXPIRED,
                 f"ttl {packet.ttl} at {ns.name}",
@@ -280,12 +315,11 @@ class IpPath(ABC):
         out = ns.devices[route.dev]
         mtu = route.mtu or out.mtu
         data = packet.data
-        if packet.frag & DF and self._too_big(packet, mtu):
-            ns.sockets.mib["IpFragFails"] += 1
-            detail = f"{len(data)} bytes with DF, dev {out.name} has mtu {mtu}"
-            return Drop(DropReason.TOO_BIG, detail, icmp=IcmpError.TOO_BIG, mtu=mtu)
+        if packet.frag & DF and self._too_big(packet, mtu) and not self._ignores_df(packet, mtu):
+            self._layer.count("Ip", "FragFails")
+            return self._oversized(packet, f"dev {out.name}", mtu)
         if out is dev:
-            ns.icmp.use_redirects().send(packet, route)
+            self._send_redirect(packet, route)
         packet.replace(self._decrement_ttl(data))
         drop = self.hook(FORWARD, packet, dev.name, out.name)
         if drop is not None:
@@ -297,6 +331,17 @@ class IpPath(ABC):
         if not packet.gso_size:
             return len(packet.data) > mtu
         return gso.segment_length(packet.data, packet.gso_size) > mtu
+
+    def _oversized(self, packet: Packet, where: str, mtu: int) -> Drop:
+        flag = " with DF" if self.family.version == 4 else ""
+        detail = f"{len(packet.data)} bytes{flag}, {where} has mtu {mtu}"
+        return Drop(DropReason.TOO_BIG, detail, icmp=IcmpError.TOO_BIG, mtu=mtu)
+
+    def fragments(self, packet: Packet, mtu: int) -> list[bytes] | None:
+        """Fragment a bridged packet that exceeds ``mtu``; None if that is not allowed."""
+        if packet.frag & DF and not self._ignores_df(packet, mtu):
+            return None
+        return self._fragment(packet.data, mtu)
 
     def _finish(self, out: Device, packet: Packet, route: Route) -> Drop | None:
         """Run POSTROUTING, fragment if necessary, and transmit (ip_output)."""
@@ -314,6 +359,7 @@ class IpPath(ABC):
         """Transmit a segment of ``original`` that has passed its impairments."""
         packet = Packet(data, in_dev=original.in_dev)
         packet.mark, packet.trace = original.mark, original.trace
+        packet.frag_size = original.frag_size
         drop = self._transmit(out, packet, route) if out.up else None
         if drop is not None:
             self._ns.discard(packet, drop)
@@ -321,11 +367,10 @@ class IpPath(ABC):
     def _transmit(self, out: Device, packet: Packet, route: Route) -> Drop | None:
         mtu = route.mtu or out.mtu
         if self._too_big(packet, mtu):
-            if packet.frag & DF:
+            if packet.frag & DF and not self._ignores_df(packet, mtu):
                 # Netfilter made it longer, or the MTU became smaller since the first check.
-                self._ns.sockets.mib["IpFragFails"] += 1
-                detail = f"{len(packet.data)} bytes with DF, dev {out.name} has mtu {mtu}"
-                return Drop(DropReason.TOO_BIG, detail, icmp=IcmpError.TOO_BIG, mtu=mtu)
+                self._layer.count("Ip", "FragFails")
+                return self._oversized(packet, f"dev {out.name}", mtu)
             return self._send_fragments(out, packet, route, mtu)
         if packet.flow is not None:
             packet.flow.limit_length(mtu, len(packet.data))
@@ -335,13 +380,12 @@ class IpPath(ABC):
         if packet.flow is not None:
             packet.flow.cacheable = False
         drop: Drop | None = None
-        mib = self._ns.sockets.mib
         whole = [packet.data]
         if packet.gso_size:
             whole = gso.outer_segments(packet.data, packet.gso_size)
-        mib["IpFragOKs"] += len(whole)
+        self._layer.count("Ip", "FragOKs", len(whole))
         for fragment in [part for data in whole for part in self._fragment(data, mtu)]:
-            mib["IpFragCreates"] += 1
+            self._layer.count("Ip", "FragCreates")
             part = Packet(fragment, in_dev=packet.in_dev)
             part.mark, part.trace = packet.mark, packet.trace
             drop = self._to_neighbour(out, part, route) or drop
@@ -355,22 +399,25 @@ class IpPath(ABC):
             return None
         group = self._group_mac(packet.dst, route)
         if group is not None:
-            if not packet.in_dev and self._is_member(packet.dst):
-                self._loop_copy(packet)
+            if not packet.in_dev and self._gets_copy(out, packet):
+                self._loop_copy(out, packet)
             out.transmit(Skb.of(packet, group, out.mac))
             return None
-        redirects = self._ns.icmp.redirects
+        redirects = self._layer.icmp.redirects
         if redirects is not None and (found := redirects.find(packet.dst, route.gateway)):
             nexthop = found.new
         # The device itself counts what it drops.
         self._ns.neigh.send(out, nexthop, packet)
         return None
 
-    def _loop_copy(self, packet: Packet) -> None:
-        """Deliver a local broadcast to this namespace too (ip_mc_output)."""
+    def _loop_copy(self, out: Device, packet: Packet) -> None:
+        """Deliver a local broadcast or multicast to this namespace too (ip_mc_output)."""
         if packet.flow is not None:
             packet.flow.cacheable = False
-        lo, copy = self._ns.lo, Packet(packet.data)
+        lo, copy = (
+            self._ns.lo,
+            Packet(packet.data, in_dev=out.name if needs_scope(packet.dst) else ""),
+        )
         copy.ct = packet.ct
         skb = Skb.of(copy, lo.mac, lo.mac)
         skb.packet = copy
@@ -379,55 +426,71 @@ class IpPath(ABC):
 
     # -- out -------------------------------------------------------------------------------------
 
-    def output_packet(self, packet: Packet) -> Drop | None:
-        """Send a locally generated packet; a returned Drop has already been counted."""
+    def output_packet(self, packet: Packet, oif: str = "") -> Drop | None:
+        """Send a locally generated packet; a returned Drop has already been counted.
+
+        ``oif`` is the scope of a link-local destination.
+        """
         ns = self._ns
-        route = self._route_output(packet)
+        route = self._route_output(packet, oif)
         drop = self._rejection(packet, route)
         if drop is not None:
             return self._fail(packet, drop, send_icmp=False)
         assert route is not None
-        out = self._out_device(route)
+        out = self.out_device(route)
         before = (packet.src, packet.dst, packet.mark)
         drop = self.hook(OUTPUT, packet, "", out.name)
         if drop is not None:
             return self._fail(packet, drop, send_icmp=True)
         if (packet.src, packet.dst, packet.mark) != before:
             # ip_route_me_harder: destination NAT or a mark may change the route.
-            route = self._route_output(packet)
+            route = self._route_output(packet, oif)
             drop = self._rejection(packet, route)
             if drop is not None:
                 # The socket has a route, so TCP takes this for a loss and retransmits.
                 return self._fail(packet, drop._replace(icmp=None), send_icmp=False)
             assert route is not None
-            out = self._out_device(route)
+            out = self.out_device(route)
         if packet.trace is not None:
             packet.trace.step(
-                ns.name, "route", ns.route_text(route, packet.dst), packet, _facts(ns, route)
+                ns.name,
+                "route",
+                ns.route_text(route, packet.dst),
+                packet,
+                _facts(self._layer, route),
             )
-        if route.type is RouteType.LOCAL:
-            return self._loop_back(out, packet)
-        mtu = min(route.mtu or out.mtu, ns.path_mtu(packet.dst) or out.mtu)
-        if packet.frag & DF and self._too_big(packet, mtu):
-            detail = f"{len(packet.data)} bytes with DF, the route has mtu {mtu}"
-            drop = Drop(DropReason.TOO_BIG, detail, icmp=IcmpError.TOO_BIG, mtu=mtu)
-            return self._fail(packet, drop, send_icmp=False)
+        if route.type in _LOOPING_ROUTES:
+            return self._loop_back(out, packet, route)
+        mtu = min(route.mtu or out.mtu, self._layer.icmp.path_mtu(packet.dst) or out.mtu)
+        if packet.frag & DF and self._too_big(packet, mtu) and not self._ignores_df(packet, mtu):
+            return self._fail(packet, self._oversized(packet, "the route", mtu), send_icmp=False)
         drop = self._finish(out, packet, route)
         return self._fail(packet, drop, send_icmp=True) if drop is not None else None
 
-    def _route_output(self, packet: Packet) -> Route | None:
-        ns = self._ns
-        if ns.policy is None:
-            route = ns.local.lookup(packet.dst) or ns.main.match(packet.dst)
+    def output_on_link(self, out: Device, packet: Packet) -> None:
+        """Send a packet to a neighbor or a group without routing it (ndisc_send_skb)."""
+        drop = self.hook(OUTPUT, packet, "", out.name) or self._finish(
+            out, packet, Route(Prefix.single(packet.dst), out.name)
+        )
+        if drop is not None:
+            self._fail(packet, drop, send_icmp=False)
+
+    def _route_output(self, packet: Packet, oif: str) -> Route | None:
+        layer = self._layer
+        if layer.policy is not None:
+            route = self._route_by_rules(packet, "lo", oif)
+        elif oif:
+            route = layer.route_through(packet.dst, oif)
         else:
-            route = self._route_by_rules(packet, "lo")
+            route = layer.local.lookup(packet.dst) or layer.main.match(packet.dst)
         if route is not None and route.nexthops:
-            return route.path(ns.path_hash(packet))
+            return route.path(layer.path_hash(packet))
         return route
 
-    def _out_device(self, route: Route) -> Device:
+    def out_device(self, route: Route) -> Device:
+        """Return the device that local packets with this route leave by."""
         ns = self._ns
-        return ns.lo if route.type is RouteType.LOCAL else ns.devices[route.dev]
+        return ns.lo if route.type in _LOOPING_ROUTES or not route.dev else ns.devices[route.dev]
 
     def _rejection(self, packet: Packet, route: Route | None) -> Drop | None:
         if route is None:
@@ -444,18 +507,20 @@ class IpPath(ABC):
         self._ns.discard(packet, drop if send_icmp else drop._replace(icmp=None))
         return drop
 
-    def _loop_back(self, lo: Device, packet: Packet) -> Drop | None:
+    def _loop_back(self, lo: Device, packet: Packet, route: Route) -> Drop | None:
         drop = self.hook(POSTROUTING, packet, "", lo.name)
         if drop is not None:
             return self._fail(packet, drop, send_icmp=True)
+        if packet.dst > IP_MAX and (needs_scope(packet.dst) or needs_scope(packet.src)):
+            packet.in_dev = route.dev
         skb = Skb.of(packet, lo.mac, lo.mac)
         skb.packet = packet
         return lo.transmit(skb)
 
 
-def _facts(ns: NetNs, route: Route) -> Facts:
+def _facts(layer: IpLayer, route: Route) -> Facts:
     """Describe a route, or one path of a multipath route, for a trace."""
-    table = ns.tables().get(route.table)
+    table = layer.tables().get(route.table)
     hops: list[Hop] = []
     for whole in table.at(route.dst) if table is not None else []:
         if any(path is route for _, path in whole.paths):

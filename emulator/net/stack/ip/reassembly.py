@@ -1,4 +1,4 @@
-"""Reassembly of fragments (RFC 815; net/ipv4/ip_fragment.c)."""
+"""Reassembly of fragments (RFC 815, RFC 8200 section 4.5; net/ipv4/inet_fragment.c)."""
 
 from __future__ import annotations
 
@@ -9,10 +9,9 @@ from podwire.emulator.net.stack.packet import Drop, DropReason, IcmpError, Packe
 from podwire.emulator.net.wire import ipv4
 
 if TYPE_CHECKING:
-    from podwire.emulator.net.stack.netns import NetNs
+    from podwire.emulator.net.stack.ip.layer import IpLayer
     from podwire.emulator.net.stack.timers import Timer
 
-TIMEOUT_S: Final = 30.0  # net.ipv4.ipfrag_time
 # Bytes of fragments a namespace keeps (net.ipv4.ipfrag_high_thresh), each with the memory it takes
 # in addition to its payload, as the kernel counts the whole buffer.
 HIGH_THRESHOLD = 4 * 1024 * 1024
@@ -25,25 +24,28 @@ MAX_FRAGMENTS: Final = 128
 class _Queue:
     """The fragments of one packet by offset."""
 
-    __slots__ = ("first", "fragments", "reach", "size", "timer", "total")
+    __slots__ = ("first", "fragments", "header", "longest", "reach", "size", "timer", "total")
 
     def __init__(self, timer: Timer) -> None:
         self.fragments: dict[int, bytes] = {}
         self.first: Packet | None = None
+        self.header = b""  # of the first fragment
+        self.longest = 0  # the length of the largest fragment, with its headers
         self.total: int | None = None
         self.reach = 0  # the end of the furthest fragment
         self.size = 0
         self.timer = timer
 
 
-_Key = tuple[int, int, int, int]
+_Key = tuple[int, int, int]
 
 
 class Reassembler:
-    """The incomplete packets of a namespace."""
+    """The incomplete packets of one IP version in a namespace."""
 
-    def __init__(self, ns: NetNs) -> None:
-        self._ns = ns
+    def __init__(self, layer: IpLayer) -> None:
+        self._layer = layer
+        self._ns = layer.ns
         self._queues: dict[_Key, _Queue] = {}
         self._size = 0
 
@@ -52,19 +54,20 @@ class Reassembler:
         if packet.flow is not None:
             packet.flow.cacheable = False
             packet.flow = None
-        data = packet.data
-        key = (packet.src, packet.dst, ipv4.ident_of(data), packet.proto)
+        family = self._layer.family
+        ident, header, payload = self._layer.ip.split_fragment(packet)
+        key = (packet.src, packet.dst, ident)
         queue = self._queues.get(key)
         if queue is None:
             kernel = self._ns.kernel
-            timer = kernel.timers.at(kernel.clock() + TIMEOUT_S, lambda: self._expire(key))
+            expires_at = kernel.clock() + family.reassembly_timeout_s
+            timer = kernel.timers.at(expires_at, lambda: self._expire(key))
             queue = self._queues[key] = _Queue(timer)
         frag = packet.frag
         offset = (frag & ipv4.OFFSET_MASK) * 8
-        payload = data[packet.header_len :]
         more = frag & ipv4.MF
         end = offset + len(payload)
-        if not payload or (more and len(payload) % 8) or end > ipv4.MAX_LENGTH - packet.header_len:
+        if not payload or (more and len(payload) % 8) or end > family.max_length - len(header):
             self._discard(key, packet, "invalid fragment length")
             return None
         known = queue.total
@@ -81,13 +84,14 @@ class Reassembler:
         if not more:
             queue.total = end
         if offset == 0:
-            queue.first = packet
+            queue.first, queue.header = packet, header
+        queue.longest = max(queue.longest, len(packet.data))
         if queue.fragments.get(offset) is None:
             queue.fragments[offset] = payload
             queue.size += len(payload)
             self._size += len(payload) + FRAGMENT_OVERHEAD
         if queue.total is not None and queue.size == queue.total and queue.first is not None:
-            if queue.first.header_len + queue.total > ipv4.MAX_LENGTH:
+            if len(queue.header) + queue.total > family.max_length:
                 self._discard(key, packet, "fragments of more than 65,535 bytes")
                 return None
             return self._finish(key, queue)
@@ -114,13 +118,8 @@ class Reassembler:
         first = queue.first
         assert first is not None
         body = b"".join([queue.fragments[offset] for offset in sorted(queue.fragments)])
-        header = first.data[: first.header_len]
-        ident = ipv4.ident_of(header)
-        df = first.frag & ipv4.DF
-        total = len(header) + len(body)
-        complete = Packet(
-            ipv4.with_total_length(header, total, ident, df) + body, in_dev=first.in_dev
-        )
+        complete = Packet(self._layer.ip.join_fragments(queue.header, body), in_dev=first.in_dev)
+        complete.frag_size = queue.longest
         complete.mark, complete.trace = first.mark, first.trace
         complete.physdev_in = first.physdev_in
         return complete
@@ -139,7 +138,9 @@ class Reassembler:
         if queue is None:
             return
         self._forget(key)
-        detail = f"fragments from {format_ip(key[0])} incomplete after {TIMEOUT_S:.0f} s"
+        timeout_s = self._layer.family.reassembly_timeout_s
+        detail = f"fragments from {format_ip(key[0])} incomplete after {timeout_s:.0f} s"
+        self._layer.count("Ip", "ReasmTimeout")
         if queue.first is None:
             self._ns.count_drop(Drop(DropReason.REASSEMBLY_TIMEOUT, detail), None)
         else:

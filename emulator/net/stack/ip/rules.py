@@ -10,13 +10,13 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import Prefix, format_ip
+from podwire.emulator.net.addr import Prefix, format_ip, needs_scope
 from podwire.emulator.net.stack.ip.fib import Fib, Route, RouteType
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from podwire.emulator.net.stack.netns import NetNs
+    from podwire.emulator.net.stack.ip.layer import IpLayer
 
 # Rules and tables of one namespace; Linux has no limit. Some CNI plugins add two rules per pod.
 MAX_RULES: Final = 4096
@@ -45,8 +45,8 @@ class Rule:
     def matches(self, dst: int, src: int, iif: str, oif: str, mark: int) -> bool:
         """Report whether the rule applies; a locally generated packet has the ``iif`` lo."""
         return self.invert != (
-            src in Prefix.of(self.src.network, self.src.length)
-            and dst in Prefix.of(self.dst.network, self.dst.length)
+            _covers(self.src, src)
+            and _covers(self.dst, dst)
             and self.iif in ("", iif)
             and self.oif in ("", oif)
             and not (mark ^ self.mark) & self.mask
@@ -80,10 +80,15 @@ def c_hex(number: int) -> str:
     return hex(number) if number else "0"
 
 
+def _covers(selector: Prefix, ip: int) -> bool:
+    """A selector keeps its host bits; one of length 0 matches both families."""
+    return not selector.length or ip in selector
+
+
 def _prefix_text(prefix: Prefix) -> str:
     if not prefix.length:
         return "all"
-    return format_ip(prefix.network) + ("" if prefix.length == 32 else f"/{prefix.length}")
+    return format_ip(prefix.network) if prefix.length == prefix.width else str(prefix)
 
 
 DEFAULT_RULES: Final = (
@@ -93,13 +98,18 @@ DEFAULT_RULES: Final = (
 )
 
 
-class RoutingPolicy:
-    """The rules of a namespace, by preference, and all its tables."""
+def default_rules(version: int) -> tuple[Rule, ...]:
+    """Return the rules of a new namespace; IPv6 has no table ``default``."""
+    return DEFAULT_RULES if version == 4 else DEFAULT_RULES[:2]
 
-    def __init__(self, ns: NetNs) -> None:
-        self._ns = ns
-        self.rules: list[Rule] = list(DEFAULT_RULES)
-        self.tables: dict[str, Fib] = {"main": ns.main, "local": ns.local}
+
+class RoutingPolicy:
+    """The rules of one IP version in a namespace, by preference, and all its tables."""
+
+    def __init__(self, layer: IpLayer) -> None:
+        self._layer = layer
+        self.rules: list[Rule] = list(default_rules(layer.family.version))
+        self.tables: dict[str, Fib] = {"main": layer.main, "local": layer.local}
         self.has_custom_rules = False
 
     def table(self, name: str) -> Fib:
@@ -107,7 +117,7 @@ class RoutingPolicy:
         if name not in self.tables:
             if len(self.tables) >= MAX_TABLES:
                 raise UsageError("RTNETLINK answers: No buffer space available")
-            self.tables[name] = Fib()
+            self.tables[name] = Fib(self._layer.family.width)
         return self.tables[name]
 
     def next_pref(self) -> int:
@@ -134,7 +144,7 @@ class RoutingPolicy:
 
     def _changed(self) -> None:
         self.has_custom_rules = True
-        self._ns.kernel.invalidate_flows()
+        self._layer.kernel.invalidate_flows()
 
     def lookup(
         self, dst: int, src: int = 0, iif: str = "lo", oif: str = "", mark: int = 0
@@ -161,7 +171,7 @@ class RoutingPolicy:
                 # ENETUNREACH, like a missing route and unlike an unreachable one.
                 return None, rule
             elif rule.action != "nop":
-                return Route(ANY, type=RouteType(rule.action)), rule
+                return Route(Prefix(self._layer.family.any, 0), type=RouteType(rule.action)), rule
         return None, None
 
 
@@ -173,7 +183,7 @@ def _lookup(tables: Mapping[str, Fib], rule: Rule, dst: int, oif: str) -> Route 
         return None
     if not route.dev and not route.nexthops:
         return route
-    if oif and route.type is not RouteType.LOCAL:
+    if oif and (route.type is not RouteType.LOCAL or needs_scope(dst)):
         route = fib.lookup(dst, oif)
     if route is None or route.dst.length <= rule.suppress_prefixlength:
         return None

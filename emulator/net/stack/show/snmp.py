@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.net.stack.packet import DropReason
 from podwire.emulator.net.stack.sock.tcp_state import State
 
 if TYPE_CHECKING:
@@ -80,13 +79,6 @@ def _derive_transport(ns: NetNs, counts: dict[str, int]) -> None:
 
 def _derive_ip(ns: NetNs, counts: dict[str, int]) -> None:
     counts["IpForwarding"] = 1 if ns.sysctl.get("net.ipv4.ip_forward") else 2
-    for name, reason in (
-        ("IpInHdrErrors", DropReason.TTL_EXPIRED),
-        ("IpInAddrErrors", DropReason.NOT_FORWARDING),
-        ("IpReasmTimeout", DropReason.REASSEMBLY_TIMEOUT),
-    ):
-        if reason in ns.drops:
-            counts[name] += ns.drops[reason].packets
     delivered = ("IcmpInMsgs", "TcpInSegs", "UdpInDatagrams", "UdpNoPorts", "UdpInErrors")
     counts["IpInDelivers"] = sum(counts[name] for name in delivered)
     counts["IpInDelivers"] += sum(tunnel.rx.packets for tunnel in ns.tunnels)
