@@ -5,12 +5,14 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
 from podwire.emulator.net.addr import format_mac
+from podwire.emulator.net.stack.ip.family import family_of
 from podwire.emulator.net.stack.packet import ICMP, IPIP, TCP, UDP, Packet
 from podwire.emulator.net.stack.trace_headers import header_of, is_error, layers
-from podwire.emulator.net.wire import ethernet, icmpv4, ipv4, sleeve, tcp, udp, vxlan
+from podwire.emulator.net.wire import ethernet, icmpv4, ip, ipv4, sleeve, tcp, udp, vxlan
 from podwire.emulator.net.wire.describe import VXLAN_PORTS, describe_packet
 
 if TYPE_CHECKING:
+    from podwire.emulator.net.stack.ip.family import Family
     from podwire.emulator.net.stack.kernel import Kernel
     from podwire.emulator.net.steps import ChosenRoute, Facts, Header, Hop, MatchedRule
 
@@ -40,7 +42,7 @@ class TraceStep(NamedTuple):
     stage: str  # device | hook | nat | route | neigh | fdb | encap | decap | deliver | drop
     detail: str
     packet: str  # the packet as tcpdump would print it at this point
-    ttl: int  # of the outermost IPv4 header at this point
+    ttl: int  # of the outermost IP header at this point
     # The structured fields; the control protocol's ``Step`` describes them.
     event: str
     direction: str
@@ -95,15 +97,17 @@ class TraceFilter(NamedTuple):
 
     def matches(self, data: bytes, depth: int = 0) -> bool:
         """Return True for the probe, its replies and ICMP errors that quote it, also in tunnels."""
-        if len(data) < ipv4.HEADER_LEN:
+        if not ip.has_header(data):
             return False
         packet = Packet(data)
-        proto, body = packet.proto, data[packet.header_len :]
-        if proto == self.proto and not packet.frag & ipv4.OFFSET_MASK and self._is_probe(body):
+        family, body = family_of(packet.dst), data[packet.header_len :]
+        proto = ICMP if packet.proto == family.icmp_proto else packet.proto
+        is_first = not packet.frag & ipv4.OFFSET_MASK
+        if proto == self.proto and is_first and self._is_probe(body, family):
             return True
         if depth >= MAX_DEPTH:
             return False
-        if proto == ICMP and body and data[packet.header_len] in icmpv4.ERROR_TYPES:
+        if proto == ICMP and body and data[packet.header_len] in family.error_types:
             return self.matches(body[icmpv4.HEADER_LEN :], depth + 1)
         if proto == IPIP:
             return self.matches(body, depth + 1)
@@ -122,10 +126,10 @@ class TraceFilter(NamedTuple):
         return None
 
     def _frame_matches(self, frame: bytes, depth: int) -> bool:
-        is_ip = ethernet.ethertype(frame) == ethernet.ETHERTYPE_IPV4
+        is_ip = ethernet.ethertype(frame) in ethernet.IP_ETHERTYPES
         return is_ip and self.matches(frame[ethernet.HEADER_LEN :], depth + 1)
 
-    def _is_probe(self, body: bytes) -> bool:
+    def _is_probe(self, body: bytes, family: Family) -> bool:
         # An ICMP error may quote only eight bytes, which for TCP end with the sequence number.
         if len(body) < 8:
             return False
@@ -140,7 +144,7 @@ class TraceFilter(NamedTuple):
             kind, _ = icmpv4.type_and_code(body, 0)
             has_token = self.token != b"" and self.token in body[icmpv4.HEADER_LEN :]
             return (
-                kind in (icmpv4.ECHO_REQUEST, icmpv4.ECHO_REPLY)
+                kind in (family.echo_request, family.echo_reply)
                 and icmpv4.seq_of(body, 0) == self.number
                 and (icmpv4.ident_of(body, 0) == self.ident or has_token)
             )

@@ -5,28 +5,42 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.net.addr import format_ip
-from podwire.emulator.net.stack.packet import ICMP, IPIP, TCP, UDP, Packet
-from podwire.emulator.net.wire import ethernet, icmpv4, ipv4, tcp, udp, vxlan
+from podwire.emulator.net.stack.ip.family import family_of
+from podwire.emulator.net.stack.packet import ICMP, ICMPV6, IPIP, TCP, UDP, Packet
+from podwire.emulator.net.wire import ethernet, icmpv4, icmpv6, ip, ipv4, tcp, udp, vxlan
 from podwire.emulator.net.wire.describe import VXLAN_PORTS, flag_letters
 
 if TYPE_CHECKING:
     from podwire.emulator.net.steps import Header
 
-_PROTOCOLS: Final = {TCP: "tcp", UDP: "udp", ICMP: "icmp", IPIP: "ipip"}
+_PROTOCOLS: Final = {TCP: "tcp", UDP: "udp", ICMP: "icmp", ICMPV6: "icmp", IPIP: "ipip"}
 _MESSAGES: Final = {
-    icmpv4.ECHO_REQUEST: "echo request",
-    icmpv4.ECHO_REPLY: "echo reply",
-    icmpv4.TIME_EXCEEDED: "time exceeded",
+    (ICMP, icmpv4.ECHO_REQUEST): "echo request",
+    (ICMP, icmpv4.ECHO_REPLY): "echo reply",
+    (ICMP, icmpv4.TIME_EXCEEDED): "time exceeded",
+    (ICMPV6, icmpv6.ECHO_REQUEST): "echo request",
+    (ICMPV6, icmpv6.ECHO_REPLY): "echo reply",
+    (ICMPV6, icmpv6.TIME_EXCEEDED): "time exceeded",
+    (ICMPV6, icmpv6.PACKET_TOO_BIG): "packet too big",
 }
 _UNREACHABLE: Final = {
-    icmpv4.NET: "net unreachable",
-    icmpv4.HOST: "host unreachable",
-    icmpv4.PROTOCOL: "protocol unreachable",
-    icmpv4.PORT: "port unreachable",
-    icmpv4.FRAG_NEEDED: "fragmentation needed",
-    icmpv4.NET_PROHIBITED: "net prohibited",
-    icmpv4.HOST_PROHIBITED: "host prohibited",
-    icmpv4.ADMIN_PROHIBITED: "admin prohibited",
+    (ICMP, icmpv4.UNREACHABLE): {
+        icmpv4.NET: "net unreachable",
+        icmpv4.HOST: "host unreachable",
+        icmpv4.PROTOCOL: "protocol unreachable",
+        icmpv4.PORT: "port unreachable",
+        icmpv4.FRAG_NEEDED: "fragmentation needed",
+        icmpv4.NET_PROHIBITED: "net prohibited",
+        icmpv4.HOST_PROHIBITED: "host prohibited",
+        icmpv4.ADMIN_PROHIBITED: "admin prohibited",
+    },
+    (ICMPV6, icmpv6.UNREACHABLE): {
+        icmpv6.NO_ROUTE: "no route",
+        icmpv6.ADMIN_PROHIBITED: "admin prohibited",
+        icmpv6.BEYOND_SCOPE: "beyond scope",
+        icmpv6.ADDRESS: "address unreachable",
+        icmpv6.PORT: "port unreachable",
+    },
 }
 
 
@@ -45,7 +59,7 @@ def layers(packet: Packet, mesh_frame: bytes) -> tuple[Packet, Header | None]:
         datagram = body[udp.HEADER_LEN :]
         inner, tunnel = datagram[vxlan.HEADER_LEN + ethernet.HEADER_LEN :], "vxlan"
         vni = vxlan.vni_of(datagram) if inner else 0
-    if not ipv4.has_header(inner):
+    if not ip.has_header(inner):
         return packet, None
     outer = header_of(packet)
     outer["tunnel"], outer["vni"] = tunnel, vni
@@ -54,7 +68,7 @@ def layers(packet: Packet, mesh_frame: bytes) -> tuple[Packet, Header | None]:
 
 def is_error(packet: Packet) -> bool:
     """Whether the packet is an ICMP error."""
-    return _has(packet, ICMP, icmpv4.HEADER_LEN) and _icmp(packet)[0] in icmpv4.ERROR_TYPES
+    return _is_icmp(packet) and _icmp(packet)[0] in family_of(packet.dst).error_types
 
 
 def header_of(packet: Packet) -> Header:
@@ -62,9 +76,10 @@ def header_of(packet: Packet) -> Header:
     flags = ""
     if _has(packet, TCP, tcp.HEADER_LEN):
         flags = flag_letters(tcp.flags_of(packet.data, packet.header_len))
-    elif _has(packet, ICMP, icmpv4.HEADER_LEN):
+    elif _is_icmp(packet):
         kind, code = _icmp(packet)
-        name = _UNREACHABLE.get(code) if kind == icmpv4.UNREACHABLE else _MESSAGES.get(kind)
+        key = (packet.proto, kind)
+        name = _UNREACHABLE[key].get(code) if key in _UNREACHABLE else _MESSAGES.get(key)
         flags = name or f"type {kind} code {code}"
     return {
         "protocol": _PROTOCOLS.get(packet.proto, str(packet.proto)),
@@ -73,7 +88,7 @@ def header_of(packet: Packet) -> Header:
         "sport": packet.sport,
         "dport": packet.dport,
         "flags": flags,
-        "length": ipv4.total_length(packet.data),
+        "length": ip.total_length(packet.data),
         "ttl": packet.ttl,
         "tunnel": "",
         "vni": 0,
@@ -83,6 +98,10 @@ def header_of(packet: Packet) -> Header:
 def _has(packet: Packet, proto: int, length: int) -> bool:
     is_first = not packet.frag & ipv4.OFFSET_MASK
     return packet.proto == proto and is_first and packet.payload_len >= length
+
+
+def _is_icmp(packet: Packet) -> bool:
+    return _has(packet, family_of(packet.dst).icmp_proto, icmpv4.HEADER_LEN)
 
 
 def _icmp(packet: Packet) -> tuple[int, int]:

@@ -429,8 +429,8 @@ EFFECTS: dict[str, tuple[str, Callable[[Lab], Any], Any, Any]] = {
     "ucast_solicit": ("1", probes, [5, 6, 7], [5]),
     "unres_qlen": ("2", queued, 5, 2),
 }
-# tests/unit/net/netfilter observes these.
-ELSEWHERE = ("net.netfilter.", "net.nf_conntrack_max")
+# tests/unit/net/netfilter and test_ipv6_effects.py observe these.
+ELSEWHERE = ("net.netfilter.", "net.nf_conntrack_max", "net.ipv6.", "net.bridge.bridge-nf-call-ip6")
 _LISTED = Lab().ns.sysctl.names(["e1"])
 
 

@@ -10,6 +10,7 @@ from podwire.emulator.net.addr import format_ip, parse_address
 from podwire.emulator.net.stack.ip.fib import RouteType
 from podwire.emulator.net.stack.packet import UDP, DropReason, Packet
 from podwire.emulator.net.stack.skb import Skb
+from podwire.emulator.net.stack.trace import TraceFilter
 from podwire.emulator.net.wire import icmpv6, ipv6, udp
 from podwire.emulator.net.wire.ndp import ADVERTISEMENT, OVERRIDE, ROUTER, SOLICITED, Ndp
 from tests.support.net.ipv6_lab import ABSENT, FAR, NEAR, A, B, Inbox, Ipv6Lab, route
@@ -99,6 +100,21 @@ def test_errors_of_a_router() -> None:
     (error,) = lab.send(lab.a, ipv6.build(SRC, DST, 253, bytes(1400)))
     assert icmpv6.parse(error.data[40:], DST, SRC)[:3] == (4, 1, 6)
     assert len(error.data) == ipv6.MIN_MTU
+
+
+def test_a_trace_follows_an_echo_and_the_error_about_it() -> None:
+    lab = Ipv6Lab()
+    trace = lab.kernel.trace_arm(TraceFilter.icmp(0, 1))
+    assert lab.reaches(lab.a, B)
+    delivered = [(each.netns, each.direction) for each in trace.take() if each.stage == "deliver"]
+    assert delivered == [("b", "request"), ("a", "reply")]
+    lab.ping(lab.a, "fd71:2::9", wait_s=3)
+    (drop,) = (each for each in trace.steps if each.stage == "drop")
+    assert drop.detail == "neigh_failed: fd71:2::9 dev f1: no neighbor advertisement"
+    assert (trace.steps[-1].direction, trace.steps[-1].header["flags"]) == (
+        "error",
+        "address unreachable",
+    )
 
 
 def test_errors_are_rate_limited_and_never_about_errors() -> None:
