@@ -62,6 +62,7 @@ _LIMITS: Final = {
 }
 # The smallest and the largest value that is emulated, where Linux accepts more.
 _EMULATED: Final = {
+    "accept_dad": (-_INT_MAX - 1, 1),
     "base_reachable_time_ms": (1, _INT_MAX),
     "fib_multipath_hash_policy": (0, 1),
     "mcast_solicit": (1, _INT_MAX),
