@@ -25,6 +25,7 @@ SOURCE: Final = ROOT / "emulator"
 EMULATOR: Final = Path("podwire", "emulator")
 COMPILED: Final = (
     *(f"net/wire/{name}.py" for name in ("arp", "checksum", "ethernet", "icmpv4", "ipip", "ipv4")),
+    *(f"net/wire/{name}.py" for name in ("icmpv6", "ip", "ipv6", "ndp")),
     *(f"net/wire/{name}.py" for name in ("rewrite", "tcp", "tcp_segment", "udp", "vxlan")),
     *(f"net/stack/{name}.py" for name in ("gso", "kernel", "netns", "packet", "skb", "timers")),
     *(f"net/stack/{name}/**/*.py" for name in ("devices", "flow_cache", "ip", "sock")),
