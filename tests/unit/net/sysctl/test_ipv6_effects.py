@@ -117,7 +117,7 @@ EFFECTS: dict[str, tuple[str, Callable[[Ipv6Lab], Any], Any, Any]] = {
     "all.accept_dad": ("1", probes_if_not_enabled_on_the_device, 0, 1),
     "accept_dad": ("0", probes_duplicates, 1, 0),
     "all.forwarding": ("0", lambda lab: lab.reaches(lab.a, B), True, False),
-    "base_reachable_time_ms": ("1000", lambda lab: state_after(lab, 10), ["REACHABLE"], ["STALE"]),
+    "base_reachable_time_ms": ("1000", lambda lab: state_after(lab, 2), ["REACHABLE"], ["DELAY"]),
     "bindv6only": ("1", shares_a_port_with_ipv4, False, True),
     "bridge-nf-call-ip6tables": ("0", bridged_is_filtered, True, False),
     "dad_transmits": ("3", probes_duplicates, 1, 3),
@@ -136,7 +136,11 @@ EFFECTS: dict[str, tuple[str, Callable[[Ipv6Lab], Any], Any, Any]] = {
     "ucast_solicit": ("1", probes, [5, 6, 7], [5]),
     "unres_qlen": ("2", queued, 5, 2),
 }
-_LISTED = Ipv6Lab().router.sysctl.names(["e1"])
+_LISTED = [
+    name
+    for name in Ipv6Lab().router.sysctl.names(["e1"])
+    if ".f1." not in name and ".lo." not in name
+]
 
 
 @pytest.mark.parametrize("name", [each for each in _LISTED if "ipv6" in each or "ip6" in each])

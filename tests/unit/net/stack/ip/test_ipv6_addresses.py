@@ -89,7 +89,8 @@ def test_a_duplicate_address_stays_unusable() -> None:
     lab.a.addr_add("eth0", parse_address(NEAR), 64)
     lab.advance(5)
     assert addresses(lab.a)[0] == f"{NEAR} dadfailed tentative"
-    assert lab.ping(lab.a, NEAR) == [(NEAR, 129, 0)]
+    # As in Linux, advertisements for a failed address never reach the neighbor table.
+    assert lab.ping(lab.a, NEAR, wait_s=4) == [(A, 1, 3)]
     assert f"{NEAR} used by 02:00:00:00:01:01" in lab.kernel.log.records()[-1].text
 
 
