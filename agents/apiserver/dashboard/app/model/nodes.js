@@ -10,10 +10,14 @@ const SUBNETS = "podwire.dev/pod-subnets";
 export function nodeRow(node, podCounts) {
   const { metadata, spec = {}, status = {} } = node;
   const assigned = spec.podCIDRs ?? (spec.podCIDR ? [spec.podCIDR] : []);
+  const addresses = (status.addresses ?? [])
+    .filter(({ type }) => type === "InternalIP")
+    .map(({ address }) => address);
   return {
     ...identity(node),
     status: nodeStatus(node),
-    address: status.addresses?.find(({ type }) => type === "InternalIP")?.address ?? "",
+    address: addresses[0] ?? "",
+    addresses,
     subnets: assigned.length
       ? assigned
       : (metadata.annotations?.[SUBNETS] ?? "").split(",").filter(Boolean),

@@ -16,6 +16,7 @@ export function podRow(pod) {
     restarts: containers.reduce((sum, { restartCount }) => sum + restartCount, 0),
     node: spec.nodeName ?? "",
     address: status.podIP ?? "",
+    addresses: status.podIPs?.map(({ ip }) => ip) ?? (status.podIP ? [status.podIP] : []),
     labels: labelsOf(pod.metadata.labels),
   };
 }

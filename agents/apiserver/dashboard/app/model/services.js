@@ -6,7 +6,9 @@ import { identity, labelsOf } from "./labels.js";
 export function serviceRow(service, slices) {
   const { spec, status = {} } = service;
   const endpoints = endpointRows(slices.get(sliceKey(service.metadata)) ?? []);
-  const ready = endpoints.filter(({ isReady }) => isReady).length;
+  // A pod is an endpoint once for each IP family.
+  const count = (rows) => new Set(rows.map(({ pod, address }) => pod || address)).size;
+  const ready = count(endpoints.filter(({ isReady }) => isReady));
   return {
     ...identity(service),
     type: spec.type,
@@ -16,6 +18,7 @@ export function serviceRow(service, slices) {
         : spec.clusterIP === "None"
           ? "headless"
           : (spec.clusterIP ?? ""),
+    secondaryIPs: spec.clusterIPs?.slice(1) ?? [],
     external: [
       ...(spec.externalIPs ?? []),
       ...(status.loadBalancer?.ingress ?? []).map(({ ip, hostname }) => ip ?? hostname),
@@ -24,7 +27,7 @@ export function serviceRow(service, slices) {
     nodePorts: (spec.ports ?? [])
       .filter(({ nodePort }) => nodePort)
       .map(({ nodePort, protocol = "TCP" }) => ({ nodePort, protocol })),
-    endpoints: { ready, others: endpoints.length - ready },
+    endpoints: { ready, others: count(endpoints) - ready },
     selector: labelsOf(spec.selector),
   };
 }
@@ -85,8 +88,8 @@ export const hasOpenPorts = ({ spec }) =>
 /** Where this machine reaches a Service by TCP: `{key, name, addresses}` of nodes' rows. */
 export function hostAddresses({ spec }, nodes) {
   const ports = (spec.ports ?? []).filter(({ protocol = "TCP" }) => protocol === "TCP");
-  return nodes.flatMap(({ key, name, address, host }) => {
-    const isExternal = spec.externalIPs?.includes(address);
+  return nodes.flatMap(({ key, name, addresses, host }) => {
+    const isExternal = addresses.some((each) => spec.externalIPs?.includes(each));
     const open = ports.flatMap(({ port, nodePort }) => [
       ...(isExternal ? [port] : []),
       ...(nodePort ? [nodePort] : []),

@@ -37,7 +37,12 @@ export const addressOf = (machine) => machine.interfaces[0]?.addresses[0].split(
 
 /** Returns the machines by their Node's address; a Node's name may differ from its machine's. */
 export const byAddress = ({ machines }) =>
-  new Map(machines.map((each) => [each.loopback ?? addressOf(each), each]));
+  new Map(
+    machines.flatMap((machine) => {
+      const own = machine.loopback ? [machine.loopback] : (machine.interfaces[0]?.addresses ?? []);
+      return own.map((each) => [each.split("/")[0], machine]);
+    }),
+  );
 
 /** Returns `{level, text, why}` of a machine that is not running, else null. */
 export function machineStatus(machine) {

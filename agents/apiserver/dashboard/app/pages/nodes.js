@@ -27,7 +27,8 @@ const columns = [
   { title: "State", value: (row) => row.status, order: (row) => row.status.text, draw: stateMark },
   {
     title: "Address",
-    value: (row) => row.address,
+    value: (row) => row.addresses,
+    draw: linesOf,
     order: (row) => row.address,
     kind: "address",
     width: "10em",
@@ -118,7 +119,7 @@ function node(name, signal) {
     facts: (row, { spec }) =>
       factsOf({
         State: stateMark({ ...row.status, why: "" }),
-        Address: row.address,
+        Address: linesOf(row.addresses),
         "Pod subnet": linesOf(row.subnets),
         "Host address": row.host,
         Kubelet: row.version,

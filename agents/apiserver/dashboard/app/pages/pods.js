@@ -36,7 +36,8 @@ export const podColumns = [
   },
   {
     title: "Address",
-    value: (row) => row.address,
+    value: (row) => row.addresses,
+    draw: linesOf,
     order: (row) => row.address,
     kind: "address",
     width: "8.7em",
@@ -115,7 +116,7 @@ function pod(namespace, name, signal) {
     facts: (row, object) =>
       factsOf({
         State: stateMark({ ...row.status, why: "" }),
-        Address: row.address,
+        Address: linesOf(row.addresses),
         Node: node(row.node),
         "Controlled by": madeBy(object) && [
           `${madeBy(object)?.kind} `,

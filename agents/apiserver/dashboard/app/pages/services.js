@@ -29,12 +29,13 @@ const columns = [
   { title: "Type", value: (row) => row.type, order: (row) => row.type, width: "8em" },
   {
     title: "Address",
-    value: (row) => [row.clusterIP, row.external],
+    value: (row) => [row.clusterIP, row.secondaryIPs, row.external],
     order: (row) => row.clusterIP,
     kind: "address",
     width: "13.8em",
-    draw: ([own, external]) => [
+    draw: ([own, secondary, external]) => [
       own,
+      linesOf(secondary),
       external.map((each) =>
         h("span", { class: "line" }, each, h("span", { class: "soft" }, " external")),
       ),
@@ -136,7 +137,7 @@ function service(namespace, name, signal) {
     facts: (row) =>
       factsOf({
         Type: row.type,
-        "Cluster IP": row.clusterIP,
+        "Cluster IP": row.clusterIP && linesOf([row.clusterIP, ...row.secondaryIPs]),
         "External IP": linesOf(row.external),
         Ports: linesOf(row.ports),
         "Node port": linesOf(row.nodePorts.map(nodePortText)),
