@@ -115,7 +115,9 @@ class Admission(Protocol):
 class ApiServerConfig:
     """Addresses are text.  ``tls_cert``, ``tls_key``, ``client_ca`` and ``kubelet_ca`` are paths.
 
-    ``advertise_ip`` and ``advertise_port`` are the emulated address behind the ``kubernetes``
+    ``service_cidr`` is one range, or two with a comma; the first is of the primary IP family.
+
+    ``advertise_ip`` and ``advertise_port`` are that family's address behind the ``kubernetes``
     Service.  ``tokens`` maps bearer tokens to users; a client certificate's CN is the user and its
     O the groups.  Every authenticated user may do everything, or with ``rbac`` what roles and
     bindings allow him.  ``definitions`` are CustomResourceDefinitions that exist from the start.

@@ -43,6 +43,7 @@ from podwire.emulator.kube.apimachinery.kinds.apiextensions.customresourcedefini
 from podwire.emulator.kube.apimachinery.kinds.authentication.tokenreview import KIND as TOKEN_REVIEW
 from podwire.emulator.kube.apimachinery.kinds.core.pod import EVICTION_TOLERATION_S, evicted_after
 from podwire.emulator.kube.apimachinery.kinds.core.service import KIND as SERVICE
+from podwire.emulator.kube.apimachinery.kinds.core.service import with_families
 from podwire.emulator.kube.apimachinery.kinds.table import load_kinds
 from podwire.emulator.kube.apimachinery.objects import name_of
 from podwire.emulator.kube.apimachinery.release import VERSION
@@ -145,12 +146,16 @@ async def serve_at(
             evicted_after(kind, config.evict_after_s) if kind.kind == "Pod" else kind
             for kind in kinds
         )
+    addresses = ServiceAddresses(config.service_cidr, config.node_port_range, env.rng)
+    kinds = tuple(
+        with_families(kind, (*addresses.cidrs,)) if kind.kind == "Service" else kind
+        for kind in kinds
+    )
     measured = [kind for kind in kinds if kind.strategy.is_measured]
     on_request = [] if config.always_serves_metrics else measured
     registry = Registry(kind for kind in kinds if kind not in on_request)
     roots = tuple(sorted({root.root for root in config.storage_roots.values()}))
     cache = Cache(store, env.log, roots)
-    addresses = ServiceAddresses(config.service_cidr, config.node_port_range, env.rng)
     workers = WorkerPool(enabled=config.has_threads)
     objects = Objects(cache, store, env.clock.time, env.rng, config.admissions, workers)
     service_hooks = ServiceHooks(objects, addresses)
@@ -229,6 +234,7 @@ async def serve_at(
             logged.update(found)
             await bootstrap.run(
                 objects,
+                registry.get("", "v1", "services"),
                 service_ip=addresses.first_ip,
                 advertise_ip=config.advertise_ip,
                 advertise_port=config.advertise_port,
@@ -237,7 +243,7 @@ async def serve_at(
                 others=first,
             )
             await definition_hooks.finalize()
-            await service_hooks.ip_addresses.repair(config.service_cidr)
+            await service_hooks.ip_addresses.repair(addresses.cidrs.values())
 
         await bootstrap_once()
         await aggregation.register()

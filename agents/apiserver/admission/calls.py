@@ -19,6 +19,7 @@ from podwire.agents.apiserver.proxy import httpproxy
 from podwire.emulator.base.tls.webhooks import trusting, why_not_trusted
 from podwire.emulator.kube.apimachinery.objects import dig
 from podwire.emulator.kube.apimachinery.status import StatusError
+from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.net.aio.host_network import HostNetwork
 from podwire.emulator.net.aio.stack_http import StackConnector
 
@@ -96,7 +97,7 @@ class WebhookCalls:
         except (aiohttp.ClientError, ssl.SSLError, OSError) as error:
             if isinstance(error, TimeoutError):
                 raise
-            address = f"{parts.hostname}:{parts.port or 443}"
+            address = join_host_port(parts.hostname or "", parts.port or 443)
             raise _UnreachableError(why_not_trusted(error) or _cause(error, address)) from None
 
     async def _post_service(

@@ -31,6 +31,7 @@ from podwire.emulator.kube.apimachinery.objects import dig, dump_json
 from podwire.emulator.kube.apimachinery.status import StatusError
 from podwire.emulator.kube.apimachinery.times import rfc3339
 from podwire.emulator.kube.client.controller import Controller
+from podwire.emulator.net.addr import join_host_port
 
 if TYPE_CHECKING:
     import logging
@@ -249,7 +250,7 @@ class Aggregation:
     async def _probe(self, remote: Remote, service: Object) -> tuple[Object, float]:
         """Have the server tell its resources: the condition, and when to ask again."""
         host = dig(service, "spec", "clusterIP") or dig(service, "spec", "externalName")
-        url = f"https://{host}:{remote.port}{remote.path}"
+        url = f"https://{join_host_port(str(host), remote.port)}{remote.path}"
         try:
             document = json.loads(await self._extensions.document(remote.spec, remote.path))
             resources = resources_in(document)

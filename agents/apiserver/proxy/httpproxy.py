@@ -18,6 +18,7 @@ from podwire.agents.apiserver.proxy.nodeproxy import next_chunk
 from podwire.emulator.kube.apimachinery.objects import dig, items
 from podwire.emulator.kube.apimachinery.proxiedlinks import Behind
 from podwire.emulator.kube.apimachinery.status import StatusError, bad_request
+from podwire.emulator.net.addr import join_host_port
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -95,7 +96,8 @@ async def serve(nodes: NodeProxy, call: Call, path: list[str]) -> web.StreamResp
     after = "/" + "".join(request.raw_path.partition("?")[0].split("/", before)[before:])
     query = f"?{raw}" if (raw := request.rel_url.raw_query_string) else ""
     url = URL(f"{address.kubelet}{address.prefix}{after}{query}", encoded=True)
-    target = address.prefix.removeprefix(f"/proxy/{scheme}/").replace("/", ":")
+    host, _, number = address.prefix.removeprefix(f"/proxy/{scheme}/").partition("/")
+    target = join_host_port(host, number) if host else ""
     behind = Behind("/".join(request.path.split("/", before)[:before]), target, request.host)
     return await _forward(nodes, request, url, behind)
 

@@ -13,6 +13,7 @@ from podwire.agents.apiserver.config import WATCH_LIVENESS_S
 from podwire.agents.apiserver.protocol.streaming import stream
 from podwire.emulator.kube.apimachinery.objects import dig, items
 from podwire.emulator.kube.apimachinery.status import StatusError, bad_request, internal
+from podwire.emulator.net.addr import address_or_none, format_ip, join_host_port
 from podwire.emulator.net.aio.host_network import HostNetwork
 from podwire.emulator.net.aio.stack_http import StackConnector
 
@@ -33,8 +34,9 @@ CONNECT_TIMEOUT_S: Final = 5.0
 # Where objects have addresses of the emulated network.
 _ADDRESSES: Final = (
     ("nodes", ("status", "addresses")),
-    ("services", ("spec", "clusterIP")),
+    ("services", ("spec", "clusterIPs")),
     ("pods", ("status", "podIP")),
+    ("pods", ("status", "podIPs")),
 )
 _LOG_PARAMETERS: Final = (
     "follow", "previous", "sinceSeconds", "sinceTime", "timestamps", "tailLines", "limitBytes",
@@ -140,17 +142,18 @@ class NodeProxy:
             raise StatusError(404, "NotFound", f'nodes "{node_name}" not found')
         host = dig(node, "metadata", "annotations", UNDERLAY)
         if not host:
-            addresses = {
-                a.get("type"): a.get("address") for a in items(node, "status", "addresses")
-            }
+            listed = reversed(items(node, "status", "addresses"))
+            addresses = {each.get("type"): each.get("address") for each in listed}
             host = addresses.get("InternalIP") or addresses.get("Hostname")
         if not host:
             raise internal(f"no preferred addresses found; known addresses: {node_name}")
         port = dig(node, "status", "daemonEndpoints", "kubeletEndpoint", "Port") or KUBELET_PORT
-        return f"https://{host}:{port}"
+        return f"https://{join_host_port(host, port)}"
 
     def near(self, address: str) -> str:
         """The base URL of a kubelet, if the address belongs to the emulated network; else ""."""
+        if (ip := address_or_none(address)) is not None:
+            address = format_ip(ip)
         for plural, path in _ADDRESSES:
             bucket = self._lister.bucket(self._registry.get("", "v1", plural))
             if any(address in _texts(dig(each.obj, *path)) for each in bucket.entries.values()):
@@ -199,9 +202,11 @@ class NodeProxy:
 
 
 def _texts(value: Any) -> list[str]:
-    """An address, or all of a Node's."""
+    """Return the addresses in a field: one, a list of them, or a list of objects with one each."""
     if isinstance(value, list):
-        return [str(each.get("address")) for each in value]
+        return [text for each in value for text in _texts(each)]
+    if isinstance(value, dict):
+        value = value.get("address") or value.get("ip")
     return [str(value)] if value else []
 
 

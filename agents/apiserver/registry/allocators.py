@@ -77,11 +77,10 @@ class Pool:
 
 
 def ip_pool(cidr: str, rng: random.Random) -> Pool:
-    """The pool of a service range: without its network and broadcast address."""
-    prefix = Prefix.parse(cidr)
-    total = 1 << (32 - prefix.length)
-    size = max(total - 2, 0)
-    return Pool(prefix.network + 1, size, ip_band(total), rng)
+    """The pool of a service range: without its network address and IPv4's broadcast address."""
+    prefix = Prefix.parse_any(cidr)
+    size = max(prefix.size - (2 if prefix.version == 4 else 1), 0)
+    return Pool(prefix.network + 1, size, ip_band(prefix.size), rng)
 
 
 def port_pool(low: int, high: int, rng: random.Random) -> Pool:

@@ -13,14 +13,13 @@ from podwire.emulator.kube.apimachinery.kinds.apiextensions.customresourcedefini
 from podwire.emulator.kube.apimachinery.kinds.core.configmap import KIND as CONFIG_MAP
 from podwire.emulator.kube.apimachinery.kinds.core.endpoints import KIND as ENDPOINTS
 from podwire.emulator.kube.apimachinery.kinds.core.namespace import KIND as NAMESPACE
-from podwire.emulator.kube.apimachinery.kinds.core.service import KIND as SERVICE
 from podwire.emulator.kube.apimachinery.kinds.discovery.endpointslice import KIND as ENDPOINT_SLICE
 from podwire.emulator.kube.apimachinery.kinds.scheduling.priorityclass import KIND as PRIORITY_CLASS
 from podwire.emulator.kube.apimachinery.kinds.scheduling.priorityclass import SYSTEM_CLASSES
 from podwire.emulator.kube.apimachinery.lifecycle import prepare_create
 from podwire.emulator.kube.apimachinery.objects import copy_json, dump_json, name_of, namespace_of
 from podwire.emulator.kube.apimachinery.status import StatusError
-from podwire.emulator.net.addr import parse_address
+from podwire.emulator.net.addr import ip_version, parse_address
 
 if TYPE_CHECKING:
     import logging
@@ -47,6 +46,7 @@ class _Wanted(NamedTuple):
 
 async def run(
     objects: Objects,
+    services: ResourceType,
     *,
     service_ip: str,
     advertise_ip: str,
@@ -57,10 +57,9 @@ async def run(
 ) -> None:
     """Create missing objects, correct the endpoints and finish deletions; may be repeated.
 
-    ``trust`` is the ConfigMap for extension servers.  The ``others`` are only for a new cluster:
-    controllers care for them.
+    ``services`` is the kind with the cluster's IP families.  ``trust`` is the ConfigMap for
+    extension servers.  The ``others`` are only for a new cluster: controllers care for them.
     """
-    parse_address(advertise_ip)
     await _ensure(objects, [_Wanted(CUSTOM_RESOURCE_DEFINITION, "", dict(x)) for x in definitions])
     wanted = [_Wanted(NAMESPACE, "", {"metadata": {"name": name}}) for name in NAMESPACES]
     for name, (value, description) in SYSTEM_CLASSES.items():
@@ -85,7 +84,7 @@ async def run(
             ],
         },
     }
-    await _ensure(objects, [*wanted, _Wanted(SERVICE, "default", service)])
+    await _ensure(objects, [*wanted, _Wanted(services, "default", service)])
 
 
 def _endpoints(ip: str, port_number: int) -> list[_Wanted]:
@@ -101,7 +100,7 @@ def _endpoints(ip: str, port_number: int) -> list[_Wanted]:
             "name": "kubernetes",
             "labels": {"kubernetes.io/service-name": "kubernetes"},
         },
-        "addressType": "IPv4",
+        "addressType": f"IPv{ip_version(parse_address(ip))}",
         "endpoints": [{"addresses": [ip], "conditions": {"ready": True}}],
         "ports": [dict(port)],
     }

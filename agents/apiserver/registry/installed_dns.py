@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from podwire.agents.apiserver.registry.services import cluster_ips
 from podwire.emulator.kube.apimachinery.objects import dig, name_of
 
 if TYPE_CHECKING:
@@ -22,11 +23,13 @@ def is_replaced_by(installed: Object | None, new: Object, namespace: str) -> boo
         return False
     if (namespace, name_of(new)) == (NAMESPACE, NAME):
         return True
-    wanted = dig(new, "spec", "clusterIP")
-    return bool(wanted) and wanted == dig(installed, "spec", "clusterIP")
+    return not {*cluster_ips(new)}.isdisjoint(cluster_ips(installed))
 
 
 def inherit_address(installed: Object, new: Object) -> None:
     """Give a Service that takes the name the address, too, unless it wants another."""
-    if name_of(new) == NAME and not dig(new, "spec", "clusterIP"):
-        new["spec"]["clusterIP"] = dig(installed, "spec", "clusterIP")
+    address = dig(installed, "spec", "clusterIP")
+    family = "IPv6" if ":" in address else "IPv4"
+    is_same_family = (dig(new, "spec", "ipFamilies") or [family])[0] == family
+    if name_of(new) == NAME and not dig(new, "spec", "clusterIP") and is_same_family:
+        new["spec"]["clusterIP"] = address

@@ -18,7 +18,7 @@ from podwire.emulator.kube.apimachinery.lifecycle import new_uid, prepare_create
 from podwire.emulator.kube.apimachinery.objects import dig, dump_json
 from podwire.emulator.kube.apimachinery.status import StatusError
 from podwire.emulator.kube.apimachinery.times import rfc3339
-from podwire.emulator.net.addr import Prefix, format_ip
+from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
     import random
@@ -69,7 +69,7 @@ class IpAddresses:
             await self._remove([each for each in given_up if self._is_leaked(each)])
             await self._create(self._item(each, old) for each in has - had)
 
-    async def repair(self, cidr: str) -> None:
+    async def repair(self, cidrs: Iterable[str]) -> None:
         """Create what is missing, and remove the IPAddresses of Services that no longer exist."""
         await self._cache.fresh()
         services = (entry.obj for entry in self._cache.snapshot(SERVICE.directory))
@@ -79,7 +79,7 @@ class IpAddresses:
         others = (entry for name, entry in entries.items() if name not in wanted)
         await self._remove([entry for entry in others if self._is_leaked(entry)])
         await self._create(missing)
-        await self._keep_range(str(Prefix.parse(cidr)))
+        await self._keep_range([*cidrs])
 
     def _is_leaked(self, entry: Entry) -> bool:
         parent = dig(entry.obj, "spec", "parentRef") or {}
@@ -88,8 +88,8 @@ class IpAddresses:
         is_used = service is not None and entry.key in _addresses(service.obj)
         return ipaddress.is_allocated(entry.obj) and not is_used
 
-    async def _keep_range(self, cidr: str) -> None:
-        kind, spec = servicecidr.KIND, {"cidrs": [cidr]}
+    async def _keep_range(self, cidrs: list[str]) -> None:
+        kind, spec = servicecidr.KIND, {"cidrs": cidrs}
         found = self._cache.bucket(kind.directory).entries.get(servicecidr.DEFAULT)
         if found is not None and found.obj.get("spec") == spec:
             return

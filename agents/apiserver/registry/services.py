@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from podwire.agents.apiserver.registry.allocators import ip_pool, port_pool
-from podwire.emulator.base.errors import ExhaustedError, UsageError
+from podwire.emulator.base.errors import ExhaustedError
 from podwire.emulator.kube.apimachinery import fielderrors as fe
 from podwire.emulator.kube.apimachinery.gotext import string_list
 from podwire.emulator.kube.apimachinery.kinds.core.validation.services import (
@@ -21,7 +21,8 @@ from podwire.emulator.kube.apimachinery.objects import (
     sub,
 )
 from podwire.emulator.kube.apimachinery.status import StatusError, internal, invalid
-from podwire.emulator.net.addr import format_ip, parse_ip
+from podwire.emulator.kube.client.meta import service_versions
+from podwire.emulator.net.addr import Prefix, address_or_none, format_ip, ip_version, parse_address
 
 if TYPE_CHECKING:
     import random
@@ -36,14 +37,13 @@ _WITH_PORTS = ("NodePort", "LoadBalancer")
 
 def cluster_ips(obj: Object) -> list[int]:
     """The addresses of a Service; a headless one has none."""
-    out: list[int] = []
-    for text in items(obj, "spec", "clusterIPs") or [dig(obj, "spec", "clusterIP")]:
-        if text and text != "None":
-            try:
-                out.append(parse_ip(text))
-            except UsageError:
-                continue
-    return out
+    found = (address_or_none(text) for text in _named_ips(obj))
+    return [ip for ip in found if ip is not None]
+
+
+def _named_ips(obj: Object) -> list[str]:
+    texts = items(obj, "spec", "clusterIPs") or [dig(obj, "spec", "clusterIP")]
+    return [text for text in texts if text]
 
 
 def _ports(obj: Object) -> list[int]:
@@ -54,9 +54,11 @@ def _ports(obj: Object) -> list[int]:
     return list(dict.fromkeys(found + ([health] if health else [])))
 
 
-def _held(pool: Pool, value: int, owner: str) -> bool:
+def _held(pool: Pool | None, value: int, owner: str) -> bool:
     """Allocate a value for an owner; returns False if it is out of range or has another owner."""
-    return value in pool and (pool.owner(value) == owner or pool.reserve(value, owner))
+    if pool is None or value not in pool:
+        return False
+    return pool.owner(value) == owner or pool.reserve(value, owner)
 
 
 class Reservation:
@@ -101,18 +103,20 @@ class Reservation:
 
 
 class ServiceAddresses:
-    """The cluster's two ranges."""
+    """The cluster's node ports, and its range of cluster IPs for each family."""
 
-    def __init__(self, cidr: str, ports: tuple[int, int], rng: random.Random) -> None:
-        self._cidr = cidr
+    def __init__(self, cidrs: str, ports: tuple[int, int], rng: random.Random) -> None:
+        """``cidrs`` is one range, or two with a comma; the first is of the primary family."""
+        prefixes = map(Prefix.parse_any, cidrs.split(","))
+        self.cidrs = {prefix.version: str(prefix) for prefix in prefixes}
         self._range = ports
-        self._ips = ip_pool(cidr, rng)
+        self._ips = {version: ip_pool(cidr, rng) for version, cidr in self.cidrs.items()}
         self._ports = port_pool(*ports, rng)
 
     @property
     def first_ip(self) -> str:
-        """The address of the ``kubernetes`` Service: the first of the range."""
-        return format_ip(self._ips.first)
+        """The address of the ``kubernetes`` Service: the first of the primary range."""
+        return format_ip(next(iter(self._ips.values())).first)
 
     def adopt(self, services: Iterable[Object]) -> list[str]:
         """Allocate the values of stored Services; returns messages about conflicts, for the log.
@@ -126,7 +130,7 @@ class ServiceAddresses:
             problems += [
                 f"service {owner}: {format_ip(ip)} is out of range or already allocated"
                 for ip in cluster_ips(obj)
-                if not _held(self._ips, ip, owner)
+                if not _held(self._ips.get(ip_version(ip)), ip, owner)
             ]
             problems += [
                 f"service {owner}: node port {port} is out of range or already allocated"
@@ -138,7 +142,8 @@ class ServiceAddresses:
     def free(self, ips: Iterable[int], ports: Iterable[int]) -> None:
         """Release values."""
         for ip in ips:
-            self._ips.free(ip)
+            for pool in self._ips.values():
+                pool.free(ip)
         for port in ports:
             self._ports.free(port)
 
@@ -146,7 +151,11 @@ class ServiceAddresses:
         """Release the values of a deleted Service."""
         owner = f"{namespace_of(obj)}/{name_of(obj)}"
         self.free(
-            [ip for ip in cluster_ips(obj) if self._ips.owner(ip) == owner],
+            [
+                ip
+                for ip in cluster_ips(obj)
+                if any(x.owner(ip) == owner for x in self._ips.values())
+            ],
             [port for port in _ports(obj) if self._ports.owner(port) == owner],
         )
 
@@ -164,7 +173,7 @@ class ServiceAddresses:
         """
         taken = Reservation(self, dry_run)
         try:
-            self._reserve_ip(new, old, taken, is_taken)
+            self._reserve_ips(new, old, taken, is_taken)
             self._reserve_ports(new, old, taken)
             self._reserve_health_port(new, old, taken)
         except BaseException:
@@ -183,12 +192,9 @@ class ServiceAddresses:
     ) -> StatusError:
         """The error for an invalid Service: upstream allocates before it validates."""
         trial, old = copy_json(error.new), error.old
-        if (
-            old is not None
-            and cluster_ips(trial) != cluster_ips(old)
-            and "clusterIP" in old["spec"]
-        ):
-            trial["spec"]["clusterIP"] = old["spec"]["clusterIP"]
+        if old is not None and (had := _named_ips(old)):
+            # A changed address is not allocated, but an added one is.
+            trial["spec"]["clusterIPs"] = [*had, *_named_ips(trial)[len(had) :]]
         try:
             self.reserve(trial, old, is_taken, [] if dry_run else None).undo()
         except StatusError as first:
@@ -202,7 +208,7 @@ class ServiceAddresses:
     def _invalid(self, obj: Object, field: str, value: Any, why: str) -> StatusError:
         return invalid("Service", "", name_of(obj), [fe.invalid(field, value, why)])
 
-    def _reserve_ip(
+    def _reserve_ips(
         self, new: Object, old: Object | None, taken: Reservation, is_taken: Callable[[int], bool]
     ) -> None:
         spec = sub(new, "spec")
@@ -210,35 +216,37 @@ class ServiceAddresses:
             for key in ("clusterIP", "clusterIPs"):
                 spec.pop(key, None)
             return
-        wanted = spec.get("clusterIP") or (spec.get("clusterIPs") or [""])[0]
-        if wanted == "None":
+        wanted = _named_ips(new)
+        if wanted[:1] == ["None"]:
             spec["clusterIP"], spec["clusterIPs"] = "None", ["None"]
             return
         owner = f"{namespace_of(new)}/{name_of(new)}"
-        if not wanted:
-            try:
-                value = self._ips.allocate(owner, is_taken)
-            except ExhaustedError as error:
-                raise internal(f"failed to allocate a serviceIP: {error}") from None
-            taken.took_ip(value)
-            wanted = format_ip(value)
-        elif old is None or parse_ip(wanted) not in cluster_ips(old):
-            value = parse_ip(wanted)
-            shown = fe.Text(string_list([wanted]))
-            if value not in self._ips:
+        missing = service_versions(new)[len(wanted) :]
+        for text in wanted:
+            if (value := parse_address(text)) in cluster_ips(old or {}):
+                continue
+            pool, shown = self._ips[ip_version(value)], fe.Text(string_list(wanted))
+            if value not in pool:
                 raise self._invalid(
                     new,
                     "spec.clusterIPs",
                     shown,
-                    f"failed to allocate IP {wanted}: the provided IP ({wanted}) is not in the "
-                    f"valid range. The range of valid IPs is {self._cidr}",
+                    f"failed to allocate IP {text}: the provided IP ({text}) is not in the "
+                    f"valid range. The range of valid IPs is {self.cidrs[ip_version(value)]}",
                 )
-            if is_taken(value) or not self._ips.reserve(value, owner):
-                why = f"failed to allocate IP {wanted}: provided IP is already allocated"
+            if is_taken(value) or not pool.reserve(value, owner):
+                why = f"failed to allocate IP {text}: provided IP is already allocated"
                 taken.reject(self._invalid(new, "spec.clusterIPs", shown, why))
             else:
                 taken.took_ip(value)
-        spec["clusterIP"], spec["clusterIPs"] = wanted, [wanted]
+        for version in missing:
+            try:
+                free = self._ips[version].allocate(owner, is_taken)
+            except ExhaustedError as error:
+                raise internal(f"failed to allocate a serviceIP: {error}") from None
+            taken.took_ip(free)
+            wanted.append(format_ip(free))
+        spec["clusterIP"], spec["clusterIPs"] = wanted[0], wanted
 
     def _reserve_ports(self, new: Object, old: Object | None, taken: Reservation) -> None:
         spec = new["spec"]

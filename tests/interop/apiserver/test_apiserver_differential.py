@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import itertools
 import threading
 from concurrent.futures import Future
 from typing import TYPE_CHECKING, Any
@@ -14,7 +15,7 @@ from hypothesis import HealthCheck, Phase, given, seed, settings
 from prometheus_client.parser import text_string_to_metric_families
 
 from tests.support.apiserver.api_comparison import COLLECTIONS, Servers, differences
-from tests.support.apiserver.api_servers import api_server
+from tests.support.apiserver.api_servers import SERVICE_RANGES, api_server
 from tests.support.apiserver.network_objects import NAME, OBJECTS
 from tests.support.apiserver.real_apiserver import START_S, Client, real_api_server, why_missing
 
@@ -175,6 +176,10 @@ UPDATES = [
         "{cidrs: [10.0.1.0/24]}", "{cidrs: [10.0.0.0/24, 'fd00::/64']}",
     ]),
 ]  # fmt: skip
+POLICIES = [None, "SingleStack", "PreferDualStack", "RequireDualStack"]
+FAMILIES = [None, ["IPv4"], ["IPv6"], ["IPv4", "IPv6"], ["IPv6", "IPv4"]]
+IP4, IP6 = "10.96.0.50", "fd00:10:96::50"
+CLUSTER_IPS = [None, ["None"], [IP4], [IP6], [IP4, IP6], [IP6, IP4], [IP6, "fd00:10:96::51"]]
 # What only the real server has, in the groups that both serve.
 NOT_SERVED = {"v1 pods/resize", "storage.k8s.io/v1 volumeattributesclasses"}
 # What later releases of Kubernetes have.
@@ -185,13 +190,13 @@ AHEAD = {
 
 
 @contextlib.contextmanager
-def our_api_server(directory: Path) -> Iterator[Client]:
+def our_api_server(directory: Path, ip_family: str) -> Iterator[Client]:
     """In a thread, as Hypothesis runs synchronous tests."""
     started: Future[Client] = Future()
     done = threading.Event()
 
     async def serve() -> None:
-        async with api_server(directory) as server:
+        async with api_server(directory, ip_family=ip_family) as server:
             started.set_result(Client(server.port, server.pki.ca))
             await asyncio.to_thread(done.wait)
 
@@ -205,14 +210,32 @@ def our_api_server(directory: Path) -> Iterator[Client]:
         thread.join()
 
 
-@pytest.fixture(scope="module")
-def servers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Servers]:
+@contextlib.contextmanager
+def both_servers(directories: pytest.TempPathFactory, ip_family: str) -> Iterator[Servers]:
     with (
-        real_api_server(tmp_path_factory.mktemp("real")) as real,
-        our_api_server(tmp_path_factory.mktemp("ours")) as ours,
+        real_api_server(directories.mktemp("real"), ip_family) as real,
+        our_api_server(directories.mktemp("ours"), ip_family) as ours,
     ):
         both = Servers(ours, real)
         both.prepare()
+        yield both
+
+
+@pytest.fixture(scope="module")
+def servers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Servers]:
+    with both_servers(tmp_path_factory, "ipv4") as both:
+        yield both
+
+
+@pytest.fixture(scope="module", params=SERVICE_RANGES)
+def family_servers(
+    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[Servers]:
+    """Servers for each ``ipFamily`` of the cluster file."""
+    if request.param == "ipv4":
+        yield request.getfixturevalue("servers")
+        return
+    with both_servers(tmp_path_factory, request.param) as both:
         yield both
 
 
@@ -285,18 +308,56 @@ def test_version(servers: Servers) -> None:
     assert [ours[key] for key in numbers] == [real[key] for key in numbers]
 
 
-def test_the_default_range_and_its_first_address(servers: Servers) -> None:
+def test_the_default_range_and_its_first_address(family_servers: Servers) -> None:
     def essence(obj: dict[str, Any]) -> list[Any]:
         conditions = obj.get("status", {}).get("conditions", ())
         timeless = [{**each, "lastTransitionTime": ""} for each in conditions]
+        obj["spec"].pop("ports", None)
         return [obj["metadata"].get("labels"), obj["spec"], timeless]
 
+    service = "/api/v1/namespaces/default/services/kubernetes"
+    first = family_servers.real.send("GET", service).body["spec"]["clusterIP"]
     for path in (
+        service,
         f"{COLLECTIONS['ServiceCIDR']}/kubernetes",
-        f"{COLLECTIONS['IPAddress']}/10.96.0.1",
+        f"{COLLECTIONS['IPAddress']}/{first}",
     ):
-        ours, real = (essence(each.send("GET", path).body) for each in servers)
+        ours, real = (essence(each.send("GET", path).body) for each in family_servers)
         assert ours == real
+
+
+def service_with(
+    policy: str | None, families: list[str] | None, ips: list[str] | None, **more: Any
+) -> dict[str, Any]:
+    spec = {"ipFamilyPolicy": policy, "ipFamilies": families, "clusterIPs": ips}
+    spec |= {"clusterIP": ips and ips[0], "ports": [{"port": 80}], **more}
+    return {"metadata": {"name": NAME}, "spec": {key: spec[key] for key in spec if spec[key]}}
+
+
+def test_ip_families_of_new_services(family_servers: Servers) -> None:
+    services = [service_with(*each) for each in itertools.product(POLICIES, FAMILIES, CLUSTER_IPS)]
+    for policy, families in itertools.product(POLICIES, FAMILIES):
+        services.append(service_with(policy, families, ["None"], selector={"a": "b"}))
+    edges = ("FD00:10:96:0::51", "fd00:10:96::", "fd00:10:96::ffff", "fd00:10:96::1:0")
+    services += [service_with(None, None, [ip]) for ip in edges]
+    found = {str(each["spec"]): family_servers.create("Service", each) for each in services}
+    assert {spec: each for spec, each in found.items() if each} == {}
+
+
+@pytest.mark.parametrize("policy", ["SingleStack", "PreferDualStack"])
+@pytest.mark.parametrize("is_headless", [False, True], ids=["addressed", "headless"])
+def test_changes_of_ip_families(family_servers: Servers, policy: str, is_headless: bool) -> None:
+    ranges = family_servers.real.send("GET", f"{COLLECTIONS['ServiceCIDR']}/kubernetes").body
+    own = [IP6 if ":" in each else IP4 for each in ranges["spec"]["cidrs"]][::-1]
+    own = ["None"] if is_headless else own[: 1 if policy == "SingleStack" else 2]
+    old = service_with(policy, None, own, selector={"a": "b"})
+    ips = [None] if is_headless else [None, own[:1], [IP6, IP4], [IP6, "10.96.0.51"], [IP4, IP6]]
+    new = [
+        service_with(*x, selector={"a": "b"}) for x in itertools.product(POLICIES, FAMILIES, ips)
+    ]
+    new.append(service_with(None, None, None, type="ExternalName", externalName="a"))
+    changes = [*itertools.product(("PUT", "PATCH"), new)]
+    assert family_servers.update("Service", old, changes) == []
 
 
 def test_discovery(servers: Servers) -> None:

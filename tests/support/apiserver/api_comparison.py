@@ -102,7 +102,9 @@ def _hide_allocated(spec: Obj, named: set[Any]) -> None:
     """Replace the addresses and node ports that no request has named."""
 
     def hidden(value: Any) -> Any:
-        return value if not value or value in named else _ALLOCATED
+        if not value or value in named:
+            return value
+        return f"{_ALLOCATED} IPv6" if ":" in str(value) else _ALLOCATED
 
     for holder in (spec, *spec.get("ports", ())):
         for key in holder.keys() & {"clusterIP", "nodePort", "healthCheckNodePort"}:

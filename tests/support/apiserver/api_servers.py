@@ -37,6 +37,11 @@ if TYPE_CHECKING:
     from podwire.emulator.base.clock import Clock
 
 TOKEN = "test-token"
+SERVICE_RANGES = {
+    "ipv4": "10.96.0.0/12",
+    "dual": "10.96.0.0/12,fd00:10:96::/112",
+    "ipv6": "fd00:10:96::/112",
+}
 KUBELET_TOKEN = "kubelet-token"
 
 
@@ -383,6 +388,7 @@ async def api_server(
     store: Store | None = None,
     clock: Clock | None = None,
     inside: InsideAccess | None = None,
+    ip_family: str = "ipv4",
     **settings: Any,
 ) -> AsyncIterator[World]:
     """Run an API server until the block ends; ``settings`` are further fields of its config."""
@@ -397,8 +403,8 @@ async def api_server(
         tls_cert=pki.cert,
         tls_key=pki.key,
         client_ca=pki.ca,
-        service_cidr="10.96.0.0/12",
-        advertise_ip="172.17.4.101",
+        service_cidr=SERVICE_RANGES[ip_family],
+        advertise_ip="fd00:172:17::4:101" if ip_family == "ipv6" else "172.17.4.101",
         advertise_port=6443,
         kubelet_token=KUBELET_TOKEN,
         kubelet_ca=pki.ca,

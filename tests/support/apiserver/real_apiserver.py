@@ -11,7 +11,7 @@ import subprocess
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from tests.support.apiserver.api_servers import TOKEN, free_port, make_pki
+from tests.support.apiserver.api_servers import SERVICE_RANGES, TOKEN, free_port, make_pki
 from tests.support.client_versions import CACHE
 from tests.support.etcd.real_etcd import RealEtcd
 from tests.support.harness import wait_for
@@ -66,7 +66,9 @@ class Client:
         self._connection.close()
 
 
-def command(directory: Path, pki: Pki, port: int, etcd: RealEtcd) -> list[str]:
+def command(
+    directory: Path, pki: Pki, port: int, etcd: RealEtcd, ip_family: str = "ipv4"
+) -> list[str]:
     """Write the token file to ``directory``, and return kube-apiserver's command line."""
     tokens = directory / "tokens.csv"
     tokens.write_text(f"{TOKEN},tester,1,system:masters\n")
@@ -82,16 +84,16 @@ def command(directory: Path, pki: Pki, port: int, etcd: RealEtcd) -> list[str]:
         "service-account-issuer": "podwire-test",
         "service-account-key-file": pki.key,
         "service-account-signing-key-file": pki.key,
-        "service-cluster-ip-range": "10.96.0.0/12",
+        "service-cluster-ip-range": SERVICE_RANGES[ip_family],
     }
     return [str(BINARY), *(f"--{name}={value}" for name, value in options.items())]
 
 
 @contextlib.contextmanager
-def real_api_server(directory: Path) -> Iterator[Client]:
-    """Run kube-apiserver with its defaults and the Service range of ``api_server``."""
+def real_api_server(directory: Path, ip_family: str = "ipv4") -> Iterator[Client]:
+    """Run kube-apiserver with its defaults and the Service ranges of ``api_server``."""
     pki, port, etcd = make_pki(directory), free_port(), RealEtcd(ETCD, directory)
-    argv, log = command(directory, pki, port, etcd), directory / "kube-apiserver.log"
+    argv, log = command(directory, pki, port, etcd, ip_family), directory / "kube-apiserver.log"
     with contextlib.ExitStack() as stack:
         stack.callback(etcd.kill)
         etcd.start()

@@ -111,3 +111,25 @@ def test_a_headless_service_takes_no_address(addresses: ServiceAddresses) -> Non
     headless = service("a", clusterIP="None", ports=[])
     addresses.reserve(headless, None).keep()
     assert headless["spec"]["clusterIPs"] == ["None"]
+
+
+def test_each_family_has_its_allocator_also_after_a_restart() -> None:
+    def start() -> ServiceAddresses:
+        return ServiceAddresses("fd00::/127,10.3.0.0/24", (30000, 30003), random.Random(1))
+
+    def dual(name: str) -> dict[str, Any]:
+        spec = {"type": "ClusterIP", "ipFamilies": ["IPv4", "IPv6"]}
+        return {"metadata": {"name": name, "namespace": "a"}, "spec": spec}
+
+    addresses, first, second = start(), dual("first"), dual("second")
+    addresses.reserve(first, None).keep()
+    ipv4, ipv6 = first["spec"]["clusterIPs"]
+    assert (ipv4[:7], ipv6, addresses.first_ip) == ("10.3.0.", "fd00::1", "fd00::1")
+    addresses = start()
+    assert addresses.adopt([first]) == []
+    with pytest.raises(StatusError, match="range is full"):
+        addresses.reserve(second, None)
+    single = first | {"spec": first["spec"] | {"ipFamilies": ["IPv4"], "clusterIPs": [ipv4]}}
+    addresses.reserve(single, first).keep()
+    addresses.reserve(second, None).keep()
+    assert second["spec"]["clusterIPs"][1] == ipv6

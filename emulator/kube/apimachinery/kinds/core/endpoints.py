@@ -16,6 +16,7 @@ from podwire.emulator.kube.apimachinery.names import (
 )
 from podwire.emulator.kube.apimachinery.objects import items, name_of, omit_empty
 from podwire.emulator.kube.apimachinery.resources import ResourceType, Strategy
+from podwire.emulator.net.addr import join_host_port
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
@@ -79,7 +80,7 @@ def _row(obj: Object, now: float) -> list[Any]:
         if not ports:
             found += addresses
         for port in ports:
-            found += [f"{address}:{port.get('port')}" for address in addresses]
+            found += [join_host_port(address, port.get("port", 0)) for address in addresses]
     return [name_of(obj), some(found), age_of(obj, now)]
 
 

@@ -41,9 +41,13 @@ def _validate(obj: Object) -> list[FieldError]:
             text = "taints must be unique by key and effect pair"
             twice = fe.duplicate(where, fe.Text("core.Taint{...}"))
             out.append(twice._replace(detail=text))
-    for i, cidr in enumerate(items(obj, "spec", "podCIDRs")):
+    cidrs = items(obj, "spec", "podCIDRs")
+    for i, cidr in enumerate(cidrs):
         if prefix_or_none(str(cidr)) is None:
             out.append(fe.invalid(f"spec.podCIDRs[{i}]", cidr, fe.NOT_A_CIDR))
+    if len({":" in str(cidr) for cidr in cidrs}) < len(cidrs):
+        text = "may specify no more than one CIDR for each IP family"
+        out.append(fe.invalid("spec.podCIDRs", fe.as_json(cidrs), text))
     return out
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.kube.apimachinery.columns import (
@@ -44,6 +45,12 @@ _KEPT: Final = (
     "allocateLoadBalancerNodePorts", "appProtocol", "internalTrafficPolicy", "ipFamilyPolicy",
     "loadBalancerClass", "port", "timeoutSeconds", "trafficDistribution",
 )  # fmt: skip
+
+
+def with_families(kind: ResourceType, versions: tuple[int, ...]) -> ResourceType:
+    """Return the kind for a cluster with these IP versions, the primary one first."""
+    begin = functools.partial(complete_families, configured=tuple(f"IPv{x}" for x in versions))
+    return kind._replace(strategy=kind.strategy._replace(begin=begin))
 
 
 def _set_defaults(obj: Object) -> None:

@@ -1,7 +1,7 @@
 """Cluster IPs and IP families of Services (pkg/registry/core/service/storage/alloc.go).
 
-Clusters have IPv4 only.  Upstream checks these fields before all others, in three stages, and
-reports only the first stage that fails.
+Upstream checks these fields before all others, in three stages, and reports only the first stage
+that fails.
 """
 
 from __future__ import annotations
@@ -25,8 +25,13 @@ _DECISIVE: Final = ("type", "clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPo
 _POLICY: Final = "spec.ipFamilyPolicy"
 
 
-def complete_families(new: Object, old: Object | None) -> list[FieldError]:
-    """Complete ``clusterIPs``, ``ipFamilies`` and ``ipFamilyPolicy`` in place, or reject them."""
+def complete_families(
+    new: Object, old: Object | None, configured: tuple[str, ...] = ("IPv4",)
+) -> list[FieldError]:
+    """Complete ``clusterIPs``, ``ipFamilies`` and ``ipFamilyPolicy`` in place, or reject them.
+
+    ``configured`` are the cluster's families, the primary one first.
+    """
     spec, had = new["spec"], dig(old, "spec") or {}
     if old is None and "clusterIP" in spec:
         spec.setdefault("clusterIPs", [spec["clusterIP"]])
@@ -40,21 +45,21 @@ def complete_families(new: Object, old: Object | None) -> list[FieldError]:
     is_manual = spec.get("clusterIP") == "None" and not spec.get("selector")
     default = had.get("ipFamilyPolicy") or ("RequireDualStack" if is_manual else "SingleStack")
     policy = spec.setdefault("ipFamilyPolicy", default)
-    if wrong := _validate_addresses(spec, had) + _validate_families(spec) or _match_policy(
-        spec, had
-    ):
+    wrong = _validate_addresses(spec, had) + _validate_families(spec)
+    if wrong := wrong or _match_policy(spec, had) + _infer_families(spec, configured):
         return wrong
-    families = spec.setdefault("ipFamilies", ["IPv4"])
-    if is_manual:
-        if policy != "SingleStack":
-            families += [each for each in _FAMILIES if each not in families]
-        return []
-    if policy == "RequireDualStack":
+    families = spec.setdefault("ipFamilies", [configured[0]])
+    available = _FAMILIES if is_manual else configured
+    if policy == "RequireDualStack" and len(available) < 2:
         text = "this cluster is not configured for dual-stack services"
         wrong.append(fe.invalid(_POLICY, policy, text))
-    if "IPv6" in families:
-        where = f"spec.ipFamilies[{families.index('IPv6')}]"
-        wrong.append(fe.invalid(where, "IPv6", "not configured on this cluster"))
+    wrong += [
+        fe.invalid(f"spec.ipFamilies[{i}]", family, "not configured on this cluster")
+        for i, family in enumerate(families)
+        if family not in available
+    ]
+    if not wrong and policy != "SingleStack":
+        families += [each for each in available if each not in families]
     return wrong
 
 
@@ -116,21 +121,29 @@ def _validate_families(spec: Object) -> list[FieldError]:
 def _match_policy(spec: Object, had: Object) -> list[FieldError]:
     """Two families need a policy that allows them, and only SingleStack gives up the second."""
     policy, out = spec["ipFamilyPolicy"], []
-    families, before = items(spec, "ipFamilies"), items(had, "ipFamilies")
-    if policy != "SingleStack":
-        if 0 < len(families) < len(before):
-            text = "must be 'SingleStack' to release the secondary IP family"
-            out.append(fe.invalid(_POLICY, policy, text))
-    else:
-        if families == before:
-            del families[1:]
-        for key, name in (("clusterIPs", "cluster IPs"), ("ipFamilies", "IP families")):
-            if len(items(spec, key)) == 2:
-                text = "must be 'RequireDualStack' or 'PreferDualStack' when multiple"
-                out.append(fe.invalid(_POLICY, policy, f"{text} {name} are specified"))
-    for i, ip in enumerate(items(spec, "clusterIPs")):
-        if i >= len(families) and _family(ip) == "IPv6":
-            out.append(_invalid(spec, "IPv6 is not configured on this cluster", i))
-        elif i >= len(families) and _family(ip):
-            families = spec["ipFamilies"] = [*families, "IPv4"]
+    for key, name in (("clusterIPs", "cluster IP"), ("ipFamilies", "IP family")):
+        values, before = items(spec, key), items(had, key)
+        if policy != "SingleStack":
+            if 0 < len(values) < len(before):
+                text = f"must be 'SingleStack' to release the secondary {name}"
+                out.append(fe.invalid(_POLICY, policy, text))
+        elif len(values) == 2 and values == before:
+            spec[key] = values[:1]
+        elif len(values) == 2:
+            names = "cluster IPs" if key == "clusterIPs" else "IP families"
+            text = "must be 'RequireDualStack' or 'PreferDualStack' when multiple"
+            out.append(fe.invalid(_POLICY, policy, f"{text} {names} are specified"))
+    return out
+
+
+def _infer_families(spec: Object, configured: tuple[str, ...]) -> list[FieldError]:
+    """Add the families of the cluster IPs for which ``ipFamilies`` has no entry."""
+    out = []
+    for i, family in enumerate(map(_family, items(spec, "clusterIPs"))):
+        if not family or i < len(items(spec, "ipFamilies")):
+            continue
+        if family in configured:
+            spec.setdefault("ipFamilies", []).append(family)
+        else:
+            out.append(_invalid(spec, f"{family} is not configured on this cluster", i))
     return out

@@ -21,7 +21,8 @@ _ALLOCATOR: Final = "ipallocator.k8s.io"
 
 def of_service(address: str, service: Object, uid: str, created: str) -> Object:
     """Return the IPAddress of a cluster IP, ready to store: a valid Service makes it valid."""
-    labels = {"ipaddress.kubernetes.io/ip-family": "IPv4", _MANAGED_BY: _ALLOCATOR}
+    family = "IPv6" if ":" in address else "IPv4"
+    labels = {"ipaddress.kubernetes.io/ip-family": family, _MANAGED_BY: _ALLOCATOR}
     parent = {"resource": "services", "namespace": namespace_of(service), "name": name_of(service)}
     return {
         "kind": KIND.kind,

@@ -48,7 +48,8 @@ def _validate_update(new: Object, old: Object) -> list[FieldError]:
     if not len(before) <= len(after) <= 2:
         return [fe.invalid("spec.cidrs", fe.as_json(after), fe.IMMUTABLE)]
     if len(after) > len(before) and name_of(new) == DEFAULT:
-        return [fe.forbidden("spec.cidrs", "dual-stack clusters are not emulated")]
+        text = "adding a family is not emulated; create the cluster with --ip-family dual"
+        return [fe.forbidden("spec.cidrs", text)]
     return [
         fe.invalid(f"spec.cidrs[{i}]", after[i], fe.IMMUTABLE)
         for i, cidr in enumerate(before)

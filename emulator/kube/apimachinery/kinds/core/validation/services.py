@@ -232,8 +232,15 @@ def validate_update(new: Object, old: Object) -> list[FieldError]:
         return []
     ips, had = after.get("clusterIPs") or [], before.get("clusterIPs") or []
     out: list[FieldError] = []
-    if had and had[0] and ips and ips[0] != had[0]:
-        out.append(fe.invalid("spec.clusterIPs[0]", fe.Text(string_list(ips)), _SET_ONCE))
+    out += [
+        fe.invalid(f"spec.clusterIPs[{i}]", fe.Text(string_list(ips)), _SET_ONCE)
+        for i, (ip, former) in enumerate(zip(ips, had, strict=False))
+        if former and ip != former
+    ]
+    families, former_families = items(after, "ipFamilies"), items(before, "ipFamilies")
+    is_headless = "None" in (*ips, *had)
+    if not is_headless and families and former_families and families[0] != former_families[0]:
+        out.append(fe.invalid("spec.ipFamilies[0]", fe.as_json(families), _SET_ONCE))
     if after.get("type") == before.get("type") == "LoadBalancer":
         kind = after.get("loadBalancerClass")
         if kind != before.get("loadBalancerClass"):
