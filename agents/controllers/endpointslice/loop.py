@@ -23,9 +23,12 @@ from podwire.agents.controllers.endpointslice.core.slices import (
     MAX_ENDPOINTS,
     AutoHints,
     Layout,
+    address_types,
+    plan_family,
     plan_slices,
     pod_names,
 )
+from podwire.agents.controllers.shared.core.actions import Plan
 from podwire.agents.controllers.shared.core.backends import (
     MANAGED_BY,
     SERVICE_NAME,
@@ -37,12 +40,14 @@ from podwire.agents.controllers.shared.record import ControllerRecord
 from podwire.agents.controllers.shared.service_pods import ServicePods
 from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
-from podwire.emulator.kube.client.meta import key_of, labels_of
+from podwire.emulator.kube.client.meta import is_deleting, key_of, labels_of
 from podwire.emulator.kube.client.resource import ENDPOINTSLICES, NODES, PODS, SERVICES
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
+
     from podwire.agents.controllers.shared.context import ControllerContext
-    from podwire.agents.controllers.shared.core.actions import Plan
+    from podwire.agents.controllers.shared.core.actions import Action
     from podwire.emulator.kube.apimachinery.objects import Object
 
 SERVICE_INDEX = "service"
@@ -56,6 +61,10 @@ def by_service(piece: Object) -> tuple[str, ...]:
     return (f"{namespace_of(piece)}/{found[SERVICE_NAME]}",)
 
 
+def _of_type(slices: Iterable[Object], address_type: str) -> list[Object]:
+    return [piece for piece in slices if piece["addressType"] == address_type]
+
+
 class EndpointSliceLoop:
     """One key is one Service and the slices this controller made for it."""
 
@@ -65,16 +74,17 @@ class EndpointSliceLoop:
         self._slices.add_index(SERVICE_INDEX, by_service)
         self._queue = context.queue(self._reconcile)
         self._pods = ServicePods(context, self._queue, self._on_change)
-        # Of the Services with several slices whose last plan was carried out.
-        self._layouts: dict[str, Layout] = {}
+        # By address type, for the Services with several slices of a type whose last plan was
+        # carried out.
+        self._layouts: dict[str, dict[str, Layout]] = {}
         self._pace = Pace(context.clock.monotonic)
         self._slices.add_handler(self._on_slice)
         # Of nodes that have one.
         self._zones: dict[str, str] = {}
         # Of the nodes that count for topology-mode Auto.
         self._capacities: dict[str, Capacity] = {}
-        # The latest result of the hints of each Service with that mode, by its key.
-        self._hint_results: dict[str, str] = {}
+        # The latest results of the hints of each Service with that mode, by its key.
+        self._hint_results: dict[str, dict[str, str]] = {}
         context.informer(NODES).add_handler(self._on_node)
         context.informer(NODES).add_handler(self._on_capacity)
 
@@ -106,14 +116,17 @@ class EndpointSliceLoop:
             self._layouts.pop(key, None)
             if self._pods.service(key) is None:
                 self._hint_results.pop(key, None)
-        elif layout := self._layouts.get(key):
-            layout.pod_changed(pod)
+        else:
+            for layout in self._layouts.get(key, {}).values():
+                layout.pod_changed(pod)
 
     def _on_slice(self, event: str, old: Object | None, new: Object | None) -> None:
         before, after = (() if piece is None else by_service(piece) for piece in (old, new))
         for key in dict.fromkeys((*before, *after)):
-            if layout := self._layouts.get(key):
+            if layout := self._layouts.get(key, {}).get((new or old or {})["addressType"]):
                 layout.slice_changed(old if key in before else None, new if key in after else None)
+            else:
+                self._layouts.pop(key, None)
             self._queue.add(key)
 
     async def _reconcile(self, key: str) -> float | None:
@@ -122,16 +135,15 @@ class EndpointSliceLoop:
             return wait_s
         service = self._pods.service(key)
         current = self._slices.lister.in_index(SERVICE_INDEX, key)
-        layout = self._layouts.get(key)
-        if service is None or len(current) < 2:
-            layout = None
+        surplus = len(current) - (1 if service is None else len(address_types(service)))
+        layouts = self._layouts.get(key) if service is not None and surplus > 0 else None
         reported = self._hint_results.get(key)
-        pods = self._pods.of(service) if layout is None else []
-        with self._pace.resting_after(key, len(pods) or MAX_ENDPOINTS * (len(current) - 1)):
-            if service is None or layout is None:
+        pods = self._pods.of(service) if layouts is None else []
+        with self._pace.resting_after(key, len(pods) or MAX_ENDPOINTS * surplus):
+            if service is None or layouts is None:
                 plan = self._plan_all(key, service, pods, [*current])
             else:
-                plan = self._plan_changes(key, service, layout, len(current))
+                plan = self._plan_changes(key, service, layouts)
             try:
                 return await self._context.carry_out(plan)
             except (ApiError, ApiUnreachableError):
@@ -139,32 +151,40 @@ class EndpointSliceLoop:
                 self._layouts.pop(key, None)
                 if reported is not None or key in self._hint_results:
                     # The plan's Event was not written either.
-                    self._hint_results[key] = reported or ""
+                    self._hint_results[key] = reported or {}
                 raise
 
     def _plan_all(
         self, key: str, service: Object | None, pods: list[Object], current: list[Object]
     ) -> Plan:
         self._layouts.pop(key, None)
-        auto = AutoHints(result=self._hint_results.pop(key, ""))
+        auto = AutoHints(results=self._hint_results.pop(key, {}))
         if service is not None and wants_zone_shares(service):
             auto.shares = zone_shares(self._capacities.values())
-        elif service is not None and wants_endpoints(service) and len(current) > 1:
-            self._layouts[key] = Layout(current)
+        elif service is not None and wants_endpoints(service) and not is_deleting(service):
+            types = address_types(service)
+            if len(current) > len(types):
+                self._layouts[key] = {each: Layout(_of_type(current, each)) for each in types}
         rng, seen = self._context.rng, self._pods.seen(key)
         plan = plan_slices(service, pods, current, rng, seen, self._zones, auto=auto)
-        if service is not None and auto.result:
-            self._hint_results[key] = auto.result
+        if service is not None and auto.results:
+            self._hint_results[key] = auto.results
         return plan
 
-    def _plan_changes(self, key: str, service: Object, layout: Layout, count: int) -> Plan:
-        slices, changed = layout.take_changes()
-        found = (self._slices.lister.get(namespace_of(service), name) for name in slices)
-        current = [piece for piece in found if piece is not None and key in by_service(piece)]
-        names = [*(name for piece in current for name in pod_names(piece)), *changed]
-        pods = self._pods.among(service, dict.fromkeys(names))
-        rng, seen, has_others = self._context.rng, self._pods.seen(key), len(current) < count
-        return plan_slices(service, pods, current, rng, seen, self._zones, has_others=has_others)
+    def _plan_changes(self, key: str, service: Object, layouts: dict[str, Layout]) -> Plan:
+        actions: list[Action] = []
+        rng, seen = self._context.rng, self._pods.seen(key)
+        for kind, layout in layouts.items():
+            slices, changed = layout.take_changes()
+            found = (self._slices.lister.get(namespace_of(service), name) for name in slices)
+            current = [piece for piece in found if piece is not None and key in by_service(piece)]
+            names = [*(name for piece in current for name in pod_names(piece)), *changed]
+            pods = self._pods.among(service, dict.fromkeys(names))
+            has_others = len(current) < len(layout.slice_names)
+            actions += plan_family(
+                service, kind, pods, current, rng, seen, self._zones, has_others=has_others
+            ).actions
+        return Plan(tuple(actions))
 
 
 CONTROLLER = ControllerRecord(

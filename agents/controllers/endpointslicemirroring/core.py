@@ -1,11 +1,12 @@
 """The EndpointSlices of an Endpoints object that a user wrote; a reconciler.
 
-kube-proxy and cluster DNS read slices only.  Each subset has separate slices, which keep their
-names while the subset's ports stay.
+kube-proxy and cluster DNS read slices only.  Each subset has a separate slice for each IP family,
+which keeps its name while the subset's ports stay.
 """
 
 from __future__ import annotations
 
+import itertools
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.controllers.shared.core.actions import (
@@ -27,7 +28,7 @@ from podwire.emulator.kube.client.meta import (
     uid_of,
 )
 from podwire.emulator.kube.client.resource import ENDPOINTS, ENDPOINTSLICES
-from podwire.emulator.net.addr import ip_version, parse_address
+from podwire.emulator.net.addr import format_ip, ip_version, parse_address
 
 if TYPE_CHECKING:
     import random
@@ -58,11 +59,11 @@ def plan_mirror(
     left = [piece for piece in current if not is_deleting(piece)]
     actions: list[Action] = []
     if endpoints is not None and is_mirrored(endpoints, service):
-        for subset in endpoints.get("subsets") or ():
-            wanted = _slice(endpoints, subset)
+        for subset, version in itertools.product(endpoints.get("subsets") or (), (4, 6)):
+            wanted = _slice(endpoints, subset, version)
             if not wanted["endpoints"]:
                 continue
-            same = [piece for piece in left if _ports(piece) == wanted["ports"]]
+            same = [piece for piece in left if _shape(piece) == _shape(wanted)]
             if not same:
                 prefix = f"{name_of(endpoints)}-"
                 wanted["metadata"] |= {"name": generate_name(prefix, rng), "generateName": prefix}
@@ -89,13 +90,13 @@ def is_mirrored(endpoints: Mapping[str, Any], service: Mapping[str, Any] | None)
     )
 
 
-def _slice(endpoints: Object, subset: Mapping[str, Any]) -> Object:
-    """The slice of a subset, without a name."""
+def _slice(endpoints: Object, subset: Mapping[str, Any], version: int) -> Object:
+    """The slice of a subset's addresses of one IP version, without a name."""
     found = [
         _endpoint(address, ready=ready)
         for field, ready in (("addresses", True), ("notReadyAddresses", False))
         for address in subset.get(field) or ()
-        if ip_version(parse_address(address["ip"])) == 4
+        if ip_version(parse_address(address["ip"])) == version
     ]
     annotations = {k: v for k, v in annotations_of(endpoints).items() if k not in _NOT_COPIED}
     meta: Object = {
@@ -111,16 +112,23 @@ def _slice(endpoints: Object, subset: Mapping[str, Any]) -> Object:
         "apiVersion": ENDPOINTSLICES.api_version,
         "kind": ENDPOINTSLICES.kind,
         "metadata": meta | ({"annotations": annotations} if annotations else {}),
-        "addressType": "IPv4",
+        "addressType": f"IPv{version}",
         "endpoints": found[:MAX_ADDRESSES],
         "ports": _ports(subset),
     }
 
 
 def _endpoint(address: Mapping[str, Any], *, ready: bool) -> Object:
-    endpoint: Object = {"addresses": [address["ip"]], "conditions": {"ready": ready}}
+    # Unlike Endpoints, slices require the canonical form.
+    ip = format_ip(parse_address(address["ip"]))
+    endpoint: Object = {"addresses": [ip], "conditions": {"ready": ready}}
     copied = ("hostname", "nodeName", "targetRef")
     return endpoint | {field: address[field] for field in copied if address.get(field)}
+
+
+def _shape(piece: Object) -> tuple[object, list[Object]]:
+    """Return what all endpoints of a slice have in common."""
+    return piece.get("addressType"), _ports(piece)
 
 
 def _ports(obj: Mapping[str, Any]) -> list[Object]:

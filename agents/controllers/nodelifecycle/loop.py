@@ -24,6 +24,7 @@ from podwire.agents.controllers.shared.core.pods import NODE_INDEX, by_node, con
 from podwire.agents.controllers.shared.record import ControllerRecord, Selected
 from podwire.emulator.base.silence import Countdown, SilenceLog
 from podwire.emulator.kube.apimachinery.objects import name_of
+from podwire.emulator.kube.client.meta import node_ips
 from podwire.emulator.kube.client.resource import LEASES, NODES, PODS
 
 if TYPE_CHECKING:
@@ -144,9 +145,8 @@ class NodeLoop:
         while self._newly_silent:
             node = self._nodes.lister.get("", self._newly_silent.pop())
             if node is not None and (notify := self._context.config.on_node_silent) is not None:
-                for address in node["status"].get("addresses") or ():
-                    if address.get("type") == "InternalIP":
-                        await notify(name_of(node), address["address"])
+                for address in node_ips(node)[:1]:
+                    await notify(name_of(node), address)
         return wait_s
 
     def _grace_periods(self, now: float) -> Iterator[Countdown]:

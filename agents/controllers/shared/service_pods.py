@@ -152,6 +152,7 @@ def _wanted_part(service: Object) -> tuple[Any, ...]:
         bool(meta.get("deletionTimestamp")),
         ports,
         spec.get("selector"),
+        spec.get("ipFamilies"),
         spec.get("type") == "ExternalName",
         is_headless(service),
         spec.get("publishNotReadyAddresses"),
@@ -167,6 +168,7 @@ def _endpoint_part(pod: Object) -> tuple[Any, ...]:
     return (
         meta.get("uid"),
         status.get("podIP"),
+        status.get("podIPs"),
         status.get("phase"),
         ready,
         meta.get("labels"),

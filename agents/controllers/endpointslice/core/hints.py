@@ -153,10 +153,10 @@ def _hint(endpoint: Object, zone: str) -> None:
     endpoint["hints"] = {"forZones": [{"name": zone}]}
 
 
-def events(service: Object, before: str, now: str) -> tuple[Emit, ...]:
+def events(service: Object, address_type: str, before: str, now: str) -> tuple[Emit, ...]:
     """Return the Event for a change of ``allocate``'s result; "" represents no annotation."""
     if now == before or not (now or before == _IS_ENABLED):
         return ()
     type_, reason = ("Normal", ENABLED) if now == _IS_ENABLED else ("Warning", DISABLED)
-    message = f"{now or _IS_DISABLED}, addressType: IPv4"
+    message = f"{now or _IS_DISABLED}, addressType: {address_type}"
     return (Emit(object_reference(service, SERVICES), type_, reason, message),)

@@ -1,7 +1,8 @@
 """The EndpointSlices of a Service; a reconciler.
 
-Source: k8s.io/endpointslice/reconciler.go.  Slices are kept apart by the ports their pods serve
-(a named target port may differ between pods); a slice that need not change is not written.
+Source: k8s.io/endpointslice/reconciler.go.  Slices are kept apart by IP family, and by the ports
+their pods serve (a named target port may differ between pods); a slice that need not change is not
+written.
 """
 
 from __future__ import annotations
@@ -32,7 +33,13 @@ from podwire.agents.controllers.shared.core.backends import (
 )
 from podwire.emulator.kube.apimachinery.names import generate_name
 from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
-from podwire.emulator.kube.client.meta import is_deleting, labels_of, owner_reference, uid_of
+from podwire.emulator.kube.client.meta import (
+    is_deleting,
+    labels_of,
+    owner_reference,
+    service_versions,
+    uid_of,
+)
 from podwire.emulator.kube.client.resource import ENDPOINTSLICES, SERVICES
 
 if TYPE_CHECKING:
@@ -52,12 +59,12 @@ SAME_NODE: Final = "PreferSameNode"
 class AutoHints:
     """The input and result of topology-mode Auto for one Service.
 
-    ``shares`` are the zones' shares of the CPU.  ``result`` is what ``hints.allocate`` returned for
-    the previous plan, "" without the annotation; ``plan_slices`` updates it.
+    ``shares`` are the zones' shares of the CPU.  ``results`` has what ``hints.allocate`` returned
+    for the previous plan, by address type, and nothing without the annotation; plans update it.
     """
 
     shares: Mapping[str, float] = field(default_factory=dict)
-    result: str = ""
+    results: dict[str, str] = field(default_factory=dict)
 
 
 class _Draft(NamedTuple):
@@ -68,31 +75,59 @@ class _Draft(NamedTuple):
     endpoints: list[Object]
 
 
+def address_types(service: Object) -> list[str]:
+    """Return the types of a Service's slices."""
+    return [f"IPv{version}" for version in service_versions(service)]
+
+
 def plan_slices(
     service: Object | None,
-    pods: Iterable[Object],
+    pods: Sequence[Object],
     current: Sequence[Object],
     rng: random.Random,
     seen: SeenPods | None = None,
     zones: Mapping[str, str] = NO_ZONES,
     *,
-    has_others: bool = False,
     auto: AutoHints | None = None,
 ) -> Plan:
     """Make ``current`` (the slices this controller manages) fit the Service and its pods.
 
     With ``seen``, only pods that have changed since the last time are looked at.  ``zones`` has the
-    zones of nodes that have one.  ``has_others``: there are more slices, with other pods; that
-    is not allowed with topology-mode Auto, whose hints depend on all endpoints.
+    zones of nodes that have one.
     """
-    alive = [endpoint_slice for endpoint_slice in current if not is_deleting(endpoint_slice)]
     if service is None or is_deleting(service):
         return Plan()
-    if not wants_endpoints(service):
-        return Plan(tuple(_delete(endpoint_slice) for endpoint_slice in alive))
+    auto = auto or AutoHints()
+    types = address_types(service) if wants_endpoints(service) else []
+    auto.results = {key: result for key, result in auto.results.items() if key in types}
+    actions: list[Action] = []
+    for each in types:
+        actions += plan_family(service, each, pods, current, rng, seen, zones, auto=auto).actions
+    unwanted = [x for x in current if x["addressType"] not in types and not is_deleting(x)]
+    return Plan((*actions, *map(_delete, unwanted)))
+
+
+def plan_family(
+    service: Object,
+    address_type: str,
+    pods: Iterable[Object],
+    current: Sequence[Object],
+    rng: random.Random,
+    seen: SeenPods | None,
+    zones: Mapping[str, str],
+    *,
+    has_others: bool = False,
+    auto: AutoHints | None = None,
+) -> Plan:
+    """Plan the slices of one address type, for a Service that wants endpoints.
+
+    ``has_others``: there are more slices of this type, with other pods; that is not allowed with
+    topology-mode Auto, whose hints depend on all endpoints.
+    """
+    alive = [x for x in current if x["addressType"] == address_type and not is_deleting(x)]
     publish = bool(service["spec"].get("publishNotReadyAddresses"))
     groups: dict[tuple[Port, ...], list[Backend]] = {}
-    for backend in backends(service, pods, seen):
+    for backend in backends(service, pods, seen, 6 if address_type == "IPv6" else 4):
         groups.setdefault(backend.ports, []).append(backend)
     by_ports: dict[tuple[Port, ...], list[Object]] = {}
     for endpoint_slice in alive:
@@ -114,11 +149,13 @@ def plan_slices(
                 _place(endpoint, zones, near)
         drafts += _fill(ports, wanted, by_ports.get(ports, []), spare)
     auto = auto or AutoHints()
-    before = auto.result
-    auto.result = hints.allocate([*map(_for_hints, drafts)], auto.shares) if is_auto else ""
+    before = auto.results.pop(address_type, "")
+    result = hints.allocate([*map(_for_hints, drafts)], auto.shares) if is_auto else ""
+    if result:
+        auto.results[address_type] = result
     for stored, ports, endpoints in drafts:
         if stored is None:
-            actions.append(Create(ENDPOINTSLICES, _slice(service, ports, endpoints, labels, rng)))
+            actions.append(_create(service, address_type, ports, endpoints, rng))
         elif (endpoints, ports, labels) != (
             stored.get("endpoints"), _ports_of(stored), dict(labels_of(stored))
         ):  # fmt: skip
@@ -128,11 +165,13 @@ def plan_slices(
         # a controller.
         keep = spare.pop(0) if spare else None
         if keep is None:
-            actions.append(Create(ENDPOINTSLICES, _slice(service, (), [], labels, rng)))
+            actions.append(_create(service, address_type, (), [], rng))
         elif keep.get("endpoints") or keep.get("ports") or dict(labels_of(keep)) != labels:
             actions.append(_change(keep, (), [], labels))
     # Deletions last: at no moment is an endpoint missing that was only moved.
-    return Plan((*actions, *map(_delete, spare), *hints.events(service, before, auto.result)))
+    return Plan(
+        (*actions, *map(_delete, spare), *hints.events(service, address_type, before, result))
+    )
 
 
 def _for_hints(draft: _Draft) -> hints.SliceEndpoints:
@@ -211,27 +250,28 @@ def _labels(service: Object) -> dict[str, str]:
     return labels | ({HEADLESS_LABEL: ""} if is_headless(service) else {})
 
 
-def _slice(
+def _create(
     service: Object,
+    address_type: str,
     ports: tuple[Port, ...],
     endpoints: list[Object],
-    labels: dict[str, str],
     rng: random.Random,
-) -> Object:
-    return {
+) -> Create:
+    endpoint_slice = {
         "apiVersion": ENDPOINTSLICES.api_version,
         "kind": ENDPOINTSLICES.kind,
         "metadata": {
             "name": generate_name(f"{name_of(service)}-", rng),
             "generateName": f"{name_of(service)}-",
             "namespace": namespace_of(service),
-            "labels": labels,
+            "labels": _labels(service),
             "ownerReferences": [owner_reference(service, SERVICES)],
         },
-        "addressType": "IPv4",
+        "addressType": address_type,
         "endpoints": endpoints,
         "ports": [_port(port) for port in ports],
     }
+    return Create(ENDPOINTSLICES, endpoint_slice)
 
 
 def _change(
@@ -289,7 +329,7 @@ def pod_names(endpoint_slice: Object | None) -> dict[str, Object]:
 
 
 class Layout:
-    """Which pods are in which slices of one Service, and what has changed since its last plan.
+    """Which pods are in which slices of a Service's address type, and what has changed since.
 
     A plan for a Service with many slices then needs only those that are concerned.
     """
@@ -299,6 +339,7 @@ class Layout:
         self._places: dict[str, tuple[str, ...]] = {}
         # How many more endpoints fit, for the slices that are not full.
         self._capacity: dict[str, int] = {}
+        self.slice_names: set[str] = set()
         self._changed_pods: dict[str, None] = {}
         self._changed_slices: dict[str, None] = {}
         for endpoint_slice in endpoint_slices:
@@ -322,6 +363,10 @@ class Layout:
                 self.pod_changed(pod)
                 self._places[pod] = (*places, name)
         self._changed_slices[name] = None
+        if new is None:
+            self.slice_names.discard(name)
+        else:
+            self.slice_names.add(name)
         self._capacity.pop(name, None)
         if new is not None and not is_deleting(new) and len(after) < MAX_ENDPOINTS:
             self._capacity[name] = MAX_ENDPOINTS - len(after)

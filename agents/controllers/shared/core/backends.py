@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from podwire.agents.controllers.shared.core.pods import is_finished, is_ready
 from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
-from podwire.emulator.kube.client.meta import is_deleting, uid_of
+from podwire.emulator.kube.client.meta import is_deleting, pod_ips, service_versions, uid_of
+from podwire.emulator.net.addr import address_or_none
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -82,37 +83,49 @@ class SeenPods:
     """The pods of one Service at the last look.  Of many, few have changed since."""
 
     def __init__(self) -> None:
-        # By the identity of the pods' versions, which are kept here, so that none is reused.
-        self._seen: dict[int, _Seen] = {}
+        # For each IP version, by the identity of the pods' versions, which are kept here, so that
+        # none is reused.
+        self._seen: dict[int, dict[int, _Seen]] = {}
         self._ports: object = None
 
-    def inspect(self, service: Mapping[str, Any], pods: Iterable[Object]) -> list[_Seen]:
+    def inspect(
+        self, service: Mapping[str, Any], pods: Iterable[Object], version: int
+    ) -> list[_Seen]:
         """Look at the pods that are new or have changed; return those with an address."""
         name, ports = name_of(service), service["spec"].get("ports")
         if self._ports != (name, ports):
             self._seen, self._ports = {}, (name, ports)
-        known = self._seen
-        self._seen = seen = {id(pod): known.get(id(pod)) or _inspect(service, pod) for pod in pods}
+        known = self._seen.get(version, {})
+        self._seen[version] = seen = {
+            id(pod): known.get(id(pod)) or _inspect(service, pod, version) for pod in pods
+        }
         return [each for each in seen.values() if each.backend is not None]
 
 
-def _inspect(service: Mapping[str, Any], pod: Object) -> _Seen:
-    backend = _backend(service, pod)
-    octets = backend.ip.split(".") if backend is not None else ()
-    return _Seen(pod, ".".join((*(octet.zfill(3) for octet in octets), uid_of(pod))), backend)
+def _inspect(service: Mapping[str, Any], pod: Object, version: int) -> _Seen:
+    backend = _backend(service, pod, version)
+    number = 0 if backend is None else address_or_none(backend.ip) or 0
+    return _Seen(pod, f"{number:08x}.{uid_of(pod)}", backend)
 
 
 def backends(
-    service: Mapping[str, Any], pods: Iterable[Object], seen: SeenPods | None = None
+    service: Mapping[str, Any],
+    pods: Iterable[Object],
+    seen: SeenPods | None = None,
+    version: int = 0,
 ) -> list[Backend]:
-    """The pods of a Service that have an address and have not finished, sorted by address."""
-    found = (SeenPods() if seen is None else seen).inspect(service, pods)
+    """The pods of a Service that have an address and have not finished, sorted by address.
+
+    The addresses are of one IP ``version``, by default the Service's primary one.
+    """
+    version = version or service_versions(service)[0]
+    found = (SeenPods() if seen is None else seen).inspect(service, pods, version)
     found.sort(key=_place)
     return [each.backend for each in found if each.backend is not None]
 
 
-def _backend(service: Mapping[str, Any], pod: Object) -> Backend | None:
-    ip = (pod.get("status") or {}).get("podIP")
+def _backend(service: Mapping[str, Any], pod: Object, version: int) -> Backend | None:
+    ip = next((each for each in pod_ips(pod) if (":" in each) == (version == 6)), "")
     if not ip or is_finished(pod):
         return None
     spec = pod["spec"]

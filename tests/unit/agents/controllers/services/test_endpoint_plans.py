@@ -265,3 +265,17 @@ def test_endpoints_say_for_whom_they_are(distribution: str | None, hints: Object
     assert "hints" not in waiting
     again = plan_slices(made, pods, [create.obj], random.Random(1), zones={"node-0": "a"})
     assert again.actions == ()
+
+
+def test_endpoints_have_the_first_family_and_slices_have_each() -> None:
+    pods = [pod(0), pod(1), pod(2)]
+    for each, ip in zip(pods, ("fd00::10", "fd00::9"), strict=False):
+        each["status"]["podIPs"] = [{"ip": each["status"]["podIP"]}, {"ip": ip}]
+    dual = service(ipFamilies=["IPv6", "IPv4"])
+    (subset,) = subsets(plan_endpoints(dual, pods, None))
+    assert [each["ip"] for each in subset["addresses"]] == ["fd00::9", "fd00::10"]
+    slices = store(plan_slices(dual, pods, [], random.Random(1)), [])
+    assert {each["addressType"]: addresses([each]) for each in slices} == {
+        "IPv6": ["fd00::10", "fd00::9"],
+        "IPv4": ["10.244.0.2", "10.244.0.3", "10.244.0.4"],
+    }

@@ -26,12 +26,13 @@ SERVICE = {
     "metadata": {"namespace": "default", "name": "web", "uid": "s"},
     "spec": {"selector": {"app": "web"}, "ports": [{"port": 80, "targetPort": "http"}]},
 }
+DUAL = SERVICE | {"spec": SERVICE["spec"] | {"ipFamilies": ["IPv6", "IPv4"]}}
 
 
 class World:
     """The controller's context; its informer learns of written slices only at ``report``."""
 
-    def __init__(self, pods: int) -> None:
+    def __init__(self, pods: int, service: Any = SERVICE) -> None:
         self.of = {kind: Collection() for kind in (SERVICES, PODS, ENDPOINTSLICES, NODES)}
         self.rng = random.Random(1)
         self._numbers = itertools.count(1)
@@ -40,7 +41,7 @@ class World:
         self._unreported: list[tuple[str, Any]] = []
         self._is_queued = False
         loop.EndpointSliceLoop(self)
-        self.of[SERVICES].put(SERVICE)
+        self.of[SERVICES].put(service)
         for number in range(pods):
             self.put_pod(number)
         self.settle()
@@ -66,6 +67,7 @@ class World:
         spec = {"containers": [{"ports": [{"name": "http", "containerPort": port}]}]}
         status = {
             "podIP": f"10.2.{number // 250}.{number % 250}",
+            "podIPs": [{"ip": f"10.2.{number // 250}.{number % 250}"}, {"ip": f"fd00::1:{number}"}],
             "conditions": [{"type": "Ready", "status": str(ready)}],
         }
         self.of[PODS].put({"metadata": meta, "spec": spec, "status": status})
@@ -127,6 +129,18 @@ def test_a_pod_costs_the_same_among_ten_times_as_many() -> None:
     assert cost(2550) <= 1.05 * cost(250)
 
 
+def test_new_pods_fill_the_slices_of_both_families() -> None:
+    world = World(150, DUAL)
+    for number in range(150, 155):
+        world.put_pod(number)
+        world.settle()
+    found = sorted((x["addressType"], len(x["endpoints"])) for x in world.stored.values())
+    assert found == [("IPv4", 55), ("IPv4", 100), ("IPv6", 55), ("IPv6", 100)]
+    world.of[SERVICES].put(SERVICE)
+    world.settle()
+    assert [each["addressType"] for each in world.stored.values()] == ["IPv4", "IPv4"]
+
+
 NUMBER = st.integers(0, 11)
 STEPS = st.one_of(
     st.tuples(st.just("pod"), NUMBER, st.booleans(), st.sampled_from([8080, 8080, 9090])),
@@ -136,11 +150,13 @@ STEPS = st.one_of(
 
 
 @settings(max_examples=examples(300), deadline=None)
-@given(st.lists(STEPS, max_size=25))
-def test_in_the_end_a_look_at_all_pods_finds_nothing_to_do(steps: list[tuple[Any, ...]]) -> None:
+@given(st.lists(STEPS, max_size=25), st.sampled_from([SERVICE, DUAL]))
+def test_in_the_end_a_look_at_all_pods_finds_nothing_to_do(
+    steps: list[tuple[Any, ...]], service: Any
+) -> None:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(core, "MAX_ENDPOINTS", 3)
-        world = World(8)
+        world = World(8, service)
         for what, *more in steps:
             some = [*world.stored][more[0] % len(world.stored)] if more and world.stored else ""
             if what == "pod":
@@ -157,4 +173,4 @@ def test_in_the_end_a_look_at_all_pods_finds_nothing_to_do(steps: list[tuple[Any
                 world.store(some, emptied if what == "empty slice" else None)
         world.settle()
         pods = world.of[PODS].lister.list(selector={"app": "web"})
-        assert core.plan_slices(SERVICE, pods, [*world.stored.values()], world.rng) == Plan()
+        assert core.plan_slices(service, pods, [*world.stored.values()], world.rng) == Plan()

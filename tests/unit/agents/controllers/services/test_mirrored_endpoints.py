@@ -108,3 +108,10 @@ def test_a_subset_has_at_most_a_thousand_endpoints() -> None:
     ips = [f"10.1.{number // 250}.{number % 250}" for number in range(1001)]
     (piece,) = mirrored(endpoints(subset(*ips)))
     assert len(piece["endpoints"]) == 1000
+
+
+def test_each_family_of_a_subset_has_its_slice() -> None:
+    slices = mirrored(endpoints(subset("FD00:0::1", "10.0.0.1")))
+    found = {each["addressType"]: each["endpoints"][0]["addresses"] for each in slices}
+    assert found == {"IPv4": ["10.0.0.1"], "IPv6": ["fd00::1"]}
+    assert mirrored(endpoints(subset("fd00::1")), slices) == slices[1:]
