@@ -34,7 +34,8 @@ class KubeletConfig:
     to, ``state_dir`` the node's root directory. ``tls_cert`` and ``tls_key`` are paths of PEM
     files; both empty serves plain HTTP (tests). ``network_up`` is the reason and message of the
     condition NetworkUnavailable once it is False. ``token`` is the bearer token that clients of the
-    kubelet's API must send.
+    kubelet's API must send.  With dual stack, ``node_ip`` is of the primary family, and
+    ``secondary_ip`` of the other one.
     """
 
     node_name: str
@@ -42,6 +43,7 @@ class KubeletConfig:
     underlay_host: str
     kubeconfig: KubeConfig
     state_dir: Path
+    secondary_ip: str = ""
     listen_host: str = "127.0.0.1"
     listen_port: int = KUBELET_PORT
     # The gateway of a cluster on many machines may bind the same port at the wildcard address.
@@ -95,6 +97,11 @@ class KubeletConfig:
     system_image: Callable[[PodSpec, ContainerSpec], PulledImage | None] | None = None
     # Returns the node's metrics, which /metrics serves with the kubelet's.
     node_metrics: Callable[[], Iterable[Metric]] = tuple
+
+    @property
+    def node_ips(self) -> tuple[str, ...]:
+        """The Node's addresses, the primary one first."""
+        return (self.node_ip, self.secondary_ip) if self.secondary_ip else (self.node_ip,)
 
     def read_resolv_conf(self) -> str:
         """The node's /etc/resolv.conf (upstream's --resolv-conf), "" without one."""

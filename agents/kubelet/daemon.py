@@ -29,6 +29,7 @@ from podwire.emulator.base.notices import API_SERVER
 from podwire.emulator.base.ticks import until_tick
 from podwire.emulator.base.usage import count_tasks
 from podwire.emulator.kube.apimachinery.hostports import host_ports, ports_clash
+from podwire.emulator.kube.apimachinery.objects import items
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kube.client.events import EventRecorder
 from podwire.emulator.kube.client.heartbeats import KubeletClient
@@ -161,7 +162,7 @@ class Kubelet:
     def service_at(self, address: str) -> Object | None:
         """The Service with this cluster address."""
         found = self._services.lister.list()
-        return next((each for each in found if each["spec"].get("clusterIP") == address), None)
+        return next((each for each in found if address in items(each, "spec", "clusterIPs")), None)
 
     async def delete_pod(self, namespace: str, name: str) -> None:
         """Delete a pod whose program has exited outside; it may be gone already."""

@@ -46,7 +46,8 @@ def kubelet_config(
     return KubeletConfig(
         node_name=config.kubernetes_name,
         host_name=config.name,
-        node_ip=format_ip(config.ip),
+        node_ip=format_ip(config.ips[0]),
+        secondary_ip="".join(map(format_ip, config.ips[1:])),
         underlay_host=config.host,
         kubeconfig=config.kubeconfig,
         state_dir=config.root,

@@ -15,6 +15,7 @@ from aiohttp import web
 from yarl import URL
 
 from podwire.emulator.base.tls.webhooks import trusting, why_not_trusted
+from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.net.aio.stack_http import StackConnector
 
 if TYPE_CHECKING:
@@ -56,7 +57,7 @@ class HttpProxy:
                 skip_auto_headers=("Accept", "User-Agent"),
             )
         info = request.match_info
-        authority = f"{info['host']}:{info['port']}"
+        authority = join_host_port(info["host"], info["port"])
         raw_path = request.raw_path.split("/", 5)[5] if request.raw_path.count("/") > 4 else ""
         url = URL(f"{info['scheme']}://{authority}/{raw_path}", encoded=True)
         headers = {

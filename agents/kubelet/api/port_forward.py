@@ -110,12 +110,18 @@ async def _carry(socket: web.WebSocketResponse, port: _Port, sandbox: Sandbox) -
     try:
         for channel in (port.data, port.error):
             await socket.send_bytes(channel + port.number.to_bytes(2, "little"))
-        try:
-            async with asyncio.timeout(CONNECT_TIMEOUT_S):
-                reader, writer = await sandbox.network.open_connection("127.0.0.1", port.number)
-        except OSError as error:
-            cause = os_error_text(error).lower()
-            text = forward_failed(port.number, sandbox.sandbox_id, sandbox.netns, cause)
+        causes: list[str] = []
+        # As in containerd, IPv4 comes first even if the pod's own address is IPv6.
+        has_ipv6 = any(":" in ip for ip in sandbox.ips)
+        for host in ("127.0.0.1", "::1") if has_ipv6 else ("127.0.0.1",):
+            try:
+                async with asyncio.timeout(CONNECT_TIMEOUT_S):
+                    reader, writer = await sandbox.network.open_connection(host, port.number)
+                break
+            except OSError as error:
+                causes.append(os_error_text(error).lower())
+        if writer is None:
+            text = forward_failed(port.number, sandbox.sandbox_id, sandbox.netns, *causes)
             await socket.send_bytes(port.error + text.encode())
             return
         port.connected.set_result(writer)

@@ -28,6 +28,7 @@ from podwire.agents.kubelet.core.volumes import (
     volume_sources,
 )
 from podwire.emulator.kube.client.errors import ApiError
+from podwire.emulator.kube.client.meta import pod_ips
 from podwire.emulator.kube.client.resource import (
     CONFIGMAPS,
     PERSISTENTVOLUMECLAIMS,
@@ -194,8 +195,7 @@ class PodContent:
 
     def _rewrite(self, pod: PodSpec) -> None:
         now = self._clock.time()
-        address = (pod.obj.get("status") or {}).get("podIP", "")
-        for name, volume in self._build(pod, address).items():
+        for name, volume in self._build(pod, pod_ips(pod.obj)).items():
             if volume.read_only:
                 files = {f"/{path}": (data, now) for path, data in volume.files.items()}
                 self._volumes[pod.uid][name].replace_files(files)
@@ -326,14 +326,14 @@ class PodContent:
             self._persistent[directory] = files
         return files
 
-    def _build(self, pod: PodSpec, pod_ips: tuple[str, ...]) -> dict[str, VolumeFiles]:
+    def _build(self, pod: PodSpec, ips: tuple[str, ...]) -> dict[str, VolumeFiles]:
         objects, tokens = self._objects.get(pod.uid, {}), self._tokens.get(pod.uid, {})
         return build_volumes(
             pod,
             self._config,
             lambda kind, name: objects.get((kind, name)),
             lambda audience: tokens.get(audience, ""),
-            pod_ips,
+            ips,
         )
 
     async def _get(self, kind: str, namespace: str, name: str) -> Object | None:

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.kube.apimachinery import quantity
+from podwire.emulator.net.addr import join_host_port
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -108,7 +109,7 @@ def _one_service(name: str, spec: Mapping[str, Any]) -> dict[str, str]:
     for index, port in enumerate(ports):
         protocol = str(port.get("protocol", "TCP"))
         number = str(port["port"])
-        url = f"{protocol.lower()}://{ip}:{number}"
+        url = f"{protocol.lower()}://{join_host_port(ip, number)}"
         if index == 0:
             env[f"{prefix}_PORT"] = url
         link = f"{prefix}_PORT_{number}_{protocol.upper()}"
@@ -131,7 +132,7 @@ def field_value(path: str, pod: PodSpec, config: KubeletConfig, pod_ips: tuple[s
         "spec.nodeName": config.node_name,
         "spec.serviceAccountName": pod.service_account,
         "status.hostIP": config.node_ip,
-        "status.hostIPs": config.node_ip,
+        "status.hostIPs": ",".join(config.node_ips),
         "status.podIP": pod_ips[0] if pod_ips else "",
         "status.podIPs": ",".join(pod_ips),
     }

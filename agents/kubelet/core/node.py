@@ -99,7 +99,7 @@ def node_status(
         "allocatable": dict(resources),
         "conditions": _conditions(config, not_ready, known, now),
         "addresses": [
-            {"type": "InternalIP", "address": config.node_ip},
+            *({"type": "InternalIP", "address": ip} for ip in config.node_ips),
             {"type": "Hostname", "address": config.node_name},
         ],
         "daemonEndpoints": {"kubeletEndpoint": {"Port": port}},

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from podwire.agents.kubelet.core.record import ContainerRecord, PodRecord, State, Termination
 from podwire.agents.kubelet.core.texts import DEADLINE_EXCEEDED
-from podwire.emulator.kube.client.meta import parse_time
+from podwire.emulator.kube.client.meta import parse_time, pod_ips
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -27,8 +27,7 @@ def recover_record(pod: PodSpec, now: float) -> PodRecord:
     record = PodRecord(pod.uid, parse_time(status.get("startTime")) or now)
     over = status.get("phase") in ("Succeeded", "Failed")
     if over and status.get("podIP"):
-        listed = (each["ip"] for each in status.get("podIPs") or ())
-        record.ips = tuple(dict.fromkeys((status["podIP"], *listed)))
+        record.ips = pod_ips(pod.obj)
     why = str(status.get("reason") or ""), str(status.get("message") or "")
     if status.get("phase") == "Failed" and not status.get("containerStatuses"):
         record.rejected = why

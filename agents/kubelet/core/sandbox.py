@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 class PodAttachment(Protocol):
-    """The result of the network plugin for a pod."""
+    """The result of the network plugin for a pod; one with several addresses has ``ips``."""
 
     @property
     def ip(self) -> str: ...
@@ -77,8 +77,9 @@ class Sandbox:
         return self.ips[0]
 
     def addresses(self) -> tuple[str, ...]:
-        """All addresses of the namespace, loopback first."""
-        return tuple(format_ip(each.ip) for each in self.ns.addrs())
+        """The namespace's IPv4 addresses, loopback first, and then the pod's IPv6 address."""
+        ipv6 = (ip for ip in self.ips if ":" in ip)
+        return (*(format_ip(each.ip) for each in self.ns.addrs()), *ipv6)
 
 
 async def create_sandbox(
@@ -100,7 +101,7 @@ async def create_sandbox(
             kernel.root,
             root_network,
             host_name,
-            (config.node_ip,),
+            config.node_ips,
             warnings=warnings,
         )
     netns = f"cni-{sandbox_id}"
@@ -112,7 +113,7 @@ async def create_sandbox(
     except BaseException:
         kernel.netns_del(netns)
         raise
-    ips = (attachment.ip,)
+    ips = _pod_ips(attachment, config.node_ip)
     hosts = {hostname: list(ips)}
     for alias in pod.host_aliases:
         for name in alias.get("hostnames") or ():
@@ -120,6 +121,12 @@ async def create_sandbox(
     return Sandbox(
         sandbox_id, netns, ns, StackNetwork(ns, hosts=hosts), hostname, ips, warnings=warnings
     )
+
+
+def _pod_ips(attachment: PodAttachment, node_ip: str) -> tuple[str, ...]:
+    """Return the plugin's addresses, beginning with that of the node's primary family."""
+    found: tuple[str, ...] = getattr(attachment, "ips", ()) or (attachment.ip,)
+    return tuple(sorted(found, key=lambda ip: (":" in ip) != (":" in node_ip)))
 
 
 async def delete_sandbox(sandbox: Sandbox, kernel: Kernel, plugin: PodNetwork) -> None:

@@ -73,7 +73,7 @@ def build_status(pod: PodSpec, record: PodRecord, config: KubeletConfig, now: fl
         }
     phase = pod_phase(pod, record)
     over = phase in ("Succeeded", "Failed")
-    ips = (config.node_ip,) if pod.host_network and record.sandbox_id else record.ips
+    ips = config.node_ips if pod.host_network and record.sandbox_id else record.ips
     if over and record.terminating:
         ips = ()
     creating = pod.creating_reason
@@ -89,7 +89,7 @@ def build_status(pod: PodSpec, record: PodRecord, config: KubeletConfig, now: fl
         "qosClass": qos_class(pod),
     }
     if config.behavior.has_full_pod_status:
-        status["hostIPs"] = [{"ip": config.node_ip}]
+        status["hostIPs"] = [{"ip": ip} for ip in config.node_ips]
     if pod.init_containers:
         status["initContainerStatuses"] = [
             _init_status(each, record.container(each.name), config, creating)

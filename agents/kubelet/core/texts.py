@@ -128,11 +128,17 @@ def exec_failed(command: str, exec_id: str) -> str:
     )
 
 
-def forward_failed(port: int, sandbox_id: str, netns: str, cause: str) -> str:
-    """containerd's error if the connection to a port fails (sandbox_portforward_linux.go)."""
+def forward_failed(port: int, sandbox_id: str, netns: str, cause: str, cause6: str = "") -> str:
+    """containerd's error if the connection to a port fails (sandbox_portforward_linux.go).
+
+    ``cause6`` is empty if IPv6 was not tried.
+    """
+    second = ": address localhost: no suitable address"
+    if cause6:
+        second = f" [::1]:{port}: connect: {cause6}"
     return (
         f"error forwarding port {port} to pod {sandbox_id}, uid : failed to execute portforward in "
         f'network namespace "/var/run/netns/{netns}": failed to connect to localhost:{port} inside '
         f'namespace "{sandbox_id}", IPv4: dial tcp4 127.0.0.1:{port}: connect: {cause} '
-        "IPv6 dial tcp6: address localhost: no suitable address "
+        f"IPv6 dial tcp6{second} "
     )

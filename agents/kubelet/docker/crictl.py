@@ -198,7 +198,10 @@ def _document(found: Found) -> dict[str, Any]:
                 "attempt": 0,
             },
             "state": "SANDBOX_READY",
-            "network": {"additionalIps": [], "ip": "" if sandbox is None else sandbox.ip},
+            "network": {
+                "additionalIps": [{"ip": ip} for ip in (sandbox.ips[1:] if sandbox else ())],
+                "ip": "" if sandbox is None else sandbox.ip,
+            },
         }
     else:
         status |= {"image": {"image": record.image}, "imageRef": record.image_id,
