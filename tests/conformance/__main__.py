@@ -30,6 +30,7 @@ class Suite(NamedTuple):
     skip: str = "Serial"  # these run by themselves
     options: tuple[str, ...] = ()  # of "podwire up"
     at_a_time: int = 8  # most of them wait
+    ip_family: str = ""  # if the tests need a particular one
 
 
 CONFORMANCE: Final = r".*\[Conformance\]"
@@ -45,6 +46,14 @@ SUITES: Final = {
         "SCTPConnectivity",
         ("--network", "calico"),
     ),
+    "dualstack": Suite(
+        "dual stack",
+        r"\[Feature:IPv6DualStackAlphaFeature\]",
+        # Pod networks assign the nodes' subnets, so Nodes have no spec.podCIDR.
+        "sctp|SCTP|node podCIDRs",
+        at_a_time=4,
+        ip_family="dual",
+    ),
 }
 
 
@@ -53,6 +62,12 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.conformance", description=__doc__)
     parser.add_argument("suites", nargs="*", metavar="SUITE", help=f"of {', '.join(SUITES)}")
     parser.add_argument("--focus", help="only tests whose names match this regular expression")
+    parser.add_argument(
+        "--ip-family",
+        choices=("ipv4", "dual", "ipv6"),
+        default="ipv4",
+        help="of the clusters; the suite dualstack always uses dual",
+    )
     parser.add_argument("--cluster", metavar="KUBECONFIG", help="judge this cluster, start none")
     parser.add_argument("--cache", type=Path, default=_cache(), help="where the tests are built")
     args = parser.parse_args()
@@ -75,6 +90,7 @@ def main() -> int:
             continue
         cluster = f"conformance-{name}"
         up = [*PODWIRE, "up", "--name", cluster, "--nodes=3", "--fresh", "-d", *suite.options]
+        up.append(f"--ip-family={suite.ip_family or args.ip_family}")
         if subprocess.run(up, stdout=subprocess.DEVNULL).returncode:
             return 2  # it has said why
         try:
