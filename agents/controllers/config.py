@@ -52,7 +52,8 @@ class ControllersConfig:
     cluster_dns: str = ""
     """The address of the cluster's DNS server; none is installed if empty."""
     balancer_pool: str = ""
-    """The addresses of LoadBalancer Services to which no IPAddressPool applies."""
+    """The addresses of LoadBalancer Services to which no IPAddressPool applies; a range for
+    each IP family, separated by a comma."""
     balancer_mode: str = "l2"
     """How they are announced: "l2" or "bgp"."""
     topology: Callable[[], Topology | None] = lambda: None

@@ -1,4 +1,4 @@
-"""Answers ARP for the LoadBalancer addresses assigned to this node, like MetalLB's speaker."""
+"""Answers ARP and NDP for this node's LoadBalancer addresses, like MetalLB's speaker."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.devices.base import Device
     from podwire.emulator.net.stack.netns import NetNs
 
-# A new owner repeats its gratuitous ARP at this interval for 5 s, in case one is lost.
+# A new owner repeats its announcement at this interval for 5 s, in case one is lost.
 REPEAT_S: Final = 1.1
 REPEATS: Final = 4
 
@@ -36,39 +36,40 @@ class Speaker:
         self._ns = namespace
         self._control = control
         self._changed = asyncio.Event()
-        # Each Service's address, and the names of the interfaces that answer for it.
-        self._by_service: dict[str, tuple[int, list[str]]] = {}
+        # Each Service's addresses, and the names of the interfaces that answer for it.
+        self._by_service: dict[str, tuple[list[int], list[str]]] = {}
         self._repeats: dict[int, asyncio.TimerHandle] = {}
 
     def service_changed(self, event: str, old: Object | None, new: Object | None) -> None:
         """Handle an event of the Services' informer."""
         key, wanted = key_of(new or old or {}), None
         if new is not None and announcing_node(new) == self._config.kubernetes_name:
-            ip = address_or_none(next(iter(addresses_of(new)), ""))
-            wanted = None if ip is None else (ip, announcing_interfaces(new))
+            ips: list[int] = [*filter(None, map(address_or_none, addresses_of(new)))]
+            wanted = (ips, announcing_interfaces(new))
         former = self._by_service.get(key)
         if wanted == former:
             return
-        if former is not None:
+        if wanted is None:
             del self._by_service[key]
-            self._answer(former[0])
-        if wanted is not None:
+        else:
             self._by_service[key] = wanted
-            self._answer(wanted[0])
+        for ip in dict.fromkeys(ip for each in (former, wanted) if each for ip in each[0]):
+            self._answer(ip)
         self._changed.set()
 
     def _answer(self, ip: int) -> None:
         """Answer on the interfaces of all Services that share an address, if any are left."""
-        self._ns.arp.stop_answering(ip)
+        resolver = self._ns.layer(ip).resolver
+        resolver.stop_answering(ip)
         self._cancel(ip)
-        lists = [names for address, names in self._by_service.values() if address == ip]
+        lists = [names for ips, names in self._by_service.values() if ip in ips]
         nics = [
             self._ns.device(nic.name)
             for nic in self._config.machine.interfaces
             if any(not names or nic.name in names for names in lists)
         ]
         for nic in nics:
-            self._ns.arp.answer_for(nic, ip)
+            resolver.answer_for(nic, ip)
         if nics:
             self._announce(ip, nics, REPEATS)
 
@@ -84,7 +85,7 @@ class Speaker:
 
     async def _report(self) -> None:
         address = str(self._config.control_socket.with_stem("supervisor"))
-        addresses = [*dict.fromkeys(ip for ip, _ in self._by_service.values())]
+        addresses = [*dict.fromkeys(ip for ips, _ in self._by_service.values() for ip in ips)]
         # A node that was started separately has no supervisor.
         with contextlib.suppress(PodwireError, OSError):
             async with SupervisorClient(address, self._control) as supervisor:
@@ -93,7 +94,7 @@ class Speaker:
     def _announce(self, ip: int, nics: list[Device], repeats: int) -> None:
         self._cancel(ip)
         for nic in nics:
-            self._ns.arp.announce(nic, ip)
+            self._ns.layer(ip).resolver.announce(nic, ip)
         if repeats:
             loop = asyncio.get_running_loop()
             self._repeats[ip] = loop.call_later(REPEAT_S, self._announce, ip, nics, repeats - 1)

@@ -1,7 +1,8 @@
 """Decides which nodes announce a LoadBalancer Service, by MetalLB's rules.
 
-In layer 2 mode, the condition that this module writes appoints the node.  For BGP it only reports
-what each node's speaker decides from the same objects, and which sessions it has reported.
+In layer 2 mode, the condition that this module writes appoints the node, which is the same for both
+addresses of a dual-stack Service.  For BGP it only reports what each node's speaker decides from
+the same objects, and which sessions it has reported.
 """
 
 from __future__ import annotations
@@ -11,22 +12,23 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.agents.controllers.shared.core.actions import Emit, Patch, Plan
 from podwire.agents.controllers.shared.core.pods import condition_of
-from podwire.emulator.kube.apimachinery.objects import items, name_of, namespace_of
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.announcements import (
     ADD_POOL,
     ANNOUNCED,
     BY_BGP,
     NO_COMMUNITY,
     NO_SESSION,
+    addresses_of,
     announcement,
     announcing_node,
     established_peers,
 )
-from podwire.emulator.kube.client.meta import format_time, labels_of, object_reference
+from podwire.emulator.kube.client.meta import format_time, labels_of, node_ips, object_reference
 from podwire.emulator.kube.client.resource import SERVICES
 from podwire.emulator.kube.metallb import advertising
 from podwire.emulator.kube.metallb.advertising import EXCLUDED
-from podwire.emulator.net.addr import address_or_none, format_ip
+from podwire.emulator.net.addr import address_or_none, format_ip, ip_version
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence, Set
@@ -38,7 +40,6 @@ if TYPE_CHECKING:
 
 ASSIGNED: Final = "nodeAssigned"
 _SUCCESS: Final = "NodeAssigned"
-_NO_ARP: Final = "no node answers ARP"
 _NO_ROUTE: Final = "no node announces a route"
 # The most BGP speakers that the condition names.
 MAX_NAMED: Final = 8
@@ -87,9 +88,8 @@ def candidate_of(node: Object) -> Candidate | None:
     """Return the facts of a Node that announcements depend on; None if it cannot announce."""
     if not can_announce(node):
         return None
-    addresses = items(node, "status", "addresses")
-    found = (each["address"] for each in addresses if each["type"] == "InternalIP")
-    return Candidate(labels_of(node), address_or_none(next(found, "")), established_peers(node))
+    address = address_or_none(next(iter(node_ips(node)), ""))
+    return Candidate(labels_of(node), address, established_peers(node))
 
 
 def elect(nodes: Iterable[str], address: str) -> str:
@@ -139,7 +139,7 @@ def _decide(service: Object, serving: Set[str], cluster: Cluster) -> list[_Verdi
     if not (l2 or bgp or routed):
         text = f"no L2Advertisement or BGPAdvertisement selects this Service of pool {pool.name}"
         return [_Verdict(text, reason="NoAdvertisement")]
-    silence = _NO_ARP if l2 else "no node forwards the traffic" if routed else _NO_ROUTE
+    silence = _no_answer(ip) if l2 else "no node forwards the traffic" if routed else _NO_ROUTE
     if not serving:
         return [_Verdict(f"{silence}: the Service has no ready endpoint", reason="NoEndpoints")]
     nodes = {
@@ -151,7 +151,7 @@ def _decide(service: Object, serving: Set[str], cluster: Cluster) -> list[_Verdi
     every = "every node with a ready endpoint" if is_local else "every node"
     if not nodes:
         return [_Verdict(f"{silence}: {every} is not ready or labeled {EXCLUDED}")]
-    verdicts = [_by_arp(l2, ip, nodes, cluster.topology, every)] if l2 else []
+    verdicts = [_in_layer_2(l2, ip, nodes, cluster.topology, every)] if l2 else []
     if routed:
         text = f"the pod network is configured to announce {routed} with {BY_BGP}"
         return [*verdicts, _Verdict(text, _SUCCESS)]
@@ -160,10 +160,19 @@ def _decide(service: Object, serving: Set[str], cluster: Cluster) -> list[_Verdi
         verdicts.append(_Verdict(text, reason="NoCommunity"))
         if all(advertising.missing_aliases(config, each) for each in bgp):
             return verdicts
-    return [*verdicts, _by_bgp(service, serving, nodes, cluster)] if bgp else verdicts
+    is_ipv6 = [":" in each for each in addresses_of(service)]
+    if bgp and not all(is_ipv6):
+        verdicts.append(_by_bgp(service, serving, nodes, cluster))
+    if bgp and any(is_ipv6):
+        verdicts.append(_Verdict("announcing IPv6 addresses by BGP is not emulated", "NotEmulated"))
+    return verdicts
 
 
-def _by_arp(
+def _no_answer(ip: int) -> str:
+    return f"no node answers {'ARP' if ip_version(ip) == 4 else 'NDP'}"
+
+
+def _in_layer_2(
     advertisements: Sequence[L2Advertisement],
     ip: int,
     nodes: Mapping[str, Candidate],
@@ -185,7 +194,7 @@ def _by_arp(
     if not scores:
         where = f" on the link {links.segment}" if links.segment else ""
         why = f"{every} is unselected or not ready, or has no selected interface{where}"
-        return _Verdict(f"{_NO_ARP}: {why}")
+        return _Verdict(f"{_no_answer(ip)}: {why}")
     best = max(scores.values())
     node = elect((name for name, score in scores.items() if score == best), format_ip(ip))
     return _Verdict(announcement(node, limits.get(node, ())), _SUCCESS)

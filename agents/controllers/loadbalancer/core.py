@@ -1,6 +1,6 @@
-"""Plans the writes and events that give a LoadBalancer Service its address.
+"""Plans the writes and events that give a LoadBalancer Service its addresses.
 
-kube-proxy accepts the address on every node, and the controller ``announcer`` decides which nodes
+kube-proxy accepts an address on every node, and the controller ``announcer`` decides which nodes
 receive its traffic from outside the cluster.  Events about the cluster file's pool are those of a
 cloud provider; events about IPAddressPools are MetalLB's.
 """
@@ -14,13 +14,19 @@ from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.announcements import addresses_of
 from podwire.emulator.kube.client.meta import annotations_of, is_deleting, object_reference
 from podwire.emulator.kube.client.resource import SERVICES
-from podwire.emulator.kube.metallb.allocation import FROM_POOL, AllocationError, annotation, size_of
+from podwire.emulator.kube.metallb.allocation import (
+    FROM_POOL,
+    AllocationError,
+    annotation,
+    quoted,
+    size_of,
+)
 from podwire.emulator.kube.metallb.kinds import POOLS
 from podwire.emulator.kube.metallb.model import DEFAULT_POOL
-from podwire.emulator.net.addr import address_or_none
+from podwire.emulator.net.addr import address_or_none, ip_version
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Sequence
 
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.metallb.allocation import Allocator
@@ -43,9 +49,9 @@ class Outcome(NamedTuple):
 
 
 def plan_address(allocator: Allocator, reported: str = "") -> Outcome:
-    """Give a Service its address, or take it back; an event has already ``reported`` a problem."""
+    """Give a Service its addresses, or take them back; an event has ``reported`` a problem."""
     service, config = allocator.service, allocator.config
-    spec, current = service["spec"], next(iter(addresses_of(service)), "")
+    spec, current = service["spec"], addresses_of(service)
     if is_deleting(service) or spec.get("loadBalancerClass"):
         return Outcome()
     had = _pool_name(config, current) or annotations_of(service).get(FROM_POOL, "")
@@ -53,23 +59,24 @@ def plan_address(allocator: Allocator, reported: str = "") -> Outcome:
         if not had:
             return Outcome()
         gone = _event(service, "Normal", "DeletedLoadBalancer", "Deleted load balancer")
-        return Outcome(Plan((_patch(service, "", ""), gone)))
-    is_requested = annotation(service, "loadBalancerIPs") or spec.get("loadBalancerIP")
-    # Another controller's address stays.
-    if not had and (not config.pools or (current and is_requested in (None, "", current))):
+        return Outcome(Plan((_patch(service, (), ""), gone)))
+    text = annotation(service, "loadBalancerIPs") or spec.get("loadBalancerIP") or ""
+    requested = {each.strip() for each in text.split(",") if each}
+    # Another controller's addresses stay.
+    if not had and (not config.pools or (current and requested <= {*current})):
         return Outcome()
-    current = current if had else ""
+    current = tuple(each for each in current if had and address_or_none(each) is not None)
     try:
-        address = allocator.choose(current)
+        addresses = allocator.choose(current)
     except AllocationError as error:
         return _plan_failure(allocator, current, str(error), reported)
-    pool = _pool_name(config, address)
-    patch = _patch(service, address, pool)
-    if address == current:
+    pool = _pool_name(config, addresses)
+    patch = _patch(service, addresses, pool)
+    if addresses == current:
         is_noted = annotations_of(service).get(FROM_POOL, DEFAULT_POOL) == pool
         return Outcome(Plan(() if is_noted else (patch,)))
     if pool != DEFAULT_POOL:
-        assigned = _event(service, "Normal", "IPAllocated", f'Assigned IP ["{address}"]')
+        assigned = _event(service, "Normal", "IPAllocated", f"Assigned IP {quoted(addresses)}")
         return Outcome(Plan((patch, *_cleared(allocator, current), assigned)))
     actions: tuple[Patch | Emit, ...] = (
         _event(service, "Normal", "EnsuringLoadBalancer", "Ensuring load balancer"),
@@ -81,11 +88,13 @@ def plan_address(allocator: Allocator, reported: str = "") -> Outcome:
     return Outcome(Plan(actions))
 
 
-def _plan_failure(allocator: Allocator, current: str, problem: str, reported: str) -> Outcome:
+def _plan_failure(
+    allocator: Allocator, current: tuple[str, ...], problem: str, reported: str
+) -> Outcome:
     service = allocator.service
     actions: list[Patch | Emit] = []
     if cleared := _cleared(allocator, current):
-        actions += (_patch(service, "", ""), *cleared)
+        actions += (_patch(service, (), ""), *cleared)
     if problem != reported and allocator.has_own_pools:
         text = f'Failed to allocate IP for "{namespace_of(service)}/{name_of(service)}": {problem}'
         actions.append(_event(service, "Warning", "AllocationFailed", text))
@@ -95,11 +104,12 @@ def _plan_failure(allocator: Allocator, current: str, problem: str, reported: st
     return Outcome(Plan(tuple(actions), AGAIN_S), problem)
 
 
-def _cleared(allocator: Allocator, current: str) -> tuple[Emit, ...]:
-    """Return the event for an address that the Service may no longer have."""
+def _cleared(allocator: Allocator, current: tuple[str, ...]) -> tuple[Emit, ...]:
+    """Return the event for addresses that the Service may no longer have."""
     if not current or not (problem := allocator.problem(current)):
         return ()
-    text = f"current IP {current} not allowed by config, will attempt for new IP assignment"
+    shown = ",".join(current)
+    text = f"current IP {shown} not allowed by config, will attempt for new IP assignment"
     return (_event(allocator.service, "Normal", "ClearAssignment", f"{text}: {problem}"),)
 
 
@@ -115,20 +125,19 @@ def plan_counters(obj: Object, config: Config, addresses: Iterable[str]) -> Plan
     pool = next((each for each in config.pools if each.name == name_of(obj)), None)
     if pool is None:
         return Plan()
-    assigned = sum(_pool_name(config, each) == pool.name for each in set(addresses))
-    status = {
-        "assignedIPv4": assigned,
-        "assignedIPv6": 0,
-        "availableIPv4": size_of(pool, 4) - assigned,
-        "availableIPv6": min(size_of(pool, 6), MAX_COUNT),
-    }
+    ips = {ip for ip in map(address_or_none, addresses) if ip is not None}
+    status = {}
+    for version in (4, 6):
+        assigned = sum(ip_version(ip) == version and config.pool_of(ip) is pool for ip in ips)
+        status[f"assignedIPv{version}"] = assigned
+        status[f"availableIPv{version}"] = min(size_of(pool, version) - assigned, MAX_COUNT)
     if obj.get("status") == status:
         return Plan()
     return Plan((Patch(POOLS, namespace_of(obj), pool.name, {"status": status}, "status"),))
 
 
-def _pool_name(config: Config, address: str) -> str:
-    ip = address_or_none(address)
+def _pool_name(config: Config, addresses: Sequence[str]) -> str:
+    ip = address_or_none(addresses[0]) if addresses else None
     pool = None if ip is None else config.pool_of(ip)
     return "" if pool is None else pool.name
 
@@ -137,11 +146,11 @@ def _event(service: Object, type_: str, reason: str, message: str) -> Emit:
     return Emit(object_reference(service, SERVICES), type_, reason, message)
 
 
-def _patch(service: Object, address: str, pool: str) -> Patch:
+def _patch(service: Object, addresses: Sequence[str], pool: str) -> Patch:
     metadata: Object = {"resourceVersion": service["metadata"]["resourceVersion"]}
     noted = None if pool in ("", DEFAULT_POOL) else pool
     if noted != annotations_of(service).get(FROM_POOL):
         metadata["annotations"] = {FROM_POOL: noted}
-    ingress = [{"ip": address, "ipMode": "VIP"}] if address else None
+    ingress = [{"ip": each, "ipMode": "VIP"} for each in addresses] or None
     body = {"metadata": metadata, "status": {"loadBalancer": {"ingress": ingress}}}
     return Patch(SERVICES, namespace_of(service), name_of(service), body, "status")

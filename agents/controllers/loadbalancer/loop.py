@@ -16,7 +16,7 @@ from podwire.agents.controllers.shared.core.actions import Patch
 from podwire.agents.controllers.shared.record import ControllerRecord
 from podwire.emulator.kube.apimachinery.objects import namespace_of
 from podwire.emulator.kube.client.announcements import addresses_of
-from podwire.emulator.kube.client.meta import key_of, labels_of
+from podwire.emulator.kube.client.meta import key_of, labels_of, node_ips
 from podwire.emulator.kube.client.resource import NAMESPACES, NODES, SERVICES
 from podwire.emulator.kube.metallb.allocation import Allocator
 from podwire.emulator.kube.metallb.kinds import POOLS
@@ -30,11 +30,6 @@ BALANCED: Final = "balanced"
 NODE_ADDRESS: Final = "node-address"
 
 
-def _node_addresses(node: Object) -> tuple[str, ...]:
-    found = (node.get("status") or {}).get("addresses") or ()
-    return tuple(each["address"] for each in found if each["type"] == "InternalIP")
-
-
 class LoadBalancerLoop:
     """One key is one Service; one at a time, so that two do not get the same address."""
 
@@ -45,7 +40,7 @@ class LoadBalancerLoop:
         self._services = context.informer(SERVICES)
         self._services.add_index(BALANCED, addresses_of)
         self._nodes = context.informer(NODES)
-        self._nodes.add_index(NODE_ADDRESS, _node_addresses)
+        self._nodes.add_index(NODE_ADDRESS, node_ips)
         self._namespaces = context.informer(NAMESPACES)
         # The status patches that the informer has not seen yet, by Service.
         self._written: dict[str, Object] = {}

@@ -98,7 +98,7 @@ class Features(Protocol):
 
 
 def findings(
-    network: Features, kind: str, obj: Object, *, has_routers: bool = True
+    network: Features, kind: str, obj: Object, *, has_routers: bool = True, has_ipv6: bool = False
 ) -> tuple[str, ...]:
     """Return one line for each part of an object that has no effect.
 
@@ -107,7 +107,7 @@ def findings(
     if str(obj.get("apiVersion")).startswith(f"{METALLB}/"):
         from podwire.emulator.kube.metallb.validation import warnings
 
-        return tuple(warnings(kind, obj, has_routers=has_routers))
+        return tuple(warnings(kind, obj, has_routers=has_routers, has_ipv6=has_ipv6))
     if kind == "NetworkPolicy":
         is_builtin = "podSelector" in (obj.get("spec") or {})
         return (NO_POLICIES,) if is_builtin and not network.enforces_policies else ()

@@ -21,10 +21,9 @@ class BalancerConfig:
     """Follows the objects of those of MetalLB's kinds that the API server serves."""
 
     def __init__(self, context: ControllerContext, on_change: Callable[[], None]) -> None:
-        pool = context.config.balancer_pool
-        self._defaults = Defaults(
-            Prefix.parse(pool) if pool else None, context.config.balancer_mode
-        )
+        texts = filter(None, context.config.balancer_pool.split(","))
+        pools = {pool.version: pool for pool in map(Prefix.parse_any, texts)}
+        self._defaults = Defaults(pools.get(4), context.config.balancer_mode, pools.get(6))
         self._on_change = on_change
         self._config: Config | None = None
         served = context.kinds.all()

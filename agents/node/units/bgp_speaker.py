@@ -26,7 +26,7 @@ def create_speaker(
             config.kubernetes_name,
             config.ip,
             config.kubeconfig_of(SPEAKER),
-            Defaults(config.balancer_pool, config.balancer_mode),
+            Defaults(config.balancer_pool, config.balancer_mode, config.balancer_pool6),
             routers if config.balancer_mode == "bgp" and not peers_with_routers else (),
             frozenset(format_ip(each.address or 0) for each in routers if peers_with_routers),
             kernel.root,

@@ -150,7 +150,9 @@ def controlplane_config(plan: ClusterPlan, credentials: Credentials) -> ControlP
         always_serves_metrics=plan.spec.addons.metrics,
         storage_roots=network.storage_roots,
         admissions=network.admissions,
-        not_emulated=functools.partial(findings, network, has_routers=has_routers),
+        not_emulated=functools.partial(
+            findings, network, has_routers=has_routers, has_ipv6=6 in plan.spec.families
+        ),
         behavior=plan.spec.era.api_server,
         evict_after_s=plan.spec.timings.evict_after_s,
         rbac=plan.spec.rbac,

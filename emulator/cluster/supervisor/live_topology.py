@@ -6,7 +6,7 @@ import asyncio
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.emulator.net.addr import parse_ip
+from podwire.emulator.net.addr import parse_address
 from podwire.emulator.net.faults import CRASH, HANG, POWEROFF, ProcessFault
 
 if TYPE_CHECKING:
@@ -73,7 +73,7 @@ class LiveTopology:
 
     async def set_floating(self, call: Call) -> None:
         """Record the addresses that a machine announces; the latest claim of an address wins."""
-        self.claim(call.param("machine", str), (*map(parse_ip, call.param("addresses", list)),))
+        self.claim(call.param("machine", str), (*map(parse_address, call.param("addresses", list)),))
         self.update()
 
     def claim(self, machine: str, addresses: tuple[int, ...]) -> None:

@@ -1,11 +1,11 @@
-"""Decides how a node announces the address of a Service: by ARP, by BGP, or both."""
+"""Decides how a node announces the addresses of a Service: in layer 2, by BGP, or both."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
 
 from podwire.emulator.kube.client.announcements import addresses_of
-from podwire.emulator.kube.client.meta import labels_of
+from podwire.emulator.kube.client.meta import ip_of_version, labels_of
 from podwire.emulator.kube.metallb.model import BgpAdvertisement, L2Advertisement, selects
 from podwire.emulator.kube.metallb.objects import parse_community
 from podwire.emulator.net.addr import Prefix, address_or_none
@@ -38,7 +38,7 @@ class Route(NamedTuple):
 
 
 def pool_address(config: Config, service: Object) -> tuple[Pool, int] | None:
-    """Return a Service's pool and address; None if it has none or another load balancer's."""
+    """Return a Service's pool and first address; None without one, or if it is another's."""
     spec = service["spec"]
     if spec.get("type") != "LoadBalancer" or spec.get("loadBalancerClass"):
         return None
@@ -102,7 +102,9 @@ def routes_of(
     found = pool_address(config, service)
     if found is None or EXCLUDED in labels or not is_served_at(service, serving, node):
         return []
-    pool, ip = found
+    pool, ip = found[0], ip_of_version(addresses_of(service), 4)
+    if ip is None:
+        return []
     return [
         Route(
             Prefix.of(ip, each.aggregation_length),

@@ -1,5 +1,6 @@
-"""Chooses the address of a LoadBalancer Service, by MetalLB's rules.
+"""Chooses the addresses of a LoadBalancer Service, by MetalLB's rules.
 
+A Service gets one address for each of its IP families, all from the same pool.
 The cluster file's pool is the fallback for Services to which no IPAddressPool assigns addresses.
 """
 
@@ -8,12 +9,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.kube.client.meta import annotations_of, key_of, labels_of
+from podwire.emulator.kube.client.meta import annotations_of, key_of, labels_of, service_versions
 from podwire.emulator.kube.metallb.model import DEFAULT_POOL, selects
-from podwire.emulator.net.addr import format_ip, ip_version, parse_ip
+from podwire.emulator.net.addr import format_ip, ip_version, parse_address
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Sequence
+    from collections.abc import Callable, Iterable, Iterator, Sequence
 
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.metallb.model import Config, Labels, Pool
@@ -52,59 +53,101 @@ class Allocator(NamedTuple):
         """True if the cluster has an IPAddressPool."""
         return any(pool.name != DEFAULT_POOL for pool in self.config.pools)
 
-    def choose(self, current: str) -> str:
-        """Return ``current`` if it may stay, or else another address; raises AllocationError."""
+    def choose(self, current: Sequence[str]) -> tuple[str, ...]:
+        """Return the Service's addresses, in the order of its families; raises AllocationError.
+
+        Those in ``current`` stay if they may.
+        """
         if wanted := self._requested():
             if problem := self.problem(wanted):
                 raise AllocationError(problem)
-            if wanted != current and self.is_machine(wanted):
-                raise AllocationError(f"{wanted} is already in use")
+            for address in wanted:
+                if address not in current and self.is_machine(address):
+                    raise AllocationError(f"{address} is already in use")
             return wanted
-        if current and not self.problem(current):
-            return current
-        pools = self._candidates()
+        kept = self._in_order(current)
+        if kept and not self.problem(kept):
+            pool = self.config.pool_of(parse_address(kept[0]))
+            if pool is not None and (completed := self._complete(pool, kept)):
+                return completed
+        pools, versions = self._candidates(), service_versions(self.service)
+        offers = []
         for pool in pools:
-            for address in self._addresses(pool):
-                if not self.is_machine(address) and not self._conflict(address):
-                    return address
+            if len(offer := self._complete(pool, ())) == len(versions):
+                return offer
+            offers += [offer] if offer else []
+        if offers:
+            return min(offers, key=lambda offer: _version(offer[0]) != versions[0])
         if [pool.name for pool in pools] == [DEFAULT_POOL]:
-            raise AllocationError(f"no free address in {pools[0].ranges[0].text} ({DEFAULT_POOL})")
+            short = [each for each in versions if not self._free(pools[0], each)]
+            raise AllocationError(f"no free address in {_default_ranges(pools[0], short)}")
         names = ", ".join(pool.name for pool in pools)
         raise AllocationError(f"no available IPs in pool {names}" if names else "no available IPs")
 
-    def problem(self, address: str) -> str:
-        """Return why the Service cannot have an address, or ""."""
-        pool = self.config.pool_of(parse_ip(address))
-        if pool is None:
-            if self.config.pools and not self.has_own_pools:
-                return f"{address} is not in {self.config.pools[0].ranges[0].text} ({DEFAULT_POOL})"
-            return f'["{address}"] is not allowed in config'
+    def problem(self, addresses: Sequence[str]) -> str:
+        """Return why the Service cannot have these addresses together, or ""."""
+        pools = [self.config.pool_of(parse_address(each)) for each in addresses]
+        pool = pools[0]
+        if None in pools and self.config.pools and not self.has_own_pools:
+            outside = addresses[pools.index(None)]
+            ranges = _default_ranges(self.config.pools[0], [_version(outside)])
+            return f"{outside} is not in {ranges}"
+        if pool is None or pools[-1] is not pool:
+            return f"{quoted(addresses)} is not allowed in config"
         if not self._admits(pool):
             return f"pool {pool.name} not compatible for ip assignment"
         if (name := self._requested_pool()) and name != pool.name:
-            return f'["{address}"] is not compatible with requested address pool {name}'
+            return f"{quoted(addresses)} is not compatible with requested address pool {name}"
         if pool.name == DEFAULT_POOL and not any(self._requests()) and not name:
             first = self._candidates()[0]
             if first is not pool:
                 return f"pool {first.name} replaces the cluster file's {DEFAULT_POOL}"
-        return self._conflict(address)
+        return next(filter(None, map(self._conflict, addresses)), "")
+
+    def _in_order(self, addresses: Iterable[str]) -> tuple[str, ...]:
+        """Return the first address of each of the Service's families."""
+        found = {_version(each): each for each in reversed([*addresses])}
+        return tuple(found[each] for each in service_versions(self.service) if each in found)
+
+    def _suffices(self, versions: set[int]) -> bool:
+        """Return whether addresses of these IP versions satisfy the Service's policy."""
+        is_lenient = self.service["spec"].get("ipFamilyPolicy") == "PreferDualStack"
+        found = (each in versions for each in service_versions(self.service))
+        return any(found) if is_lenient else all(found)
+
+    def _complete(self, pool: Pool, kept: tuple[str, ...]) -> tuple[str, ...]:
+        """Add a free address for each missing family; return nothing if too few are left."""
+        missing = {*service_versions(self.service)} - {*map(_version, kept)}
+        found = (*kept, *filter(None, (self._free(pool, each) for each in missing)))
+        return self._in_order(found) if self._suffices({*map(_version, found)}) else ()
+
+    def _free(self, pool: Pool, version: int) -> str:
+        found = map(format_ip, self._addresses(pool, version))
+        return next((x for x in found if not self.is_machine(x) and not self._conflict(x)), "")
 
     def _requests(self) -> tuple[str, str]:
         spec = self.service["spec"]
         return annotation(self.service, "loadBalancerIPs"), spec.get("loadBalancerIP") or ""
 
-    def _requested(self) -> str:
+    def _requested(self) -> tuple[str, ...]:
         annotated, in_spec = self._requests()
         if annotated and in_spec and self.has_own_pools:
             raise AllocationError(
                 "service can not have both metallb.io/loadBalancerIPs and svc.Spec.LoadBalancerIP"
             )
         if not (text := annotated or in_spec):
-            return ""
+            return ()
+        parts = text.split(",") if annotated else [text]
         try:
-            return format_ip(parse_ip(text))
+            wanted = [format_ip(parse_address(each.strip())) for each in parts]
         except UsageError as error:
             raise AllocationError(str(error)) from None
+        if sorted(map(_version, wanted)) != sorted(service_versions(self.service)):
+            raise AllocationError(
+                f"requested loadBalancer IP(s) {quoted(wanted)} does not match the ipFamily of "
+                "the service"
+            )
+        return self._in_order(wanted)
 
     def _requested_pool(self) -> str:
         """Without any IPAddressPool, the cluster file's pool stands for all names."""
@@ -124,7 +167,7 @@ class Allocator(NamedTuple):
             pool
             for pool in pools
             if pool.name != DEFAULT_POOL and pool.auto_assign and self._admits(pool)
-            if any(ip_version(each.first) == 4 for each in pool.ranges)
+            if self._suffices({ip_version(each.first) for each in pool.ranges})
         ]
         return sorted(own, key=_rank) or [pool for pool in pools if pool.name == DEFAULT_POOL]
 
@@ -138,15 +181,22 @@ class Allocator(NamedTuple):
                 return False
         return selects(reserved.service_selectors, labels_of(self.service))
 
-    def _addresses(self, pool: Pool) -> Iterator[str]:
+    def _addresses(self, pool: Pool, version: int) -> Iterator[int]:
+        # IPAddressPools take addresses from the cluster file's pool, perhaps 2**64 of them.
+        others = [each for other in self.config.pools if other is not pool for each in other.ranges]
+        taken = others if pool.name == DEFAULT_POOL else []
         for first, last, _ in pool.ranges:
-            if ip_version(first) != 4:
+            if ip_version(first) != version:
                 continue
             numbers = range(first, last + 1)
             if pool.name == DEFAULT_POOL:
                 # It is usually the end of a subnet, whose last address is for broadcasts.
                 numbers = numbers[1:-1] or numbers[:1]
-            yield from (format_ip(ip) for ip in numbers if self.config.pool_of(ip) is pool)
+            ip = numbers.start
+            while ip < numbers.stop:
+                if self.config.pool_of(ip) is pool:
+                    yield ip
+                ip = max((x.last for x in taken if x.first <= ip <= x.last), default=ip) + 1
 
     def _conflict(self, address: str) -> str:
         """Return why the Service cannot share an address with those that have it, or ""."""
@@ -164,6 +214,21 @@ class Allocator(NamedTuple):
                 continue
             return f"{address} is already in use by {key_of(other)}, {why}"
         return ""
+
+
+def quoted(addresses: Iterable[str]) -> str:
+    """Format addresses as MetalLB's messages do."""
+    return "[" + " ".join(f'"{each}"' for each in addresses) + "]"
+
+
+def _version(address: str) -> int:
+    return 6 if ":" in address else 4
+
+
+def _default_ranges(pool: Pool, versions: Sequence[int]) -> str:
+    """Name the ranges of the cluster file's pool that have these IP versions."""
+    found = [each for each in pool.ranges if ip_version(each.first) in versions] or pool.ranges
+    return f"{','.join(each.text for each in found)} ({DEFAULT_POOL})"
 
 
 def _rank(pool: Pool) -> tuple[bool, bool, int]:

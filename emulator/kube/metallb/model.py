@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from podwire.emulator.net.addr import IP_MAX
+
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
@@ -51,7 +53,7 @@ class Pool(NamedTuple):
 
     def has(self, ip: int) -> bool:
         """Return whether an address belongs to the pool."""
-        if self.avoids_buggy and ip & 0xFF in (0, 0xFF):
+        if self.avoids_buggy and ip <= IP_MAX and ip & 0xFF in (0, 0xFF):
             return False
         return any(each.first <= ip <= each.last for each in self.ranges)
 
@@ -134,6 +136,7 @@ class Defaults(NamedTuple):
 
     pool: Prefix | None = None
     mode: str = "l2"
+    pool6: Prefix | None = None
 
 
 class Config(NamedTuple):

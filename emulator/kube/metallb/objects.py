@@ -55,10 +55,9 @@ def read_config(objects: Iterable[Object], defaults: Defaults) -> Config:
     pools = all_of("IPAddressPool", read_pool)
     l2 = all_of("L2Advertisement", read_l2_advertisement)
     bgp = all_of("BGPAdvertisement", read_bgp_advertisement)
-    if (prefix := defaults.pool) is not None:
-        pools.append(
-            Pool(DEFAULT_POOL, (Range(prefix.network, prefix.broadcast, str(prefix)),), {})
-        )
+    if prefixes := [each for each in (defaults.pool, defaults.pool6) if each is not None]:
+        ranges = tuple(Range(each.network, each.broadcast, str(each)) for each in prefixes)
+        pools.append(Pool(DEFAULT_POOL, ranges, {}))
         if defaults.mode == "bgp":
             bgp.append(BgpAdvertisement(DEFAULT_POOL, Scope((DEFAULT_POOL,))))
         else:

@@ -111,7 +111,7 @@ def _share_updates(one: BgpAdvertisement, other: BgpAdvertisement, nodes: Sequen
     return any(one.scope.has_node(each) and other.scope.has_node(each) for each in labels)
 
 
-def warnings(kind: str, obj: Object, *, has_routers: bool) -> Iterator[str]:
+def warnings(kind: str, obj: Object, *, has_routers: bool, has_ipv6: bool = False) -> Iterator[str]:
     """Describe the parts of an object that have no effect."""
     spec = obj.get("spec") or {}
     for field in WITHOUT_EFFECT.get(kind, ()):
@@ -120,11 +120,13 @@ def warnings(kind: str, obj: Object, *, has_routers: bool) -> Iterator[str]:
     if kind == "BFDProfile":
         yield "BFD is not emulated for MetalLB's sessions: this BFDProfile has no effect"
     if kind == "BGPPeer" and ":" in spec.get("peerAddress", ""):
-        yield "IPv6 is not emulated: no session with this peer is established"
+        yield "MetalLB's sessions over IPv6 are not emulated: none is established with this peer"
     if kind == "BGPPeer" and not has_routers:
         yield (
             "this cluster has no router or client to peer with, and sessions with routers outside "
             "it are not emulated; add racks, routers or clients to the cluster file"
         )
-    if kind == "IPAddressPool" and any(":" in text for text in spec.get("addresses") or ()):
-        yield "IPv6 is not emulated: Services get only the pool's IPv4 addresses"
+    if kind == "BGPAdvertisement" and has_ipv6:
+        yield "announcing IPv6 addresses by BGP is not emulated: this applies to IPv4 only"
+    if kind == "IPAddressPool" and not has_ipv6 and ":" in "".join(spec.get("addresses") or ()):
+        yield "this cluster has no IPv6: Services get only the pool's IPv4 addresses"

@@ -15,7 +15,7 @@ from podwire.emulator.kube.metallb.validation import validate, warnings
 from podwire.emulator.net.addr import Prefix, parse_ip
 
 Object = dict[str, Any]
-DEFAULTS = Defaults(Prefix.parse("172.17.7.128/25"))
+DEFAULTS = Defaults(Prefix.parse("172.17.7.128/25"), pool6=Prefix.parse_any("fd00:1::/64"))
 
 
 def obj(kind: str, name: str = "new", **spec: Any) -> Object:
@@ -47,7 +47,8 @@ def choose(pools: list[Object], svc: Object, current: str = "", **held: Object) 
 
     config = read_config(pools, DEFAULTS)
     try:
-        return Allocator(config, svc, {"team": "a"}, holders, "10.9.0.0".__eq__).choose(current)
+        allocator = Allocator(config, svc, {"team": "a"}, holders, "10.9.0.0".__eq__)
+        return ",".join(allocator.choose(current.split(",") if current else ()))
     except AllocationError as error:
         return str(error)
 
@@ -158,3 +159,56 @@ def test_routes_and_peers() -> None:
     assert not routes_of(config, service(ip="172.17.7.129"), {"m"}, "n", {})
     routers = [Peer(ip, parse_ip(ip), 3, 4) for ip in ("10.0.0.1", "10.0.0.2")]
     assert [each.name for each in peers_of(config, {}, routers)] == ["new", "10.0.0.2"]
+
+
+ONLY_6 = {"ipFamilies": ["IPv6"]}
+REQUIRE = {"ipFamilies": ["IPv4", "IPv6"], "ipFamilyPolicy": "RequireDualStack"}
+PREFER = {"ipFamilies": ["IPv6", "IPv4"], "ipFamilyPolicy": "PreferDualStack"}
+FOUR, SIX = pool("a", "10.1.0.0/24"), pool("b", "fd00:6::/64", avoidBuggyIPs=True)
+BOTH = pool("c", "10.2.0.0/24", "fd00:2::5-fd00:2::5")
+
+
+@pytest.mark.parametrize(
+    ("pools", "spec", "current", "expected"),
+    [
+        ([], REQUIRE, "", "172.17.7.129,fd00:1::1"),
+        ([FOUR, SIX], ONLY_6, "", "fd00:6::"),
+        ([FOUR], ONLY_6, "", "fd00:1::1"),
+        ([FOUR, SIX], REQUIRE, "", "172.17.7.129,fd00:1::1"),
+        ([FOUR, SIX, BOTH], REQUIRE, "", "10.2.0.0,fd00:2::5"),
+        ([FOUR, SIX, BOTH], PREFER, "", "fd00:2::5,10.2.0.0"),
+        ([FOUR, SIX], PREFER, "", "fd00:6::"),
+        ([FOUR], PREFER, "", "10.1.0.0"),
+        ([BOTH], PREFER, "10.2.0.9", "fd00:2::5,10.2.0.9"),
+        ([FOUR, BOTH], PREFER, "10.1.0.9", "10.1.0.9"),
+        ([FOUR, BOTH], REQUIRE, "10.1.0.9", "10.2.0.0,fd00:2::5"),
+        ([BOTH], {}, "10.2.0.9,fd00:2::5", "10.2.0.9"),
+        ([pool("d", "fd00:1::/65", autoAssign=False)], ONLY_6, "", "fd00:1:0:0:8000::"),
+    ],
+)
+def test_each_family_gets_an_address_from_one_pool(
+    pools: list[Object], spec: Object, current: str, expected: str
+) -> None:
+    assert choose(pools, service(spec=spec), current) == expected
+
+
+def test_only_a_required_family_has_to_be_available() -> None:
+    other = service(ip="fd00:2::5")
+    assert choose([BOTH], service(spec=PREFER), other=other) == "10.2.0.0"
+    assert choose([BOTH], service(spec=REQUIRE), other=other) == "no available IPs in pool c"
+
+
+@pytest.mark.parametrize(
+    ("spec", "requested", "expected"),
+    [
+        (REQUIRE, "FD00:2::5, 10.2.0.7", "10.2.0.7,fd00:2::5"),
+        (REQUIRE, "10.1.0.7,fd00:2::5", '["10.1.0.7" "fd00:2::5"] is not allowed in config'),
+        (REQUIRE, "10.2.0.7", "does not match the ipFamily"),
+        (REQUIRE, "10.2.0.7,10.2.0.8", "does not match the ipFamily"),
+        ({}, "fd00:2::5", "does not match the ipFamily"),
+    ],
+)
+def test_requested_addresses_match_the_families(
+    spec: Object, requested: str, expected: str
+) -> None:
+    assert expected in choose([FOUR, BOTH], service(spec=spec, loadBalancerIPs=requested))
