@@ -68,6 +68,8 @@ class Kernel:
         Without ``ipv6``, devices other than lo start with ``disable_ipv6=1``.
         """
         self.ipv6 = ipv6
+        # False while IPv6 is certain to be disabled on every device but lo, in all namespaces.
+        self.may_have_ipv6 = ipv6
         self.hostname = hostname
         self.clock = clock
         self.rng = rng

@@ -420,6 +420,10 @@ class Links:
 
         The carrier of a veth's peer, and the carrier and MTU of a bridge, may have changed too.
         """
+        if not self._ns.kernel.may_have_ipv6:
+            if device.kind == "lo":
+                self._update_ipv6(device)
+            return
         for end in (device, device.peer if isinstance(device, Veth) else None):
             for each in () if end is None else (end, end.master):
                 if each is not None:

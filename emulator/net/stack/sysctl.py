@@ -183,6 +183,7 @@ class Sysctl(dict[str, int]):
         # Likewise, False while all of these have their defaults.
         self.has_ipv4_conf = False
         self.has_hop_limits = False
+        self._has_defaults = False
         self._vectors: dict[str, tuple[int, ...]] = {}
 
     def __setitem__(self, name: str, value: int) -> None:
@@ -196,18 +197,25 @@ class Sysctl(dict[str, int]):
             super().__setitem__("net.ipv4.conf.all.accept_redirects", int(not value))
         super().__setitem__(name, value)
         _apply(self._ns.sockets.settings, name, value)
+        if name not in GLOBAL:
+            self._device_setting_changed(name, value)
+        self._ns.kernel.invalidate_flows()
+
+    def _device_setting_changed(self, name: str, value: int) -> None:
         self.has_arp_settings |= name.endswith((".proxy_arp", ".proxy_arp_pvlan", ".arp_accept"))
         self.has_ipv4_conf |= name.startswith(_CONF)
         self.has_hop_limits |= name.endswith(".hop_limit")
+        self._has_defaults |= ".default." in name and name not in ROOT_ONLY
         if name.startswith(_IPV6_CONF) and name.endswith((".disable_ipv6", ".forwarding")):
+            self._ns.kernel.may_have_ipv6 = True
             self._apply_to_devices(name, value)
-        self._ns.kernel.invalidate_flows()
 
     def _apply_to_devices(self, name: str, value: int) -> None:
         """For these two IPv6 settings, ``all`` overwrites ``default`` and every device."""
         links = self._ns.link_table
         dev, _, key = name.removeprefix(_IPV6_CONF).rpartition(".")
         if dev == "all":
+            self._has_defaults = True
             for each in ("default", *links.by_name):
                 super().__setitem__(f"{_IPV6_CONF}{each}.{key}", value)
         for device in links.sorted():
@@ -274,7 +282,7 @@ class Sysctl(dict[str, int]):
 
     def device_added(self, dev: str) -> None:
         """A device starts with the settings of ``default`` (inetdev_init)."""
-        if not any(".default." in name and name not in ROOT_ONLY for name in self):
+        if not self._has_defaults:
             return
         for prefix, key in _OF_DEVICE:
             if (value := self.get(f"{prefix}default{key}")) is not None:

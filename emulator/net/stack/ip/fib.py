@@ -174,6 +174,13 @@ def ipv6_kernel_route(kind: RouteType, dst: Prefix, dev: str) -> Route:
     return Route(dst, dev, metric=metric, protocol="kernel", type=kind, table=table)
 
 
+# By address width and prefix length.  An IPv6 mask is negative, so that it keeps the tag.
+_MASKS: Final = {
+    32: [mask_of(length) for length in range(33)],
+    128: [-1 << 128 - length for length in range(129)],
+}
+
+
 class Fib:
     """One table, for addresses of ``width`` bits."""
 
@@ -197,20 +204,17 @@ class Fib:
         """Iterate in the order of ``ip route``."""
         # IPv6 lists a prefix after all its subnets, so its order is that of the last addresses.
         found = [
-            (network if self._width == 32 else network | ~self._mask(length), -length, routes)
+            (network if self._width == 32 else network | ~_MASKS[128][length], -length, routes)
             for length, table in self._by_length.items()
             for network, routes in table.items()
         ]
         found.sort(key=lambda item: item[:2])
         return iter([route for _, _, routes in found for route in routes])
 
-    def _mask(self, length: int) -> int:
-        """An IPv6 mask is negative, so that it keeps the tag."""
-        return mask_of(length) if self._width == 32 else -1 << 128 - length
-
     def _reindex(self) -> None:
+        masks = _MASKS[self._width]
         self._lengths = [
-            (self._mask(length), self._by_length[length])
+            (masks[length], self._by_length[length])
             for length in sorted(self._by_length, reverse=True)
         ]
 
