@@ -62,8 +62,9 @@ _FOR_SERVICES: Final = (kinds.POOLS, kinds.BGP_ADVERTISEMENTS, NODES, ENDPOINTSL
 class SpeakerNode:
     """The node of a speaker: ``name`` and ``ip`` are those of its Node.
 
-    ``routers`` are its peers without any BGPPeer, and ``taken`` the addresses of the routers with
-    which the pod network peers.  ``name_of`` returns the machine with an address.
+    ``routers`` are its peers without any BGPPeer, once ``needs_routers`` is set.  ``taken`` are the
+    addresses of the routers with which the pod network peers.  ``name_of`` returns the machine with
+    an address.
     """
 
     name: str
@@ -71,6 +72,7 @@ class SpeakerNode:
     kubeconfig: KubeConfig
     defaults: Defaults
     routers: tuple[Peer, ...]
+    needs_routers: asyncio.Event
     taken: frozenset[str]
     namespace: NetNs
     sockets: StackNetwork
@@ -160,6 +162,7 @@ class _Run:
         self._client = client
         self._unreported = asyncio.Event()
         self.bgp: _Sessions | None = None
+        self._routers: Sequence[Peer] = ()
         self.peers: Sequence[Peer] = ()
         self.rejected: list[Rejected] = []
 
@@ -167,6 +170,7 @@ class _Run:
         self._group.create_task(self._shared.run(), name="speaker.informers")
         self._group.create_task(self._events.run(), name="speaker.events")
         self._group.create_task(self._report_sessions(), name="speaker.sessions")
+        self._group.create_task(self._add_routers(), name="speaker.routers")
         while True:
             while missing := [each for each in self._needed() if each not in self._informers]:
                 for resource in missing:
@@ -178,6 +182,11 @@ class _Run:
                 self._update()
                 await self._stale.wait()
                 await asyncio.sleep(BATCH_S)
+
+    async def _add_routers(self) -> None:
+        await self._node.needs_routers.wait()
+        self._routers = self._node.routers
+        self._stale.set()
 
     async def _report_sessions(self) -> None:
         """Keep the Node's annotation current, while the Node is watched."""
@@ -203,7 +212,7 @@ class _Run:
     def _needed(self) -> list[Resource]:
         needed = [kinds.PEERS]
         peers = self._list(kinds.PEERS)
-        if peers or self._node.routers:
+        if peers or self._routers:
             needed.append(SERVICES)
         if peers:
             needed.append(NODES)
@@ -252,7 +261,7 @@ class _Run:
         objects = [each for resource in kinds.RESOURCES for each in self._list(resource)]
         config = read_config(objects, node.defaults)
         labels = next(map(labels_of, self._list(NODES)), {})
-        peers = peers_of(config, labels, node.routers)
+        peers = peers_of(config, labels, self._routers)
         routes = self._routes(config, labels, peers)
         self.peers = peers
         self._unreported.set()

@@ -205,7 +205,11 @@ class Services:
         from podwire.agents.node.units.bgp_speaker import create_speaker
 
         speaker = create_speaker(
-            config, self._kernel, self._uplink, peers_with_routers=pods.peers_with_routers
+            config,
+            self._kernel,
+            self._uplink,
+            self._needs_bgp,
+            peers_with_routers=pods.peers_with_routers,
         )
         self.bgp_speaker, self.units[SPEAKER] = speaker, programs.unit(SPEAKER)
         env = dataclasses.replace(self._env.child(SPEAKER), on_ready=lambda info: None)

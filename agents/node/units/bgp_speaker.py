@@ -11,15 +11,28 @@ from podwire.emulator.net.addr import format_ip
 from podwire.emulator.net.faults import SPEAKER
 
 if TYPE_CHECKING:
+    import asyncio
+
     from podwire.agents.node.config import NodeConfig
     from podwire.agents.node.uplink import Uplink
     from podwire.emulator.net.stack.kernel import Kernel
 
 
 def create_speaker(
-    config: NodeConfig, kernel: Kernel, uplink: Uplink, *, peers_with_routers: bool
+    config: NodeConfig,
+    kernel: Kernel,
+    uplink: Uplink,
+    is_needed: asyncio.Event,
+    *,
+    peers_with_routers: bool,
 ) -> BgpSpeaker:
-    """Create the speaker; ``peers_with_routers`` is that of the pod network."""
+    """Create the speaker; ``peers_with_routers`` is that of the pod network.
+
+    ``is_needed`` is set when a Service is to be announced by BGP.  Few clusters without clients
+    have one, so their nodes connect to the routers only then.
+    """
+    if any(machine.kind == "client" for machine in config.topology.machines):
+        is_needed.set()
     routers = routers_of(config.topology, config.name)
     return BgpSpeaker(
         SpeakerNode(
@@ -28,6 +41,7 @@ def create_speaker(
             config.kubeconfig_of(SPEAKER),
             Defaults(config.balancer_pool, config.balancer_mode, config.balancer_pool6),
             routers if config.balancer_mode == "bgp" and not peers_with_routers else (),
+            is_needed,
             frozenset(format_ip(each.address or 0) for each in routers if peers_with_routers),
             kernel.root,
             uplink.network,

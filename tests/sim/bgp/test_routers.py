@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from tests.sim.bgp.test_service_addresses import pod, service
 from tests.support.cluster.daemon_faults import sh
 
 if TYPE_CHECKING:
@@ -40,6 +41,8 @@ async def test_routers_recover_from_failures(podwire_cluster: Cluster) -> None:
         return await until_hops(cluster, "tor-0", "172.20.1.0/24", wanted)
 
     assert await next_hops(cluster, "tor-0", "172.20.1.0/24") == SPINES
+    # It makes the nodes connect to their routers.
+    await cluster.apply([pod("node-1"), service()])
     await sh(
         cluster, "echo this is not the OPEN of a BGP speaker | nc -w1 172.20.1.1 179", "spine-0"
     )

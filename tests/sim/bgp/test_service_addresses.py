@@ -113,6 +113,20 @@ def simulate(text: str, tmp_path: Path, scenario: Callable[[Fabric], Awaitable[N
     podwire.run(main, time="virtual")
 
 
+def test_without_clients_nodes_connect_to_routers_on_demand(tmp_path: Path) -> None:
+    async def scenario(fabric: Fabric) -> None:
+        await asyncio.sleep(10)  # of virtual time
+        assert "Node_" not in await fabric.run("tor-0", "birdc show protocols")
+        peer = metallb("BGPPeer", "tor", myASN=64500, peerASN=65000, peerAddress="172.20.0.1")
+        await fabric.cluster.apply([peer])
+        await fabric.until_shown("tor-0", "birdc show protocols | grep Node_", "Established")
+        assert "Node_" not in await fabric.run("tor-1", "birdc show protocols")
+        await fabric.cluster.apply([pod("node-1"), service()])
+        await fabric.until_routed("tor-1", ADDRESS, NODE_1)
+
+    simulate("racks: 2\nnodes: 2\ndns: false\n", tmp_path, scenario)
+
+
 @pytest.mark.parametrize(
     "network",
     ["gossip", "weave", "{type: calico, ipipMode: Always}", "{type: flannel}\nrbac: true"],
