@@ -38,7 +38,9 @@ class Ipv6Routes(Addressing):
                 "Error: Device only routes can not be added for IPv6 using the multipath API."
             )
         if route.nexthops:
-            return self._with_nexthops(route)
+            route = self._with_nexthops(route)
+            _check_distinct(route.nexthops)
+            return route
         if route.gateway is not None:
             return self.with_gateway(route)
         if not route.dev:
@@ -98,16 +100,18 @@ class Ipv6Routes(Addressing):
         same = [each for each in fib.at(route.dst) if each.metric == route.metric]
         if mode == "change" and not same:
             raise UsageError("Error: Can not replace route - no match found.")
-        sibling = next((each for each in same if _hops(each)), None)
-        if mode not in ("append", "prepend") or sibling is None or not _hops(route):
+        # Routes with gateways and routes without are kept apart (rt6_qualify_for_ecmp).
+        alike = [each for each in same if bool(_hops(each)) == bool(_hops(route))]
+        if same and mode in ("replace", "change"):
+            fib.exchange((alike or same)[0], route)
+        elif alike and _hops(route) and mode != "add":
+            hops = _hops(alike[0]) + _hops(route)
+            _check_distinct(hops)
+            if len(hops) > MAX_NEXTHOPS:
+                raise UsageError("RTNETLINK answers: Invalid argument")
+            fib.exchange(alike[0], _with_hops(alike[0], hops))
+        else:
             super().route_add(route, mode="append" if mode == "prepend" else mode)
-            return
-        hops = _hops(sibling) + _hops(route)
-        if len({(hop.dev, hop.gateway) for hop in hops}) < len(hops):
-            raise UsageError("RTNETLINK answers: File exists")
-        if len(hops) > MAX_NEXTHOPS:
-            raise UsageError("RTNETLINK answers: Invalid argument")
-        fib.exchange(sibling, _with_hops(sibling, hops))
         self._ns.kernel.invalidate_flows()
 
     def route_del(self, route: Route) -> None:
@@ -134,6 +138,15 @@ class Ipv6Routes(Addressing):
                 return
         super().route_del(route)
 
+    def _set_nexthops_dead(self, dev: str, *, dead: bool, gone: bool = False) -> None:
+        """Unlike in IPv4, a route outlives the device of one of its next hops (fib6_ifdown)."""
+        super()._set_nexthops_dead(dev, dead=dead)
+        for fib in self._tables() if gone else []:
+            if fib.multipaths:
+                for route in [route for route in fib if route.nexthops and route.uses(dev)]:
+                    kept = tuple(hop for hop in route.nexthops if hop.dev != dev)
+                    fib.exchange(route, _with_hops(route, kept))
+
     def _forget_source(self, ip: int) -> None:
         """rt6_remove_prefsrc: routes stay, without the preferred source that is gone."""
         for fib in self._tables():
@@ -146,6 +159,11 @@ def _hops(route: Route) -> tuple[NextHop, ...]:
     if route.gateway is None:
         return route.nexthops
     return (NextHop(route.dev, route.gateway, 1, route.onlink),)
+
+
+def _check_distinct(hops: tuple[NextHop, ...]) -> None:
+    if len({(hop.dev, hop.gateway) for hop in hops}) < len(hops):
+        raise UsageError("RTNETLINK answers: File exists")
 
 
 def _with_hops(route: Route, hops: tuple[NextHop, ...]) -> Route:

@@ -161,6 +161,7 @@ def test_source_selection(dst: str, source: str) -> None:
         (route("fd01::/64", B, onlink=True), "Nexthop device required for onlink"),
         (route("fd01::/64", dev="eth0", src=parse_address(B)), "Invalid source address"),
         (route("::/0", ABSENT), "File exists"),
+        (route("fd01::/64", nexthops=(NextHop("", parse_address(NEAR)),) * 2), "File exists"),
     ],
 )
 def test_invalid_routes_are_rejected(bad: Route, message: str) -> None:
@@ -176,6 +177,22 @@ def test_next_hops_are_appended_and_deleted_one_by_one() -> None:
     assert a.routes("main", 6)[-1].nexthops == hops
     a.route_del(route("::/0", ABSENT))
     assert a.routes("main", 6) == before
+
+
+def test_a_multipath_route_loses_only_the_next_hop_of_a_deleted_device() -> None:
+    router = Ipv6Lab().router
+    hops = (NextHop("e1", parse_address(A)), NextHop("f1", parse_address(B)))
+    router.route_add(route("::/0", nexthops=hops))
+    router.link_del("f1")
+    assert router.routes("main", 6)[-1] == route("::/0", A, dev="e1", metric=1024)
+
+
+def test_a_route_with_a_gateway_replaces_one_with_a_gateway() -> None:
+    a = Ipv6Lab().a
+    a.route_add(route("fd01::/64", dev="eth0"))
+    a.route_change(route("fd01::/64", NEAR), mode="append")
+    a.route_replace(route("fd01::/64", ABSENT))
+    assert [each.gateway for each in a.routes("main", 6)[:2]] == [None, parse_address(ABSENT)]
 
 
 def test_rules_apply_to_their_own_family() -> None:
