@@ -5,13 +5,13 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING
 
-from podwire.emulator.net.addr import format_ip, parse_ip
+from podwire.emulator.net.addr import IP_MAX, format_ip, parse_address
 from podwire.emulator.net.aio.stack_servers import Server, ServerNetwork
 from podwire.emulator.net.faults import impairments, machine
 from podwire.emulator.net.stack.devices.link_impairments import LinkImpairments
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping
+    from collections.abc import Callable, Collection, Mapping
 
     from podwire.agents.node.config import NodeConfig
     from podwire.agents.node.gateway.stack import GatewayStack
@@ -39,7 +39,9 @@ class Links:
         self._gateway = gateway
         # The gateway represents everything outside the cluster.
         owners = config.topology.by_address.items()
-        self._machines = {ip: each.name for ip, each in owners if each.kind != "gateway"}
+        names = {ip: each.name for ip, each in owners if each.kind != "gateway"}
+        self._machines = {ip: name for ip, name in names.items() if ip <= IP_MAX}
+        self._machines6 = {ip: name for ip, name in names.items() if ip > IP_MAX}
         # The latest address of each added node: it may have been in another rack before.
         self._added: dict[str, int] | None = {} if config.topology.is_routed else None
         self._faults: tuple[LinkFault, ...] = ()
@@ -63,11 +65,11 @@ class Links:
 
     def incoming(self, ip: int) -> tuple[Impairment, ...]:
         """Return what packets from a machine suffer."""
-        return self._between(self._machines.get(ip, ""), self._own)
+        return self._between(self.name_of(ip), self._own)
 
     def outgoing(self, ip: int) -> tuple[Impairment, ...]:
         """Return what packets to a machine suffer."""
-        return self._between(self._own, self._machines.get(ip, ""))
+        return self._between(self._own, self.name_of(ip))
 
     def are_impaired(self, ip: int) -> bool:
         """Return whether packets to or from a machine suffer anything."""
@@ -95,11 +97,11 @@ class Links:
 
     def name_of(self, ip: int) -> str:
         """Return the name of the machine with an address; "" if it is not one of the cluster's."""
-        return self._machines.get(ip, "")
+        return self._machines.get(ip) or self._machines6.get(ip, "")
 
     def owner_of(self, ip: int) -> str:
         """Like ``name_of``, but also for the ``reported`` addresses."""
-        return self._machines.get(ip) or self.reported.get(ip, "")
+        return self.name_of(ip) or self.reported.get(ip, "")
 
     @property
     def link_faults(self) -> tuple[LinkFault, ...]:
@@ -108,7 +110,7 @@ class Links:
 
     @property
     def machines(self) -> Mapping[int, str]:
-        """The names of all known machines, by address."""
+        """The names of all known machines, by IPv4 address."""
         return self._machines
 
     def address_of(self, name: str) -> str:
@@ -166,19 +168,20 @@ class Links:
         self._eth0.impairments, self._gateway.device.impairments = sent, received
         self._changed()
 
-    def add_nodes(self, entries: Iterable[UnderlayEntry]) -> None:
+    def add_nodes(self, entries: Collection[UnderlayEntry]) -> None:
         """Learn the names of nodes, which may not be in the cluster file."""
-        names: dict[int, str] = {parse_ip(entry.ip): entry.name for entry in entries}
+        names: dict[int, str] = {entry.ip_number: entry.name for entry in entries}
         if (added := self._added) is not None:
             for ip, name in names.items():
                 if name in added or self._machines.get(ip) != name:
                     added[name] = ip
-        self.add_names(names)
+        self.add_names(names | {each.ip6_number: each.name for each in entries if each.ip6})
 
     def add_names(self, new: dict[int, str]) -> None:
         """Learn the names of machines by their addresses."""
-        if not new.items() <= self._machines.items():
-            self._machines |= new
+        if any(self.name_of(ip) != name for ip, name in new.items()):
+            for ip, name in new.items():
+                (self._machines6 if ip > IP_MAX else self._machines)[ip] = name
             if self._faults or self._topology:
                 self._changed()
 
@@ -200,5 +203,7 @@ def server_network(config: NodeConfig, network: StackNetwork, links: Links) -> S
     return ServerNetwork(
         network,
         servers,
-        lambda ip: config.emulates_control or ip in in_fabric or links.are_impaired(parse_ip(ip)),
+        lambda ip: (
+            config.emulates_control or ip in in_fabric or links.are_impaired(parse_address(ip))
+        ),
     )

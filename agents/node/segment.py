@@ -11,10 +11,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.emulator.base.errors import WireError
+from podwire.emulator.net.addr import IP_MAX
 from podwire.emulator.net.stack.devices.underlay import Egress, GsoPacket, vxlan_source_port
 from podwire.emulator.net.stack.packet import TCP
-from podwire.emulator.net.wire import ipv4, marked_frame, udp
-from podwire.emulator.net.wire.ethernet import ETHERTYPE_IPV4, Frame, is_group
+from podwire.emulator.net.wire import ip as ip_packet
+from podwire.emulator.net.wire import ipv4, ipv6, marked_frame, udp
+from podwire.emulator.net.wire.ethernet import IP_ETHERTYPES, Frame, is_group
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -45,15 +47,21 @@ class Segment:
         gateway.peer_set(eth0.machine_ip, eth0.mac)
 
     def add_local(self, ip: int) -> None:
-        """Add an address of the gateway stack."""
+        """Add an address of the gateway stack; IPv6 addresses follow an IPv4 one."""
         self._local.add(ip)
-        self._eth0.peer_set(ip, self._gateway.mac)
+        self._connect(ip, self._gateway.mac)
 
     def add_server(self, ip: int, port: int, mac: bytes) -> None:
         """Send one TCP port of the remote machine with ``ip`` and ``mac`` to the gateway stack."""
         self._shared.setdefault(ip, set()).add(port)
         self._eth0.table.servers.add(ip)
-        self._eth0.peer_set(ip, mac)
+        self._connect(ip, mac)
+
+    def _connect(self, ip: int, mac: bytes) -> None:
+        if ip <= IP_MAX:
+            self._eth0.peer_set(ip, mac)
+        elif (peer := self._eth0.table.owner_of(mac)) is not None:
+            self._eth0.table.add_ipv6(ip, peer)
 
     def peer_set(self, ip: int, mac: bytes) -> None:
         """Add a remote machine."""
@@ -90,9 +98,8 @@ class Segment:
         return (
             item.dst_ip in self._local
             and item.kind == "carrier"
-            and len(packet) >= ipv4.HEADER_LEN
-            and not packet.startswith(marked_frame.MARK)
-            and ipv4.destination(packet) in self._local
+            and ip_packet.has_header(packet)
+            and ip_packet.destination(packet) in self._local
         )
 
     def _switch(self, item: Egress | GsoPacket) -> Egress | GsoPacket | None:
@@ -116,8 +123,8 @@ class Segment:
         return routed
 
     def _unicast_packet(self, peer: int, frame: Frame) -> Egress | None:
-        """Return the IPv4 packet of a frame that is addressed to the NIC of ``peer``."""
-        if frame.ethertype != ETHERTYPE_IPV4 or is_group(frame.dst):
+        """Return the IP packet of a frame that is addressed to the NIC of ``peer``."""
+        if frame.ethertype not in IP_ETHERTYPES or is_group(frame.dst):
             return None
         if peer in self._local and frame.dst != self._gateway.mac:
             return None
@@ -125,26 +132,28 @@ class Segment:
 
     def _is_for_server(self, item: Egress | GsoPacket) -> bool:
         packet = item.payload
-        if not self._shared or item.kind != "carrier" or not ipv4.has_header(packet):
+        if not self._shared or item.kind != "carrier" or not ip_packet.has_header(packet):
             return False
-        ports = ipv4.ports(packet) if ipv4.protocol(packet) == TCP else None
-        return ports is not None and ports[1] in self._shared.get(ipv4.destination(packet), ())
+        ports = ip_packet.ports(packet) if ip_packet.protocol(packet) == TCP else None
+        return ports is not None and ports[1] in self._shared.get(ip_packet.destination(packet), ())
 
     def _route(self, item: Egress | GsoPacket) -> Egress | None:
         """Forward packets to a remote machine; return None if the gateway stack must take them."""
-        if item.kind != "carrier" or len(item.payload) < ipv4.HEADER_LEN:
+        if item.kind != "carrier" or not ip_packet.has_header(item.payload):
             return None
         # A batch belongs to one flow, so checking its first packet is enough.
-        dst = ipv4.destination(item.payload)
-        claimant = None if dst in self._local else self._eth0.table.claimant_of(dst)
-        peer = dst if dst in self._remote or claimant is None else claimant
-        if peer not in self._remote or ipv4.ttl_of(item.payload) <= 1:
+        dst = ip_packet.destination(item.payload)
+        table = self._eth0.table
+        claimant = None if dst in self._local else table.claimant_of(dst)
+        peer = table.machine_at(dst)
+        if peer not in self._remote and claimant is not None:
+            peer = claimant
+        if peer not in self._remote or ip_packet.ttl_of(item.payload) <= 1:
             return None
         batch = item.segmented() if isinstance(item, GsoPacket) else item
         payload, size = batch.payload, batch.segment_size or len(batch.payload)
-        packets = [
-            ipv4.decrement_ttl(payload[at : at + size]) for at in range(0, len(payload), size)
-        ]
+        decrement = ipv6.decrement_ttl if dst > IP_MAX else ipv4.decrement_ttl
+        packets = [decrement(payload[at : at + size]) for at in range(0, len(payload), size)]
         eth0 = self._eth0
         src_port = vxlan_source_port(packets[0], eth0.machine_ip, peer, eth0.vxlan_port)
         if not src_port:

@@ -42,6 +42,11 @@ class Uplink:
         eth0 = kernel.root.device(MANAGEMENT_NIC if is_routed else config.machine.nic.name)
         assert isinstance(eth0, Underlay)
         self._gateway = GatewayStack(config, env, eth0, lambda name: self.links.node_address(name))
+        self._table = eth0.table
+        if config.ip6 and not is_routed:
+            owners = config.topology.by_address
+            eth0.table.subnet6 = config.network6
+            eth0.table.planned_owner = lambda ip: owners[ip].ip if ip in owners else 0
         self.links: Links = Links(config, env, eth0, self._gateway)
         self.transport = self._connect_fabric(env, kernel) if is_routed else self._connect(kernel)
         own = {config.ip, *self._gateway.own_addresses}
@@ -126,6 +131,9 @@ class Uplink:
 
     def peers_changed(self, up: list[UnderlayEntry], removed: list[UnderlayEntry]) -> None:
         """Apply new or changed underlay addresses of other machines, and removed ones."""
+        for entry in up if self._config.ip6 else ():
+            if entry.ip6:
+                self._table.add_ipv6(entry.ip6_number, entry.ip_number)
         self.peers.change(up, removed)
         self.on_peers(up, removed)
 

@@ -41,6 +41,7 @@ class Carrier:
         has_signal = bool(payload[0]) or others > 1
         if has_signal != nic.has_signal:
             nic.has_signal = has_signal
+            nic.ns.link_table.update_ipv6(nic)
             if not has_signal:
                 nic.ns.neigh.flush_device(nic, keeps_permanent=True)
             if nic.master is not None:

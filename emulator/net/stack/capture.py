@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 class CaptureHandle:
-    """One running capture; devices without Ethernet give bare IPv4 packets."""
+    """One running capture; devices without Ethernet give bare IP packets."""
 
     def __init__(
         self, kernel: Kernel, device: Device, sink: Sink, on_gone: Callable[[], None] | None

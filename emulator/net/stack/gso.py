@@ -1,4 +1,6 @@
-"""GSO and GRO for IPv4: split outgoing TCP super-segments, and coalesce incoming segments.
+"""GSO and GRO: split outgoing TCP super-segments, and coalesce incoming segments.
+
+An IPv6 super-segment has no extension headers.  In VXLAN over IPv6, its UDP checksum is 0.
 
 Source: net/ipv4/tcp_offload.c (tcp_gso_segment, tcp_gro_receive), net/ipv4/af_inet.c.
 """
@@ -9,8 +11,9 @@ import struct
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.net.stack.packet import IPIP, TCP, UDP
-from podwire.emulator.net.wire import ipv4, udp, vxlan
-from podwire.emulator.net.wire.checksum import checksum, pseudo_header_sum
+from podwire.emulator.net.wire import ipv4, ipv6, vxlan
+from podwire.emulator.net.wire.checksum import checksum
+from podwire.emulator.net.wire.ethernet import ETHERTYPE_IPV4, ETHERTYPE_IPV6
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -25,26 +28,40 @@ VXLAN_PREFIX: Final = vxlan.HEADER_LEN + 14
 _UDP_HEADER: Final = 8
 # What precedes the inner packet in a whole VXLAN packet without IP options.
 VXLAN_OUTER: Final = 20 + _UDP_HEADER + VXLAN_PREFIX
+VXLAN_OUTER6: Final = 40 + _UDP_HEADER + VXLAN_PREFIX
 
 _LENGTH_IDENT = struct.Struct("!HH")
 
 
-def segments(data: bytes, gso_size: int, prefix: bytes = b"") -> list[bytes]:
-    """Split a super-segment into complete IPv4 packets, each with its own headers and checksums.
+def _header_at(data: bytes, at: int) -> tuple[int, int]:
+    """Return the length of the IP header at ``data[at]``, and the protocol that follows it."""
+    first = data[at]
+    return (40, data[at + 6]) if first >> 4 == 6 else ((first & 15) * 4, data[at + 9])
 
-    ``data`` is an IPv4 packet with a TCP segment; its TCP checksum is ignored.  Each packet is
+
+def _address_sum(data: bytes) -> int:
+    """Return the share of both addresses in a checksum."""
+    return int.from_bytes(data[8:40] if data[0] >> 4 == 6 else data[12:20], "big")
+
+
+def segments(data: bytes, gso_size: int, prefix: bytes = b"") -> list[bytes]:
+    """Split a super-segment into complete IP packets, each with its own headers and checksums.
+
+    ``data`` is an IP packet with a TCP segment; its TCP checksum is ignored.  Each packet is
     preceded by ``prefix``.
     """
-    ip_len = (data[0] & 15) * 4
+    is_ipv4 = data[0] >> 4 == 4
+    ip_len = (data[0] & 15) * 4 if is_ipv4 else 40
     tcp_len = (data[ip_len + 12] >> 4) * 4
     start = ip_len + tcp_len
     total = len(data)
     ident = data[4] << 8 | data[5]
     seq = int.from_bytes(data[ip_len + 4 : ip_len + 8], "big")
     flags = data[ip_len + 13]
-    head = data[:2]
-    ip_mid = data[6:10]
-    ip_tail = data[12:ip_len]
+    # The bytes of the IP header before, between and after the fields that differ.
+    head, ip_mid, ip_tail = data[:2], data[6:10], data[12:ip_len]
+    if not is_ipv4:
+        head, ip_mid, ip_tail = data[:4], b"", data[6:40]
     ports = data[ip_len : ip_len + 4]
     ack_offset = data[ip_len + 8 : ip_len + 13]
     window = data[ip_len + 14 : ip_len + 16]
@@ -54,7 +71,7 @@ def segments(data: bytes, gso_size: int, prefix: bytes = b"") -> list[bytes]:
     ip_sum = from_bytes(head + ip_mid + ip_tail, "big") % 0xFFFF
     # Pseudo header: addresses and protocol; the offset byte and flags share one word.
     tcp_sum = (
-        from_bytes(data[12:20], "big")
+        _address_sum(data)
         + 6
         + from_bytes(ports + ack_offset[:4], "big")
         + (ack_offset[4] << 8)
@@ -68,8 +85,12 @@ def segments(data: bytes, gso_size: int, prefix: bytes = b"") -> list[bytes]:
         size = len(chunk)
         last = position + size >= total
         length = start + size
-        value = (ip_sum + length + ident) % 0xFFFF
-        ip_check = (value or 0xFFFF) ^ 0xFFFF
+        if is_ipv4:
+            value = (ip_sum + length + ident) % 0xFFFF
+            lengths = _LENGTH_IDENT.pack(length, ident)
+            ip_check = ((value or 0xFFFF) ^ 0xFFFF).to_bytes(2, "big")
+        else:
+            lengths, ip_check = (length - 40).to_bytes(2, "big"), b""
         bits = flags if last else flags & ~(FIN | PSH)
         if position > start:
             bits &= ~CWR
@@ -85,9 +106,9 @@ def segments(data: bytes, gso_size: int, prefix: bytes = b"") -> list[bytes]:
             b"".join(
                 (
                     prefix + head,
-                    _LENGTH_IDENT.pack(length, ident),
+                    lengths,
                     ip_mid,
-                    ip_check.to_bytes(2, "big"),
+                    ip_check,
                     ip_tail,
                     ports,
                     seq.to_bytes(4, "big"),
@@ -109,100 +130,137 @@ def segments(data: bytes, gso_size: int, prefix: bytes = b"") -> list[bytes]:
 
 def segment_length(data: bytes, gso_size: int) -> int:
     """Return the length of a full segment of a super-segment, which may be in a tunnel."""
-    start = (data[0] & 15) * 4
-    if data[9] == IPIP:
-        start += (data[start] & 15) * 4
-    elif data[9] == UDP:
-        start += _UDP_HEADER + VXLAN_PREFIX
-        start += (data[start] & 15) * 4
+    start, proto = _header_at(data, 0)
+    if proto != TCP:
+        start += 0 if proto == IPIP else _UDP_HEADER + VXLAN_PREFIX
+        start += _header_at(data, start)[0]
     return start + (data[start + 12] >> 4) * 4 + gso_size
+
+
+def further_segments(data: bytes, gso_size: int) -> int:
+    """Count a GSO packet's segments after the first; each needs an outer identification."""
+    return (len(data) - segment_length(data, 0) - 1) // gso_size if gso_size else 0
 
 
 def outer_segments(data: bytes, gso_size: int) -> list[bytes]:
     """Split a super-segment that may be inside IP in IP or VXLAN; outer headers are numbered."""
-    if data[9] == TCP:
+    header_len, proto = _header_at(data, 0)
+    if proto == TCP:
         return segments(data, gso_size)
-    header_len = (data[0] & 15) * 4
     header, first = data[:header_len], int.from_bytes(data[4:6], "big")
-    if data[9] == IPIP:
+    if proto == IPIP:
         frag = int.from_bytes(data[6:8], "big")
         return [
             ipv4.with_total_length(header, header_len + len(inner), (first + number) & 0xFFFF, frag)
             + inner
             for number, inner in enumerate(segments(data[header_len:], gso_size))
         ]
+    is_ipv6 = data[0] >> 4 == 6
     start = header_len + _UDP_HEADER + VXLAN_PREFIX
-    ports, prefix = data[header_len : header_len + 4], data[header_len + 6 : start]
+    ports, prefix = data[header_len : header_len + 4], data[header_len + _UDP_HEADER : start]
+    has_checksum = is_ipv6 or bool(data[header_len + 6] or data[header_len + 7])
+    constant = _address_sum(data) + UDP + int.from_bytes(ports + prefix, "big")
     out = []
     for number, inner in enumerate(segments(data[start:], gso_size)):
-        total = start + len(inner)
-        head = ipv4.with_total_length(header, total, (first + number) & 0xFFFF, 0)
-        length = (total - header_len).to_bytes(2, "big")
-        if prefix[0] or prefix[1]:  # a device with udpcsum
-            src, dst, sport, dport = struct.unpack("!IIHH", header[12:20] + ports)
-            out.append(head + udp.build(src, dst, sport, dport, prefix[2:] + inner))
+        length = start - header_len + len(inner)
+        if is_ipv6:
+            head = ipv6.with_payload_length(header, length)
         else:
-            out.append(b"".join((head, ports, length, prefix, inner)))
+            head = ipv4.with_total_length(header, header_len + length, (first + number) & 0xFFFF, 0)
+        check = 0
+        if has_checksum:
+            check = 0xFFFF - (constant + 2 * length + _sum_of_valid(inner)) % 0xFFFF
+        out.append(b"".join((head, ports, _LENGTH_IDENT.pack(length, check), prefix, inner)))
     return out
 
 
+def _sum_of_valid(data: bytes) -> int:
+    """Sum a TCP packet with a valid checksum from its IP header alone (local checksum offload)."""
+    header_len = _header_at(data, 0)[0]
+    pseudo = _address_sum(data) + TCP + len(data) - header_len
+    return int.from_bytes(data[:header_len], "big") - pseudo
+
+
 def has_plain_header(data: bytes, at: int) -> bool:
-    """True if ``data[at:]`` is one valid IPv4 packet without options that is no fragment."""
+    """True if ``data[at:]`` is one valid IP packet; in IPv4, without options and no fragment."""
+    length = len(data) - at
+    if length < 20:
+        return False
+    if data[at] != 0x45:
+        return data[at] >> 4 == 6 and data[at + 4] << 8 | data[at + 5] == length - 40
     return (
-        len(data) >= at + 20
-        and data[at] == 0x45
-        and data[at + 2] << 8 | data[at + 3] == len(data) - at
+        data[at + 2] << 8 | data[at + 3] == length
         and not (data[at + 6] & 0x3F or data[at + 7])
         and not int.from_bytes(data[at : at + 20], "big") % 0xFFFF
     )
 
 
-def has_vxlan_layout(data: bytes, at: int) -> bool:
-    """True if ``data[at:]`` is unfragmented UDP without a checksum, and IPv4 as in VXLAN."""
-    return (
-        len(data) >= at + VXLAN_OUTER + 20
-        and data[at] == 0x45
-        and data[at + 9] == UDP
-        and not (data[at + 6] & 0x3F or data[at + 7] or data[at + 26] or data[at + 27])
-        and data[at + 48] == 0x08
-        and not data[at + 49]
-    )
+def vxlan_outer_length(data: bytes, at: int) -> int:
+    """Return the length of the outer headers if ``data[at:]`` looks like IP in VXLAN, or 0.
+
+    The outer packet must be unfragmented, and in IPv4 have neither options nor a UDP checksum.
+    """
+    if len(data) < at + VXLAN_OUTER + 20:
+        return 0
+    if data[at] == 0x45:
+        if (
+            data[at + 9] != UDP
+            or data[at + 6] & 0x3F
+            or data[at + 7]
+            or data[at + 26]
+            or data[at + 27]
+        ):
+            return 0
+        length = VXLAN_OUTER
+    elif data[at] >> 4 == 6 and data[at + 6] == UDP and len(data) >= at + VXLAN_OUTER6 + 20:
+        length = VXLAN_OUTER6
+    else:
+        return 0
+    return length if has_ip_frame(data, at + length) else 0
+
+
+def has_ip_frame(data: bytes, at: int) -> bool:
+    """True if the EtherType that ends before ``data[at]`` is that of the IP packet there."""
+    ethertype = data[at - 2] << 8 | data[at - 1]
+    return ethertype == (ETHERTYPE_IPV6 if data[at] >> 4 == 6 else ETHERTYPE_IPV4)
 
 
 def is_super_segment(data: bytes, at: int, gso_size: int) -> bool:
-    """True if ``data[at:]`` is TCP with DF and a plain header that GSO would split."""
+    """True if ``data[at:]`` is TCP with a plain header that GSO would split; IPv4 needs DF."""
     if len(data) < at + 40 or not has_plain_header(data, at):
         return False
-    tcp_len = (data[at + 32] >> 4) * 4
-    return (
-        data[at + 9] == TCP
-        and data[at + 6] == 0x40
-        and tcp_len >= 20
-        and MIN_SIZE <= gso_size < len(data) - at - 20 - tcp_len
-    )
+    if data[at] == 0x45:
+        is_tcp, start = data[at + 9] == TCP and data[at + 6] == 0x40, at + 20
+    else:
+        is_tcp, start = data[at + 6] == TCP and len(data) >= at + 60, at + 40
+    tcp_len = (data[start + 12] >> 4) * 4 if is_tcp else 0
+    return tcp_len >= 20 and MIN_SIZE <= gso_size < len(data) - start - tcp_len
 
 
 def joined(first: bytes, payloads: Sequence[bytes], last_flags: int) -> bytes:
     """Return the super-segment of consecutive segments whose headers agree.
 
-    ``first`` is the first packet's headers (IPv4 and TCP), ``last_flags`` the last one's flags, of
+    ``first`` is the first packet's headers (IP and TCP), ``last_flags`` the last one's flags, of
     which FIN and PSH are kept.
     """
-    ip_len = (first[0] & 15) * 4
+    ip_len = _header_at(first, 0)[0]
     body = b"".join(payloads)
     total = len(first) + len(body)
     header = bytearray(first)
-    old = header[2] << 8 | header[3]
-    header[2:4] = total.to_bytes(2, "big")
-    value = ((header[10] << 8 | header[11]) ^ 0xFFFF) + total - old
-    header[10:12] = ((value % 0xFFFF or 0xFFFF) ^ 0xFFFF).to_bytes(2, "big")
+    if first[0] >> 4 == 6:
+        header[4:6] = (total - 40).to_bytes(2, "big")
+    else:
+        old = header[2] << 8 | header[3]
+        header[2:4] = total.to_bytes(2, "big")
+        value = ((header[10] << 8 | header[11]) ^ 0xFFFF) + total - old
+        header[10:12] = ((value % 0xFFFF or 0xFFFF) ^ 0xFFFF).to_bytes(2, "big")
     header[ip_len + 13] |= last_flags & (FIN | PSH)
     header[ip_len + 16 : ip_len + 18] = b"\x00\x00"
     return bytes(header) + body
 
 
 def coalesce(packets: Sequence[bytes]) -> list[tuple[bytes, int]]:
-    """Join consecutive segments among IPv4 packets; the others stay as they are.
+    """Join consecutive segments among IP packets; the others stay as they are.
 
     Each packet comes with its ``gso_size``, which is 0 for those that were not joined.
     """
@@ -224,14 +282,16 @@ def _run(packets: Sequence[bytes], position: int) -> tuple[list[bytes], int]:
     """The payloads of segments that continue the one at ``position``, and the last one's flags."""
     first = packets[position]
     payloads: list[bytes] = []
-    if len(first) < 40 or first[0] != 0x45 or first[9] != TCP:
+    if not has_plain_header(first, 0):
         return payloads, 0
-    start = 20 + (first[32] >> 4) * 4
+    at, proto = _header_at(first, 0)
+    if proto != TCP or len(first) < at + 20:
+        return payloads, 0
+    start = at + (first[at + 12] >> 4) * 4
     size = len(first) - start
-    # What must not change: all but total length, identifier, sequence number, flags and checksums.
-    ip_mid, ip_tail, ack, window = first[6:10], first[12:24], first[28:33], first[34:36]
-    options = first[40:start]
-    seq = int.from_bytes(first[24:28], "big")
+    constant = _constant_fields(first, at, start)
+    pseudo = _address_sum(first) + TCP
+    seq = int.from_bytes(first[at + 4 : at + 8], "big")
     space = MAX_LENGTH - start
     flags = 0
     for number in range(position, len(packets)):
@@ -239,18 +299,16 @@ def _run(packets: Sequence[bytes], position: int) -> tuple[list[bytes], int]:
         length = len(data) - start
         if (
             not 0 < length <= min(size, space)
-            or data[6:10] != ip_mid
-            or data[12:24] != ip_tail
-            or data[28:33] != ack
-            or data[34:36] != window
-            or data[40:start] != options
-            or int.from_bytes(data[24:28], "big") != seq
-            or data[33] not in (ACK, ACK | PSH)
-            or not _is_intact(data)
+            or _constant_fields(data, at, start) != constant
+            or int.from_bytes(data[at + 4 : at + 8], "big") != seq
+            or data[at + 13] not in (ACK, ACK | PSH)
+            or not has_plain_header(data, 0)
+            # A joined packet has no TCP checksum.
+            or checksum(data[at:], pseudo + len(data) - at)
         ):
             break
         payloads.append(data[start:])
-        flags = data[33]
+        flags = data[at + 13]
         seq = (seq + length) & 0xFFFFFFFF
         space -= length
         if flags & PSH or length < size:
@@ -258,12 +316,9 @@ def _run(packets: Sequence[bytes], position: int) -> tuple[list[bytes], int]:
     return payloads, flags
 
 
-def _is_intact(data: bytes) -> bool:
-    """True for an unfragmented packet with valid checksums: a joined one has none of TCP."""
-    length = len(data)
-    if data[0] != 0x45 or data[2] << 8 | data[3] != length or data[6] & 0x3F or data[7]:
-        return False
-    pseudo = pseudo_header_sum(
-        int.from_bytes(data[12:16], "big"), int.from_bytes(data[16:20], "big"), TCP, length - 20
-    )
-    return not checksum(data[:20]) and not checksum(data[20:], pseudo)
+def _constant_fields(data: bytes, at: int, start: int) -> tuple[bytes, ...]:
+    """Return all headers but the length, identification, sequence number, flags and checksums."""
+    tcp = (data[at + 8 : at + 13], data[at + 14 : at + 16], data[at + 20 : start])
+    if at == 20:
+        return (data[:1], data[6:10], data[12:24], *tcp)
+    return (data[:4], data[6:44], *tcp)

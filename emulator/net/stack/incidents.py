@@ -20,8 +20,8 @@ from podwire.emulator.net.stack.netfilter.conntrack.connection import (
 )
 from podwire.emulator.net.stack.packet import TCP, UDP, Packet
 from podwire.emulator.net.stack.skb import Skb
-from podwire.emulator.net.wire import tcp
-from podwire.emulator.net.wire.ethernet import ETHERTYPE_IPV4
+from podwire.emulator.net.wire import ip, tcp
+from podwire.emulator.net.wire.ethernet import IP_ETHERTYPES
 from podwire.emulator.net.wire.tcp_segment import SEQ_MASK, Segment, emit_packet
 
 if TYPE_CHECKING:
@@ -89,7 +89,9 @@ class Incidents:
         if length and self._occurs(INVALID_RESET, connection):
             stray = Segment((seq + STRAY_OFFSET) & SEQ_MASK, ack, tcp.ACK, window)
             data = emit_packet(packet.src, packet.dst, packet.sport, packet.dport, 0, stray)
-            self._ns.kernel.backlog(device, Skb(device.mac, device.mac, ETHERTYPE_IPV4, data))
+            self._ns.kernel.backlog(
+                device, Skb(device.mac, device.mac, ip.ethertype_of(data), data)
+            )
 
     def breaks_checksum(self, device: Device, skb: Skb) -> bool:
         """Decide on a frame that enters a VXLAN device: those from the node to a Service can.
@@ -98,7 +100,7 @@ class Incidents:
         UDP flow is masqueraded, which breaks the checksum.  Later packets have no mark, but share
         that flow until its conntrack entry expires: in the 32 s before the seventh SYN.
         """
-        if VXLAN_CHECKSUM not in self.probabilities or skb.ethertype != ETHERTYPE_IPV4:
+        if VXLAN_CHECKSUM not in self.probabilities or skb.ethertype not in IP_ETHERTYPES:
             return False
         key = tuple_of(Packet(skb.data))
         if key is None or not is_on(device, TX_CHECKSUM):

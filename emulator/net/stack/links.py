@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import ZERO_MAC
+from podwire.emulator.net.addr import IP_MAX, V6, ZERO_MAC, ip_version, needs_scope
 from podwire.emulator.net.stack.devices.bridge import MAX_PORTS, Bridge
 from podwire.emulator.net.stack.devices.fdb import AGEING_S, MAX_REMOTES, FdbEntry
 from podwire.emulator.net.stack.devices.plain import Dummy, Loopback, Veth
@@ -47,6 +47,14 @@ def _str(attrs: Mapping[str, object], key: str) -> str:
     if not isinstance(value, str):
         raise UsageError(f"link attribute {key} must be a string, not {value!r}")
     return value
+
+
+def _check_vtep(ip: int, version: int = 0) -> None:
+    """Reject an address that a vxlan device, of this IP version if it is given, cannot use."""
+    if version and ip_version(ip) != version:
+        raise UsageError("RTNETLINK answers: Address family not supported by protocol")
+    if ip > IP_MAX and needs_scope(ip):
+        raise UsageError("Error: VXLAN over link-local or multicast IPv6 is not emulated.")
 
 
 class Links:
@@ -119,7 +127,7 @@ class Links:
             mtu = min(mtu, device.mtu_limit())
         self._register(device, mtu, attrs)
         if isinstance(device, Vxlan):
-            self._ns.vteps[device.port, device.vni] = device
+            self._ns.layer_of(device.version).vteps[device.port, device.vni] = device
         elif isinstance(device, Ipip):
             self._ns.tunnels.append(device)
 
@@ -211,7 +219,13 @@ class Links:
                 raise UsageError(f'Error: argument "{number}" is wrong: invalid {label}')
         if srcport[0] > srcport[1]:
             raise UsageError(INVALID)
-        if (port, vni) in self._ns.vteps:
+        local, remote = _int(attrs, "local", 0), _int(attrs, "remote", 0)
+        version = ip_version(local or remote)
+        if remote and ip_version(remote) != version:
+            raise UsageError("Error: Local and remote address must be from the same family.")
+        _check_vtep(local)
+        _check_vtep(remote)
+        if (port, vni) in self._ns.layer_of(version).vteps:
             raise UsageError("Error: A VXLAN device with the specified VNI already exists.")
         lower = _str(attrs, "dev")
         if lower:
@@ -221,20 +235,20 @@ class Links:
             name,
             mac,
             vni=vni,
-            local=_int(attrs, "local", 0),
+            local=local,
             lower=lower,
             port=port,
             learning=bool(attrs.get("learning", True)),
             srcport=srcport,
             ttl=ttl,
             ageing_s=_int(attrs, "ageing_s", AGEING_S),
+            version=version,
         )
         device.udp_checksum = bool(attrs.get("udp_checksum"))
         if lower:
             # vxlan_config_apply: the lower device's MTU less the headers.
             device.mtu = device.mtu_limit()
-        remote = _int(attrs, "remote", 0)
-        if remote:
+        if remote not in (0, V6):
             device.remote = remote
             device.fdb.entries[ZERO_MAC] = FdbEntry(ZERO_MAC, dst=remote, permanent=True)
         return device
@@ -469,6 +483,7 @@ class Links:
         if isinstance(device, Vxlan):
             if dst is None:
                 raise UsageError(INVALID)
+            _check_vtep(dst, device.version)
             fdb, entry = device.fdb, FdbEntry(mac, dst=dst, permanent=True, now=now)
         elif device.master is not None:
             fdb, entry = device.master.fdb, FdbEntry(mac, port=device, permanent=True, now=now)
@@ -486,6 +501,7 @@ class Links:
         if entry is None or dst is None:
             self.fdb_replace(dev, mac, dst, exclusive=False)
         elif (mac == ZERO_MAC or mac[0] & 1) and dst != entry.dst and dst not in entry.more:
+            _check_vtep(dst, ip_version(entry.dst))
             if len(entry.more) + 1 >= MAX_REMOTES:
                 raise UsageError("RTNETLINK answers: No buffer space available")
             entry.more += (dst,)

@@ -5,11 +5,19 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
+from podwire.emulator.net.addr import V6
 from podwire.emulator.net.stack import gso
-from podwire.emulator.net.wire import ipv4, tcp
+from podwire.emulator.net.wire import ip, ipv4, tcp, udp, vxlan
 
 u16, u32 = st.integers(0, 0xFFFF), st.integers(0, 0xFFFFFFFF)
-A, B = 0x0A020102, 0x0A020202
+ENDS = st.sampled_from([(0x0A020102, 0x0A020202), (V6 | 0xFD << 120 | 2, V6 | 0xFD01 << 112 | 3)])
+
+
+def parse(data: bytes, *, verify: bool = True) -> tuple[tuple[int, ...], tcp.Tcp]:
+    """Return the constant fields of the IP header, and the segment."""
+    assert ip.validate(data) == data
+    fields = at, _, _, _, src, dst = ip.fields(data)
+    return (*fields, ip.tos_of(data)), tcp.Tcp.parse(data[at:], src, dst, verify=verify)
 
 
 @st.composite
@@ -22,8 +30,9 @@ def super_segments(draw) -> tuple[bytes, int]:
         draw(st.binary(min_size=1, max_size=4000)),
         tcp.Options(timestamps=stamps),
     )
-    packet = ipv4.build(
-        A, B, 6, segment.emit(A, B), ident=draw(u16), frag=ipv4.DF, ttl=draw(st.integers(1, 255))
+    ends, ttl = draw(ENDS), draw(st.integers(1, 255))
+    packet = ip.build(
+        *ends, 6, segment.emit(*ends), ident=draw(u16), frag=ipv4.DF, ttl=ttl, tos=ttl
     )
     return packet, draw(st.integers(1, 1500))
 
@@ -31,17 +40,16 @@ def super_segments(draw) -> tuple[bytes, int]:
 @given(super_segments(), st.binary(max_size=22))
 def test_pieces_are_valid_and_add_up(given_: tuple[bytes, int], prefix: bytes) -> None:
     data, size = given_
-    whole = ipv4.Ipv4.parse(data)
-    segment = tcp.Tcp.parse(whole.payload, A, B)
+    whole, segment = parse(data)
     pieces = gso.segments(data, size, prefix)
     seq, body = segment.seq, b""
     for number, piece in enumerate(pieces):
         assert piece.startswith(prefix)
-        packet = ipv4.Ipv4.parse(piece[len(prefix) :])
-        part = tcp.Tcp.parse(packet.payload, A, B)
+        header, part = parse(piece[len(prefix) :])
         last = number == len(pieces) - 1
-        assert packet._replace(payload=b"", ident=0) == whole._replace(payload=b"", ident=0)
-        assert packet.ident == (whole.ident + number) & 0xFFFF
+        assert header == whole
+        if not ip.is_ipv6(data):
+            assert ipv4.ident_of(piece[len(prefix) :]) == (ipv4.ident_of(data) + number) & 0xFFFF
         assert part.seq == seq
         assert part.flags == (segment.flags if last else segment.flags & ~(tcp.FIN | tcp.PSH))
         assert (part.ack, part.window, part.options) == (
@@ -57,14 +65,25 @@ def test_pieces_are_valid_and_add_up(given_: tuple[bytes, int], prefix: bytes) -
 def test_joining_undoes_cutting(given_: tuple[bytes, int]) -> None:
     data, size = given_
     pieces = gso.segments(data, size)
-    header_len = 20 + (data[32] >> 4) * 4
+    at = ip.header_length(data)
+    header_len = at + tcp.header_length(data, at)
     first = pieces[0][:header_len]
-    again = gso.joined(first, [p[header_len:] for p in pieces], pieces[-1][33])
-    packet = ipv4.Ipv4.parse(again)
-    assert packet._replace(payload=b"") == ipv4.Ipv4.parse(data)._replace(payload=b"")
-    assert tcp.Tcp.parse(packet.payload, A, B, verify=False) == tcp.Tcp.parse(
-        ipv4.Ipv4.parse(data).payload, A, B
-    )
+    again = gso.joined(first, [p[header_len:] for p in pieces], pieces[-1][at + 13])
+    assert again[:at] == data[:at]
+    assert parse(again, verify=False) == parse(data)
+
+
+@given(super_segments(), ENDS)
+def test_outer_udp_checksums_are_valid(given_: tuple[bytes, int], ends: tuple[int, int]) -> None:
+    data, size = given_
+    frame = vxlan.header(7) + bytes(range(12)) + ip.ethertype_of(data).to_bytes(2)
+    outer = ip.build(*ends, 17, udp.build(*ends, 40000, 8472, frame + data))
+    found = [
+        ip.validate(each)[ip.header_length(each) :] for each in gso.outer_segments(outer, size)
+    ]
+    assert found == [
+        udp.build(*ends, 40000, 8472, each) for each in gso.segments(data, size, frame)
+    ]
 
 
 @given(super_segments(), st.data())
@@ -74,7 +93,7 @@ def test_segments_that_belong_together_are_found(
     whole, size = given_
     pieces = gso.segments(whole, size)
     # Another packet, a lost one or a damaged one is between them.
-    stranger = ipv4.build(A, B, 17, b"x" * data.draw(st.integers(0, 50)))
+    stranger = ip.build(*data.draw(ENDS), 17, b"x" * data.draw(st.integers(0, 50)))
     damaged = pieces[0][:-1] + bytes((pieces[0][-1] ^ 1,))
     at = data.draw(st.integers(0, len(pieces)))
     other = data.draw(st.sampled_from([[], [stranger], [damaged]]))
@@ -84,5 +103,5 @@ def test_segments_that_belong_together_are_found(
     for packet, gso_size in result:
         again += gso.segments(packet, gso_size) if gso_size else [packet]
     assert [packet[20:] for packet in again] == [packet[20:] for packet in packets]
-    if not other and whole[33] == tcp.ACK:
+    if not other and parse(whole)[1].flags == tcp.ACK:
         assert len(result) == 1

@@ -8,19 +8,20 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from podwire.emulator.net.addr import Prefix, parse_ip
+from podwire.emulator.net.addr import parse_ip
 from podwire.emulator.net.faults import Impairment
 from podwire.emulator.net.stack.devices.link_impairments import LinkImpairments
 from podwire.emulator.net.stack.devices.underlay import GsoPacket
 from podwire.emulator.net.stack.ip.fib import Route, RouteType
 from podwire.emulator.net.stack.packet import DropReason
-from podwire.emulator.net.wire import ipv4
-from podwire.emulator.net.wire.checksum import checksum, pseudo_header_sum
+from podwire.emulator.net.wire import ip
+from podwire.emulator.net.wire.checksum import checksum
 from tests.support.effort import examples
 from tests.support.net.joined_kernels import Segment
 from tests.support.net.tcp_transfers import connected, transfer
 
-WAYS = ("vxlan", "ipip", "direct")
+# The tunnel, and the IP versions inside and outside it.
+WAYS = ("vxlan", "ipip", "direct", "vxlan 6 6", "vxlan 6 4", "vxlan 4 6", "direct 6 6")
 SERVICE = """*nat
 -A PREROUTING -d 10.3.0.1/32 -j DNAT --to-destination 10.2.2.2
 -A POSTROUTING -d 10.2.2.2/32 -j MASQUERADE
@@ -34,10 +35,13 @@ class World:
     """A connection between pods of two nodes."""
 
     def __init__(self, way: str, *, whole: bool, service: bool = False) -> None:
-        self.net = net = Segment(whole=whole)
+        way, version, outer = (*way.split(), 4, 4)[:3]
+        self.net = net = Segment(whole=whole, version=int(version), outer=int(outer))
+        self.headers = 60 if net.version == 6 else 40
+        self.overhead = {"vxlan": 1500 - net.pod_mtu, "ipip": 20, "direct": 0}[way]
         self.pods = net.pod(0, 2), net.pod(1, 2)
         for number, kernel in enumerate(net.kernels):
-            root, far, there = kernel.root, net.node_ip(1 - number), net.subnet(1 - number)
+            root, far, there = kernel.root, net.node_address(1 - number), net.subnet(1 - number)
             if way == "ipip":
                 root.link_add("tunl0", "ipip")
                 root.link_set("tunl0", up=True)
@@ -46,7 +50,7 @@ class World:
             elif way == "direct":
                 root.route_replace(Route(there, "eth0", gateway=far))
         if service:
-            net.kernels[0].root.netfilter.restore(SERVICE)
+            net.restore(net.kernels[0].root, SERVICE)
         self.ends = connected(net, *self.pods, "10.3.0.1" if service else "10.2.2.2")
 
     def captured(self, node: int, device: str) -> list[bytes]:
@@ -56,7 +60,6 @@ class World:
         return frames
 
 
-HOLE = Route(Prefix.parse("10.2.2.2/32"), type=RouteType.BLACKHOLE)
 STEPS = st.one_of(
     st.tuples(st.sampled_from(["there", "back"]), st.integers(1, len(DATA))),
     st.tuples(st.sampled_from(["ACCEPT", "DROP", "hole", "no hole"]), st.integers(0, 1)),
@@ -67,16 +70,17 @@ def play(world: World, steps: list[tuple[str, int]]) -> list[object]:
     """What has arrived after each step, and whether rules and routes have counted something."""
     net, seen = world.net, []
     got = [b"", b""]
+    hole = Route(net.prefix("10.2.2.2/32"), type=RouteType.BLACKHOLE)
     for what, number in steps:
         if what in ("there", "back"):
             world.ends[what == "back"].send(DATA[:number])
         elif what == "hole":
-            net.kernels[number].root.route_replace(HOLE)
+            net.kernels[number].root.route_replace(hole)
         elif what == "no hole":
-            net.kernels[number].root.route_replace(HOLE)
-            net.kernels[number].root.route_del(HOLE)
+            net.kernels[number].root.route_replace(hole)
+            net.kernels[number].root.route_del(hole)
         else:
-            net.kernels[number].root.netfilter.restore(FILTER.format(what))
+            net.restore(net.kernels[number].root, FILTER.format(what))
         # Long enough for what is sent again after the longest rest of a few steps.
         for _ in range(20):
             net.advance(0.5 * 2 ** min(len(seen), 2))
@@ -103,7 +107,7 @@ def test_they_are_cached_and_each_byte_is_counted(way: str) -> None:
     after = pod.link("eth0")
     packets = after.rx_packets - before.rx_packets
     assert 3 < packets < net.wholes < 20
-    assert after.rx_bytes - before.rx_bytes == len(DATA) + packets * (14 + 20 + 20)
+    assert after.rx_bytes - before.rx_bytes == len(DATA) + packets * (14 + world.headers)
     assert net.kernels[1].flows.misses == misses
 
 
@@ -114,14 +118,14 @@ def test_captures_keep_the_mtu_and_the_checksums(way: str, node: int, device: st
     frames = world.captured(node, device)
     assert transfer(world.net, *world.ends, DATA) == DATA
     assert world.net.wholes > 0
-    outer = {"vxlan": 50, "ipip": 20, "direct": 0}[way] if device == "eth0" else 0
+    outer = world.overhead if device == "eth0" else 0
     packets = [frame[14 + outer :] for frame in frames if len(frame) > 200]
     assert max(map(len, frames)) <= 1514
-    assert sum(len(packet) - 40 for packet in packets) > len(DATA) - 2000
+    assert sum(len(packet) - world.headers for packet in packets) > len(DATA) - 2000
     for packet in packets:
-        src, dst = (int.from_bytes(packet[at : at + 4]) for at in (12, 16))
-        assert ipv4.validate(packet) == packet
-        assert checksum(packet[20:], pseudo_header_sum(src, dst, 6, len(packet) - 20)) == 0
+        at, _, _, _, src, dst = ip.fields(packet)
+        assert ip.validate(packet) == packet
+        assert checksum(packet[at:], src + dst + 6 + len(packet) - at) == 0
 
 
 @pytest.mark.parametrize("way", WAYS)
@@ -139,13 +143,16 @@ def test_nothing_is_whole_while_a_fault_corrupts_packets(way: str) -> None:
         got += world.ends[1].read()
     assert got == DATA
     assert net.wholes == 0
-    assert DropReason.BAD_CHECKSUM in world.pods[1].drops
+    # VXLAN over IPv6 has a checksum, which the node verifies.
+    dropper = net.kernels[1].root if world.overhead == 70 else world.pods[1]
+    assert DropReason.BAD_CHECKSUM in dropper.drops
 
 
-def test_a_smaller_mtu_behind_the_receiver_is_found() -> None:
-    world = World("vxlan", whole=True)
+@pytest.mark.parametrize("way", ["vxlan", "vxlan 6 6"])
+def test_a_smaller_mtu_behind_the_receiver_is_found(way: str) -> None:
+    world = World(way, whole=True)
     transfer(world.net, *world.ends, DATA)
-    world.net.kernels[1].root.link_set("cni0", mtu=1000)
+    world.net.kernels[1].root.link_set("cni0", mtu=1300)
     assert transfer(world.net, *world.ends, DATA) == DATA
     assert DropReason.TOO_BIG in world.net.kernels[1].root.drops
 
@@ -153,7 +160,7 @@ def test_a_smaller_mtu_behind_the_receiver_is_found() -> None:
 @settings(max_examples=examples(200), deadline=None)
 @given(
     st.sampled_from(WAYS),
-    st.lists(st.tuples(st.integers(0, 70), st.integers(0, 255)), max_size=3),
+    st.lists(st.tuples(st.integers(0, 130), st.integers(0, 255)), max_size=3),
     st.sampled_from([0, 1, 30, 50, 2000, 70000]),
     st.sampled_from([0, 1, 48, 1410, 65535]),
 )

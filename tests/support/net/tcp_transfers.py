@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from podwire.emulator.net.addr import parse_ip
+from podwire.emulator.net.addr import V6
 from podwire.emulator.net.stack.sock.tcp import Endpoint
 
 if TYPE_CHECKING:
@@ -13,8 +13,8 @@ if TYPE_CHECKING:
 
 def connected(net: Segment, client, server, address: str):
     """A TCP connection between two namespaces, past its handshake."""
-    listener = server.sockets.tcp_listen(0, 80)
-    connection = client.sockets.tcp_connect(Endpoint(parse_ip(address), 80))
+    listener = server.sockets.tcp_listen(V6 if net.version == 6 else 0, 80)
+    connection = client.sockets.tcp_connect(Endpoint(net.ip(address), 80))
     net.settle()
     accepted = listener.accept()
     assert accepted is not None

@@ -28,7 +28,11 @@ CHECKED = (
     "agents/weave/core/mesh/oversize.py",
     "agents/weave/core/mesh/switch.py",
 )
-ALLOWED = ("emulator/net/stack/flow_cache/ipv4/", "emulator/net/stack/gso.py")
+ALLOWED = (
+    *(f"emulator/net/stack/flow_cache/{name}" for name in ("ipv4/", "ipv6/", "keys.py")),
+    *(f"emulator/net/stack/flow_cache/{name}.py" for name in ("entry", "rewrite", "shared")),
+    "emulator/net/stack/gso.py",
+)
 # The last word of the names that hold the bytes of a packet.
 BUFFER = re.compile(
     r"(^|_)(data|frame|packet|payload|body|header|head|inner|outer|datagram|segment|quoted|message)$"

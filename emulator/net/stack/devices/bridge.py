@@ -3,6 +3,7 @@
 Source: net/bridge/br_input.c, br_forward.c, br_fdb.c, br_netfilter_hooks.c.  With
 net.bridge.bridge-nf-call-iptables bridged IPv4 packets pass PREROUTING, FORWARD and POSTROUTING
 too; Kubernetes needs it: without it, NAT would not be undone in replies between pods of one bridge.
+bridge-nf-call-ip6tables does the same for IPv6.  Multicast is flooded, as without a querier.
 """
 
 from __future__ import annotations
@@ -15,16 +16,18 @@ from podwire.emulator.net.stack.devices.base import Device
 from podwire.emulator.net.stack.devices.fdb import Fdb, FdbEntry
 from podwire.emulator.net.stack.hooks import FORWARD, POSTROUTING, PREROUTING
 from podwire.emulator.net.stack.packet import Drop, DropReason
-from podwire.emulator.net.wire import ipv4
-from podwire.emulator.net.wire.ethernet import ETHERTYPE_ARP, ETHERTYPE_IPV4
+from podwire.emulator.net.wire import ipv4, ipv6
+from podwire.emulator.net.wire.ethernet import ETHERTYPE_ARP, ETHERTYPE_IPV4, ETHERTYPE_IPV6
 
 if TYPE_CHECKING:
+    from podwire.emulator.net.stack.ip.path import IpPath
     from podwire.emulator.net.stack.netns import NetNs
     from podwire.emulator.net.stack.packet import Packet
     from podwire.emulator.net.stack.skb import Skb
 
 MAX_PORTS: Final = 1023  # BR_MAX_PORTS less one
 CALL_IPTABLES: Final = "net.bridge.bridge-nf-call-iptables"
+CALL_IP6TABLES: Final = "net.bridge.bridge-nf-call-ip6tables"
 
 
 class Bridge(Device):
@@ -116,31 +119,40 @@ class Bridge(Device):
             )
             return
         self.fdb.learn(skb, port=port)
-        called = skb.ethertype == ETHERTYPE_IPV4 and self.ns.sysctl.get(CALL_IPTABLES)
-        if called and not self._prerouting(port, skb):
+        path = self._filtering_path(skb.ethertype)
+        if path is not None and not self._prerouting(path, port, skb):
             return
         self._forward(port, skb)
 
-    def _prerouting(self, port: Device, skb: Skb) -> bool:
+    def _filtering_path(self, ethertype: int) -> IpPath | None:
+        """Return the network layer whose hooks see bridged frames of this type."""
+        ns = self.ns
+        if ethertype == ETHERTYPE_IPV4:
+            return ns.ip if ns.sysctl.get(CALL_IPTABLES) else None
+        has_rules = ethertype == ETHERTYPE_IPV6 and ns.netfilter.v6 is not None
+        return ns.ipv6().ip if has_rules and ns.sysctl.get(CALL_IP6TABLES) else None
+
+    def _prerouting(self, path: IpPath, port: Device, skb: Skb) -> bool:
         """br_nf_pre_routing: the hook, and a new destination MAC after destination NAT.
 
         False if the frame was consumed or waits for its other fragments.
         """
         ns = self.ns
         if not skb.gso_size:
+            validate = ipv4.validate if skb.ethertype == ETHERTYPE_IPV4 else ipv6.validate
             try:
-                skb.data = ipv4.validate(skb.data)
+                skb.data = validate(skb.data)
             except WireError as error:
                 ns.count_drop(Drop(DropReason.BAD_HEADER, str(error)), skb)
                 return False
         packet = skb.as_packet(self.name)
         packet.physdev_in = port.name
-        complete = ns.ip.defragment(packet)
+        complete = path.defragment(packet)
         if complete is None:
             return False
         packet = complete
         before = packet.dst
-        drop = ns.ip.hook(PREROUTING, packet, self.name, "")
+        drop = path.hook(PREROUTING, packet, self.name, "")
         if drop is not None:
             ns.discard(packet, drop)
             return False
@@ -158,7 +170,7 @@ class Bridge(Device):
             if mac is not None:
                 skb.dst = mac
                 return
-        # If its MAC address is not known yet, routing sends the packet and resolves it by ARP.
+        # If its MAC address is not known yet, routing sends the packet and resolves it.
         skb.dst = self.mac
 
     def _forward(self, port: Device | None, skb: Skb) -> None:
@@ -234,8 +246,8 @@ class Bridge(Device):
     def _send(self, port: Device | None, out: Device, skb: Skb) -> None:
         if port is not None and skb.packet is not None:
             packet = skb.packet
-            ip = self.ns.ip
-            drop = ip.hook(FORWARD, packet, self.name, self.name) or ip.hook(
+            path = self.ns.layer(packet.dst).ip
+            drop = path.hook(FORWARD, packet, self.name, self.name) or path.hook(
                 POSTROUTING, packet, "", self.name
             )
             if drop is not None:
@@ -259,10 +271,13 @@ class Bridge(Device):
 
     def _transmit(self, out: Device, skb: Skb) -> None:
         if len(skb.data) > out.mtu and not skb.gso_size:
-            if skb.packet is not None and not skb.packet.frag & ipv4.DF:
-                # br_nf_dev_queue_xmit: a packet reassembled for connection tracking is fragmented
-                # again.
-                for fragment in ipv4.fragment(skb.data, out.mtu):
+            # br_nf_dev_queue_xmit: what connection tracking has reassembled is fragmented again.
+            packet = skb.packet
+            fragments = None
+            if packet is not None:
+                fragments = self.ns.layer(packet.dst).ip.fragments(packet, out.mtu)
+            if fragments is not None:
+                for fragment in fragments:
                     part = skb.copy()
                     part.data = fragment
                     out.transmit(part)

@@ -6,7 +6,7 @@ import heapq
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.net.stack.packet import Drop, DropReason
-from podwire.emulator.net.wire.ipv4 import HEADER_LEN
+from podwire.emulator.net.wire import ip, ipv4, ipv6
 
 if TYPE_CHECKING:
     import random
@@ -69,11 +69,12 @@ class ImpairedLink:
         return sent_at + max(0.0, latency_s)
 
     def _flip_a_bit(self, packet: bytes) -> bytes:
-        """Flip a bit behind the IPv4 header, so that the packet arrives with a wrong checksum."""
-        if len(packet) <= HEADER_LEN:
+        """Flip a bit behind the IP header, so that the packet arrives with a wrong checksum."""
+        start = ipv6.HEADER_LEN if packet and ip.is_ipv6(packet) else ipv4.HEADER_LEN
+        if len(packet) <= start:
             return packet
         changed = bytearray(packet)
-        changed[self._rng.randrange(HEADER_LEN, len(packet))] ^= 1 << self._rng.randrange(8)
+        changed[self._rng.randrange(start, len(packet))] ^= 1 << self._rng.randrange(8)
         return bytes(changed)
 
 

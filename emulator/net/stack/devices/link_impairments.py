@@ -58,7 +58,7 @@ class LinkImpairments:
         return link
 
     def broken(self, ip: int) -> str:
-        """Return why a neighbour cannot answer ARP, or ""."""
+        """Return why a neighbour cannot answer ARP or a solicitation, or ""."""
         both = self._impairments(ip) + (
             () if self._return_links is None else self._return_links(ip)
         )

@@ -3,7 +3,8 @@
 A packet suffers each fault once.  A fault between two sides applies at the veth of the receiving
 pod, where conntrack knows the sender even if a Service's address is in the header; if a machine
 itself is the receiver, it applies at the sender's veth.  A fault with one side applies at the
-veths of its pods, in both directions.
+veths of its pods, in both directions.  Both families share one queue, and neighbor discovery is
+treated like ARP.
 
 NAT on another node hides one end of a connection from that veth, as with a NodePort.  The node that
 translates knows both ends, so it applies the faults that the veth cannot recognize.
@@ -21,6 +22,7 @@ from podwire.emulator.net.stack.netfilter.conntrack.connection import tuple_of
 from podwire.emulator.net.stack.packet import Drop
 from podwire.emulator.net.stack.skb import Skb
 from podwire.emulator.net.wire.ethernet import ETHERTYPE_IPV4
+from podwire.emulator.net.wire.marked_frame import is_ipv6_traffic
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Set
@@ -43,6 +45,7 @@ class PodImpairments:
         self._pods: dict[int, frozenset[Target]] = {}
         self._hosts: dict[int, frozenset[Target]] = {}
         self._local: Set[int] = frozenset()
+        self._ipv4_of: dict[int, int] = {}
         # By source and destination; 0 represents any address.  Only known addresses get an entry.
         # For translated packets, the addresses that other nodes see follow.
         self._links: dict[tuple[int, ...], list[ImpairedLink]] = {}
@@ -52,11 +55,14 @@ class PodImpairments:
         pods: dict[int, frozenset[Target]],
         hosts: dict[int, frozenset[Target]],
         local: Set[int],
+        ipv4_of: dict[int, int] | None = None,
     ) -> None:
         """Set the targets that the addresses of pods, and of machines themselves, match.
 
-        ``local`` has the addresses on this node.
+        ``local`` has the addresses on this node, and ``ipv4_of`` the IPv4 address of each pod that
+        also has an IPv6 address.
         """
+        self._ipv4_of = ipv4_of or {}
         old, new = self._hosts | self._pods, hosts | pods
         self._pods, self._hosts, self._local = pods, hosts, local
         self._links = {
@@ -149,14 +155,15 @@ class PodImpairments:
         inbound = device.ns is root
         if inbound == (peer.ns is root):
             return []  # not the veth of a pod
-        pod = peer.ns.address_on(peer) if inbound else device.ns.address_on(device)
+        inner = peer if inbound else device
+        pod = inner.ns.address_on(inner) or inner.ns.address_on(inner, version=6)
         if pod is None or pod not in self._pods:
             return []
         links = self._between(0, pod) if inbound else self._between(pod, 0)
         ports: tuple[int, ...] = ()
-        packet = skb.as_packet() if skb.ethertype == ETHERTYPE_IPV4 else None
-        if packet is not None:
-            other, ports = self._other_end(packet, inbound)
+        if skb.ethertype == ETHERTYPE_IPV4 or is_ipv6_traffic(skb.ethertype, skb.data):
+            other, ports = self._other_end(skb.as_packet(), inbound)
+            other = self._ipv4_of.get(other, other)
             if inbound and other != pod and (other in self._pods or other in self._hosts):
                 links = links + self._between(other, pod)
             elif not inbound and other in self._hosts:

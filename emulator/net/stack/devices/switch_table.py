@@ -1,8 +1,8 @@
 """The forwarding decisions of the switch that connects the machines' NICs.
 
 No process runs that switch: each NIC has its own copy of the table, in which a port is a peer's
-address.  Unlike a real switch it knows each machine's address and permanent MAC address, so the ARP
-requests and unicast traffic of a large cluster are never flooded.
+IPv4 address.  Unlike a real switch it knows each machine's addresses and permanent MAC address, so
+the ARP requests, neighbor solicitations and unicast traffic of a large cluster are never flooded.
 """
 
 from __future__ import annotations
@@ -10,13 +10,15 @@ from __future__ import annotations
 import math
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.net.addr import IP_MAX
+
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from podwire.emulator.net.addr import Prefix
 
-# Entries in each of the tables of learned MAC addresses, claimed addresses and removed peers.  A
-# full table evicts its oldest entry.
+# Entries in each of the tables of learned MAC addresses, claimed addresses, IPv6 addresses and
+# removed peers.  A full table evicts its oldest entry.
 MAX_ENTRIES: Final = 4096
 AGEING_S: Final = 300.0  # of learned MAC addresses (IEEE 802.1D)
 # Storm control: the copies of flooded frames that one NIC may send per second, and in one burst.
@@ -27,14 +29,23 @@ def _no_address(ip: int) -> bool:
     return False
 
 
+def _no_machine(ip: int) -> int:
+    return 0
+
+
 class SwitchTable:
     """The peers of one NIC, and what it has learned from their frames."""
 
     def __init__(self) -> None:
         # The NIC's segment; None if all peers are on it.
         self.subnet: Prefix | None = None
+        self.subnet6: Prefix | None = None
         # Whether an address is planned for a machine, which may not be a peer yet.
         self.is_planned: Callable[[int], bool] = _no_address
+        # The IPv4 address of the machine for which an IPv6 address is planned, or 0.
+        self.planned_owner: Callable[[int], int] = _no_machine
+        # The same for the addresses that peers have reported.
+        self._ipv6_owners: dict[int, int] = {}
         # False if a peer may be a real VXLAN endpoint or an earlier release, which send no frames.
         self.all_send_frames = False
         self._heard: set[int] = set()
@@ -72,18 +83,38 @@ class SwitchTable:
                 del self._removed[next(iter(self._removed))]
             self._removed[ip] = mac
 
+    def add_ipv6(self, address: int, ip: int) -> None:
+        """Record the IPv6 address of the machine ``ip``."""
+        if self.machine_at(address) != ip:
+            if len(self._ipv6_owners) >= MAX_ENTRIES:
+                del self._ipv6_owners[next(iter(self._ipv6_owners))]
+            self._ipv6_owners[address] = ip
+
+    def machine_at(self, ip: int) -> int:
+        """Return the IPv4 address of the machine with an IPv6 address; others are unchanged."""
+        if ip <= IP_MAX:
+            return ip
+        return self._ipv6_owners.get(ip) or self.planned_owner(ip) or ip
+
+    def is_in_subnet(self, ip: int) -> bool:
+        """Report whether an address belongs to the segment's subnet of its family."""
+        subnet = self.subnet6 if ip > IP_MAX else self.subnet
+        return subnet is not None and ip in subnet
+
     def is_on_segment(self, peer: int) -> bool:
         """Report whether frames reach a machine without the gateway."""
         return self.subnet is None or peer in self.subnet or peer in self._joined
 
     def is_machine(self, ip: int) -> bool:
         """Report whether an address is that of a present, past or planned machine."""
+        ip = self.machine_at(ip)
         return ip in self.peers or ip in self._removed or self.is_planned(ip)
 
     def needs_proxy(self, ip: int) -> bool:
-        """Report whether the switch replies to ARP for a peer that does not reply itself."""
-        may_be_silent = ip in self.servers or not (self.all_send_frames or ip in self._heard)
-        return may_be_silent and ip in self.peers and self.is_on_segment(ip)
+        """Report whether the switch resolves an address for a peer that does not reply itself."""
+        peer = self.machine_at(ip)
+        may_be_silent = ip in self.servers or not (self.all_send_frames or peer in self._heard)
+        return may_be_silent and peer in self.peers and self.is_on_segment(peer)
 
     # -- learning --------------------------------------------------------------------------------
 
@@ -105,7 +136,7 @@ class SwitchTable:
             self._joined.add(peer)
 
     def add_claim(self, ip: int, peer: int, *, takes_over: bool) -> None:
-        """Record that ``peer`` answers ARP for ``ip``, in addition to its own address."""
+        """Record that ``peer`` answers for ``ip``, in addition to its own addresses."""
         if peer not in self.peers:
             return
         if ip not in self._claimants and len(self._claimants) >= MAX_ENTRIES:
@@ -136,8 +167,8 @@ class SwitchTable:
         return mac in self._removed.values()
 
     def responders(self, ip: int) -> list[int]:
-        """Return the peers that receive ARP requests for the address of a machine."""
-        candidates = (ip, *self._claimants.get(ip, []))
+        """Return the peers that receive requests for the address of a machine."""
+        candidates = (self.machine_at(ip), *self._claimants.get(ip, []))
         return [peer for peer in candidates if peer in self.peers and self.is_on_segment(peer)]
 
     def claimant_of(self, ip: int) -> int | None:

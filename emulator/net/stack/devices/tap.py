@@ -15,7 +15,7 @@ from podwire.emulator.net.stack import gso
 from podwire.emulator.net.stack.devices.base import Device
 from podwire.emulator.net.stack.packet import Drop, DropReason
 from podwire.emulator.net.stack.skb import Skb
-from podwire.emulator.net.wire.ethernet import ETHERTYPE_IPV4, HEADER_LEN, Frame
+from podwire.emulator.net.wire.ethernet import HEADER_LEN, IP_ETHERTYPES, Frame
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -42,6 +42,7 @@ class Tap(Device):
         self._program = program
         if self.master is not None:
             self.master.port_changed()
+        self.ns.link_table.update_ipv6(self)
         self.ns.kernel.invalidate_flows()
 
     def write(self, *frames: bytes) -> None:
@@ -58,13 +59,13 @@ class Tap(Device):
             for header, group in itertools.groupby(frames, operator.itemgetter(_HEADER)):
                 packets = [frame[HEADER_LEN:] for frame in group]
                 dst, src, ethertype, _ = Frame.parse(header)
-                if ethertype != ETHERTYPE_IPV4:
+                if ethertype not in IP_ETHERTYPES:
                     joined = [(data, 0) for data in packets]
                 else:
                     joined = gso.coalesce(packets)
                 for data, gso_size in joined:
                     skb = Skb(dst, src, ethertype, data, gso_size=gso_size)
-                    if kernel.tracer is not None and ethertype == ETHERTYPE_IPV4:
+                    if kernel.tracer is not None and ethertype in IP_ETHERTYPES:
                         skb.trace = kernel.tracer.match(data)
                     self.receive(skb)
         finally:
@@ -81,6 +82,6 @@ class Tap(Device):
             program(skb.frame())
             return None
         header = skb.dst + skb.src + skb.ethertype.to_bytes(2, "big")
-        for frame in gso.segments(skb.data, skb.gso_size, header):
-            program(frame)
+        for data in gso.outer_segments(skb.data, skb.gso_size):
+            program(header + data)
         return None

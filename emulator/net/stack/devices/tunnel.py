@@ -8,14 +8,14 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, ClassVar, Final
 
 from podwire.emulator.base.errors import WireError
-from podwire.emulator.net.addr import ZERO_MAC, format_ip, format_mac
+from podwire.emulator.net.addr import IP_MAX, V6, ZERO_MAC, format_ip, format_mac
 from podwire.emulator.net.stack import gso
 from podwire.emulator.net.stack.devices.base import Device
 from podwire.emulator.net.stack.devices.fdb import AGEING_S, Fdb
 from podwire.emulator.net.stack.packet import Drop, DropReason, Packet
 from podwire.emulator.net.stack.skb import Skb
-from podwire.emulator.net.wire import ethernet, ipip, ipv4, udp, vxlan
-from podwire.emulator.net.wire.ethernet import ETHERTYPE_IPV4
+from podwire.emulator.net.wire import ethernet, ip, ipip, ipv4, udp, vxlan
+from podwire.emulator.net.wire.ethernet import ETHERTYPE_IPV4, IP_ETHERTYPES
 
 if TYPE_CHECKING:
     from podwire.emulator.net.stack.netns import NetNs
@@ -24,6 +24,7 @@ if TYPE_CHECKING:
 # udp_flow_src_port with no range given takes net.ipv4.ip_local_port_range.
 DEFAULT_SOURCE_PORTS: Final = (32768, 60999)
 OVERHEAD: Final = 50  # VXLAN_HEADROOM
+OVERHEAD6: Final = 70  # VXLAN6_HEADROOM
 # How deep tunnels may be nested (XMIT_RECURSION_LIMIT of net/core/dev.h).
 MAX_NESTED: Final = 8
 # With more source ports, connections rarely share one, and so cannot share a flow cache entry.
@@ -33,7 +34,7 @@ MAX_SHARED_PORTS: Final = 16
 def flow_hash(data: bytes) -> int:
     """Hash the addresses, protocol and ports of a packet to 32 bits, deterministically."""
     value = 0x811C9DC5
-    for byte in ipv4.flow_key(data):
+    for byte in ip.flow_key(data):
         value = (value ^ byte) * 0x01000193 & 0xFFFFFFFF
     return value
 
@@ -45,20 +46,16 @@ def _send_outer(device: Vxlan | Ipip, packet: Packet) -> Drop | None:
         return Drop(DropReason.LOOP, f"{device.name}: dead loop, {MAX_NESTED} tunnels deep")
     kernel.nested_tunnels += 1
     try:
-        return device.link_ns.ip.output_packet(packet)
+        return device.link_ns.layer(packet.dst).ip.output_packet(packet)
     finally:
         kernel.nested_tunnels -= 1
 
 
-def _further_segments(skb: Skb) -> int:
-    """Count a GSO packet's segments after the first; each needs an outer identification."""
-    if not skb.gso_size:
-        return 0
-    return (len(skb.data) - gso.segment_length(skb.data, 0) - 1) // skb.gso_size
-
-
 class Vxlan(Device):
-    """A VTEP.  ``srcport`` (0, 0) takes the local port range."""
+    """A VTEP.  ``srcport`` (0, 0) takes the local port range.
+
+    ``version`` is that of the outer packets, which in IPv6 always have a UDP checksum.
+    """
 
     kind: ClassVar[str] = "vxlan"
     default_mtu: ClassVar[int] = 1500
@@ -78,8 +75,10 @@ class Vxlan(Device):
         srcport: tuple[int, int],
         ttl: int = 0,
         ageing_s: int = AGEING_S,
+        version: int = 4,
     ) -> None:
         super().__init__(ns, name, mac)
+        self.version = version
         self.vni = vni
         self.local = local
         self.remote = 0
@@ -99,7 +98,7 @@ class Vxlan(Device):
 
     def destroy(self) -> None:
         """Stop receiving outer packets."""
-        self.link_ns.vteps.pop((self.port, self.vni), None)
+        self.link_ns.layer_of(self.version).vteps.pop((self.port, self.vni), None)
         self.fdb.close()
 
     def _fields(self) -> dict[str, object]:
@@ -121,7 +120,9 @@ class Vxlan(Device):
     def mtu_limit(self) -> int:
         """The largest MTU that the lower device can carry."""
         lower = self.link_ns.devices.get(self.lower)
-        return self.max_mtu if lower is None else lower.mtu - OVERHEAD
+        if lower is None:
+            return self.max_mtu
+        return lower.mtu - (OVERHEAD6 if self.version == 6 else OVERHEAD)
 
     def next_ident(self) -> int:
         """Return the identification of the next outer packet."""
@@ -129,13 +130,13 @@ class Vxlan(Device):
         return self._ident
 
     def source_port(self, data: bytes) -> int:
-        """Return the outer source port for an IPv4 packet."""
+        """Return the outer source port for an IP packet."""
         low, high = self.srcport if self.srcport[1] else DEFAULT_SOURCE_PORTS
         return low + (flow_hash(data) * (high - low + 1) >> 32)
 
     def _source_port(self, skb: Skb) -> int:
         low, high = self.srcport if self.srcport[1] else DEFAULT_SOURCE_PORTS
-        if skb.ethertype != ETHERTYPE_IPV4:
+        if skb.ethertype not in IP_ETHERTYPES or not ip.has_header(skb.data):
             return low + (skb.src[5] * (high - low + 1) >> 32)
         flow = skb.flow
         if flow is not None:
@@ -164,25 +165,29 @@ class Vxlan(Device):
                 skb, "fdb", detail, {"mac": format_mac(skb.dst), "next_hop": format_ip(remote)}
             )
         ns = self.link_ns
-        src = self.local or ns.source_address(remote)
+        src = ns.source_address(remote) if self.local in (0, V6) else self.local
         if src is None:
             return Drop(DropReason.NO_ROUTE, f"{self.name}: no route to {format_ip(remote)}")
         payload = self._header + skb.frame()
-        total = ipv4.HEADER_LEN + udp.HEADER_LEN + len(payload)
+        is_ipv6 = remote > IP_MAX
+        # IPv6's length field does not count its header.
+        total = (0 if is_ipv6 else ipv4.HEADER_LEN) + udp.HEADER_LEN + len(payload)
         if total > ipv4.MAX_LENGTH:
             return Drop(DropReason.TOO_BIG, f"{self.name}: outer packet of {total} bytes")
-        sport, ttl = self._source_port(skb), self.ttl or ns.sockets.settings.default_ttl
-        datagram = udp.build(
-            src, remote, sport, self.port, payload, with_checksum=self.udp_checksum
-        )
-        if self.udp_checksum and skb.flow is not None:
-            skb.flow.cacheable = False  # the flow cache repeats the outer UDP header
+        sport = self._source_port(skb)
+        if is_ipv6:
+            ttl, has_checksum = self.ttl or ns.hop_limit(remote), not skb.gso_size
+        else:
+            ttl, has_checksum = self.ttl or ns.sockets.settings.default_ttl, self.udp_checksum
+            if has_checksum and skb.flow is not None:
+                skb.flow.cacheable = False  # the flow cache repeats IPv4's outer UDP header
+        datagram = udp.build(src, remote, sport, self.port, payload, with_checksum=has_checksum)
         incidents = ns.netfilter.conntrack.incidents
         if incidents is not None and incidents.breaks_checksum(self, skb):
             # The checksum is for another address, as if NAT had not updated it.
             datagram = udp.build(src ^ 1, remote, sport, self.port, payload)
-        data = ipv4.build(src, remote, udp.PROTO, datagram, ttl=ttl, ident=self.next_ident())
-        self._ident += _further_segments(skb)
+        data = ip.build(src, remote, udp.PROTO, datagram, ttl=ttl, ident=self.next_ident())
+        self._ident += gso.further_segments(skb.data, skb.gso_size)
         packet = Packet(data, gso_size=skb.gso_size)
         packet.mark, packet.flow, packet.trace = skb.mark, skb.flow, skb.trace
         if skb.trace is not None:
@@ -262,7 +267,7 @@ class Ipip(Device):
             data = ipip.encapsulate(skb.data, src, far, ttl=self.ttl, ident=self.next_ident())
         except WireError as error:
             return Drop(DropReason.TOO_BIG, f"{self.name}: {error}")
-        self._ident += _further_segments(skb)
+        self._ident += gso.further_segments(skb.data, skb.gso_size)
         packet = Packet(data, gso_size=skb.gso_size)
         packet.mark, packet.trace = skb.mark, skb.trace
         flow = packet.flow = skb.flow

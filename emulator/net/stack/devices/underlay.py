@@ -1,9 +1,10 @@
 """The NIC of a machine: an Ethernet device whose frames travel in datagrams to its peers.
 
-Unicast IPv4 between two permanent MAC addresses takes the fast path without its Ethernet header,
-which the receiver restores: VXLAN to ``vxlan_port`` as a real VXLAN datagram, other packets bare on
-the raw IP tunnel port.  Everything else (ARP, broadcast, multicast, changed MAC addresses) is a
-whole frame on that port (``wire/marked_frame.py``).  ``SwitchTable`` selects the receivers.
+Unicast IP between two permanent MAC addresses takes the fast path without its Ethernet header,
+which the receiver restores: VXLAN over IPv4 to ``vxlan_port`` as a real VXLAN datagram, other
+packets bare on the raw IP tunnel port.  Everything else (ARP, neighbor discovery, broadcast,
+multicast, changed MAC addresses) is a whole frame on that port (``wire/marked_frame.py``).
+``SwitchTable`` selects the receivers.  Peers are known by their IPv4 address in both families.
 
 Datagrams to send collect in ``egress``; ``receive_vxlan`` and ``receive_carrier`` take received
 ones.  Both use batches of equal datagrams back to back, as UDP_SEGMENT and UDP_GRO do.  A TCP GSO
@@ -16,16 +17,21 @@ from functools import partial
 from typing import TYPE_CHECKING, ClassVar, Final, NamedTuple, Protocol
 
 from podwire.emulator.base.errors import WireError
-from podwire.emulator.net.addr import ZERO_MAC, format_mac
+from podwire.emulator.net.addr import IP_MAX, ZERO_MAC, format_mac
 from podwire.emulator.net.stack import gso
 from podwire.emulator.net.stack.devices.base import Device
-from podwire.emulator.net.stack.devices.claims import ETHERTYPE_CLAIM, Claims
+from podwire.emulator.net.stack.devices.claims import ETHERTYPE_CLAIM, ETHERTYPE_CLAIM6, Claims
 from podwire.emulator.net.stack.devices.switch_table import MAX_FLOODED_PER_S, SwitchTable
 from podwire.emulator.net.stack.flow_cache.log import FlowLog, FlowOutput
 from podwire.emulator.net.stack.packet import IPIP, UDP, Drop, DropReason
 from podwire.emulator.net.stack.skb import Skb
-from podwire.emulator.net.wire import arp, ethernet, ipv4, marked_frame, udp, vxlan
-from podwire.emulator.net.wire.ethernet import ETHERTYPE_ARP, ETHERTYPE_IPV4
+from podwire.emulator.net.wire import arp, ethernet, icmpv6, ip, ipv4, marked_frame, udp, vxlan
+from podwire.emulator.net.wire.ethernet import (
+    ETHERTYPE_ARP,
+    ETHERTYPE_IPV4,
+    ETHERTYPE_IPV6,
+    IP_ETHERTYPES,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -40,8 +46,8 @@ MAX_EGRESS: Final = 4096
 VXLAN_PREFIX: Final = gso.VXLAN_PREFIX
 # The longest UDP payload, less room for what the driver writes before it.
 MAX_GSO_BYTES: Final = 65507 - 8
-_MAX_HEADERS: Final = 180  # two IPv4 headers and one of TCP, with options
-# How long a peer for which ``needs_proxy`` is true may take to reply to ARP itself.
+_MAX_HEADERS: Final = 192  # those of a tunnel, IP and TCP, with options
+# How long a peer for which ``needs_proxy`` is true may take to reply itself.
 PROXY_DELAY_S: Final = 0.05
 # The frames of a ``Cable`` (IEEE 802 local experimental); no namespace or capture sees them.
 ETHERTYPE_CARRIER: Final = 0x88B5
@@ -95,14 +101,13 @@ class GsoPacket(NamedTuple):
         if len(payload) > MAX_GSO_BYTES:
             return False
         if self.kind == "vxlan":
-            is_ipv4 = ethernet.ethertype(payload[vxlan.HEADER_LEN : VXLAN_PREFIX]) == ETHERTYPE_IPV4
-            return is_ipv4 and gso.is_super_segment(payload, VXLAN_PREFIX, self.gso_size)
-        if gso.has_plain_header(payload, 0) and ipv4.protocol(payload) == IPIP:
+            is_valid = gso.is_super_segment(payload, VXLAN_PREFIX, self.gso_size)
+            return is_valid and gso.has_ip_frame(payload, VXLAN_PREFIX)
+        if not gso.has_plain_header(payload, 0):
+            return False
+        if ipv4.has_header(payload) and ipv4.protocol(payload) == IPIP:
             return gso.is_super_segment(payload, ipv4.HEADER_LEN, self.gso_size)
-        if gso.has_vxlan_layout(payload, 0):
-            at, is_valid = gso.VXLAN_OUTER, gso.has_plain_header(payload, 0)
-            return is_valid and gso.is_super_segment(payload, at, self.gso_size)
-        return gso.is_super_segment(payload, 0, self.gso_size)
+        return gso.is_super_segment(payload, gso.vxlan_outer_length(payload, 0), self.gso_size)
 
 
 def _never(what: object) -> bool:
@@ -237,16 +242,17 @@ class Underlay(Device):
         if not self.has_signal:
             return Drop(DropReason.DEVICE_DOWN, f"dev {self.name} has no carrier")
         is_ipv4 = skb.ethertype == ETHERTYPE_IPV4 and len(skb.data) >= ipv4.HEADER_LEN
-        if is_ipv4 and skb.src == self.permanent_mac:
+        is_packet = is_ipv4 or marked_frame.is_ipv6_traffic(skb.ethertype, skb.data)
+        if is_packet and skb.src == self.permanent_mac:
             peer = self.table.owner_of(skb.dst)
             if peer is not None:
                 return self._send_packet(skb, peer)
         if skb.flow is not None:
             skb.flow.cacheable = False
-        target = _requested_address(skb.data) if skb.ethertype == ETHERTYPE_ARP else 0
+        target = _requested_address(skb)
         if target and self.table.needs_proxy(target):
             kernel = self.ns.kernel
-            kernel.timers.at(kernel.clock() + PROXY_DELAY_S, partial(self._reply_for, target))
+            kernel.timers.at(kernel.clock() + PROXY_DELAY_S, partial(self._reply_for, target, skb))
         peers = self._receivers(skb, target)
         if isinstance(peers, Drop):
             return peers
@@ -259,7 +265,7 @@ class Underlay(Device):
         return drop
 
     def _receivers(self, skb: Skb, target: int) -> list[int] | Drop:
-        """Return the peers that the switch forwards a frame to; ARP may request ``target``."""
+        """Return the peers that the switch forwards a frame to, which may request ``target``."""
         table, now = self.table, self.ns.kernel.clock()
         if not ethernet.is_group(skb.dst):
             peer = table.port_of(skb.dst, now)
@@ -268,7 +274,7 @@ class Underlay(Device):
             if table.was_removed(skb.dst):
                 detail = f"{self.name}: no node has the address {format_mac(skb.dst)}"
                 return Drop(DropReason.UNDERLAY_UNKNOWN_PEER, detail)
-        elif target and target != self.own_ip() and table.is_machine(target):
+        elif target and table.machine_at(target) != self.own_ip() and table.is_machine(target):
             return table.responders(target)
         peers = table.segment()
         if not table.may_flood(len(peers), now):
@@ -276,16 +282,25 @@ class Underlay(Device):
             return Drop(DropReason.QUEUE_FULL, detail)
         return peers
 
-    def _reply_for(self, peer: int) -> None:
-        """Reply to an ARP request in place of a peer that has not replied."""
-        is_due = self.table.needs_proxy(peer) and self.ns.neigh.is_resolving(self, peer)
-        if is_due and not self.broken_link(peer):
-            mac = self.table.peers[peer]
-            reply = arp.Arp(arp.REPLY, mac, peer, self.mac, self.own_ip())
-            self.ns.kernel.backlog(self, Skb(self.mac, mac, ETHERTYPE_ARP, reply.emit()))
+    def _reply_for(self, target: int, request: Skb) -> None:
+        """Reply to an ARP request or a solicitation in place of a peer that has not replied."""
+        is_due = self.table.needs_proxy(target) and self.ns.neigh.is_resolving(self, target)
+        if not is_due or self.broken_link(target):
+            return
+        mac = self.table.peers[self.table.machine_at(target)]
+        if target <= IP_MAX:
+            reply = arp.Arp(arp.REPLY, mac, target, self.mac, self.own_ip()).emit()
+        else:
+            from podwire.emulator.net.wire import ndp  # only namespaces with IPv6 load it
+
+            message = ndp.Ndp(
+                icmpv6.NEIGHBOR_ADVERTISEMENT, target, mac, ndp.SOLICITED | ndp.OVERRIDE
+            )
+            reply = message.emit(target, ip.source(request.data))
+        self.ns.kernel.backlog(self, Skb(self.mac, mac, request.ethertype, reply))
 
     def _send_packet(self, skb: Skb, peer: int) -> Drop | None:
-        """Send unicast IPv4 without its Ethernet header."""
+        """Send a unicast IP packet without its Ethernet header."""
         data = skb.data
         kind, start = "carrier", 0
         src_port = vxlan_source_port(data, self.own_ip(), peer, self.vxlan_port)
@@ -298,13 +313,15 @@ class Underlay(Device):
                 kind, start = "vxlan", at + udp.HEADER_LEN
         flow = skb.flow
         if flow is not None:
-            # VXLAN may carry anything; only IPv4 packets behind plain headers can be cached.
+            # VXLAN may carry anything; only IP packets behind plain headers can be cached.
             offset = start + VXLAN_PREFIX if kind == "vxlan" else 0
-            is_plain = ipv4.header_length(data) == ipv4.HEADER_LEN
+            is_plain = (
+                skb.ethertype == ETHERTYPE_IPV4 and ipv4.header_length(data) == ipv4.HEADER_LEN
+            )
             if flow.tunnel is not None and is_plain and ipv4.protocol(data) == IPIP:
                 offset = ipv4.HEADER_LEN
-            elif flow.vxlan is not None and kind == "carrier" and gso.has_vxlan_layout(data, 0):
-                offset = gso.VXLAN_OUTER
+            elif flow.vxlan is not None and kind == "carrier":
+                offset = gso.vxlan_outer_length(data, 0)
             if len(data) - offset >= ipv4.HEADER_LEN:
                 flow.outputs.append(
                     FlowOutput(kind, self, data[offset:], data[start:offset], peer, src_port)
@@ -353,8 +370,8 @@ class Underlay(Device):
         self, src_ip: int, src_port: int, payload: bytes, flow: FlowLog | None, gso_size: int = 0
     ) -> None:
         """Take one VXLAN datagram through every layer."""
-        ip = self.own_ip()
-        if not ip:
+        own = self.own_ip()
+        if not own:
             detail = f"{self.name} has no address"
             self.ns.count_drop(Drop(DropReason.NOT_FOR_US, detail), None)
             return
@@ -362,8 +379,10 @@ class Underlay(Device):
         if ipv4.HEADER_LEN + length > ipv4.MAX_LENGTH:
             self.ns.count_drop(Drop(DropReason.BAD_HEADER, f"{length} bytes of VXLAN"), None)
             return
-        datagram = udp.Udp(src_port, self.vxlan_port, payload).emit(src_ip, ip, with_checksum=False)
-        data = ipv4.build(src_ip, ip, UDP, datagram)
+        datagram = udp.Udp(src_port, self.vxlan_port, payload).emit(
+            src_ip, own, with_checksum=False
+        )
+        data = ipv4.build(src_ip, own, UDP, datagram)
         self._receive_packet(data, src_ip, flow, gso_size, len(data) - len(payload) + VXLAN_PREFIX)
 
     def receive_carrier(self, payload: bytes, segment_size: int, src_ip: int = 0) -> None:
@@ -382,7 +401,8 @@ class Underlay(Device):
         if data.startswith(marked_frame.MARK):
             self._receive_frame(src_ip, data)
         elif len(data) >= ipv4.HEADER_LEN:
-            self._receive_packet(data, src_ip or ipv4.source(data), flow, gso_size, 0)
+            sender = src_ip or self.table.machine_at(marked_frame.endpoints(data)[0])
+            self._receive_packet(data, sender, flow, gso_size, 0)
         else:
             detail = f"{self.name}: {len(data)} bytes on the raw IP tunnel port"
             self.ns.count_drop(Drop(DropReason.BAD_HEADER, detail), None)
@@ -394,13 +414,14 @@ class Underlay(Device):
         dst, src = self.permanent_mac, self.table.peers.get(sender)
         if src is None or not self.table.is_on_segment(sender):
             dst, src = self.mac, self.gateway_mac
+        ethertype = ip.ethertype_of(data)
         if gso_size:
             inner = data[vxlan_length : vxlan_length + _MAX_HEADERS]
             if vxlan_length + gso.segment_length(inner, gso_size) > self.mtu:
                 for segment in gso.outer_segments(data, gso_size):
-                    self._receive_skb(Skb(dst, src, ETHERTYPE_IPV4, segment))
+                    self._receive_skb(Skb(dst, src, ethertype, segment))
                 return
-        skb = Skb(dst, src, ETHERTYPE_IPV4, data, gso_size=gso_size)
+        skb = Skb(dst, src, ethertype, data, gso_size=gso_size)
         if flow is not None:
             skb.flow = flow
             flow.limit_length(self.mtu, len(data))
@@ -413,7 +434,7 @@ class Underlay(Device):
             self.ns.count_drop(Drop(DropReason.BAD_CHECKSUM, f"{self.name}: {error}"), None)
             return
         sender, kernel = src_ip or sender, self.ns.kernel
-        if frame.ethertype == ETHERTYPE_CLAIM:
+        if frame.ethertype in (ETHERTYPE_CLAIM, ETHERTYPE_CLAIM6):
             self._claims.receive(sender, frame)
             return
         if frame.ethertype == ETHERTYPE_CARRIER and frame.dst == ZERO_MAC:
@@ -428,7 +449,7 @@ class Underlay(Device):
 
     def _receive_skb(self, skb: Skb) -> None:
         tracer, length = self.ns.kernel.tracer, len(skb.data)
-        if tracer is not None and skb.ethertype == ETHERTYPE_IPV4 and length >= ipv4.HEADER_LEN:
+        if tracer is not None and skb.ethertype in IP_ETHERTYPES and ip.has_header(skb.data):
             skb.trace = tracer.match(skb.data)
         if length > self.mtu and self.up and not skb.gso_size:
             self.rx_dropped += 1
@@ -443,6 +464,8 @@ def vxlan_source_port(packet: bytes, src: int, dst: int, port: int) -> int:
 
     Such a packet can travel as a real VXLAN datagram, from which the receiver restores it.
     """
+    if ip.is_ipv6(packet):
+        return 0  # the real sockets are IPv4
     header_len, frag, _, proto, source, destination = ipv4.fields(packet)
     if proto != UDP or frag & ipv4.FRAGMENT_MASK or source != src or destination != dst:
         return 0
@@ -451,10 +474,15 @@ def vxlan_source_port(packet: bytes, src: int, dst: int, port: int) -> int:
     return ports[0] if ports is not None and ports[1] == port and is_long_enough else 0
 
 
-def _requested_address(data: bytes) -> int:
-    """Return the target of an ARP request that is not gratuitous; 0 for any other message."""
+def _requested_address(skb: Skb) -> int:
+    """Return the target of a solicitation, or of an ARP request that is not gratuitous; else 0."""
+    if skb.ethertype == ETHERTYPE_IPV6:
+        target, is_solicitation = marked_frame.ndp_target(skb.data)
+        return target if is_solicitation else 0
+    if skb.ethertype != ETHERTYPE_ARP:
+        return 0
     try:
-        message = arp.Arp.parse(data)
+        message = arp.Arp.parse(skb.data)
     except WireError:
         return 0
     is_request = message.op == arp.REQUEST and message.sender_ip != message.target_ip

@@ -10,9 +10,9 @@ socket are joined to super-segments as GRO does.  Checksums are verified before 
 so a corrupt packet takes the slow path and is dropped there.
 
 An entry is invalid after any configuration change (the kernel's generation), after a change of its
-conntrack entry, and during a capture or trace.  Packets with IP options, fragments and ICMP other
-than pings always take the slow path.  Short TCP connections, and segments with SYN or FIN, use the
-entries of ``ipv4/shared.py``.
+conntrack entry, and during a capture or trace.  Packets with IP options or extension headers,
+fragments, link-local IPv6 and ICMP other than pings always take the slow path.  Short TCP
+connections, and segments with SYN or FIN, use the entries of ``shared.py``.
 """
 
 from __future__ import annotations
@@ -20,25 +20,22 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.net.stack.devices.underlay import VXLAN_PREFIX, GsoPacket, Underlay
-from podwire.emulator.net.stack.flow_cache.ipv4.echo import EchoEntry
-from podwire.emulator.net.stack.flow_cache.ipv4.entry import (
-    FlowEntry,
-    addresses_at,
-    header_key,
-    plain_flow,
-    protocol_at,
-)
-from podwire.emulator.net.stack.flow_cache.ipv4.outer import (
-    OUTER_LEN,
-    has_outer,
-    has_vxlan_outer,
-    outer_key,
-)
-from podwire.emulator.net.stack.flow_cache.ipv4.shared import TAKEN, UNKNOWN, SharedEntries
+from podwire.emulator.net.stack.flow_cache.echo import EchoEntry
+from podwire.emulator.net.stack.flow_cache.entry import FlowEntry
 from podwire.emulator.net.stack.flow_cache.ipv4.transit import TransitEntry
+from podwire.emulator.net.stack.flow_cache.keys import (
+    IPIP_OUTER,
+    addresses_at,
+    flow_key,
+    is_ipip,
+    outer_key,
+    protocol_at,
+    vxlan_port_at,
+)
 from podwire.emulator.net.stack.flow_cache.log import FlowLog
-from podwire.emulator.net.stack.gso import VXLAN_OUTER
-from podwire.emulator.net.stack.packet import ICMP, IPIP, UDP, Drop, Packet
+from podwire.emulator.net.stack.flow_cache.shared import TAKEN, UNKNOWN, SharedEntries
+from podwire.emulator.net.stack.gso import VXLAN_OUTER, vxlan_outer_length
+from podwire.emulator.net.stack.packet import ICMP, ICMPV6, IPIP, UDP, Drop, Packet
 
 if TYPE_CHECKING:
     from podwire.emulator.net.stack.kernel import Kernel
@@ -73,17 +70,29 @@ _NOTHING_TO_LEARN: Final = _Miss(None, None, None)
 def _outer_length(dev: Underlay, data: bytes, at: int) -> int:
     """Return the length of the outer headers that a tunnel of this namespace may remove."""
     ns = dev.ns
-    if ns.tunnels and has_outer(data, at):
-        return OUTER_LEN
-    return VXLAN_OUTER if ns.vteps and has_vxlan_outer(data, at, dev.vxlan_port) else 0
+    if ns.tunnels and is_ipip(data, at):
+        return IPIP_OUTER
+    if not ns.vteps and ns.v6 is None:
+        return 0
+    length = vxlan_outer_length(data, at)
+    if not length:
+        return 0
+    port = vxlan_port_at(data, at, length)
+    if length == VXLAN_OUTER:
+        return length if ns.vteps and port == dev.vxlan_port else 0
+    for known, _ in () if ns.v6 is None else ns.v6.vteps:
+        if known == port:
+            return length
+    return 0
 
 
 def _key(dev: Underlay, src_ip: int, head: bytes, data: bytes, at: int, end: int) -> _Key | None:
     """Return the key of the packet at ``data[at:end]``; ``head`` is that of its outer headers."""
-    if plain_flow(data, at, end):
-        return (dev.index, src_ip), head + header_key(data, at, 0)
-    if not head and end >= at + 2 * OUTER_LEN and has_outer(data, at):
-        return (dev.index, src_ip), outer_key(data, at, OUTER_LEN)
+    key = flow_key(data, at, at, end)
+    if key:
+        return (dev.index, src_ip), head + key
+    if not head and end >= at + 2 * IPIP_OUTER and is_ipip(data, at):
+        return (dev.index, src_ip), outer_key(data, at, IPIP_OUTER)
     return None
 
 
@@ -152,7 +161,7 @@ class FlowCache:
         if key is None or not flow.cacheable or not flow.is_steady or len(flow.outputs) != 1:
             return
         kind = FlowEntry
-        if protocol_at(data, offset) == ICMP:
+        if protocol_at(data, offset) in (ICMP, ICMPV6):
             kind = EchoEntry
             if not EchoEntry.can_repeat(data, offset, flow):
                 return
@@ -230,8 +239,8 @@ class FlowCache:
             stop = min(position + size, end)
             key = None
             is_usable = self._usable()
-            if is_usable and plain_flow(payload, position + VXLAN_PREFIX, stop):
-                key = ((dev.index, src_ip), header_key(payload, position, VXLAN_PREFIX))
+            if is_usable and (found := flow_key(payload, position, position + VXLAN_PREFIX, stop)):
+                key = ((dev.index, src_ip), found)
                 done = self._repeat(key, payload, position, size, VXLAN_PREFIX)
                 if done:
                     position += done * size
@@ -321,8 +330,8 @@ class FlowCache:
         ):
             return None
         key = None
-        if plain_flow(data, 0, len(data)):
-            key = (ns.name, header_key(data, 0, 0))
+        if found := flow_key(data, 0, 0, len(data)):
+            key = (ns.name, found)
             if self._repeat_one(key, data, 0, gso_size):
                 return None
         miss = self._share(ns.name, key, data, 0, gso_size)

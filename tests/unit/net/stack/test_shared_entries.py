@@ -2,17 +2,22 @@
 
 from __future__ import annotations
 
+from functools import partial
+from typing import TYPE_CHECKING
+
 import pytest
 
-from podwire.emulator.net.addr import format_ip, parse_ip
+from podwire.emulator.net.addr import IP_MAX, V6, format_ip
 from podwire.emulator.net.stack.sock.tcp import Endpoint
 from podwire.emulator.net.wire import tcp, tcp_segment
 from tests.support.net.joined_kernels import Segment
 from tests.support.networks.calico_kernels import CalicoSegment
 
-SERVICE = Endpoint(parse_ip("10.3.0.1"), 80)
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
 PORTS = range(40000, 40012)
-PATHS = [(0, Segment), (1, Segment), (1, CalicoSegment)]
+PATHS = [(0, Segment), (1, Segment), (1, CalicoSegment), (1, partial(Segment, version=6))]
 NAT = """*nat
 -A PREROUTING -d 10.3.0.1/32 -p tcp --dport 80 -j DNAT --to-destination {}:8080
 -A PREROUTING -d 10.3.0.1/32 -p tcp --dport 81 -j DNAT --to-destination {}:8081
@@ -24,16 +29,22 @@ COMMIT
 class Shop:
     """A client, and a server behind a Service."""
 
-    def __init__(self, server_node: int, rules: str = "", kind: type[Segment] = Segment) -> None:
+    def __init__(
+        self, server_node: int, rules: str = "", kind: Callable[[], Segment] = Segment
+    ) -> None:
         self.net = net = kind()
         self.client, self.server = net.pod(0, 2), net.pod(server_node, 3)
-        address = format_ip(net.subnet(server_node).host(3))
+        self.service = Endpoint(net.ip("10.3.0.1"), 80)
+        self.any = V6 if net.version == 6 else 0
+        address = format_ip(net.subnet(server_node).host(3) & IP_MAX)
         for kernel in net.kernels:
-            if kind is Segment:
+            if kind is not CalicoSegment:
                 kernel.root.device("flannel.1").srcport = (50000, 50001)
-            kernel.root.netfilter.restore(NAT.format(address, address))
-            kernel.root.netfilter.restore(f"*filter\n{rules}\nCOMMIT\n")
-        self.listeners = {port: self.server.sockets.tcp_listen(0, 8000 + port) for port in (80, 81)}
+            net.restore(kernel.root, NAT.format(address, address))
+            net.restore(kernel.root, f"*filter\n{rules}\nCOMMIT\n")
+        self.listeners = {
+            port: self.server.sockets.tcp_listen(self.any, 8000 + port) for port in (80, 81)
+        }
 
     def without_cache(self) -> Shop:
         for kernel in self.net.kernels:
@@ -41,8 +52,8 @@ class Shop:
         return self
 
     def request(self, port: int, service_port: int = 80) -> bytes:
-        net, remote = self.net, SERVICE._replace(port=service_port)
-        connection = self.client.sockets.tcp_connect(remote, Endpoint(0, port))
+        net, remote = self.net, self.service._replace(port=service_port)
+        connection = self.client.sockets.tcp_connect(remote, Endpoint(self.any, port))
         net.settle()
         connection.send(b"GET")
         net.settle()
@@ -59,7 +70,11 @@ class Shop:
         found: list[object] = []
         for kernel in self.net.kernels:
             for ns in map(kernel.netns, kernel.netns_names()):
-                found += [ns.links(), ns.netfilter.snapshot(), ns.sockets.counters()]
+                found += [
+                    ns.links(),
+                    ns.netfilter.of(self.net.version).snapshot(),
+                    ns.sockets.counters(),
+                ]
                 found += [
                     (c.original, c.reply, c.tcp_state, c.status, c.packets, c.octets, c.expire_at)
                     for c in ns.netfilter.conntrack
@@ -84,7 +99,7 @@ class Shop:
     ],
 )
 def test_results_and_counters_are_those_of_the_slow_path(
-    server_node: int, kind: type[Segment], rules: str
+    server_node: int, kind: Callable[[], Segment], rules: str
 ) -> None:
     cached, slow = Shop(server_node, rules, kind), Shop(server_node, rules, kind).without_cache()
     for port in PORTS:
@@ -96,7 +111,7 @@ def test_results_and_counters_are_those_of_the_slow_path(
 
 @pytest.mark.parametrize(("server_node", "kind"), PATHS)
 def test_later_connections_make_no_entries_and_only_their_syn_takes_the_slow_path(
-    server_node: int, kind: type[Segment]
+    server_node: int, kind: Callable[[], Segment]
 ) -> None:
     shop = Shop(server_node, kind=kind)
     for port in range(30000, 30060, 3):
@@ -121,12 +136,12 @@ def test_conntrack_still_checks_each_segment(ahead: int, flags: int) -> None:
     for shop in shops:
         for port in PORTS:
             shop.request(port)
-        connection = shop.client.sockets.tcp_connect(SERVICE, Endpoint(0, 50000))
+        connection = shop.client.sockets.tcp_connect(shop.service, Endpoint(0, 50000))
         shop.net.settle()
         seq, ack = (connection.snd.nxt + ahead) % 2**32, connection.rcv.next % 2**32
         odd = tcp_segment.Segment(seq, ack, flags, 100)
         shop.client.output(
-            tcp_segment.emit_packet(connection.local.ip, SERVICE.ip, 50000, 80, 1, odd)
+            tcp_segment.emit_packet(connection.local.ip, shop.service.ip, 50000, 80, 1, odd)
         )
         shop.net.settle()
         statistics = shop.net.kernels[0].root.netfilter.conntrack.statistics
@@ -145,7 +160,7 @@ def test_entries_that_keep_being_invalidated_are_made_only_for_busy_flows() -> N
 
     kernel.invalidate_flows()
     eager = hits_of_a_request(30000)
-    pinger = shop.client.sockets.tcp_connect(SERVICE, Endpoint(0, 29999))
+    pinger = shop.client.sockets.tcp_connect(shop.service, Endpoint(0, 29999))
     for _ in range(100):
         kernel.invalidate_flows()
         pinger.send(b"x")

@@ -1,1 +1,1 @@
-"""The flow cache's keys and header rewrites for IPv4, which work on fixed offsets."""
+"""The flow cache's header rewrites for IPv4."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from podwire.emulator.net.stack.flow_cache.ipv4.entry import FlowEntry
+from podwire.emulator.net.stack.flow_cache.entry import FlowEntry
 
 if TYPE_CHECKING:
     from podwire.emulator.net.stack.flow_cache.log import FlowLog
@@ -26,24 +26,20 @@ class TransitEntry(FlowEntry):
         size = min(size, len(payload) - position)
         if size > self._max_length or not self.is_ready(now):
             return 0
-        start = self._first + size.to_bytes(2, "big")
+        rewrite = self.rewrite
+        start = rewrite.first + size.to_bytes(2, "big")
         packets: list[bytes] = []
         for at in range(position, len(payload) - size + 1, size):
             data = payload[at : at + size]
             if (
                 not data.startswith(start)
-                or data[6:10] != self._middle
-                or data[12:20] != self._tail[:8]
+                or data[6:10] != rewrite.middle
+                or data[12:20] != rewrite.tail
                 or int.from_bytes(data[:20], "big") % 0xFFFF
             ):
                 break
-            packets.append(self._rewrite(data))
+            packets.append(rewrite.packet(data))
         if not packets or not self._account(len(packets), len(packets) * size, now):
             return 0
         self._emit(packets, size)
         return len(packets)
-
-    def _rewrite(self, data: bytes) -> bytes:
-        check = ((data[10] << 8 | data[11]) + self._ip_delta) % 0xFFFF
-        head = (self._new_first, data[2:6], self._new_middle, check.to_bytes(2, "big"))
-        return b"".join((*head, self._new_tail[:8], data[20:]))

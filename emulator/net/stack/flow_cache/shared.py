@@ -12,13 +12,17 @@ from __future__ import annotations
 import struct
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.emulator.net.stack.flow_cache.ipv4.entry import ACK, PSH, FlowEntry
+from podwire.emulator.net.addr import IP_MAX, V6
+from podwire.emulator.net.stack.flow_cache.entry import FlowEntry
+from podwire.emulator.net.stack.flow_cache.ipv4.rewrite import SEGMENT_FIELDS
+from podwire.emulator.net.stack.flow_cache.keys import PLAIN_FLAGS, is_global_ipv6
 from podwire.emulator.net.stack.netfilter.conntrack.connection import NAT_MASK
 from podwire.emulator.net.stack.packet import TCP, UDP, Packet
 
 if TYPE_CHECKING:
     from podwire.emulator.net.stack.devices.tunnel import Vxlan
     from podwire.emulator.net.stack.flow_cache.log import FlowLog
+    from podwire.emulator.net.stack.flow_cache.rewrite import Rewrite
     from podwire.emulator.net.stack.netfilter.conntrack.table import Connection, ConntrackTable
 
 # The results of ``SharedEntries.run``: the segment was handled; it needs the slow path; it needs
@@ -32,48 +36,40 @@ MAX_SHARED: Final = 4096
 LONG_FLOW_SEGMENTS: Final = 16
 
 _HEADERS_LEN: Final = 40
-# Version and TOS, length, identification, fragment, TTL and protocol, checksum, addresses, ports,
-# sequence and ACK numbers with the data offset, flags, window, checksum.
-_HEADERS: Final = struct.Struct("!HHHHHHIIHH9sBHH")
+_IPV6_SEGMENT: Final = struct.Struct("!IHBB16s16sHH9sBHH")
+
+
+def _ipv6_fields(data: bytes) -> tuple[Any, ...] | None:
+    """Return the ``SEGMENT_FIELDS`` of TCP over IPv6, with 0 for those that it lacks; else None."""
+    if len(data) < 60 or data[6] != TCP or not is_global_ipv6(data, 0):
+        return None
+    first, length, proto, hop_limit, src, dst, *tcp = _IPV6_SEGMENT.unpack_from(data)
+    if length != len(data) - 40:
+        return None
+    source, destination = V6 | int.from_bytes(src, "big"), V6 | int.from_bytes(dst, "big")
+    return (first, length, 0, 0, hop_limit << 8 | proto, 0, source, destination, *tcp)
 
 
 class SharedEntry(FlowEntry):
-    """Rewrites the IPv4 header like any entry, and takes the ports from the connection."""
+    """Rewrites the IP header like any entry, and takes the ports from the connection."""
 
-    __slots__ = ("_new", "_pseudo_delta", "source_port", "vxlan")
+    __slots__ = ("source_port", "vxlan")
 
-    def __init__(
-        self, before: bytes, after: bytes, in_prefix: bytes, flow: FlowLog, outer: bytes
-    ) -> None:
-        super().__init__(before, after, in_prefix, flow, outer)
-        old, new = _HEADERS.unpack_from(before), _HEADERS.unpack_from(after)
-        self._new: tuple[int, int, int, int, int] = (new[0], new[3], new[4], new[6], new[7])
-        self._pseudo_delta: int = old[6] + old[7] - new[6] - new[7]
+    def __init__(self, rewrite: Rewrite, flow: FlowLog, outer: bytes) -> None:
+        super().__init__(rewrite, flow, outer)
         # The outer source port depends on the inner ports, and each has its own entry.
         self.vxlan: Vxlan | None = flow.vxlan
-        self.source_port = 0 if flow.vxlan is None else flow.vxlan.source_port(after)
+        self.source_port = 0 if flow.vxlan is None else flow.vxlan.source_port(flow.outputs[0].data)
 
     def takes(self, datagram: bytes, data: bytes, gso_size: int) -> bool:
         """Report whether a segment fits the path, and its outer header is valid."""
         if gso_size:
-            return 20 + (data[32] >> 4) * 4 + gso_size <= self._max_length
+            at = self.rewrite.header_len
+            return at + (data[at + 12] >> 4) * 4 + gso_size <= self._max_length
         outer = self._outer_in
         return len(data) <= self._max_length and (
             outer is None or bool(outer.strip(datagram, len(datagram)))
         )
-
-    def translate(self, data: bytes, fields: tuple[Any, ...], sport: int, dport: int) -> bytes:
-        """Rewrite a segment with these header ``fields`` to have these ports."""
-        _, total, ident, _, _, check, _, _, sport0, dport0, numbers, flags, window, l4 = fields
-        delta = (self._pseudo_delta + sport0 + dport0 - sport - dport) % 0xFFFF
-        if delta:
-            l4 = (l4 + delta) % 0xFFFF or 0xFFFF
-        first, frag, ttl, src, dst = self._new
-        check = (check + self._ip_delta) % 0xFFFF
-        return _HEADERS.pack(
-            first, total, ident, frag, ttl, check, src, dst,
-            sport, dport, numbers, flags, window, l4,
-        ) + data[38:]  # fmt: skip
 
 
 class _Path:
@@ -113,14 +109,18 @@ class SharedEntries:
         data = datagram[prefix:] if prefix else datagram
         if len(data) < _HEADERS_LEN:
             return UNSHARED
-        fields = _HEADERS.unpack_from(data)
+        fields = SEGMENT_FIELDS.unpack_from(data)
         first, total, ident, frag, ttl, check, src, dst, sport, dport, _, flags, _, _ = fields
         if total != len(data) or (first + total + ident + frag + ttl + check + src + dst) % 0xFFFF:
-            return UNSHARED
+            ipv6_fields = _ipv6_fields(data)
+            if ipv6_fields is None:
+                return UNSHARED
+            fields = ipv6_fields
+            first, _, _, frag, ttl, _, src, dst, sport, dport, _, flags, _, _ = fields
         path = self._paths.get((place, first, frag, ttl, src, dst))
         if path is None:
             is_tcp = first >> 8 == 0x45 and ttl & 0xFF == TCP and not frag & 0x3FFF
-            return UNKNOWN if is_tcp else UNSHARED
+            return UNKNOWN if is_tcp or src > IP_MAX else UNSHARED
         table = path.table
         connection: Connection | None = None
         kind: object = None
@@ -131,7 +131,7 @@ class SharedEntries:
                 return UNSHARED
             connection, reply = found
             is_long = connection.packets[reply] >= LONG_FLOW_SEGMENTS and connection.steady
-            if is_long and flags | PSH == ACK | PSH:
+            if is_long and flags in PLAIN_FLAGS:
                 return UNSHARED
             kind = _kind_of(connection, reply)
             _, _, _, dport, sport = connection.original if reply else connection.reply
@@ -139,8 +139,8 @@ class SharedEntries:
         if entry is None:
             return UNSHARED if kind in path.entries else UNKNOWN
         rewritten = data
-        if connection is not None or not entry.changes_nothing:
-            rewritten = entry.translate(data, fields, sport, dport)
+        if connection is not None or not entry.rewrite.changes_nothing:
+            rewritten = entry.rewrite.with_ports(data, fields, sport, dport)
         if entry.vxlan is not None:
             entry = path.entries.get((kind, entry.vxlan.source_port(rewritten)))
             if entry is None:
@@ -168,7 +168,10 @@ class SharedEntries:
             return
         if self._count >= MAX_SHARED:
             self.clear()
-        first, _, _, frag, ttl, _, src, dst, *_ = _HEADERS.unpack_from(datagram, prefix)
+        data = datagram[prefix:]
+        first, _, _, frag, ttl, _, src, dst, *_ = _ipv6_fields(data) or SEGMENT_FIELDS.unpack_from(
+            data
+        )
         key = (place, first, frag, ttl, src, dst)
         path = self._paths.get(key)
         if path is None:
