@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.single_error import single_error
 from podwire.emulator.net.wire import pcapng
-from podwire.emulator.net.wire.ethernet import ETHERTYPE_IPV4, HEADER_LEN, ethertype
+from podwire.emulator.net.wire.ethernet import HEADER_LEN, IP_ETHERTYPES, ethertype
 from podwire.emulator.testing.observed import CapturedPacket
 
 if TYPE_CHECKING:
@@ -60,7 +60,7 @@ def _packets(data: bytes) -> list[CapturedPacket]:
         if block.type != pcapng.ENHANCED_PACKET:
             continue
         frame = pcapng.parse_packet(block.body)
-        if ethertype(frame.data) == ETHERTYPE_IPV4:
+        if ethertype(frame.data) in IP_ETHERTYPES:
             packet = frame.data[HEADER_LEN:]
             found.append(CapturedPacket(frame.timestamp_ns / 1e9, packet, frame.outbound))
     return found

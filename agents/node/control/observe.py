@@ -6,7 +6,7 @@ import asyncio
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.control_methods import NodeMethod
-from podwire.emulator.net.addr import format_ip, parse_ip
+from podwire.emulator.net.addr import LOOPBACK6, format_ip, is_link_local, parse_ip
 from podwire.emulator.net.wire import pcapng
 
 if TYPE_CHECKING:
@@ -109,7 +109,11 @@ class Observer:
         return [
             {
                 "name": ns.name,
-                "addresses": [format_ip(info.ip) for info in ns.addrs()],
+                "addresses": [
+                    format_ip(info.ip)
+                    for info in (*ns.addrs(), *ns.addrs(version=6))
+                    if info.ip != LOOPBACK6 and not is_link_local(info.ip)
+                ],
                 "devices": [info.name for info in ns.links()],
                 "down": [name for name, device in ns.devices.items() if not device.up],
             }

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Final, NamedTuple
 
 from podwire.emulator.base.errors import WireError
 from podwire.emulator.net.addr import format_ip, format_mac
-from podwire.emulator.net.wire import arp, icmpv4, ipv4, tcp, udp, vxlan
-from podwire.emulator.net.wire.ethernet import ETHERTYPE_ARP, ETHERTYPE_IPV4, Frame
+from podwire.emulator.net.wire import arp, icmpv4, ip, ipv4, ipv6, tcp, udp, vxlan
+from podwire.emulator.net.wire.ethernet import ETHERTYPE_ARP, IP_ETHERTYPES, Frame
 
 VXLAN_PORTS: Final = (vxlan.PORT_LINUX, vxlan.PORT_IANA)
 # Tunnels in tunnels are described this deep; a forged packet could nest hundreds.
@@ -19,13 +19,28 @@ _FLAG_LETTERS: Final = (
 )
 
 
+class Transport(NamedTuple):
+    """The addresses of a packet of either family, and what follows its IP headers."""
+
+    src: int
+    dst: int
+    proto: int
+    payload: bytes
+
+    @classmethod
+    def of(cls, data: bytes) -> Transport:
+        """Read a valid packet."""
+        at, _, _, proto, src, dst = ip.fields(data)
+        return cls(src, dst, proto, data[at : ip.total_length(data)])
+
+
 def describe_frame(data: bytes, *, depth: int = 0) -> str:
     """Return one line for an Ethernet frame; malformed ones are named, never raised."""
     try:
         frame = Frame.parse(data)
         if frame.ethertype == ETHERTYPE_ARP:
             return _arp(frame.payload)
-        if frame.ethertype == ETHERTYPE_IPV4:
+        if frame.ethertype in IP_ETHERTYPES:
             return describe_packet(frame.payload, depth=depth)
     except WireError as error:
         return f"[|ether] {error}"
@@ -46,29 +61,51 @@ def _arp(data: bytes) -> str:
 
 
 def describe_packet(data: bytes, *, depth: int = 0) -> str:
-    """Return one line for an IPv4 packet, e.g. ``IP 10.2.1.2 > 10.2.2.2: ICMP echo request …``."""
+    """Return the line of an IP packet, e.g. ``IP 10.2.1.2 > 10.2.2.2: ICMP echo request …``."""
+    name = "IP6" if ip.is_ipv6(data) else "IP"
     try:
-        packet = ipv4.Ipv4.parse(data)
+        start, rest = describe_layers(ip.validate(data), depth=depth)
     except WireError as error:
-        return f"[|ip] {error}"
+        return f"[|{name.lower()}] {error}"
+    return f"{name} {start}{rest}".partition("\n")[0]
+
+
+def describe_layers(data: bytes, *, depth: int = 0, verbose: int = 0) -> tuple[str, str]:
+    """Return the text of a valid packet up to its ports, and that of its transport layer.
+
+    ``verbose`` counts ``-v``, for ICMPv6 and extension headers.
+    """
+    packet = Transport.of(data)
     src, dst = format_ip(packet.src), format_ip(packet.dst)
-    if packet.frag & ipv4.OFFSET_MASK:
-        return f"IP {src} > {dst}: ip-proto-{packet.proto}"
+    start, extensions, is_ipv6 = f"{src} > {dst}: ", "", ip.is_ipv6(data)
+    if is_ipv6:
+        from podwire.emulator.net.wire import describe_ipv6  # clusters of IPv4 never load it
+
+        extensions = " ".join(describe_ipv6.extension_words(data, verbose))
+    if ip.is_later_fragment(data):
+        return start, extensions or f"ip-proto-{packet.proto}"
+    start += extensions and f"{extensions} "
     try:
-        if packet.proto == tcp.PROTO:
-            return _tcp(src, dst, packet)
-        if packet.proto == udp.PROTO:
-            return _udp(src, dst, packet, depth)
-        if packet.proto == 1:
-            return f"IP {src} > {dst}: {_icmp(packet)}"
+        if packet.proto in (tcp.PROTO, udp.PROTO):
+            text = _tcp(packet) if packet.proto == tcp.PROTO else _udp(packet, depth)
+            sport, dport = ip.PORTS.unpack_from(packet.payload)
+            if extensions:
+                return f"{start}{sport} > {dport}: ", text
+            return f"{src}.{sport} > {dst}.{dport}: ", text
+        if is_ipv6 and packet.proto == ipv6.ICMP:
+            return start, describe_ipv6.icmp_text(packet.payload, verbose)
+        if packet.proto == ipv4.ICMP:
+            return start, _icmp(packet.payload)
     except WireError as error:
-        return f"IP {src} > {dst}: [|{_PROTO_NAMES.get(packet.proto, '')}] {error}"
+        return start, f"[|{_PROTO_NAMES.get(packet.proto, '')}] {error}"
     if packet.proto == 4 and depth < MAX_DEPTH:
-        return f"IP {src} > {dst}: {describe_packet(packet.payload, depth=depth + 1)}"
-    return f"IP {src} > {dst}: ip-proto-{packet.proto} {len(packet.payload)}"
+        return start, describe_packet(packet.payload, depth=depth + 1)
+    if is_ipv6 and packet.proto == ipv6.NO_NEXT_HEADER:
+        return start, "no next header"
+    return start, f"{' ' if is_ipv6 else ''}ip-proto-{packet.proto} {len(packet.payload)}"
 
 
-_PROTO_NAMES: Final = {1: "icmp", tcp.PROTO: "tcp", udp.PROTO: "udp"}
+_PROTO_NAMES: Final = {1: "icmp", tcp.PROTO: "tcp", udp.PROTO: "udp", ipv6.ICMP: "icmp6"}
 
 
 def flag_letters(flags: int) -> str:
@@ -76,11 +113,11 @@ def flag_letters(flags: int) -> str:
     return "".join(letter for bit, letter in _FLAG_LETTERS if flags & bit) or "none"
 
 
-def _tcp(src: str, dst: str, packet: ipv4.Ipv4) -> str:
+def _tcp(packet: Transport) -> str:
     segment = tcp.Tcp.parse(packet.payload, packet.src, packet.dst, verify=False)
     letters = flag_letters(segment.flags)
     size = len(segment.payload)
-    text = f"IP {src}.{segment.sport} > {dst}.{segment.dport}: Flags [{letters}]"
+    text = f"Flags [{letters}]"
     if size or segment.flags & (tcp.SYN | tcp.FIN | tcp.RST):
         text += f", seq {segment.seq}"
         if size:
@@ -129,23 +166,20 @@ def _tcp_options(data: bytes) -> str:
     return ",".join(out)
 
 
-def _udp(src: str, dst: str, packet: ipv4.Ipv4, depth: int) -> str:
+def _udp(packet: Transport, depth: int) -> str:
     datagram = packet.payload
     if len(datagram) < udp.HEADER_LEN:
         raise WireError(f"truncated UDP header: {len(datagram)} bytes of {udp.HEADER_LEN}")
-    sport = int.from_bytes(datagram[:2], "big")
     dport = int.from_bytes(datagram[2:4], "big")
     size = int.from_bytes(datagram[4:6], "big") - udp.HEADER_LEN
-    text = f"IP {src}.{sport} > {dst}.{dport}: "
     if dport in VXLAN_PORTS and depth < MAX_DEPTH:
         outer = vxlan.Vxlan.parse(datagram[udp.HEADER_LEN :])
         inner = describe_frame(outer.frame, depth=depth + 1)
-        return f"{text}VXLAN, flags [I] (0x08), vni {outer.vni}: {inner}"
-    return f"{text}UDP, length {size}"
+        return f"VXLAN, flags [I] (0x08), vni {outer.vni}: {inner}"
+    return f"UDP, length {size}"
 
 
-def _icmp(packet: ipv4.Ipv4) -> str:
-    data = packet.payload
+def _icmp(data: bytes) -> str:
     if len(data) < icmpv4.HEADER_LEN:
         raise WireError(f"truncated ICMP header: {len(data)} bytes of {icmpv4.HEADER_LEN}")
     kind, code = data[0], data[1]

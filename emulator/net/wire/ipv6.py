@@ -100,6 +100,11 @@ def destination(data: bytes) -> Addr:
     return Addr(V6 | int.from_bytes(data[24:40], "big"))
 
 
+def first_next_header(data: bytes) -> int:
+    """Return the next header field of the fixed header."""
+    return data[_NEXT_HEADER_AT]
+
+
 def protocol_offset(data: bytes) -> int:
     """Return the offset of the next header field that names the upper-layer protocol."""
     return _walk(data)[1]

@@ -10,13 +10,15 @@ import dns.rrset
 import pytest
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import parse_ip
+from podwire.emulator.net.addr import V6, parse_ip
 from podwire.emulator.net.stack.sock.tcp import Endpoint
 from podwire.emulator.net.wire import pcapng
 from podwire.emulator.net.wire.describe import describe_frame
 from podwire.emulator.userland.shell.commands.net.packet_filter import Seen, parse_filter
 from podwire.emulator.userland.shell.commands.net.packet_text import LinePrinter
+from tests.support.net.ipv6_samples import rare_frames
 from tests.support.net.joined_kernels import Segment
+from tests.support.net.translate import translate
 from tests.support.networks.calico_kernels import CalicoSegment
 
 
@@ -41,25 +43,26 @@ class Recorder:
         self.data = bytearray(pcapng.section_header() + pcapng.interface(dev))
         self.lines: list[str] = []
         self.frames: list[bytes] = []
-        net.kernels[number].capture(ns, dev, self._sink)
+        net.kernels[number].capture(ns, dev, self.add)
 
-    def _sink(self, at: float, frame: bytes, outbound: bool) -> None:
+    def add(self, at: float, frame: bytes, outbound: bool) -> None:
         self.data += pcapng.packet(0, at, frame, outbound=outbound)
         self.lines.append(describe_frame(frame))
         self.frames.append(bytes(frame))
 
 
-def test_a_pods_day_in_the_words_of_tcpdump() -> None:
-    net = Segment()
+@pytest.mark.parametrize("version", [4, 6])
+def test_a_pods_day_in_the_words_of_tcpdump(version: int) -> None:
+    net, anywhere = Segment(version=version), V6 if version == 6 else 0
     a, b = net.pod(0, 2), net.pod(1, 2)
     record = Recorder(net, 0, a, "eth0")
     net.ping(a, "10.2.2.2")
     net.ping(a, "10.2.2.2", ttl=1)
     net.ping(a, "8.8.8.8")
-    sock = a.sockets.udp_bind(0, 0, Endpoint(parse_ip("10.2.2.2"), 9999))
+    sock = a.sockets.udp_bind(anywhere, 0, Endpoint(net.ip("10.2.2.2"), 9999))
     sock.send(b"closed")
-    listener = b.sockets.tcp_listen(0, 5001)
-    connection = a.sockets.tcp_connect(Endpoint(parse_ip("10.2.2.2"), 5001))
+    listener = b.sockets.tcp_listen(anywhere, 5001)
+    connection = a.sockets.tcp_connect(Endpoint(net.ip("10.2.2.2"), 5001))
     net.settle()
     accepted = listener.accept()
     connection.send(b"hello" * 3000)
@@ -68,7 +71,7 @@ def test_a_pods_day_in_the_words_of_tcpdump() -> None:
     net.advance(1)
     connection.close(now=net.now)
     net.settle()
-    a.sockets.tcp_connect(Endpoint(parse_ip("10.2.2.2"), 5002))
+    a.sockets.tcp_connect(Endpoint(net.ip("10.2.2.2"), 5002))
     net.advance(1)
     theirs = tcpdump(bytes(record.data))
     # A super-segment inside the host has no checksum yet; tcpdump does not look without -v.
@@ -106,6 +109,14 @@ FILTERS = (
     "tcp port 80 and (((ip[2:2] - ((ip[0]&0xf)<<2)) - ((tcp[12]&0xf0)>>2)) != 0)",
     "tcp[((tcp[12:1] & 0xf0) >> 2):4] = 0x47455420",
 )
+FILTERS6 = (
+    *("ip6", "icmp6", "tcp", "udp", "not icmp", "port 9 or 53", "ip6 proto 17", "proto 58"),
+    *("host 10.2.2.2", "ip6 src 10.2.2.2", "dst net 10.2.2.0/24", "net ::/0", "net ff02::/16"),
+    *("ip6 and not host ::1", "host fd00:2:0:0:0:0:0:2 or fd00:1::2", "not net 10.2"),
+    *("ip6 multicast", "ip6[6] = 44", "icmp6[icmp6type] == icmp6-neighborsolicit"),
+    "icmp6[0] < 128",
+    *("not tcp[tcpflags] & tcp-syn != 0", "ip6 and tcp port 80", "ip6[53] & 2 != 0", "not ip"),
+)  # fmt: skip
 OPTIONS = {
     "-v": {"verbose": 1},
     "-vv": {"verbose": 2},
@@ -118,13 +129,14 @@ OPTIONS = {
 }
 
 
-def test_the_command_on_nodes_prints_what_the_real_one_does() -> None:
-    net = Segment()
+@pytest.mark.parametrize("version", [4, 6])
+def test_the_command_on_nodes_prints_what_the_real_one_does(version: int) -> None:
+    net, anywhere = Segment(version=version), V6 if version == 6 else 0
     a, b = net.pod(0, 2), net.pod(1, 2)
     record = Recorder(net, 0, a, "eth0")
     net.ping(a, "10.2.2.2")
-    names = b.sockets.udp_bind(0, 53)
-    client = a.sockets.udp_bind(0, 0, Endpoint(parse_ip("10.2.2.2"), 53))
+    names = b.sockets.udp_bind(anywhere, 53)
+    client = a.sockets.udp_bind(anywhere, 0, Endpoint(net.ip("10.2.2.2"), 53))
     query = dns.message.make_query("web.default.svc.cluster.local", "A")
     answer = dns.message.make_response(query)
     answer.answer.append(
@@ -135,8 +147,8 @@ def test_the_command_on_nodes_prints_what_the_real_one_does() -> None:
     datagram = names.receive()
     names.send(answer.to_wire(), datagram.source)
     net.settle()
-    listener = b.sockets.tcp_listen(0, 80)
-    connection = a.sockets.tcp_connect(Endpoint(parse_ip("10.2.2.2"), 80))
+    listener = b.sockets.tcp_listen(anywhere, 80)
+    connection = a.sockets.tcp_connect(Endpoint(net.ip("10.2.2.2"), 80))
     net.settle()
     accepted = listener.accept()
     connection.send(b"GET / HTTP/1.1\r\n\r\n")
@@ -147,20 +159,24 @@ def test_the_command_on_nodes_prints_what_the_real_one_does() -> None:
     connection.close(now=net.now)
     net.settle()
     net.ping(a, "10.2.2.2", ttl=1)
-    net.ping(a, "10.2.2.2", size=3000)
-    a.sockets.udp_bind(0, 0, Endpoint(parse_ip("10.2.2.2"), 9999)).send(b"closed")
+    net.ping(a, "10.2.2.2", size=3000, df=version == 4)
+    a.sockets.udp_bind(anywhere, 0, Endpoint(net.ip("10.2.2.2"), 9999)).send(b"closed")
     net.settle()
+    for frame in rare_frames() if version == 6 else ():
+        record.add(0.0, frame, True)
     for option, settings in OPTIONS.items():
         printer = LinePrinter(**settings)
         text = "".join(f"{printer.line(frame, ethernet=True)}\n" for frame in record.frames)
         assert text.splitlines() == tcpdump(bytes(record.data), option, numbers="-n"), option
     mac = a.link("eth0").mac.hex(":")
-    for expression in (*FILTERS, f"ether host {mac}", f"ether dst {mac} and arp"):
+    filters = (*FILTERS, f"ether dst {mac} and arp") if version == 4 else FILTERS6
+    for expression in (*(translate(each, version) for each in filters), f"ether host {mac}"):
         test, printer = parse_filter(expression.split()), LinePrinter()
         ours = [
-            printer.line(frame, ethernet=True)
+            line
             for frame in record.frames
             if test(Seen.of(int.from_bytes(frame[12:14]), frame[14:], frame[:14]))
+            for line in printer.line(frame, ethernet=True).splitlines()
         ]
         assert ours == tcpdump(bytes(record.data), *expression.split(), numbers="-n"), expression
         assert ours, expression
@@ -171,6 +187,8 @@ def test_the_command_on_nodes_prints_what_the_real_one_does() -> None:
     [
         *("port", "(tcp", "tcp and", "port nope", "host 1.2.3", "tcp udp x", "vlan 5", "ip[0:3]=1"),
         *("net 10.0.0.1/8", "icmp port 1", "tcp host 1.2.3.4", "ether host x", "tcp $", "80"),
+        *("ip6 host 1.2.3.4", "ip host ::1", "net fd00::1/64", "host fd00::/64", "net fd00::/129"),
+        *("host fd00:::1", "net fd00:: mask ffff::", "icmp6 port 1"),
     ],
 )
 def test_filters_that_say_nothing_are_refused(text: str) -> None:
@@ -178,15 +196,16 @@ def test_filters_that_say_nothing_are_refused(text: str) -> None:
         parse_filter(text.split())
 
 
-def test_the_nic_shows_vxlan() -> None:
-    net = Segment()
+@pytest.mark.parametrize(("version", "outer"), [(4, 4), (6, 6), (6, 4)])
+def test_the_nic_shows_vxlan(version: int, outer: int) -> None:
+    net = Segment(version=version, outer=outer)
     a = net.pod(0, 2)
     net.pod(1, 2)
     net.ping(a, "10.2.2.2")
     record = Recorder(net, 0, net.kernels[0].root, "eth0")
     net.ping(a, "10.2.2.2")
     theirs = tcpdump(bytes(record.data), "-T", "vxlan")
-    ours = [line.replace(": IP 10.", "\nIP 10.") for line in record.lines]
+    ours = [line.replace("vni 1: ", "vni 1\n") for line in record.lines]
     assert "\n".join(ours).splitlines() == theirs
     assert theirs[0].endswith(": VXLAN, flags [I] (0x08), vni 1")
     printer = LinePrinter(verbose=2, links=True, all_vxlan=True)

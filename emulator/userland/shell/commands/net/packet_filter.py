@@ -8,11 +8,18 @@ import re
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.errors import UsageError, WireError
-from podwire.emulator.net.addr import BROADCAST_MAC, parse_ip
+from podwire.emulator.net.addr import (
+    BROADCAST_MAC,
+    IP_MAX,
+    Prefix,
+    address_or_none,
+    is_multicast,
+    parse_ip,
+)
 from podwire.emulator.net.stack.packet import Packet
-from podwire.emulator.net.wire import ethernet, ipv4, tcp
+from podwire.emulator.net.wire import ethernet, ipv4, ipv6, tcp
 from podwire.emulator.net.wire.arp import Arp
-from podwire.emulator.net.wire.ethernet import ETHERTYPE_ARP, ETHERTYPE_IPV4
+from podwire.emulator.net.wire.ethernet import ETHERTYPE_ARP, ETHERTYPE_IPV4, ETHERTYPE_IPV6
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
@@ -22,8 +29,14 @@ if TYPE_CHECKING:
 
 PROTOCOLS: Final = {
     "icmp": 1, "igmp": 2, "tcp": 6, "udp": 17, "esp": 50, "ah": 51, "vrrp": 112, "sctp": 132,
+    "icmp6": 58,
 }  # fmt: skip
-ETHERTYPES: Final = {"ip": ETHERTYPE_IPV4, "arp": ETHERTYPE_ARP, "rarp": 0x8035, "ip6": 0x86DD}
+ETHERTYPES: Final = {
+    "ip": ETHERTYPE_IPV4,
+    "arp": ETHERTYPE_ARP,
+    "rarp": 0x8035,
+    "ip6": ETHERTYPE_IPV6,
+}
 SERVICES: Final = {"ssh": 22, "domain": 53, "http": 80, "https": 443, "bgp": 179, "redis": 6379}
 _CONSTANTS: Final = {
     "tcpflags": 13, "tcp-fin": 1, "tcp-syn": 2, "tcp-rst": 4, "tcp-push": 8, "tcp-ack": 16,
@@ -31,10 +44,18 @@ _CONSTANTS: Final = {
     "icmp-echoreply": 0, "icmp-unreach": 3, "icmp-sourcequench": 4, "icmp-redirect": 5,
     "icmp-echo": 8, "icmp-routeradvert": 9, "icmp-routersolicit": 10, "icmp-timxceed": 11,
     "icmp-paramprob": 12, "icmp-tstamp": 13, "icmp-tstampreply": 14,
+    "icmp6type": 0, "icmp6code": 1, "icmp6-destinationunreach": 1, "icmp6-packettoobig": 2,
+    "icmp6-timeexceeded": 3, "icmp6-parameterproblem": 4, "icmp6-echo": 128, "icmp6-echoreply": 129,
+    "icmp6-multicastlistenerquery": 130, "icmp6-multicastlistenerreportv1": 131,
+    "icmp6-multicastlistenerdone": 132, "icmp6-routersolicit": 133, "icmp6-routeradvert": 134,
+    "icmp6-neighborsolicit": 135, "icmp6-neighboradvert": 136, "icmp6-redirect": 137,
+    "icmp6-multicastlistenerreportv2": 143,
 }  # fmt: skip
 _WITH_PORTS: Final = ("tcp", "udp", "sctp")
+# Protocols that exist in one IP version only.
+_LAYER_OF: Final = {"icmp": "ip", "igmp": "ip", "vrrp": "ip", "icmp6": "ip6"}
 _NOT_EMULATED: Final = frozenset(
-    ("vlan", "mpls", "geneve", "pppoes", "gateway", "protochain", "icmp6", "ifindex", "%", "^")
+    ("vlan", "mpls", "geneve", "pppoes", "gateway", "protochain", "ifindex", "%", "^")
 )
 _RELATIONS: Final[dict[str, Callable[[int, int], bool]]] = {
     "=": operator.eq, "==": operator.eq, "!=": operator.ne,
@@ -49,8 +70,10 @@ _OPERATORS: Final[tuple[dict[str, Callable[[int, int], int]], ...]] = (
     {"*": operator.mul, "/": operator.floordiv},
 )
 _MAC: Final = r"(?:[0-9a-fA-F]{1,2}:){5}[0-9a-fA-F]{1,2}"
+# Eight groups, or fewer with "::"; the last two may be written as an IPv4 address.
+_IPV6: Final = r"(?:[0-9a-fA-F]{1,4}:){6}[0-9a-fA-F:.]+|[0-9a-fA-F:]*::[0-9a-fA-F:.]*"
 _WORDS: Final = re.compile(
-    rf"{_MAC}|\\?[A-Za-z][\w.-]*|\d[\w.]*|&&|\|\||<<|>>|[<>!=]=|\S", re.ASCII
+    rf"{_IPV6}|{_MAC}|\\?[A-Za-z][\w.-]*|\d[\w.]*|&&|\|\||<<|>>|[<>!=]=|\S", re.ASCII
 )
 _NUMBER: Final = re.compile(r"0[xX][0-9a-fA-F]{1,8}|0[0-7]{0,11}|[1-9][0-9]{0,9}")
 _ALL_ONES: Final = 0xFFFFFFFF
@@ -90,6 +113,7 @@ class Seen(NamedTuple):
     flags: int = 0
     seq: int = 0
     # Where the transport header starts; 0 if there is none, as in a later fragment.
+    # As in libpcap, filters find none behind the extension headers of IPv6.
     transport_at: int = 0
 
     @classmethod
@@ -100,10 +124,14 @@ class Seen(NamedTuple):
             with contextlib.suppress(WireError):
                 message = Arp.parse(packet)
                 return seen._replace(src=message.sender_ip, dst=message.target_ip)
-        if ethertype != ETHERTYPE_IPV4 or len(packet) < ipv4.HEADER_LEN:
+        is_ipv6 = ethertype == ETHERTYPE_IPV6 and ipv6.has_header(packet)
+        if not is_ipv6 and (ethertype != ETHERTYPE_IPV4 or not ipv4.has_header(packet)):
             return seen
         ip = Packet(packet)
         seen = seen._replace(src=ip.src, dst=ip.dst, proto=ip.proto)
+        if is_ipv6 and ip.header_len > ipv6.HEADER_LEN:
+            first = ipv6.first_next_header(packet)
+            return seen if first == ipv6.FRAGMENT else seen._replace(proto=first)
         if ip.frag & ipv4.OFFSET_MASK:
             return seen
         at = ip.header_len
@@ -114,7 +142,10 @@ class Seen(NamedTuple):
 
 
 def parse_filter(
-    words: Sequence[str], *, hosts: Mapping[str, int] | None = None, has_ethernet: bool = True
+    words: Sequence[str],
+    *,
+    hosts: Mapping[str, Sequence[int]] | None = None,
+    has_ethernet: bool = True,
 ) -> Test:
     """Compile an expression; raise UsageError with tcpdump's message.
 
@@ -145,7 +176,7 @@ def parse_filter(
 
 
 class _Parser:
-    def __init__(self, words: list[str], hosts: Mapping[str, int]) -> None:
+    def __init__(self, words: list[str], hosts: Mapping[str, Sequence[int]]) -> None:
         self.left = words
         self._hosts = hosts
         # "port 80 or 443": a bare value has the qualifiers of the one before.
@@ -227,7 +258,8 @@ class _Parser:
         if word != "ether":
             guards.append(_of_protocol(word))
         if word in PROTOCOLS:
-            guards.append(lambda seen: seen.transport_at > 0)
+            # libpcap reads only IPv4's transport headers, and ICMPv6.
+            guards += [_of_protocol(_LAYER_OF.get(word, "ip")), lambda seen: seen.transport_at > 0]
         return lambda seen: _load(seen, word, offset(seen), size)
 
     def _primitive(self, depth: int) -> Test:
@@ -255,7 +287,7 @@ class _Parser:
                 return self._term(depth + 1)
         proto, side, kind = self._before
         value = self._next()
-        if not kind or value in ("and", "or", "not") or not re.match(r"[\w\\]", value):
+        if not kind or value in ("and", "or", "not") or not re.match(r"[\w\\:]", value):
             raise _SyntaxError
         if kind == "proto":
             return _of_protocol_number(proto, value.removeprefix("\\"))
@@ -276,9 +308,15 @@ class _Parser:
         return lambda seen: seen.proto in numbers and seen.transport_at > 0 and test(seen)
 
     def _addresses(self, proto: str, side: str, kind: str, value: str) -> Test:
-        if proto not in ("", "ip", "arp"):
+        if ":" in value and not re.fullmatch(_MAC, value):
+            return self._ipv6_addresses(proto, side, kind, value)
+        if kind == "host" and value in self._hosts and proto in ("", "ip", "ip6", "arp"):
+            return _of_host(proto, side, value, self._hosts[value])
+        if proto not in ("", "ip", "ip6", "arp"):
             raise UsageError(f"'{proto}' modifier applied to {kind}")
         address, mask = self._address(kind, value)
+        if proto == "ip6":
+            raise UsageError("'ip6' modifier applied to ip host")
         if word := self._take("/", "mask"):
             if kind != "net":
                 raise UsageError("Mask syntax for networks only")
@@ -293,10 +331,24 @@ class _Parser:
         test = _at(side, lambda seen: (seen.src, seen.dst), lambda ip: ip & mask == address)
         return lambda seen: seen.ethertype in types and test(seen)
 
+    def _ipv6_addresses(self, proto: str, side: str, kind: str, value: str) -> Test:
+        address = address_or_none(value)
+        if address is None:
+            raise _SyntaxError
+        length = _number(self._next()) if self._take("/") else 128
+        if length > 128:
+            raise UsageError("mask length must be <= 128")
+        network = Prefix.of(address, length)
+        if network.network != address:
+            raise UsageError(f'non-network bits set in "{value}/{length}"')
+        if kind != "net" and length < 128:
+            raise UsageError("Mask syntax for networks only")
+        if proto not in ("", "ip6"):
+            raise UsageError(f"'{proto}' modifier applied to ip6 host")
+        return _at(side, lambda seen: (seen.src, seen.dst), lambda ip: ip in network)
+
     def _address(self, kind: str, value: str) -> tuple[int, int]:
         """Return an address and the mask that its number of octets implies."""
-        if kind == "host" and value in self._hosts:
-            return self._hosts[value], _ALL_ONES
         parts = value.split(".")
         if kind == "net" or len(parts) == 4:
             with contextlib.suppress(UsageError):
@@ -339,26 +391,40 @@ def _joined(one: Test, other: Test, *, both: bool) -> Test:
     return lambda seen: one(seen) or other(seen)
 
 
+def _of_host(proto: str, side: str, name: str, addresses: Sequence[int]) -> Test:
+    """Match all addresses of a name that a protocol can have."""
+    usable = {ip for ip in addresses if not proto or (ip > IP_MAX) == (proto == "ip6")}
+    if not usable:
+        raise UsageError(f"unknown host '{name}' for specified address family")
+    test = _at(side, lambda seen: (seen.src, seen.dst), lambda ip: ip in usable)
+    return _joined(_of_protocol(proto), test, both=True) if proto else test
+
+
 def _of_protocol(name: str) -> Test:
-    return _of_protocol_number("ip" if name in PROTOCOLS else "ether", name)
+    if name in ETHERTYPES:
+        return _of_protocol_number("ether", name)
+    return _of_protocol_number(_LAYER_OF.get(name, ""), name)
 
 
 def _of_protocol_number(layer: str, value: str) -> Test:
-    if layer not in ("", "ip", "ether"):
+    if layer not in ("", "ip", "ip6", "ether"):
         raise UsageError(f"'{layer} proto' is bogus")
     names = ETHERTYPES if layer == "ether" else {**PROTOCOLS, "ipencap": 4, "gre": 47, "ipip": 94}
     if value not in names and not _NUMBER.fullmatch(value):
-        raise UsageError(f"unknown {layer or 'ip'} proto '{value}'")
+        raise UsageError(f"unknown {'ether' if layer == 'ether' else 'ip'} proto '{value}'")
     number = names[value] if value in names else _number(value)
     if layer == "ether":
         return lambda seen: seen.ethertype == number
-    return lambda seen: seen.ethertype == ETHERTYPE_IPV4 and seen.proto == number
+    types = [ETHERTYPES[name] for name in ("ip", "ip6") if layer in ("", name)]
+    return lambda seen: seen.ethertype in types and seen.proto == number
 
 
 def _of_group(layer: str, kind: str) -> Test:
     if (layer, kind) == ("ip", "multicast"):
         first = parse_ip("224.0.0.0")
         return lambda seen: seen.ethertype == ETHERTYPE_IPV4 and seen.dst >= first
+    if (layer, kind) == ("ip6", "multicast"):
+        return lambda seen: seen.ethertype == ETHERTYPE_IPV6 and is_multicast(seen.dst)
     if layer != "ether":
         raise UsageError(f"'{layer} {kind}' in a filter expression is not emulated")
     if kind == "broadcast":

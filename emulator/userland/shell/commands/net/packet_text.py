@@ -16,19 +16,23 @@ import dns.rrset
 from dns.rdtypes.IN.SRV import SRV
 
 from podwire.emulator.base.errors import WireError
-from podwire.emulator.net.addr import format_mac
-from podwire.emulator.net.wire import icmpv4, ipv4, tcp, udp, vxlan
-from podwire.emulator.net.wire.checksum import checksum, pseudo_header_sum
+from podwire.emulator.net.addr import IP_MAX, format_mac
+from podwire.emulator.net.wire import icmpv4, ip, ipv4, ipv6, tcp, udp, vxlan
+from podwire.emulator.net.wire.checksum import checksum
 from podwire.emulator.net.wire.describe import (
     MAX_DEPTH,
     VXLAN_PORTS,
+    Transport,
     describe_frame,
+    describe_layers,
     describe_packet,
 )
 from podwire.emulator.net.wire.ethernet import (
     ETHERTYPE_ARP,
     ETHERTYPE_IPV4,
+    ETHERTYPE_IPV6,
     HEADER_LEN,
+    IP_ETHERTYPES,
     Frame,
     ethertype,
 )
@@ -37,6 +41,7 @@ from podwire.emulator.userland.shell.commands.net.packet_filter import Seen
 _HEX_ROW: Final = 16  # bytes in a line of -X
 ICMP, IPIP, TCP, UDP = 1, 4, 6, 17
 _PROTOCOLS: Final = {ICMP: "ICMP", IPIP: "IPIP", TCP: "TCP", UDP: "UDP", 132: "SCTP"}
+_LINK_TYPES: Final = {ETHERTYPE_IPV4: "IPv4", ETHERTYPE_IPV6: "IPv6", ETHERTYPE_ARP: "ARP"}
 _ICMP_ERRORS: Final = (3, 4, 5, 11, 12)
 _TIME_UNITS: Final = (("w", 604800), ("d", 86400), ("h", 3600), ("m", 60), ("s", 1))
 DNS_PORT: Final = 53
@@ -166,7 +171,7 @@ class LinePrinter:
         self.cut = 0
 
     def line(self, frame: bytes, *, ethernet: bool, depth: int = 0) -> str:
-        """A frame, or a bare IPv4 packet."""
+        """A frame, or a bare IP packet."""
         if not ethernet:
             return ("ip: " if self._links else "") + self._packet(frame, depth)
         if len(frame) < HEADER_LEN:
@@ -180,12 +185,12 @@ class LinePrinter:
 
     def link_type(self, number: int) -> str:
         """The EtherType, as ``-e`` shows it."""
-        name = {ETHERTYPE_IPV4: "IPv4", ETHERTYPE_ARP: "ARP"}.get(number, "Unknown")
+        name = _LINK_TYPES.get(number, "Unknown")
         return name if self._quiet else f"ethertype {name} (0x{number:04x})"
 
     def payload(self, frame: bytes, depth: int = 0) -> str:
         """What an Ethernet frame carries."""
-        if ethertype(frame) == ETHERTYPE_IPV4:
+        if ethertype(frame) in IP_ETHERTYPES:
             return self._packet(frame[HEADER_LEN:], depth)
         text = describe_frame(frame)
         if self._verbose:
@@ -193,57 +198,50 @@ class LinePrinter:
         return text.removeprefix("ARP, ") if self._links else text
 
     def _packet(self, packet: bytes, depth: int, *, quoted: bool = False) -> str:
-        """An IPv4 packet; one that is ``quoted`` in an ICMP error may be truncated."""
-        missing = ipv4.total_length(packet) - len(packet) if ipv4.has_header(packet) else 0
+        """An IP packet; one that is ``quoted`` in an ICMP error may be truncated."""
+        missing = ip.total_length(packet) - len(packet) if ip.has_header(packet) else 0
         if quoted and missing > 0:
             packet += bytes(missing)
         try:
-            ip = ipv4.Ipv4.parse(packet)
+            packet = ip.validate(packet)
         except WireError:
             return describe_packet(packet)
-        is_whole = missing <= 0 and not self.cut and not ipv4.is_fragment(packet)
-        text = "" if self._links else "IP "
-        if self._verbose:
-            bits = ((ipv4.MF, "+"), (ipv4.DF, "DF"))
-            flags = ", ".join(name for bit, name in bits if ip.frag & bit) or "none"
-            ecn = ("", ",ECT(1)", ",ECT(0)", ",CE")[ip.tos & 3]
-            text += (
-                f"(tos {ip.tos:#x}{ecn}, ttl {ip.ttl}, id {ip.ident}, "
-                f"offset {(ip.frag & ipv4.OFFSET_MASK) * 8}, flags [{flags}], "
-                f"proto {_PROTOCOLS.get(ip.proto, 'unknown')} ({ip.proto}), "
-                f"length {ipv4.total_length(packet)})\n    "
-            )
-        ends, _, rest = describe_packet(packet).removeprefix("IP ").partition(": ")
-        if not ipv4.is_later_fragment(packet) and not rest.startswith("[|"):
-            rest = self._transport(ip, Seen.of(ETHERTYPE_IPV4, packet), rest, depth, is_whole)
-        elif ipv4.is_later_fragment(packet):
-            rest = f"ip-proto-{ip.proto}"
-        return f"{text}{ends}: {rest}"
+        is_whole = missing <= 0 and not self.cut and not ip.is_fragment(packet)
+        text = "" if self._links else "IP6 " if ip.is_ipv6(packet) else "IP "
+        text += _header_text(packet) if self._verbose else ""
+        start, rest = describe_layers(packet, verbose=self._verbose)
+        if not ip.is_later_fragment(packet) and not rest.startswith("[|"):
+            seen = Seen.of(ip.ethertype_of(packet), packet)
+            rest = self._transport(Transport.of(packet), seen, rest, depth, is_whole)
+        return f"{text}{start}{rest}"
 
-    def _transport(self, ip: ipv4.Ipv4, seen: Seen, text: str, depth: int, is_whole: bool) -> str:
+    def _transport(
+        self, upper: Transport, seen: Seen, text: str, depth: int, is_whole: bool
+    ) -> str:
         """Add the details of the options to the brief ``text`` of the transport layer."""
-        verifies = is_whole and self._checksums
-        if ip.proto == TCP:
-            return self._tcp(ip, seen, text, verifies)
-        if ip.proto == UDP:
-            prefix = (
-                _udp_checksum(ip) if verifies and self._verbose > 1 and not self._all_vxlan else ""
-            )
+        verifies, is_ipv6 = is_whole and self._checksums, upper.dst > IP_MAX
+        if upper.proto == TCP:
+            return self._tcp(upper, seen, text, verifies)
+        if upper.proto == UDP:
+            shows = verifies and self._verbose > (0 if is_ipv6 else 1) and not self._all_vxlan
+            prefix = _verdict(upper, "udp", udp.CHECKSUM_OFFSET) if shows else ""
             return prefix + self._udp(seen, text, depth)
+        if is_ipv6 and upper.proto == ipv6.ICMP and self._verbose and is_whole:
+            return _verdict(upper, "icmp6", icmpv4.CHECKSUM_OFFSET) + text
         if depth >= MAX_DEPTH:
             return text
-        if ip.proto == IPIP:
-            return self._packet(ip.payload, depth + 1)
-        if ip.proto == ICMP and self._verbose:
-            if is_whole and checksum(ip.payload):
-                found, right = _checksums(ip.payload, icmpv4.CHECKSUM_OFFSET, 0)
+        if upper.proto == IPIP:
+            return self._packet(upper.payload, depth + 1)
+        if upper.proto == ICMP and self._verbose:
+            if is_whole and checksum(upper.payload):
+                found, right = _checksums(upper.payload, icmpv4.CHECKSUM_OFFSET, 0)
                 text += f" (wrong icmp cksum {found:x} (->{right:x})!)"
-            if icmpv4.type_and_code(ip.payload, 0)[0] in _ICMP_ERRORS:
-                inner = ip.payload[icmpv4.HEADER_LEN :]
+            if icmpv4.type_and_code(upper.payload, 0)[0] in _ICMP_ERRORS:
+                inner = upper.payload[icmpv4.HEADER_LEN :]
                 text += f"\n\t{self._packet(inner, depth + 1, quoted=True)}"
         return text
 
-    def _tcp(self, ip: ipv4.Ipv4, seen: Seen, text: str, verifies: bool) -> str:
+    def _tcp(self, upper: Transport, seen: Seen, text: str, verifies: bool) -> str:
         data = payload_of(seen.packet)
         if self.cut > len(data):
             return " [|tcp]"
@@ -251,7 +249,7 @@ class LinePrinter:
             return f"tcp {len(data)}"
         details = ""
         if self._verbose and verifies:
-            found, right = _checksums(ip.payload, tcp.CHECKSUM_OFFSET, _pseudo_header(ip))
+            found, right = _checksums(upper.payload, tcp.CHECKSUM_OFFSET, _pseudo_header(upper))
             verdict = "correct" if found == right else f"incorrect -> {right:#06x}"
             details = f", cksum {found:#06x} ({verdict})"
         if self._verbose > 1 and ", seq " not in text:
@@ -275,8 +273,26 @@ class LinePrinter:
         return text
 
 
-def _pseudo_header(ip: ipv4.Ipv4) -> int:
-    return pseudo_header_sum(ip.src, ip.dst, ip.proto, len(ip.payload))
+def _header_text(packet: bytes) -> str:
+    """Describe the IP header of a valid packet, as ``-v`` does."""
+    if ip.is_ipv6(packet):
+        from podwire.emulator.net.wire.describe_ipv6 import header_text  # see describe.py
+
+        return f"{header_text(packet)} "
+    header = ipv4.Ipv4.parse(packet)
+    bits = ((ipv4.MF, "+"), (ipv4.DF, "DF"))
+    flags = ", ".join(name for bit, name in bits if header.frag & bit) or "none"
+    ecn = ("", ",ECT(1)", ",ECT(0)", ",CE")[header.tos & 3]
+    return (
+        f"(tos {header.tos:#x}{ecn}, ttl {header.ttl}, id {header.ident}, "
+        f"offset {(header.frag & ipv4.OFFSET_MASK) * 8}, flags [{flags}], "
+        f"proto {_PROTOCOLS.get(header.proto, 'unknown')} ({header.proto}), "
+        f"length {len(packet)})\n    "
+    )
+
+
+def _pseudo_header(upper: Transport) -> int:
+    return upper.src + upper.dst + upper.proto + len(upper.payload)
 
 
 def _checksums(message: bytes, at: int, initial: int) -> tuple[int, int]:
@@ -288,11 +304,14 @@ def _checksums(message: bytes, at: int, initial: int) -> tuple[int, int]:
     return found, checksum(bytes(cleared), initial) if checksum(message, initial) else found
 
 
-def _udp_checksum(ip: ipv4.Ipv4) -> str:
-    found, right = _checksums(ip.payload, udp.CHECKSUM_OFFSET, _pseudo_header(ip))
-    if not found:
+def _verdict(upper: Transport, name: str, at: int) -> str:
+    """Describe the checksum of UDP or ICMPv6."""
+    found, right = _checksums(upper.payload, at, _pseudo_header(upper))
+    if not found and upper.dst <= IP_MAX:
         return "[no cksum] "
-    return "[udp sum ok] " if found == right else f"[bad udp cksum {found:#06x} -> {right:#06x}!] "
+    if found == right:
+        return f"[{name} sum ok] "
+    return f"[bad {name} cksum {found:#06x} -> {right:#06x}!] "
 
 
 def ascii_of(packet: bytes) -> str:
@@ -313,7 +332,7 @@ def hex_of(packet: bytes, *, with_text: bool = True) -> str:
 
 
 def payload_of(packet: bytes) -> bytes:
-    """Return the data after the TCP or UDP header of an IPv4 packet."""
-    start = ipv4.header_length(packet)
-    size = tcp.header_length(packet, start) if ipv4.protocol(packet) == TCP else udp.HEADER_LEN
-    return packet[start + size : ipv4.total_length(packet)] if size else b""
+    """Return the data after the TCP or UDP header of an IP packet."""
+    start = ip.header_length(packet)
+    size = tcp.header_length(packet, start) if ip.protocol(packet) == TCP else udp.HEADER_LEN
+    return packet[start + size : ip.total_length(packet)] if size else b""

@@ -8,7 +8,7 @@ import struct
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import BROADCAST_MAC, format_mac, parse_ip
+from podwire.emulator.net.addr import BROADCAST_MAC, format_mac, parse_address
 from podwire.emulator.net.wire.ethernet import (
     ETHERTYPE_IPV4,
     HEADER_LEN,
@@ -28,6 +28,8 @@ from podwire.emulator.userland.shell.names import ResolveError, resolve
 from podwire.emulator.userland.shell.options import Arguments, OptionError, Syntax, not_emulated
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from podwire.emulator.net.stack.capture import CaptureHandle
     from podwire.emulator.userland.shell.commands.net.packet_filter import Test
 
@@ -118,13 +120,13 @@ def _flags(args: Arguments) -> set[str]:
 
 
 async def _compile(ctx: ShellContext, words: list[str], has_ethernet: bool) -> Test:
-    hosts: dict[str, int] = {}
+    hosts: dict[str, Sequence[int]] = {}
     while True:
         try:
             return parse_filter(words, hosts=hosts, has_ethernet=has_ethernet)
         except UnknownHostError as unknown:
             try:
-                hosts[unknown.name] = parse_ip(await resolve(ctx, unknown.name))
+                hosts[unknown.name] = [parse_address(await resolve(ctx, unknown.name))]
             except ResolveError:
                 raise OptionError(str(unknown)) from None
         except UsageError as error:
