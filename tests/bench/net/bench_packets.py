@@ -111,6 +111,19 @@ def of_linux(pods: linux_pods.Pods) -> Figures:
     return Figures(pods.tcp_mbit(SECONDS), *requests, ping_ms)
 
 
+def tcp_over_ipv6(version: Tree, seconds: int = SECONDS, rounds: int = ROUNDS) -> Row:
+    """Compare the medians of alternating runs; the target is 0.8 times the rate over IPv4."""
+    options = (str(seconds), "--networks", "flannel6,flannel", "--rounds", str(rounds))
+    text = version.tools().run([sys.executable, "-m", version.benchmark("tcp"), *options]).out
+
+    def median(network: str) -> float:
+        found = re.findall(rf"{network}: ([\d,]+) Mbit/s", text)
+        return statistics.median(float(each.replace(",", "")) for each in found)
+
+    what = "TCP throughput from pod to pod over IPv6"
+    return Row(what, median("flannel6"), "Mbit/s", {"IPv4": median("flannel")})
+
+
 def rows(ours: Tree) -> Iterator[Row]:
     """Medians of some rounds, in each of which all three have their turn."""
     peers = {"the relay": linux_pods.relayed, "VXLAN": linux_pods.over_vxlan}
@@ -131,6 +144,7 @@ def rows(ours: Tree) -> Iterator[Row]:
         }
         if (own := medians.pop(ours.name, None)) is not None:
             yield Row(what, own, unit, medians)
+    yield tcp_over_ipv6(ours)
 
 
 def main() -> None:

@@ -1,6 +1,7 @@
 """TCP pod to pod across two node processes: ``python -m tests.bench.net.bench_tcp [seconds]``.
 
 ``--networks gossip,calico`` measures these in turn, ``--rounds`` times, and prints their ratio.
+``--networks flannel6,flannel`` compares IPv6 in VXLAN over IPv6 with IPv4.
 
 Each process is a node as flannel leaves it (eth0, flannel.1, cni0, one pod); between them real
 VXLAN datagrams cross the loopback.  One pod writes a stream as fast as it can, the other reads.
@@ -19,7 +20,7 @@ import time
 from typing import TYPE_CHECKING
 
 from podwire.emulator.host.sockets.peer_uid import PeerUidCheck
-from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
+from podwire.emulator.net.addr import V6, Prefix, format_ip, parse_address, parse_ip
 from podwire.emulator.net.aio.stack import StackNetwork
 from podwire.emulator.net.stack.ip.fib import Route
 from podwire.emulator.net.stack.kernel import Kernel
@@ -34,6 +35,8 @@ HOSTS = ("127.78.1.1", "127.78.1.2")
 GATEWAY = parse_ip("172.17.4.1")
 NODES = (parse_ip("172.17.4.201"), parse_ip("172.17.4.202"))
 SUBNETS = (Prefix.parse("10.2.1.0/24"), Prefix.parse("10.2.2.0/24"))
+NODES6 = (parse_address("fd00:172:17::4:201"), parse_address("fd00:172:17::4:202"))
+SUBNETS6 = (Prefix.parse_any("fd00:10:244:1::/64"), Prefix.parse_any("fd00:10:244:2::/64"))
 CHUNK = bytes(128 * 1024)
 
 
@@ -52,12 +55,22 @@ class Node:
         self.network_type = network
         self.loop = asyncio.get_running_loop()
         self.number = number
+        self.is_ipv6 = network == "flannel6"
+        self.nodes, self.subnets = (NODES6, SUBNETS6) if self.is_ipv6 else (NODES, SUBNETS)
         kernel = Kernel(hostname=f"node-{number}", clock=self.loop.time, rng=random.Random(number))
         self.kernel = kernel
         root = kernel.root
+        self.pod = kernel.netns_add("pod")
+        if self.is_ipv6:
+            root.sysctl["net.ipv6.conf.all.forwarding"] = 1
+            for ns in (root, self.pod):
+                ns.sysctl["net.ipv6.conf.default.disable_ipv6"] = 0
+                ns.sysctl["net.ipv6.conf.default.accept_dad"] = 0
         root.link_add("eth0", "underlay", mac=nic_mac(number), mtu=1500)
         root.link_set("eth0", up=True)
         root.addr_add("eth0", NODES[number], 24)
+        if self.is_ipv6:
+            root.addr_add("eth0", NODES6[number], 64)
         self.driver = UnderlayDriver(
             kernel,
             root.devices["eth0"],
@@ -76,8 +89,7 @@ class Node:
         self.kernel.root.sysctl["net.ipv4.ip_forward"] = 1
         # Nodes answer for the gateway of their pods because they have a route to it.
         self.kernel.root.route_replace(Route(Prefix(0, 0), "eth0", gateway=GATEWAY))
-        self.pod = self.kernel.netns_add("pod")
-        if self.network_type == "flannel":
+        if self.network_type in ("flannel", "flannel6"):
             self._connect_by_flannel(me, other)
         else:
             NETWORKS[self.network_type](self.kernel, me, NODES, SUBNETS)
@@ -85,32 +97,35 @@ class Node:
 
     def _connect_by_flannel(self, me: int, other: int) -> None:
         root, pod = self.kernel.root, self.pod
+        subnets, length = self.subnets, self.subnets[me].length
         root.link_add(
             "flannel.1",
             "vxlan",
             mac=vtep_mac(me),
             mtu=1450,
             vni=1,
-            local=NODES[me],
+            local=self.nodes[me],
             dev="eth0",
             port=8472,
             learning=False,
             srcport=self.driver.source_ports,
         )
-        root.addr_add("flannel.1", SUBNETS[me].network, 32)
+        root.addr_add("flannel.1", subnets[me].network, subnets[me].width)
         root.link_set("flannel.1", up=True)
-        vtep = SUBNETS[other].network
-        root.route_replace(Route(SUBNETS[other], "flannel.1", gateway=vtep, onlink=True))
+        vtep = subnets[other].network
+        root.route_replace(Route(subnets[other], "flannel.1", gateway=vtep, onlink=True))
         root.neigh_replace("flannel.1", vtep, vtep_mac(other), NeighState.PERMANENT)
-        root.fdb_replace("flannel.1", vtep_mac(other), dst=NODES[other])
+        root.fdb_replace("flannel.1", vtep_mac(other), dst=self.nodes[other])
         root.link_add("cni0", "bridge", mtu=1450)
-        root.addr_add("cni0", SUBNETS[me].host(1), 24)
+        root.addr_add("cni0", subnets[me].host(1), length)
         root.link_set("cni0", up=True)
         root.link_add("veth0", "veth", mtu=1450, peer="eth0", peer_ns=pod)
         root.link_set("veth0", master="cni0", up=True)
         pod.link_set("eth0", up=True, mtu=1450)
-        pod.addr_add("eth0", SUBNETS[me].host(2), 24)
-        pod.route_replace(Route(Prefix(0, 0), "eth0", gateway=SUBNETS[me].host(1)))
+        pod.addr_add("eth0", subnets[me].host(2), length)
+        pod.route_replace(
+            Route(Prefix(V6 if self.is_ipv6 else 0, 0), "eth0", gateway=subnets[me].host(1))
+        )
 
     async def close(self) -> None:
         await self.driver.close()
@@ -169,7 +184,7 @@ async def send(node: Node, ready: int, seconds: float) -> None:
     """Write for a while, then close."""
     await node.loop.run_in_executor(None, os.read, ready, 1)
     transport, source = await node.network.create_connection(
-        Source, format_ip(SUBNETS[1 - node.number].host(2)), 5001
+        Source, format_ip(node.subnets[1 - node.number].host(2)), 5001
     )
     began, cpu = node.loop.time(), time.process_time()
     while node.loop.time() < began + seconds:
@@ -225,7 +240,7 @@ def main(argv: Sequence[str] = ()) -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("seconds", nargs="?", type=float, default=5.0)
     parser.add_argument("--plain", action="store_true", help="without UDP_SEGMENT and UDP_GRO")
-    parser.add_argument("--networks", default="flannel", help="flannel, gossip, calico")
+    parser.add_argument("--networks", default="flannel", help="flannel, flannel6, gossip, calico")
     parser.add_argument("--rounds", type=int, default=1)
     arguments = parser.parse_args(argv)
     names = arguments.networks.split(",")
