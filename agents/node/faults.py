@@ -17,7 +17,7 @@ from podwire.agents.node.core.fault_state import FaultState, Member, Report, fau
 from podwire.agents.node.fault_store import broadcast, change_faults, distribute
 from podwire.agents.node.program_faults import ProgramFaults
 from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.emulator.net.addr import format_ip, is_loopback, parse_ip
+from podwire.emulator.net.addr import IP_MAX, format_ip, is_link_local, is_loopback, parse_address
 from podwire.emulator.net.faults import (
     CRASH,
     HANG,
@@ -233,9 +233,8 @@ class NodeFaults:
         if joined != self._joined:
             self._joined, topology = joined, self._config.topology
             added = {name: Machine.from_json(value) for name, value in joined.items()}
-            self._links.add_names(
-                {each.ip: each.name for each in added.values() if each.kind == "client"}
-            )
+            clients = (each for each in added.values() if each.kind == "client")
+            self._links.add_names({ip: each.name for each in clients for ip in each.addresses})
             everyone = tuple({**topology.by_name, **added}.values())
             self._topology = dataclasses.replace(topology, machines=everyone)
         links = machine_links(state.faults)
@@ -285,12 +284,13 @@ class NodeFaults:
         faults = self._state.reported_links
         targets = dict.fromkeys(target for fault in faults for target in fault.targets)
         own = tuple(target for target in targets if target == Target(MACHINE, name))
-        for address in root.addrs() if own else ():
+        for address in (*root.addrs(), *root.addrs(version=6)) if own else ():
+            is_unique = not (is_loopback(address.ip) or is_link_local(address.ip))
             # IPVS puts the addresses of all Services on a dummy device.
-            if not is_loopback(address.ip) and root.device(address.dev).kind != "dummy":
+            if is_unique and root.device(address.dev).kind != "dummy":
                 yield Member(format_ip(address.ip), "", own)
         for sandbox in self.sandboxes.values() if own else ():
-            yield Member(sandbox.ip, "", own)
+            yield from (Member(ip, "", own) for ip in sandbox.ips)
         if self._kubelet is None or not faults:
             return
         # A node that has failed cannot withdraw an address that a pod here now has.
@@ -305,8 +305,9 @@ class NodeFaults:
             if worker.sandbox is not None and not worker.pod.host_network:
                 pod = worker.pod.obj
                 found = (*own, *(each for each in targets if self.matches(each, pod)))
-                if found or worker.sandbox.ip in claimed:
-                    yield Member(worker.sandbox.ip, key, found)
+                for ip in worker.sandbox.ips:
+                    if found or ip in claimed:
+                        yield Member(ip, key, found)
 
     def _service(self, key: str) -> Mapping[str, Any]:
         found = None if self._kubelet is None else self._kubelet.services.lister.get_by_key(key)
@@ -322,7 +323,7 @@ class NodeFaults:
     def _set_endpoints(self) -> None:
         if self._config.topology.is_routed:
             self._links.reported = {
-                parse_ip(address): target.name
+                parse_address(address): target.name
                 for address, member in self._state.members().items()
                 for target in member.targets
                 if target.kind == MACHINE
@@ -332,16 +333,22 @@ class NodeFaults:
             return
         servers = self._config.topology.of_kind("server")
         hosts: dict[int, frozenset[Target]] = {
-            server.ip: machine(server.name) for server in servers if server.interfaces
+            ip: machine(server.name) for server in servers for ip in server.addresses
         }
         # The first packet to a Service passes the pod's veth before its address is translated.
         api_ip = self._service("default/kubernetes").get("clusterIP")
         for server in servers if api_ip else ():
             if server.name == "controlplane":
-                hosts[parse_ip(str(api_ip))] = machine(server.runs_on or server.name)
+                hosts[parse_address(str(api_ip))] = machine(server.runs_on or server.name)
         pods: dict[int, frozenset[Target]] = {}
+        addresses: dict[str, list[int]] = {}
         for address, member in self._state.members().items():
-            (pods if member.pod else hosts)[parse_ip(address)] = frozenset(member.targets)
-        applied.set_endpoints(
-            pods, hosts, {parse_ip(each.address) for each in self._report.members}
-        )
+            ip = parse_address(address)
+            (pods if member.pod else hosts)[ip] = frozenset(member.targets)
+            if member.pod:
+                addresses.setdefault(member.pod, []).append(ip)
+        ipv4_of = {
+            max(ips): min(ips) for ips in addresses.values() if min(ips) <= IP_MAX < max(ips)
+        }
+        local = {parse_address(each.address) for each in self._report.members}
+        applied.set_endpoints(pods, hosts, local, ipv4_of)

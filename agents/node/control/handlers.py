@@ -15,7 +15,7 @@ from podwire.agents.node.laptop import PROXY_PORT, prepare_laptop
 from podwire.agents.node.underlay_map import UnderlayEntry
 from podwire.emulator.base.control_methods import NodeMethod, NodeUpgrade
 from podwire.emulator.host.sockets.control import ControlServer
-from podwire.emulator.net.addr import format_ip, format_mac
+from podwire.emulator.net.addr import format_ip, format_mac, parse_address
 from podwire.emulator.net.topology import mac_of
 
 if TYPE_CHECKING:
@@ -176,7 +176,8 @@ class Handlers:
 
     async def _reset_connections(self, call: Call) -> None:
         """Reset the TCP connections with the node ``ip``, whose kernel died with its programs."""
-        ip, died_at = call.param("ip", int), call.param("died_at", float)
+        ip6, died_at = call.param("ip6", str, ""), call.param("died_at", float)
+        ip = parse_address(ip6) if ip6 else call.param("ip", int)
         if not self._uplink.links.is_deaf_to(ip):
             for name in self._kernel.netns_names():
                 self._kernel.netns(name).sockets.forget_host(ip, died_at)

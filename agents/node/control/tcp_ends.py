@@ -8,12 +8,12 @@ from typing import TYPE_CHECKING
 
 from podwire.emulator.host.linux.host_link import HostLink
 from podwire.emulator.host.linux.real_connections import established, reset
-from podwire.emulator.net.addr import IP_MAX, is_loopback
+from podwire.emulator.net.addr import IP_MAX, format_ip, is_loopback, parse_address
 from podwire.emulator.net.faults import LinkFault, from_json, machine
 from podwire.emulator.net.wire import tcp
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterable, Iterator
 
     from podwire.agents.node.services import Services
     from podwire.emulator.host.control.node_messages import TcpEnd, TcpEnds
@@ -34,15 +34,19 @@ def list_ends(call: Call, name: str, kernel: Kernel, services: Services) -> TcpE
     ends: list[TcpEnd] = [
         {
             "netns": "" if ns is kernel.root else ns.name,
-            "key": [*key],
+            "key": _encoded(key),
             "is_near": not targets.isdisjoint(link.near),
             "is_far": not targets.isdisjoint(link.far),
         }
         for ns, targets in places
         for key in (*ns.sockets.established(), *_real(ns, services))
-        if key[0] <= IP_MAX and not is_loopback(key[0])
+        if not is_loopback(key[0])
     ]
     return {"ends": ends, "translations": [each for ns, _ in places for each in _translations(ns)]}
+
+
+def _encoded(key: Iterable[int]) -> list[int | str]:
+    return [format_ip(each) if each > IP_MAX else each for each in key]
 
 
 def _real(ns: NetNs, services: Services) -> list[tuple[int, int, int, int]]:
@@ -52,10 +56,11 @@ def _real(ns: NetNs, services: Services) -> list[tuple[int, int, int, int]]:
     return [] if found is None else established(found.network)
 
 
-def _translations(ns: NetNs) -> Iterator[list[list[int]]]:
+def _translations(ns: NetNs) -> Iterator[list[list[int | str]]]:
     for each in ns.netfilter.conntrack:
         if each.original.proto == tcp.PROTO and each.reply != each.original.inverse():
-            yield [[way.src, way.sport, way.dst, way.dport] for way in (each.original, each.reply)]
+            ways = (each.original, each.reply)
+            yield [_encoded((way.src, way.sport, way.dst, way.dport)) for way in ways]
 
 
 async def reset_ends(call: Call, kernel: Kernel) -> None:
@@ -64,7 +69,11 @@ async def reset_ends(call: Call, kernel: Kernel) -> None:
     for end in call.param("ends", list):
         if end["netns"] and end["netns"] not in kernel.netns_names():
             continue
-        ns, key = kernel.netns(end["netns"]) if end["netns"] else kernel.root, (*end["key"],)
+        ns = kernel.netns(end["netns"]) if end["netns"] else kernel.root
+        local, port, remote, remote_port = (
+            parse_address(each) if isinstance(each, str) else each for each in end["key"]
+        )
+        key = (local, port, remote, remote_port)
         if (connection := ns.sockets.established().get(key)) is not None:
             connection.abort(errno.ECONNRESET)
         elif isinstance(ns.delivery, HostLink):

@@ -175,8 +175,10 @@ class FaultState:
 
     @property
     def active(self) -> tuple[ActiveFault, ...]:
-        """The faults, each with the pods that it affects."""
+        """The faults, each with the pods that it affects and their primary addresses."""
         members = sorted(self.members().values(), key=lambda member: member.pod)
+        is_ipv6 = {member.pod: ":" in member.address for member in reversed(members)}
+        members = [each for each in members if is_ipv6[each.pod] == (":" in each.address)]
         matched = {target for member in members for target in member.targets}
         found = []
         for fault in self.faults:

@@ -21,6 +21,8 @@ if TYPE_CHECKING:
     from podwire.emulator.host.control.transport import Connector
     from podwire.emulator.net.faults import LinkFault
 
+    Key = tuple[int | str, ...]
+
 # A connection is translated on the client's node, by a load balancer, and on the server's node.
 MAX_TRANSLATIONS: Final = 4
 
@@ -30,13 +32,13 @@ def select_ends(
 ) -> tuple[dict[str, list[TcpEnd]], int]:
     """Return the sockets to reset on each machine, and the number of their connections."""
     ends = {(*end["key"],): (name, end) for name, each in listed.items() for end in each["ends"]}
-    translated: dict[tuple[int, ...], tuple[int, ...]] = {}
+    translated: dict[Key, Key] = {}
     for each in listed.values():
         for original, reply in each["translations"]:
             translated[(*original,)] = _inverse(reply)
             translated[(*reply,)] = _inverse(original)
     chosen: dict[str, list[TcpEnd]] = {}
-    seen: set[tuple[int, ...]] = set()
+    seen: set[Key] = set()
     count = 0
     for key, (name, end) in ends.items():
         if not end["is_near"] or key in seen:
@@ -55,7 +57,7 @@ def select_ends(
     return chosen, count
 
 
-def _inverse(key: list[int] | tuple[int, ...]) -> tuple[int, ...]:
+def _inverse(key: list[int | str] | Key) -> Key:
     return (*key[2:], *key[:2])
 
 

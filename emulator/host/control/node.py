@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, cast
 from podwire.emulator.base.control_methods import NodeMethod
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.host.control.client import TypedClient
+from podwire.emulator.net.addr import IP_MAX, format_ip
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, AsyncIterator, Sequence
@@ -337,4 +338,5 @@ class NodeClient(TypedClient):
 
     async def reset_connections(self, ip: int, died_at: float) -> None:
         """Reset the TCP connections to a node that died at this monotonic time."""
-        await self._call(NodeMethod.RESET_CONNECTIONS, ip=ip, died_at=float(died_at))
+        address: dict[str, Any] = {"ip6": format_ip(ip)} if ip > IP_MAX else {"ip": ip}
+        await self._call(NodeMethod.RESET_CONNECTIONS, **address, died_at=float(died_at))

@@ -241,10 +241,13 @@ class ContainerReport(TypedDict):
 
 
 class TcpEnd(TypedDict):
-    """A connected socket; ``key`` is its address and port, and those of its peer."""
+    """A connected socket; ``key`` is its address and port, and those of its peer.
+
+    Here and in translations, IPv4 addresses are numbers and IPv6 addresses are text.
+    """
 
     netns: str
-    key: list[int]
+    key: list[int | str]
     is_near: bool
     is_far: bool
 
@@ -253,4 +256,4 @@ class TcpEnds(TypedDict):
     """A node's sockets, and the original and reply tuples of the connections that it translates."""
 
     ends: list[TcpEnd]
-    translations: list[list[list[int]]]
+    translations: list[list[list[int | str]]]
