@@ -90,6 +90,11 @@ def tos_of(data: bytes) -> int:
     return (data[0] & 15) << 4 | data[1] >> 4
 
 
+def flow_label(data: bytes) -> int:
+    """Return the flow label."""
+    return int.from_bytes(data[1:4], "big") & 0xFFFFF
+
+
 def source(data: bytes) -> Addr:
     """Return the source address."""
     return Addr(V6 | int.from_bytes(data[8:24], "big"))

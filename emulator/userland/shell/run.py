@@ -23,7 +23,10 @@ if TYPE_CHECKING:
 _SHELLS: Final = ("sh", "ash", "bash")
 # Tools that may need CAP_NET_ADMIN, by their name up to the first dash.
 _ADMIN_TOOLS: Final = frozenset(
-    ("arp", "brctl", "bridge", "conntrack", "ifconfig", "ipset", "iptables", "nft", "route")
+    (
+        *("arp", "brctl", "bridge", "conntrack", "ifconfig"),
+        *("ip6tables", "ipset", "iptables", "nft", "route"),
+    )
 )
 EXIT_NOT_FOUND: Final = 127
 EXIT_SIGINT: Final = 128 + 2

@@ -15,6 +15,7 @@ from podwire.emulator.net.stack.kernel import Kernel
 from podwire.emulator.net.stack.netfilter.iptables.programs import run_iptables
 from podwire.emulator.net.stack.netfilter.sets.command import run_ipset
 from podwire.emulator.net.stack.netfilter.sets.sets import IpSets
+from tests.support.net.translate import translate
 
 STORY = """\
 create a hash:ip
@@ -113,6 +114,34 @@ create
 destroy
 save
 """
+STORY_OF_IPV6 = """\
+create a hash:ip family inet6
+create n hash:net family ipv6
+create p hash:ip,port -6
+create x hash:ip family frob
+create x hash:ip -4
+add a fd00::1
+add a fd00::2/128
+add a fd00::/126
+add a fd00::1-fd00::5
+add a 1.2.3.4
+add x fd00::1
+add n fd00::1/64
+add n ::/0
+add n fd00::/129
+add n fd00::1-fd00::5
+add p fd00::1,udp:80-81
+add p fd00::1,icmpv6:echo-request
+add p fd00::1,ipv6-icmp:1/4
+add p fd00::1,icmpv6:135/0
+add p fd00::1,icmpv6:1/0
+add p fd00::1,icmpv6:frob
+test n fd00::9
+test p fd00::1,80
+swap a x
+list
+save
+"""
 
 
 def _ipset() -> str:
@@ -171,14 +200,16 @@ def ours(lines: list[str]) -> list[tuple[int, str, str]]:
     return answers
 
 
-def test_a_long_story_of_commands_gets_the_same_answers() -> None:
-    lines = STORY.splitlines()
+@pytest.mark.parametrize("story", [STORY, STORY_OF_IPV6], ids=["4", "6"])
+def test_a_long_story_of_commands_gets_the_same_answers(story: str) -> None:
+    lines = story.splitlines()
     for line, theirs, mine in zip(lines, real(lines), ours(lines), strict=True):
         assert mine == theirs, f"ipset {line}"
 
 
 @pytest.mark.parametrize("kind", ["hash:ip", "hash:net", "hash:ip,port", "hash:net,port"])
-def test_random_members_are_found_alike(kind: str) -> None:
+@pytest.mark.parametrize("version", [4, 6])
+def test_random_members_are_found_alike(kind: str, version: int) -> None:
     rng = random.Random(kind)
 
     def member(*, network: bool) -> str:
@@ -187,9 +218,9 @@ def test_random_members_are_found_alike(kind: str) -> None:
             text += f"/{rng.choice([8, 16, 24, 25, 26, 32])}"
         if "port" in kind:
             text += f",{rng.choice(['tcp', 'udp'])}:{rng.choice([80, 81])}"
-        return text
+        return translate(text, version)
 
-    lines = [f"create s {kind}"]
+    lines = [f"create s {kind} -{version}"]
     for _ in range(120):
         verb = rng.choice(["add", "add", "del", "test", "test"])
         line = f"{verb} s {member(network=verb != 'test')}"
@@ -204,6 +235,14 @@ def test_random_members_are_found_alike(kind: str) -> None:
 RULES = """\
 ipset create a hash:ip
 ipset create p hash:ip,port
+ipset create six hash:ip family inet6
+ip6tables -A FORWARD -m set --match-set a src
+iptables -A FORWARD -m set --match-set six src
+ip6tables -A FORWARD -m set --match-set six src
+ip6tables -t raw -A PREROUTING -m rpfilter --invert -j DROP
+ip6tables -nvL FORWARD
+ipset destroy six
+ip6tables -F
 iptables -A FORWARD -m set --match-set a src -j DROP
 iptables -A FORWARD -m set ! --match-set p dst,dst -j ACCEPT
 iptables -A FORWARD -m set --match-set a src -m set --match-set p dst,src
@@ -245,7 +284,7 @@ UNTIL_RELEASED = "while ipset list -t | grep -q '^References: [1-9]'; do sleep 0
 def test_rules_that_look_into_sets_print_and_hold_them_alike() -> None:
     script = "".join(
         f'{line} 2>/tmp/err.$$; echo "<$?>"; cat /tmp/err.$$; echo "<end>"\n'
-        + (UNTIL_RELEASED if line == "iptables -F" else "")
+        + (UNTIL_RELEASED if line.endswith("tables -F") else "")
         for line in RULES.splitlines()
     )
     done = subprocess.run(
@@ -264,7 +303,7 @@ def test_rules_that_look_into_sets_print_and_hold_them_alike() -> None:
         if words[0] == "ipset":
             result = run_ipset(netfilter.sets, words[1:])
         else:
-            result = run_iptables(netfilter, words[1:])
+            result = run_iptables(netfilter.of(6 if words[0] == "ip6tables" else 4), words[1:])
         assert (result.exit_code, _blocks(result.stdout), result.stderr) == (
             int(code), _blocks(out), err
         ), line  # fmt: skip

@@ -1,5 +1,5 @@
 # ruff: noqa: E501 - rule texts are one line each
-"""The same words to Debian's iptables 1.8.9 and to ours: the same answers, byte for byte."""
+"""The same words to Debian's iptables and ip6tables 1.8.9 and to ours: the same output."""
 
 from __future__ import annotations
 
@@ -13,12 +13,14 @@ import subprocess
 import pytest
 
 from podwire.emulator.net.stack.hooks import AddressType
+from podwire.emulator.net.stack.netfilter.iptables.lexer import PROGRAMS
 from podwire.emulator.net.stack.netfilter.iptables.programs import (
     run_iptables,
     run_iptables_restore,
     run_iptables_save,
 )
 from podwire.emulator.net.stack.netfilter.netfilter import Netfilter
+from tests.support.net.translate import translate
 
 TABLES = ("raw", "mangle", "filter", "nat")
 
@@ -32,6 +34,7 @@ def _real_version() -> str:
 
 
 pytestmark = [
+    pytest.mark.parametrize("version", [4, 6]),
     pytest.mark.root,
     pytest.mark.skipif(os.geteuid() != 0, reason="needs root to make a network namespace"),
     pytest.mark.skipif(
@@ -199,7 +202,7 @@ COMMANDS = r"""
 -A OUTPUT -m owner
 -A INPUT -m owner --uid-owner 1337
 -t mangle -A PREROUTING ! -f -p tcp -m tcp -m comment --comment a -m tcp --dport 5 -j RETURN
--t nat -A PREROUTING -p tcp -j DNAT --to 1.2.3.4-1.2.3.9:80-90 --random --persistent
+-t nat -A PREROUTING -p tcp -j DNAT --to 1.2.3.4-1.2.3.9 --random --persistent
 -t nat -A PREROUTING -p tcp -j DNAT --to :80
 -t nat -A PREROUTING -p tcp -j REDIRECT --to-ports 80-90
 -t nat -A POSTROUTING -p tcp -j MASQUERADE --to-ports 1024-2000 --random
@@ -263,7 +266,51 @@ COMMANDS = r"""
 -V
 """.strip().splitlines()
 
+# Run by both programs as they are: each accepts its own and rejects those of the other.
+COMMANDS_OF_ONE_VERSION = r"""
+-A INPUT -p icmpv6 --icmpv6-type echo-request -j ACCEPT
+-A INPUT -p icmpv6 ! --icmpv6-type 1/4
+-A INPUT -p icmpv6 --icmpv6-type 255
+-A INPUT -p icmpv6 --icmpv6-type any
+-A INPUT -p icmpv6 --icmpv6-type neigh
+-A INPUT -p icmpv6 --icmpv6-type 1/x
+-A INPUT -p icmpv6 -m icmp6
+-A INPUT -p icmpv6 -m icmpv6 --icmpv6-type 2
+-A INPUT -p tcp -m icmp6 --icmpv6-type 2
+-A INPUT -p icmp --icmp-type echo
+-A INPUT -m hl ! --hl-eq 8
+-A INPUT -m hl --hl-lt 8 -m hl --hl-gt 2 -m hl --hl 5
+-A INPUT -m hl ! --hl-lt 8
+-A INPUT -m hl --hl-gt 8 --hl-lt 9
+-A INPUT -m hl --hl-gt 800
+-A INPUT -m hl
+-A INPUT -s 1.2.3.4/8
+-A INPUT -s 0/0
+-A INPUT -s fd00::1/64 -d ::/0
+-A INPUT -s ::ffff:1.2.3.4 ! -d fd00:1111:2222:3333::/64
+-A INPUT -s fd00::1:2/ffff::ffff
+-A INPUT -s fd00::g
+-A INPUT -p ipv6-frag
+-A INPUT -j REJECT --reject-with icmp-port-unreachable
+-A INPUT -j REJECT --reject-with adm
+-A INPUT -j REJECT --reject-with icmp6-no-route
+-A INPUT -j REJECT --reject-with policy-fail
+-A INPUT -m addrtype --dst-type PROHIBIT
+-A INPUT -m addrtype --dst-type UNREACHABLE,ANYCAST,MULTICAST,UNSPEC
+-A INPUT -m conntrack --ctorigsrc fd00::1 --ctorigdst fd00::/64
+-v -A INPUT -p tcp -j ACCEPT
+-nvL INPUT
+-t mangle -A FORWARD -p tcp --syn -j TCPMSS --set-mss 65500
+-t nat -A OUTPUT -p tcp -j DNAT --to [fd00::1-fd00::5]:80-90/70
+-t nat -A OUTPUT -p tcp -j DNAT --to [fd00::1]
+-t nat -A OUTPUT -p tcp -j DNAT --to [fd00::1
+-t nat -A OUTPUT -p tcp -j DNAT --to 1.2.3.4-1.2.3.9:80-90
+-t nat -A INPUT -p tcp -j SNAT --to [fd00::1]:80
+-t nat -nL OUTPUT
+""".strip().splitlines()
+
 RESTORES = [
+    "*filter\n-4 -A INPUT -s 1.2.3.4\n-A INPUT -6 -s fd00::1\n-A INPUT -6 -s fd00::2\nCOMMIT\n",
     "*nat\n-A FOO -j ACCEPT\nCOMMIT\n",
     "*nat\n:FOO - [0:0]\n-A FOO -j BAR\nCOMMIT\n",
     "*nat\n:FOO - [0:0]\n",
@@ -302,8 +349,8 @@ class View:
         return
 
 
-def fresh() -> Netfilter:
-    return Netfilter(View(), clock=lambda: 0.0, rng=random.Random(1))
+def fresh(version: int) -> Netfilter:
+    return Netfilter(View(), clock=lambda: 0.0, rng=random.Random(1)).of(version)
 
 
 def undated(text: str) -> str:
@@ -313,10 +360,12 @@ def undated(text: str) -> str:
 class Real:
     """Runs many commands in one network namespace of its own."""
 
-    def __init__(self) -> None:
+    def __init__(self, version: int) -> None:
+        self._program = PROGRAMS[version]
         self._lines: list[str] = []
 
     def add(self, argv: list[str], stdin: str = "") -> None:
+        argv = [argv[0].replace("iptables", self._program), *argv[1:]]
         feed = f"printf %s {shlex.quote(stdin)} | " if stdin else ""
         command = " ".join(shlex.quote(word) for word in argv)
         self._lines.append(
@@ -351,15 +400,16 @@ VIEWS = [
 @pytest.mark.parametrize(
     "rules", [KUBE_PROXY_MODERN, KUBE_PROXY_2017, FLANNEL], ids=["modern", "2017", "flannel"]
 )
-def test_rule_sets_print_as_the_real_one_prints_them(rules: str) -> None:
-    real = Real()
+def test_rule_sets_print_as_the_real_one_prints_them(rules: str, version: int) -> None:
+    rules = translate(rules, version)
+    real = Real(version)
     real.add(["iptables-restore", "--noflush"], rules)
     real.add(["iptables-save", "-c"])
     for argv in VIEWS:
         real.add(argv)
     restored, saved, *shown = real.run()
 
-    ours = fresh()
+    ours = fresh(version)
     assert tuple(run_iptables_restore(ours, ["--noflush"], rules)) == restored
     code, text, err = run_iptables_save(ours, ["-c"])
     assert (code, undated(text), err) == (saved[0], undated(saved[1]), saved[2])
@@ -367,35 +417,36 @@ def test_rule_sets_print_as_the_real_one_prints_them(rules: str) -> None:
         assert tuple(run_iptables(ours, argv[1:])) == expected, argv
 
 
-def test_what_the_real_one_saves_is_a_fixpoint_of_ours() -> None:
-    real = Real()
-    real.add(["iptables-restore", "--noflush"], KUBE_PROXY_MODERN)
+def test_what_the_real_one_saves_is_a_fixpoint_of_ours(version: int) -> None:
+    real = Real(version)
+    real.add(["iptables-restore", "--noflush"], translate(KUBE_PROXY_MODERN, version))
     real.add(["iptables-save", "-c"])
     saved = real.run()[1][1]
-    ours = fresh()
+    ours = fresh(version)
     ours.restore(saved, noflush=False, counters=True)
     assert undated(run_iptables_save(ours, ["-c"]).stdout) == undated(saved)
 
 
-def test_single_commands_answer_alike_errors_included() -> None:
-    real = Real()
-    for line in COMMANDS:
+def test_single_commands_answer_alike_errors_included(version: int) -> None:
+    commands = [*(translate(line, version) for line in COMMANDS), *COMMANDS_OF_ONE_VERSION]
+    real = Real(version)
+    for line in commands:
         real.add(["iptables", *shlex.split(line)])
     real.add(["iptables-save", "-c"])
     *answers, saved = real.run()
-    ours = fresh()
-    for line, expected in zip(COMMANDS, answers, strict=True):
+    ours = fresh(version)
+    for line, expected in zip(commands, answers, strict=True):
         assert tuple(run_iptables(ours, shlex.split(line))) == expected, line
     assert undated(run_iptables_save(ours, ["-c"]).stdout) == undated(saved[1])
 
 
-def test_rule_files_are_taken_or_refused_alike() -> None:
-    real = Real()
+def test_rule_files_are_taken_or_refused_alike(version: int) -> None:
+    real = Real(version)
     for text in RESTORES:
         real.add(["iptables-restore", "--noflush"], text)
         real.add(["iptables-save", "-c"])
     answers = real.run()
-    ours = fresh()
+    ours = fresh(version)
     for index, text in enumerate(RESTORES):
         assert tuple(run_iptables_restore(ours, ["--noflush"], text)) == answers[2 * index], text
         saved = run_iptables_save(ours, ["-c"]).stdout

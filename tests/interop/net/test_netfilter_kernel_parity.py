@@ -3,7 +3,7 @@
 
 A router with two devices stands in a network namespace; packets are put on one wire and taken from
 the other.  What leaves must be equal byte for byte, and so must every counter and every tracked
-connection afterwards.
+connection afterwards.  The scenarios are written for IPv4, and translated for IPv6.
 """
 
 from __future__ import annotations
@@ -20,22 +20,25 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
+from podwire.emulator.net.addr import Prefix, format_ip
 from podwire.emulator.net.stack.hooks import AddressType, Hook
-from podwire.emulator.net.stack.netfilter.conntrack.command import run_conntrack
+from podwire.emulator.net.stack.netfilter.conntrack.command import render_proc_line
 from podwire.emulator.net.stack.netfilter.conntrack.connection import Tuple
 from podwire.emulator.net.stack.netfilter.conntrack.settings import TCP_BE_LIBERAL
 from podwire.emulator.net.stack.netfilter.iptables.programs import run_iptables_save
 from podwire.emulator.net.stack.netfilter.netfilter import Netfilter
 from podwire.emulator.net.stack.packet import Packet
+from podwire.emulator.net.wire import ip, ipv4, ipv6
 from podwire.emulator.net.wire.checksum import checksum, pseudo_header_sum
-from podwire.emulator.net.wire.ipv4 import decrement_ttl
+from podwire.emulator.net.wire.icmpv4 import Icmp
 from podwire.emulator.net.wire.tcp import Options, Tcp
+from tests.support.net.translate import address, translate
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
 pytestmark = [
+    pytest.mark.parametrize("version", [4, 6]),
     pytest.mark.root,
     pytest.mark.skipif(os.geteuid() != 0, reason="needs root to make a network namespace"),
     pytest.mark.skipif(
@@ -50,26 +53,29 @@ import json, select, socket, subprocess, sys
 job = json.load(sys.stdin)
 def sh(text, **more):
     return subprocess.run(text, shell=True, check=True, capture_output=True, text=True, **more)
-sh('''
+six = int(job['version'] == 6)
+program, ethertype = ('ip6tables', 0x86DD) if six else ('iptables', 0x0800)
+sh(f'''
 set -e
 ip link set lo up
 ip link add a0 type veth peer name a1
 ip link add b0 type veth peer name b1
 for dev in a0 a1 b0 b1; do
-  sysctl -qw net.ipv6.conf.$dev.disable_ipv6=1
+  sysctl -qw net.ipv6.conf.$dev.disable_ipv6=1 net.ipv6.conf.$dev.addr_gen_mode=1
   sysctl -qw net.ipv4.conf.$dev.rp_filter=0 net.ipv4.conf.$dev.send_redirects=0
   ip link set $dev arp off up
 done
 sysctl -qw net.ipv4.conf.all.rp_filter=0 net.ipv4.conf.all.send_redirects=0 net.ipv4.ip_forward=1
-ip addr add 10.2.59.1/24 dev a0
-ip addr add 172.17.4.201/24 dev b0
+sysctl -qw net.ipv6.conf.all.forwarding=1 net.ipv6.conf.a0.disable_ipv6={1 - six} net.ipv6.conf.b0.disable_ipv6={1 - six}
+ip addr add 10.2.59.1/24 dev a0 {'nodad' * six}
+ip addr add 172.17.4.201/24 dev b0 {'nodad' * six}
 ip route add default via 172.17.4.1 dev b0
 ''')
-sh('iptables-restore', input=job['rules'])
+sh(f'{program}-restore', input=job['rules'])
 sh(f"sysctl -qw net.netfilter.nf_conntrack_tcp_be_liberal={job['liberal']}")
 wires = {}
 for dev in ('a1', 'b1'):
-    wire = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(0x0800))
+    wire = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(ethertype))
     wire.bind((dev, 0))
     wires[dev[0]] = wire
 def mac(dev):
@@ -81,12 +87,14 @@ def take(found, wait):
     for side, wire in wires.items():
         if wire in ready:
             frame, address = wire.recvfrom(70000)
-            if address[2] != socket.PACKET_OUTGOING:
+            # The router's own listener reports and redirects are not forwarded packets.
+            is_own = six and (frame[38] == 0xFF or (frame[20], frame[54]) == (58, 137))
+            if address[2] != socket.PACKET_OUTGOING and not is_own:
                 found.append([side, frame[14:].hex()])
     return bool(ready)
 answers = []
 for side, packet, expected in job['packets']:
-    wires[side].send(towards[side] + bytes.fromhex('020000000099') + b'\x08\0' + bytes.fromhex(packet))
+    wires[side].send(towards[side] + bytes.fromhex('020000000099') + ethertype.to_bytes(2, 'big') + bytes.fromhex(packet))
     found = []
     while len(found) < expected and take(found, 1.0):
         pass
@@ -97,7 +105,7 @@ try:
     tracked = open('/proc/net/nf_conntrack').read()
 except FileNotFoundError:
     tracked = None
-json.dump({'answers': answers, 'saved': sh('iptables-save -c').stdout, 'tracked': tracked}, sys.stdout)
+json.dump({'answers': answers, 'saved': sh(f'{program}-save -c').stdout, 'tracked': tracked}, sys.stdout)
 """
 
 RULES = """*nat
@@ -139,7 +147,10 @@ COMMIT
 *filter
 :FORWARD DROP [0:0]
 -A FORWARD -m conntrack --ctstate INVALID -j DROP
--A FORWARD -m conntrack --ctstate RELATED -p icmp -j ACCEPT
+-A FORWARD -m conntrack --ctstate UNTRACKED -j DROP
+-4 -A FORWARD -m conntrack --ctstate RELATED -p icmp -j ACCEPT
+-6 -A FORWARD -m conntrack --ctstate RELATED -p icmpv6 --icmpv6-type packet-too-big -j ACCEPT
+-6 -A FORWARD -m hl --hl-lt 64 -m addrtype --src-type UNICAST
 -A FORWARD -m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT
 -A FORWARD -p udp -m multiport --dports 7,9:11 -j DROP
 -A FORWARD -m conntrack --ctstate NEW,DNAT -j ACCEPT
@@ -151,51 +162,86 @@ CLIENT, POD, DNS, REMOTE, WEB = "203.0.113.9", "10.2.59.13", "10.2.59.14", "10.2
 NODE = "172.17.4.201"
 
 
-def ipv4(src: str, dst: str, proto: int, payload: bytes) -> bytes:
-    ends = parse_ip(src), parse_ip(dst)
-    head = struct.pack(">BBHHHBBHII", 0x45, 0, 20 + len(payload), 77, 0x4000, 64, proto, 0, *ends)
-    return head[:10] + checksum(head).to_bytes(2, "big") + head[12:] + payload
+# ICMPv6's counterparts of the types and codes that the scenarios use.  ICMP's other queries become
+# a node information query, a solicitation and an unassigned type.
+ICMPV6 = {
+    (8, 0): (128, 0), (0, 0): (129, 0), (13, 0): (139, 0), (15, 0): (135, 0), (17, 0): (200, 0),
+    (9, 0): (134, 0), (3, 1): (1, 3), (3, 3): (1, 4), (3, 4): (2, 0), (11, 0): (3, 0),
+    (4, 0): (100, 0), (5, 1): (5, 0), (12, 0): (4, 0),
+}  # fmt: skip
 
 
-def sum_of(src: str, dst: str, proto: int, body: bytes) -> bytes:
-    pseudo = pseudo_header_sum(parse_ip(src), parse_ip(dst), proto, len(body))
-    return checksum(body, pseudo).to_bytes(2, "big")
+class Packets:
+    """Builds packets of one IP version from IPv4's addresses and ICMP types."""
+
+    def __init__(self, version: int) -> None:
+        self.version = version
+
+    def ends(self, src: str, dst: str) -> tuple[int, int]:
+        return address(src, self.version), address(dst, self.version)
+
+    def ip(self, src: str, dst: str, proto: int, payload: bytes) -> bytes:
+        return ip.build(*self.ends(src, dst), proto, payload, ttl=64, ident=77, frag=ipv4.DF)
+
+    def _sum(self, src: str, dst: str, proto: int, body: bytes) -> bytes:
+        pseudo = pseudo_header_sum(*self.ends(src, dst), proto, len(body))
+        return checksum(body, pseudo).to_bytes(2, "big")
+
+    def tcp(
+        self,
+        src: str,
+        sport: int,
+        dst: str,
+        dport: int,
+        flags: int,
+        body: bytes = b"",
+        *,
+        seq: int = 1,
+    ) -> bytes:
+        ack = 2 if flags & ACK else 0
+        segment = struct.pack(">HHIIBBHHH", sport, dport, seq, ack, 0x50, flags, 64240, 0, 0) + body
+        return self.ip(src, dst, 6, segment[:16] + self._sum(src, dst, 6, segment) + segment[18:])
+
+    def udp(self, src: str, sport: int, dst: str, dport: int, *, summed: bool = True) -> bytes:
+        data = struct.pack(">HHHH", sport, dport, 12, 0) + b"ping"
+        total = self._sum(src, dst, 17, data) if summed else b"\0\0"
+        return self.ip(src, dst, 17, data[:6] + total + data[8:])
+
+    def icmp(self, src: str, dst: str, kind: int, code: int, rest: bytes) -> bytes:
+        if self.version == 6:
+            kind, code = ICMPV6[kind, code]
+        message = Icmp(kind, code, int.from_bytes(rest[:4], "big"), rest[4:])
+        return ip.build_icmp(*self.ends(src, dst), message, ttl=64, ident=77, frag=ipv4.DF)
 
 
-def tcp(
-    src: str, sport: int, dst: str, dport: int, flags: int, body: bytes = b"", *, seq: int = 1
-) -> bytes:
-    ack = 2 if flags & ACK else 0
-    segment = struct.pack(">HHIIBBHHH", sport, dport, seq, ack, 0x50, flags, 64240, 0, 0) + body
-    return ipv4(src, dst, 6, segment[:16] + sum_of(src, dst, 6, segment) + segment[18:])
+def decrement_ttl(data: bytes) -> bytes:
+    return (ipv6 if ip.is_ipv6(data) else ipv4).decrement_ttl(data)
 
 
-def udp(src: str, sport: int, dst: str, dport: int, *, summed: bool = True) -> bytes:
-    data = struct.pack(">HHHH", sport, dport, 12, 0) + b"ping"
-    total = sum_of(src, dst, 17, data) if summed else b"\0\0"
-    return ipv4(src, dst, 17, data[:6] + total + data[8:])
-
-
-def icmp(src: str, dst: str, kind: int, code: int, rest: bytes) -> bytes:
-    message = bytes((kind, code, 0, 0)) + rest
-    return ipv4(src, dst, 1, message[:2] + checksum(message).to_bytes(2, "big") + message[4:])
+def quote(data: bytes, length: int = 8) -> bytes:
+    """Return the IP header and the first bytes after it."""
+    return data[: ip.header_length(data) + length]
 
 
 class Router:
     """The little of a router that the comparison needs, around our netfilter."""
 
-    def __init__(self, liberal: int = 1) -> None:
+    def __init__(self, version: int, liberal: int = 1) -> None:
+        self.version = version
         self.liberal = liberal
+        self.rules = translate(RULES, version)
+        self._addresses = {"a0": address("10.2.59.1", version), "b0": address(NODE, version)}
+        self._pods = Prefix.parse_any(translate("10.2.59.0/24", version))
         sysctl = {TCP_BE_LIBERAL: liberal}
-        self.netfilter = Netfilter(self, clock=lambda: 1000.0, rng=random.Random(1), sysctl=sysctl)
-        self.netfilter.restore(RULES, noflush=False)
+        netfilter = Netfilter(self, clock=lambda: 1000.0, rng=random.Random(1), sysctl=sysctl)
+        self.netfilter = netfilter.of(version)
+        self.netfilter.restore(self.rules, noflush=False)
 
     def address_type(self, ip: int) -> AddressType:
-        local = (parse_ip("10.2.59.1"), parse_ip(NODE))
-        return AddressType.LOCAL if ip in local else AddressType.UNICAST
+        return AddressType.LOCAL if ip in self._addresses.values() else AddressType.UNICAST
 
     def primary_address(self, dev: str, dst: int) -> int | None:
-        return {"a0": parse_ip("10.2.59.1"), "b0": parse_ip(NODE)}.get(dev)
+        return self._addresses.get(dev)
 
     def invalidate_flows(self) -> None:
         return
@@ -206,7 +252,7 @@ class Router:
         if self.netfilter.hook(Hook.PREROUTING, packet, in_dev, "") is not None:
             return []
         assert self.address_type(packet.dst) is AddressType.UNICAST, format_ip(packet.dst)
-        out = "a" if packet.dst in Prefix.parse("10.2.59.0/24") else "b"
+        out = "a" if packet.dst in self._pods else "b"
         packet.replace(decrement_ttl(packet.data))
         for hook, dev in ((Hook.FORWARD, in_dev), (Hook.POSTROUTING, "")):
             if self.netfilter.hook(hook, packet, dev, f"{out}0") is not None:
@@ -214,8 +260,9 @@ class Router:
         return [(out, packet.data)]
 
 
-def scenario() -> Iterable[tuple[str, bytes]]:
+def scenario(packets: Packets) -> Iterable[tuple[str, bytes]]:
     """Yield packets as (wire, bytes)."""
+    tcp, udp, icmp = packets.tcp, packets.udp, packets.icmp
     # A client outside through the service: DNAT and masquerade, a whole life.
     yield "b", tcp(CLIENT, 40000, WEB, 80, SYN)
     yield "a", tcp(POD, 8080, "10.2.59.1", 40000, SYNACK)
@@ -255,21 +302,21 @@ def scenario() -> Iterable[tuple[str, bytes]]:
     yield "a", udp(POD, 6000, "8.8.8.8", 53)
     sent = decrement_ttl(udp(NODE, 6000, "8.8.8.8", 53))
     yield "b", icmp("8.8.8.8", NODE, 3, 3, bytes(4) + sent)
-    yield "b", icmp("198.51.100.1", NODE, 11, 0, bytes(4) + sent[:28])
+    yield "b", icmp("198.51.100.1", NODE, 11, 0, bytes(4) + quote(sent))
     # An error about an answer of the service's endpoint travels from the client to the endpoint.
     answered = tcp(NODE, 30080, CLIENT, 40001, SYNACK)
-    yield "b", icmp("198.51.100.1", NODE, 3, 1, bytes(4) + answered[:28])
+    yield "b", icmp("198.51.100.1", NODE, 3, 1, bytes(4) + quote(answered))
     dnat = decrement_ttl(tcp("10.2.59.1", 40001, POD, 8080, ACK))
-    yield "a", icmp(POD, "10.2.59.1", 3, 4, b"\0\0\5\0" + dnat[:28])
+    yield "a", icmp(POD, "10.2.59.1", 3, 4, b"\0\0\5\0" + quote(dnat))
     # Echo: masqueraded by identifier, answered; a stray answer; an error about nothing known.
     yield "a", icmp(POD, "8.8.8.8", 8, 0, b"\0\7\0\1payload!")
     yield "b", icmp("8.8.8.8", NODE, 0, 0, b"\0\7\0\1payload!")
     yield "b", icmp("8.8.8.8", POD, 0, 0, b"\0\x63\0\1payload!")
-    yield "b", icmp("8.8.8.8", POD, 3, 3, bytes(4) + udp("10.9.9.9", 1, "10.8.8.8", 2)[:28])
+    yield "b", icmp("8.8.8.8", POD, 3, 3, bytes(4) + quote(udp("10.9.9.9", 1, "10.8.8.8", 2)))
     # Filtered, and a protocol without ports.
     yield "b", udp(REMOTE, 4002, POD, 10)
-    yield "b", ipv4(REMOTE, WEB, 99, bytes(16))
-    yield "a", ipv4(POD, "8.8.8.8", 97, b"\0\0\x08\0data")
+    yield "b", packets.ip(REMOTE, WEB, 99, bytes(16))
+    yield "a", packets.ip(POD, "8.8.8.8", 97, b"\0\0\x08\0data")
 
 
 def comparable(text: str) -> str:
@@ -279,16 +326,15 @@ def comparable(text: str) -> str:
 
 
 def tracked(lines: str) -> list[tuple[str, int]]:
-    """Connections as the two programs print them, less what only one of them knows.
+    """Connections as /proc/net/nf_conntrack has them, less what only one side knows.
 
     The seconds left come apart from the text.
     """
     found = []
     for line in lines.splitlines():
-        text = re.sub(r"^ipv4 +2 +", "", line)
-        text = re.sub(r" (zone|use|mark|secctx|packets|bytes)=\S+", "", text)
-        _, proto, left, rest = text.split(None, 3)
-        found.append((f"{proto} {rest.strip()}", int(left)))
+        text = re.sub(r" (zone|use|mark|secctx|packets|bytes)=\S+", "", line)
+        *head, left, rest = text.split(None, 5)
+        found.append((f"{' '.join(head)} {rest.strip()}", int(left)))
     return sorted(found)
 
 
@@ -302,8 +348,15 @@ def compare_with_linux(
         steps.append((side, data, expected))
         job.append([side, data.hex(), len(expected)])
     done = subprocess.run(
-        ["unshare", "--net", sys.executable, "-c", ROUTER],
-        input=json.dumps({"rules": RULES, "packets": job, "liberal": router.liberal}),
+        ["unshare", "--net", sys.executable, "-c", translate(ROUTER, router.version)],
+        input=json.dumps(
+            {
+                "rules": router.rules,
+                "packets": job,
+                "liberal": router.liberal,
+                "version": router.version,
+            }
+        ),
         capture_output=True,
         text=True,
         check=False,
@@ -319,18 +372,20 @@ def compare_with_linux(
     saved = run_iptables_save(router.netfilter, ["-c"]).stdout
     assert comparable(saved) == comparable(linux["saved"])
     if linux["tracked"] is not None:
-        ours = tracked(run_conntrack(router.netfilter, ["-L"]).stdout)
+        ours = tracked(
+            "\n".join(render_proc_line(each, 1000.0) for each in router.netfilter.conntrack)
+        )
         theirs = tracked(linux["tracked"])
         assert [text for text, _ in ours] == [text for text, _ in theirs]
         for (text, left), (_, real) in zip(ours, theirs, strict=True):
             assert left - 5 <= real <= left or not timeouts, text
 
 
-def test_packets_counters_and_connections_are_those_of_linux() -> None:
-    compare_with_linux(Router(), scenario())
+def test_packets_counters_and_connections_are_those_of_linux(version: int) -> None:
+    compare_with_linux(Router(version), scenario(Packets(version)))
 
 
-def windows(rng: random.Random) -> Iterable[tuple[str, bytes]]:
+def windows(packets: Packets, rng: random.Random) -> Iterable[tuple[str, bytes]]:
     """Connections through the Service with segments in, near and far outside their windows."""
     offsets = (0, 0, 0, 0, 0, 1, -1, 900, -900, 3000, 70_000, -70_000, -100_000, 5_000_000)
     for port in range(41000, 41012):
@@ -352,15 +407,15 @@ def windows(rng: random.Random) -> Iterable[tuple[str, bytes]]:
             side, src, sport, dst, dport = ends[who]
             window = rng.choice((0, 500, 2000, 64240))
             segment = Tcp(sport, dport, seq % 2**32, ack % 2**32, flags, window, body, options)
-            yield side, ipv4(src, dst, 6, segment.emit(parse_ip(src), parse_ip(dst)))
+            yield side, packets.ip(src, dst, 6, segment.emit(*packets.ends(src, dst)))
 
 
 @pytest.mark.parametrize("liberal", [0, 1])
-def test_the_same_segments_are_outside_the_window(liberal: int) -> None:
+def test_the_same_segments_are_outside_the_window(liberal: int, version: int) -> None:
     if tuple(map(int, re.findall(r"\d+", os.uname().release)[:2])) < (6, 1):
         pytest.skip("before Linux 6.1, old segments are INVALID too")
-    router = Router(liberal)
-    compare_with_linux(router, windows(random.Random(1)), timeouts=False)
+    router = Router(version, liberal)
+    compare_with_linux(router, windows(Packets(version), random.Random(1)), timeouts=False)
     assert (router.netfilter.conntrack.statistics.invalid == 0) is bool(liberal)
 
 
@@ -373,9 +428,11 @@ def storm(router: Router, rng: random.Random, count: int) -> Iterable[tuple[str,
     An endpoint starts no connection of its own here: the two would clash, and a clash is settled
     by a random port.  Sequence numbers stand still, so that no window is ever left.
     """
+    packets = Packets(router.version)
+    tcp, udp, icmp = packets.tcp, packets.udp, packets.icmp
 
     def known(proto: int, src: str, sport: int, port: int) -> bool:
-        key = Tuple(proto, parse_ip(src), parse_ip(REMOTE), sport, port)
+        key = Tuple(proto, *packets.ends(src, REMOTE), sport, port)
         return router.netfilter.conntrack.lookup(key) is not None
 
     for _ in range(count):
@@ -396,11 +453,11 @@ def storm(router: Router, rng: random.Random, count: int) -> Iterable[tuple[str,
         else:
             quoted = rng.choice((tcp(REMOTE, port, POD, 8080, 16), udp(REMOTE, port, DNS, 5353)))
             kind, code = rng.choice(((3, 3), (3, 4), (11, 0), (4, 0), (5, 1), (12, 0)))
-            cut = decrement_ttl(quoted)[: rng.choice((40, 28, 24))]
+            cut = quote(decrement_ttl(quoted), rng.choice((20, 8, 4)))
             yield "a", icmp(rng.choice((POD, "10.2.59.77")), REMOTE, kind, code, bytes(4) + cut)
 
 
 @pytest.mark.parametrize("seed", [4, 7])
-def test_a_storm_of_random_segments_leaves_both_in_the_same_state(seed: int) -> None:
-    router = Router()
+def test_a_storm_of_random_segments_leaves_both_in_the_same_state(seed: int, version: int) -> None:
+    router = Router(version)
     compare_with_linux(router, storm(router, random.Random(seed), 400))

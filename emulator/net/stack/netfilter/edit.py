@@ -345,12 +345,18 @@ class TableEdit:
                 '\nThe "nat" table is not intended for filtering, '
                 "the use of DROP is therefore inhibited.\n\n"
             )
-        scope = RuleScope(spec.proto, spec.proto_inverted)
+        scope = RuleScope(spec.proto, spec.proto_inverted, self.table.version)
         table = self.table.name
         for match in spec.matches:
             for name in match.sets:
-                if self._sets.find(name) is None:
+                found = self._sets.find(name)
+                if found is None:
                     raise ParameterError(f"Set {name} doesn't exist.\n")
+                if found.version not in (0, scope.version):
+                    raise ParameterError(
+                        f"The protocol family of set {name} is IPv{found.version}, "
+                        "which is not applicable.\n"
+                    )
         extensions: list[Match | Target] = [*spec.matches]
         if spec.target is not None:
             extensions.append(spec.target)

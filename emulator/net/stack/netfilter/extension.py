@@ -64,11 +64,13 @@ class RuleScope(NamedTuple):
 
     proto: int
     proto_inverted: bool
+    version: int = 4
 
 
 class RuleEnvironment(Protocol):
     """What compiled rules use of their namespace."""
 
+    version: int
     clock: Callable[[], float]
     rng: random.Random
     view: NamespaceView

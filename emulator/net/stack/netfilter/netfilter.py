@@ -144,7 +144,7 @@ class Netfilter(PacketFilter):
         self.notes: dict[str, str] = {}
         # What restore() has parsed before, by the text after ``-A CHAIN ``.
         self.rule_cache: dict[str, tuple[RuleSpec, ...]] = {}
-        self.rule_forms = FORMS
+        self.rule_forms = FORMS[self.version]
         # What chains of a kind mean to their table, see ``lazy.py``.
         self.shapes: dict[str, Shape] = {}
         # Tables of nftables, from the first on.
@@ -357,7 +357,7 @@ class Netfilter(PacketFilter):
         """
         if name not in TABLES:
             raise UsageError(f"unknown table {name!r} (available: {', '.join(TABLES)})")
-        return self.tables.get(name) or Table(name)
+        return self.tables.get(name) or Table(name, self.version)
 
     def rules_changed(self, table: Table, lists_lost: bool) -> None:
         """Put a changed table into effect; ``lists_lost``: rules with -m recent were deleted."""

@@ -10,7 +10,12 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.emulator.net.stack.netfilter.iptables.lexer import PROTOCOLS, format_network
+from podwire.emulator.net.addr import ip_version
+from podwire.emulator.net.stack.netfilter.iptables.lexer import (
+    HOST_MASKS,
+    PROTOCOLS,
+    format_network,
+)
 from podwire.emulator.net.stack.packet import Counter
 
 if TYPE_CHECKING:
@@ -34,6 +39,11 @@ class NetworkTest(NamedTuple):
     network: int
     mask: int
     inverted: bool
+
+    @property
+    def is_host(self) -> bool:
+        """Whether it names a single address."""
+        return self.mask == HOST_MASKS[ip_version(self.mask)]
 
     def save(self, option: str) -> str:
         sign = "! " if self.inverted else ""
@@ -218,8 +228,9 @@ class Table:
     ``pending`` do not exist yet, but ``size`` and ``references`` count them.
     """
 
-    def __init__(self, name: str) -> None:
+    def __init__(self, name: str, version: int = 4) -> None:
         self.name = name
+        self.version = version
         self.builtins = TABLES[name]
         self.present: dict[str, Chain] = {n: Chain(n, "ACCEPT") for n in self.builtins}
         self.chains = Chains(self)

@@ -115,7 +115,7 @@ class CompiledChain:
 
     def _bucket(self, spec: RuleSpec) -> list[CompiledRule]:
         """The part of the index that a rule belongs to."""
-        if spec.dst is not None and spec.dst.mask == 0xFFFFFFFF and not spec.dst.inverted:
+        if spec.dst is not None and spec.dst.is_host and not spec.dst.inverted:
             return self._by_dst.setdefault(spec.dst.network, [])
         for match in spec.matches:
             if isinstance(match, TcpMatch | UdpMatch) and match.dport.exact is not None:
@@ -375,7 +375,7 @@ def _src_test(test: NetworkTest) -> Predicate:
     network, mask, inverted = test
     if inverted:
         return lambda packet, _in, _out: packet.src & mask != network
-    if mask == 0xFFFFFFFF:
+    if test.is_host:
         return lambda packet, _in, _out: packet.src == network
     return lambda packet, _in, _out: packet.src & mask == network
 
@@ -384,7 +384,7 @@ def _dst_test(test: NetworkTest) -> Predicate:
     network, mask, inverted = test
     if inverted:
         return lambda packet, _in, _out: packet.dst & mask != network
-    if mask == 0xFFFFFFFF:
+    if test.is_host:
         return lambda packet, _in, _out: packet.dst == network
     return lambda packet, _in, _out: packet.dst & mask == network
 

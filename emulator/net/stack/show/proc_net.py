@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.net.addr import IP_MAX, format_ip, format_mac, mask_of, pack_ip
 from podwire.emulator.net.stack.ip.fib import RouteType
-from podwire.emulator.net.stack.netfilter.conntrack.command import render_connection
+from podwire.emulator.net.stack.netfilter.conntrack.command import render_proc_line
 from podwire.emulator.net.stack.records import NeighState
 from podwire.emulator.net.stack.show.snmp import render_snmp
 from podwire.emulator.net.stack.sock.table import SocketInfo
@@ -170,8 +170,7 @@ def _sockstat(ns: NetNs) -> str:
 
 def _conntrack(ns: NetNs) -> str:
     now = ns.kernel.clock()
-    lines = [render_connection(connection, now) for connection in ns.netfilter.conntrack]
-    return "".join(f"ipv4     2 {line.replace(' use=1', ' zone=0 use=2')}\n" for line in lines)
+    return "".join(f"{render_proc_line(each, now)}\n" for each in ns.netfilter.conntrack)
 
 
 def _conntrack_statistics(ns: NetNs) -> str:

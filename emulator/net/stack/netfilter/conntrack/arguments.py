@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from operator import attrgetter
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.net.addr import ip_version
 from podwire.emulator.net.stack.netfilter.conntrack.connection import (
     ASSURED,
     DST_NAT,
@@ -23,7 +24,7 @@ from podwire.emulator.net.stack.netfilter.iptables.lexer import (
     parse_protocol,
     parse_unsigned,
 )
-from podwire.emulator.net.stack.packet import ICMP, TCP, UDP
+from podwire.emulator.net.stack.packet import ICMP, ICMPV6, TCP, UDP
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Sequence
@@ -78,7 +79,11 @@ _PORTS: Final = {
 }
 _NAT: Final = ("--src-nat", "--dst-nat", "--any-nat")
 # Options that exist only after -p with this protocol.
-_OF_PROTOCOL: Final = {"--state": TCP, "--icmp-type": ICMP, "--icmp-code": ICMP, "--icmp-id": ICMP}
+_OF_PROTOCOL: Final = {
+    "--state": TCP,
+    **dict.fromkeys(("--icmp-type", "--icmp-code", "--icmp-id"), ICMP),
+    **dict.fromkeys(("--icmpv6-type", "--icmpv6-code", "--icmpv6-id"), ICMPV6),
+}
 _OPTIONS: Final = (
     *(*_ADDRESSES, *_PORTS, *_NAT, *_OF_PROTOCOL),
     *("--protonum", "--mark", "--family", "--output", "--status", "--event-mask"),
@@ -116,6 +121,7 @@ def parse_request(argv: Sequence[str]) -> Request:
     """Parse the arguments after the program's name; raises ParameterError."""
     request, given, proto = Request(), [], 0
     words = list(argv)
+    versions: set[int] = set()
     while words:
         word = words.pop(0)
         if word.startswith("--"):
@@ -146,6 +152,9 @@ def parse_request(argv: Sequence[str]) -> Request:
             request.events = tuple(e for name in _choices(value, _EVENTS) for e in _EVENTS[name])
         else:
             request.tests[option] = _test(option, value)
+            versions.add(_version(option, value))
+    if {4, 6} <= versions:
+        raise ParameterError("mismatched address family")
     if not request.command:
         raise ParameterError("You need to supply a command")
     for option in given:
@@ -178,10 +187,25 @@ def _choices(text: str, known: Collection[str], not_emulated: Collection[str] = 
     return found
 
 
+def _version(option: str, value: str) -> int:
+    """Return the IP version that an option selects; 0 for none."""
+    if option == "--family":
+        return 6 if value == "ipv6" else 4
+    if option in _ADDRESSES:
+        return 6 if ":" in value else 4
+    return 0
+
+
+def _address_test(text: str) -> Callable[[int], bool]:
+    version = 6 if ":" in text else 4
+    network, mask = parse_network(text, version)
+    return lambda ip: ip & mask == network and ip_version(ip) == version
+
+
 def _test(option: str, value: str) -> Test:
     if option in _ADDRESSES:
-        address_of, (network, mask) = attrgetter(_ADDRESSES[option]), parse_network(value)
-        return lambda c: address_of(c) & mask == network
+        address_of, is_wanted = attrgetter(_ADDRESSES[option]), _address_test(value)
+        return lambda c: is_wanted(address_of(c))
     if option in _PORTS:
         port_of, port = attrgetter(_PORTS[option]), parse_port(value)
         return lambda c: port_of(c) == port and c.proto in (TCP, UDP)
@@ -196,7 +220,7 @@ def _test(option: str, value: str) -> Test:
     if option == "--family":
         if value not in ("ipv4", "ipv6"):
             raise ParameterError(f"`{value}' unsupported protocol")
-        return lambda _: value == "ipv4"
+        return lambda c: value == f"ipv{ip_version(c.original.src)}"
     if option == "--status":
         names = _choices(value, _STATUS, ("UNSET", "FIXED_TIMEOUT", "OFFLOAD", "HW_OFFLOAD"))
         bits = sum({_STATUS[name] for name in names})
@@ -206,27 +230,30 @@ def _test(option: str, value: str) -> Test:
         if state >= TcpState.INVALID:
             raise ParameterError(f"unknown TCP state `{value}'")
         return lambda c: c.tcp_state == state
-    number = parse_unsigned(value, 0, 0xFFFF if option == "--icmp-id" else 0xFF)
+    number = parse_unsigned(value, 0, 0xFFFF if option.endswith("-id") else 0xFF)
     if number is None:
         raise ParameterError(f"Bad parameter `{value}'")
-    if option == "--icmp-id":
+    if option.endswith("-id"):
         return lambda c: c.original.sport == number
-    shift = 8 if option == "--icmp-type" else 0
+    shift = 8 if option.endswith("-type") else 0
     return lambda c: c.original.dport >> shift & 0xFF == number
 
 
 def _nat_test(option: str, value: str) -> Test:
     """-n and -g: translated at all, or translated to this ADDRESS[:PORT]."""
-    address, _, port_text = value.partition(":")
-    network, mask = parse_network(address) if address else (0, 0)
+    if value.startswith("["):
+        address, _, port_text = value[1:].removesuffix("]").partition("]:")
+    else:
+        address, _, port_text = (value, "", "") if value.count(":") > 1 else value.partition(":")
+    has_address = _address_test(address) if address else lambda _: True
     port = parse_port(port_text) if port_text else None
 
     def source(c: Connection) -> bool:
-        is_wanted = c.reply.dst & mask == network and port in (None, c.reply.dport)
+        is_wanted = has_address(c.reply.dst) and port in (None, c.reply.dport)
         return bool(c.status & SRC_NAT) and is_wanted
 
     def destination(c: Connection) -> bool:
-        is_wanted = c.reply.src & mask == network and port in (None, c.reply.sport)
+        is_wanted = has_address(c.reply.src) and port in (None, c.reply.sport)
         return bool(c.status & DST_NAT) and is_wanted
 
     if option == "--src-nat":

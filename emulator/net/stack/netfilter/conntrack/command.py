@@ -4,17 +4,18 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.net.addr import format_ip
+from podwire.emulator.net.addr import IP_MAX, format_ip
 from podwire.emulator.net.stack.netfilter.conntrack.arguments import Request, parse_request
-from podwire.emulator.net.stack.netfilter.conntrack.connection import ASSURED, SEEN_REPLY
+from podwire.emulator.net.stack.netfilter.conntrack.connection import ASSURED, SEEN_REPLY, is_icmp
 from podwire.emulator.net.stack.netfilter.conntrack.table import Event
 from podwire.emulator.net.stack.netfilter.extension import ParameterError
 from podwire.emulator.net.stack.netfilter.iptables.lexer import PROTOCOLS
+from podwire.emulator.net.stack.netfilter.packet_log import kernel_address
 from podwire.emulator.net.stack.netfilter.result import CommandResult
-from podwire.emulator.net.stack.packet import ICMP, TCP, UDP
+from podwire.emulator.net.stack.packet import ICMPV6, TCP, UDP
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Sequence
+    from collections.abc import Callable, Collection, Sequence
 
     from podwire.emulator.net.stack.netfilter.conntrack.connection import Connection, Tuple
     from podwire.emulator.net.stack.netfilter.netfilter import Netfilter
@@ -29,6 +30,13 @@ def render_connection(connection: Connection, now: float, output: Collection[str
     return _render(connection, [str(left)], [f"mark={connection.mark} use=1"], output)
 
 
+def render_proc_line(connection: Connection, now: float) -> str:
+    """Return one line of /proc/net/nf_conntrack, without the line end."""
+    left = max(0, int(connection.expire_at - now))
+    tail = [f"mark={connection.mark} zone=0 use=2"]
+    return _render(connection, [str(left)], tail, ("extended",), kernel_address)
+
+
 def render_event(event: Event, connection: Connection, now: float, output: Collection[str]) -> str:
     """Return one line of ``conntrack -E``, without a timestamp and the line end."""
     left = max(0, int(connection.expire_at - now + 0.01))
@@ -38,19 +46,24 @@ def render_event(event: Event, connection: Connection, now: float, output: Colle
 
 
 def _render(
-    connection: Connection, timeout: list[str], tail: list[str], output: Collection[str]
+    connection: Connection,
+    timeout: list[str],
+    tail: list[str],
+    output: Collection[str],
+    address: Callable[[int], str] = format_ip,
 ) -> str:
     name = PROTOCOLS.get(connection.proto, "unknown")
     if name not in ("tcp", "udp", "icmp", "sctp", "dccp", "udplite", "gre"):
-        name = "unknown"
-    parts = ["ipv4     2"] if "extended" in output else []
+        name = "icmpv6" if connection.proto == ICMPV6 else "unknown"
+    family = "ipv6     10" if connection.original.src > IP_MAX else "ipv4     2"
+    parts = [family] if "extended" in output else []
     parts += [f"{name:<8} {connection.proto}", *timeout]
     if connection.proto == TCP:
         parts.append(connection.tcp_state.name)
-    parts.append(_tuple_text(connection.original))
+    parts.append(_tuple_text(connection.original, address))
     if not connection.status & SEEN_REPLY:
         parts.append("[UNREPLIED]")
-    parts.append(_tuple_text(connection.reply))
+    parts.append(_tuple_text(connection.reply, address))
     if connection.status & ASSURED:
         parts.append("[ASSURED]")
     parts += tail
@@ -59,9 +72,9 @@ def _render(
     return " ".join(parts)
 
 
-def _tuple_text(value: Tuple) -> str:
-    text = f"src={format_ip(value.src)} dst={format_ip(value.dst)}"
-    if value.proto == ICMP:
+def _tuple_text(value: Tuple, address: Callable[[int], str]) -> str:
+    text = f"src={address(value.src)} dst={address(value.dst)}"
+    if is_icmp(value.proto, value.src):
         return f"{text} type={value.dport >> 8} code={value.dport & 255} id={value.sport}"
     if value.proto in (TCP, UDP):
         return f"{text} sport={value.sport} dport={value.dport}"

@@ -5,6 +5,8 @@ from __future__ import annotations
 import enum
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from podwire.emulator.net.addr import IP_MAX
+from podwire.emulator.net.stack.ip.family import family_of
 from podwire.emulator.net.stack.netfilter.conntrack.tcp_states import (
     FIN,
     PSH,
@@ -14,8 +16,8 @@ from podwire.emulator.net.stack.netfilter.conntrack.tcp_states import (
     Segment,
     TcpState,
 )
-from podwire.emulator.net.stack.packet import ICMP, TCP, UDP, Packet
-from podwire.emulator.net.wire import icmpv4, tcp, udp
+from podwire.emulator.net.stack.packet import ICMP, ICMPV6, TCP, UDP, Packet
+from podwire.emulator.net.wire import icmpv4, icmpv6, tcp, udp
 from podwire.emulator.net.wire.checksum import checksum
 
 if TYPE_CHECKING:
@@ -23,6 +25,17 @@ if TYPE_CHECKING:
 
 # Traffic both ways for longer than this makes UDP a stream (nf_conntrack_proto_udp.c).
 UDP_STREAM_AFTER_S: Final = 2.0
+
+# By protocol, the types of ICMP queries and replies, each with that of the other direction.
+_OPPOSITE_TYPES: Final[dict[int, dict[int, int]]] = {
+    ICMP: {**icmpv4.QUERY_REPLY, **icmpv4.REPLY_QUERY},
+    ICMPV6: {**icmpv6.QUERY_REPLY, **{b: a for a, b in icmpv6.QUERY_REPLY.items()}},
+}
+
+
+def is_icmp(proto: int, ip: int) -> bool:
+    """Return True if ``proto`` is ICMP in the IP version of an address."""
+    return proto == (ICMPV6 if ip > IP_MAX else ICMP)
 
 
 class Tuple(NamedTuple):
@@ -40,11 +53,10 @@ class Tuple(NamedTuple):
 
     def inverse(self) -> Tuple:
         """Return the tuple of a reply."""
-        if self.proto == ICMP:
-            kind = self.dport >> 8
-            kind = icmpv4.QUERY_REPLY.get(kind, icmpv4.REPLY_QUERY.get(kind, kind))
-            return Tuple(ICMP, self.dst, self.src, self.sport, kind << 8 | self.dport & 0xFF)
         proto, src, dst, sport, dport = self
+        if proto in _OPPOSITE_TYPES and is_icmp(proto, src):
+            kind = _OPPOSITE_TYPES[proto].get(dport >> 8, dport >> 8)
+            return Tuple(proto, dst, src, sport, kind << 8 | dport & 0xFF)
         return tuple.__new__(Tuple, (proto, dst, src, dport, sport))
 
 
@@ -177,29 +189,36 @@ def tuple_of(packet: Packet) -> Tuple | None:
     proto = packet.proto
     if proto in (TCP, UDP):
         return tuple.__new__(Tuple, (proto, packet.src, packet.dst, packet.sport, packet.dport))
-    if proto == ICMP:
+    if is_icmp(proto, packet.src):
         data, at = packet.data, packet.header_len
-        if len(data) < at + icmpv4.HEADER_LEN or data[at] not in icmpv4.QUERY_TYPES:
+        if len(data) < at + icmpv4.HEADER_LEN or data[at] not in _OPPOSITE_TYPES[proto]:
             return None
         kind, code = icmpv4.type_and_code(data, at)
-        return Tuple(ICMP, packet.src, packet.dst, icmpv4.ident_of(data, at), kind << 8 | code)
+        return Tuple(proto, packet.src, packet.dst, icmpv4.ident_of(data, at), kind << 8 | code)
     return Tuple(proto, packet.src, packet.dst, 0, 0)
 
 
 def quoted_tuple(packet: Packet) -> Tuple | None:
     """Return the tuple of the packet an ICMP error quotes; None if too little of it is there."""
     quoted = packet.quoted()
+    if quoted is None or not is_icmp(packet.proto, quoted.src):
+        return None
     # Ports are in the first four bytes; tuple_of checks for more where it needs more.
-    return tuple_of(quoted) if quoted is not None and quoted.payload_len >= 4 else None
+    return tuple_of(quoted) if quoted.payload_len >= 4 else None
 
 
 def is_icmp_error(packet: Packet) -> bool:
     """True for the ICMP types that report trouble with another packet."""
     return (
-        packet.proto == ICMP
-        and len(packet.data) > packet.header_len
-        and packet.data[packet.header_len] in icmpv4.ERROR_TYPES
+        packet.proto in _OPPOSITE_TYPES and icmp_type(packet) in family_of(packet.src).error_types
     )
+
+
+def icmp_type(packet: Packet) -> int:
+    """Return the type of an ICMP or ICMPv6 message; -1 for other packets."""
+    if is_icmp(packet.proto, packet.src) and len(packet.data) > packet.header_len:
+        return packet.data[packet.header_len]
+    return -1
 
 
 def is_plain(packet: Packet) -> bool:

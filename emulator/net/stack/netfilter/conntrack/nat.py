@@ -21,7 +21,9 @@ from podwire.emulator.net.stack.netfilter.conntrack.connection import (
     SRC_NAT_DONE,
     Connection,
     Tuple,
+    is_icmp,
     is_icmp_error,
+    tuple_of,
 )
 from podwire.emulator.net.stack.packet import ICMP, TCP, UDP, Drop, DropReason, Packet
 from podwire.emulator.net.wire import icmpv4, ipv4
@@ -35,6 +37,8 @@ if TYPE_CHECKING:
 # Ports tried before giving up a round; each further round halves it (NF_NAT_MAX_ATTEMPTS).
 MAX_ATTEMPTS: Final = 128
 MIN_ATTEMPTS: Final = 16
+# The first prime above 2**32: the remainder is an IPv4 address itself, and folds an IPv6 one.
+_FOLD: Final = (1 << 32) + 15
 
 
 class NatRange(NamedTuple):
@@ -56,7 +60,7 @@ class NatRange(NamedTuple):
 
 def hash_addresses(src: int, dst: int) -> int:
     """Hash two addresses to 32 bits; the same on every run (Linux: jhash2)."""
-    value = (src * 0x9E3779B1 ^ dst * 0x85EBCA77) & 0xFFFFFFFF
+    value = (src % _FOLD * 0x9E3779B1 ^ dst % _FOLD * 0x85EBCA77) & 0xFFFFFFFF
     value ^= value >> 15
     value = value * 0x2C1B3C6D & 0xFFFFFFFF
     return value ^ value >> 13
@@ -99,8 +103,9 @@ class Nat:
         if connection is None:
             return None
         reply = packet.ct_reply
-        error = packet.proto == ICMP and is_icmp_error(packet)
-        if error and packet.data[packet.header_len] == icmpv4.REDIRECT:
+        icmp = packet.proto != TCP and is_icmp(packet.proto, packet.src)
+        error = icmp and is_icmp_error(packet)
+        if error and packet.proto == ICMP and packet.data[packet.header_len] == icmpv4.REDIRECT:
             if connection.status & NAT_MASK:
                 detail = "nf_nat: an ICMP redirect for a translated connection cannot be delivered"
                 return Drop(DropReason.NETFILTER_DROP, detail)
@@ -116,7 +121,7 @@ class Nat:
                 return Drop(DropReason.NETFILTER_DROP, detail)
             self._apply_to_error(packet, other, ip, source=source)
             return None
-        if packet.proto == ICMP:
+        if icmp:
             port = other.sport
         elif source:
             if packet.src == ip and packet.sport == port:
@@ -133,7 +138,7 @@ class Nat:
             inner_ip, inner_port = other.dst, other.dport
         else:
             inner_ip, inner_port = other.src, other.sport
-        if other.proto == ICMP:
+        if is_icmp(other.proto, other.src):
             inner_port = other.sport
         data = rewrite_icmp_error_payload(
             packet.data, source=not source, ip=inner_ip, port=inner_port
@@ -183,14 +188,15 @@ class Nat:
         self, connection: Connection, candidate: Tuple, wanted: NatRange, *, source: bool
     ) -> Tuple:
         """Return a free tuple, or the last one tried."""
-        if candidate.proto not in (TCP, UDP, ICMP):
-            return candidate
         proto, src, dst, sport, dport = candidate
-        changes_sport = source or proto == ICMP
+        icmp = is_icmp(proto, src)
+        if proto not in (TCP, UDP) and not icmp:
+            return candidate
+        changes_sport = source or icmp
         port = sport if changes_sport else dport
         if wanted.port_min is not None and wanted.port_max is not None:
             low, size = wanted.port_min, wanted.port_max - wanted.port_min + 1
-        elif candidate.proto == ICMP:
+        elif icmp:
             low, size = 0, 65536
         elif not source:
             return candidate
@@ -240,8 +246,8 @@ def _end(packet: Packet, *, source: bool) -> str:
         return ip
     if packet.proto in (TCP, UDP):
         return join_host_port(ip, packet.sport if source else packet.dport)
-    if packet.proto == ICMP and packet.data[packet.header_len] in icmpv4.QUERY_TYPES:
-        return f"{ip} id {icmpv4.ident_of(packet.data, packet.header_len)}"
+    if is_icmp(packet.proto, packet.src) and (query := tuple_of(packet)) is not None:
+        return f"{ip} id {query.sport}"
     return ip
 
 
@@ -254,7 +260,8 @@ def _quotes_enough(packet: Packet) -> bool:
 def _port_in_range(current: Tuple, wanted: NatRange, *, source: bool) -> bool:
     if wanted.port_min is None or wanted.port_max is None:
         return True
-    if current.proto not in (TCP, UDP, ICMP):
+    icmp = is_icmp(current.proto, current.src)
+    if current.proto not in (TCP, UDP) and not icmp:
         return True
-    port = current.sport if source or current.proto == ICMP else current.dport
+    port = current.sport if source or icmp else current.dport
     return wanted.port_min <= port <= wanted.port_max

@@ -19,6 +19,7 @@ TCP_LOOSE: Final[str] = f"{_PREFIX}tcp_loose"
 
 GENERIC_TIMEOUT: Final[str] = f"{_PREFIX}generic_timeout"
 ICMP_TIMEOUT: Final[str] = f"{_PREFIX}icmp_timeout"
+ICMPV6_TIMEOUT: Final[str] = f"{_PREFIX}icmpv6_timeout"
 UDP_TIMEOUT: Final[str] = f"{_PREFIX}udp_timeout"
 UDP_STREAM_TIMEOUT: Final[str] = f"{_PREFIX}udp_timeout_stream"
 TCP_ESTABLISHED_TIMEOUT: Final[str] = f"{_PREFIX}tcp_timeout_established"
@@ -30,6 +31,7 @@ TCP_UNACKNOWLEDGED_TIMEOUT: Final[str] = f"{_PREFIX}tcp_timeout_unacknowledged"
 TIMEOUTS: Final[dict[str, int]] = {
     GENERIC_TIMEOUT: 600,
     ICMP_TIMEOUT: 30,
+    ICMPV6_TIMEOUT: 30,
     UDP_TIMEOUT: 30,
     UDP_STREAM_TIMEOUT: 120,
     f"{_PREFIX}tcp_timeout_syn_sent": 120,

@@ -7,6 +7,7 @@ the inverse of the original one until NAT changes it; NAT needs no state beyond 
 An ICMP error belongs to the connection of the packet it quotes.
 
 Packets without a connection are INVALID, or UNTRACKED if a rule of the raw table marks them.
+IPv6's neighbor discovery is always UNTRACKED.  One table holds the connections of both IP versions.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ from __future__ import annotations
 import enum
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.net.stack.ip.family import family_of
 from podwire.emulator.net.stack.netfilter.conntrack import settings, tcp_window
 from podwire.emulator.net.stack.netfilter.conntrack.connection import (
     ASSURED,
@@ -24,6 +26,8 @@ from podwire.emulator.net.stack.netfilter.conntrack.connection import (
     UNTRACKED,
     Connection,
     Tuple,
+    icmp_type,
+    is_icmp,
     is_icmp_error,
     is_sound,
     quoted_tuple,
@@ -39,8 +43,8 @@ from podwire.emulator.net.stack.netfilter.conntrack.tcp_states import (
     TcpState,
     segment_kind,
 )
-from podwire.emulator.net.stack.packet import ICMP, TCP, UDP, Drop, DropReason
-from podwire.emulator.net.wire import icmpv4, tcp
+from podwire.emulator.net.stack.packet import ICMP, ICMPV6, TCP, UDP, Drop, DropReason
+from podwire.emulator.net.wire import icmpv6, tcp
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
@@ -58,7 +62,7 @@ EARLY_DROP_BUCKETS: Final = 16
 EARLY_DROP_RANGE: Final = 64
 # Lookups ignore expired entries, so a sweep only frees memory; once a second is plenty.
 SWEEP_INTERVAL_S: Final = 1.0
-_DATAGRAM_TIMEOUTS: Final = {UDP: settings.UDP_TIMEOUT, ICMP: settings.ICMP_TIMEOUT}
+_ICMP_TIMEOUTS: Final = {ICMP: settings.ICMP_TIMEOUT, ICMPV6: settings.ICMPV6_TIMEOUT}
 # For the path of every segment: Python 3.11 reads an enum's attributes slowly.
 _INVALID: Final = TcpState.INVALID
 _IGNORE: Final = TcpState.IGNORE
@@ -89,6 +93,15 @@ class ConntrackStatistics:
         self.insert_failed = 0
         self.drop = 0
         self.early_drop = 0
+
+
+def _datagram_timeout(connection: Connection) -> str:
+    """Return the name of the timeout of a connection that is not TCP."""
+    if connection.proto == UDP:
+        return settings.UDP_TIMEOUT
+    if is_icmp(connection.proto, connection.original.src):
+        return _ICMP_TIMEOUTS[connection.proto]
+    return settings.GENERIC_TIMEOUT
 
 
 def _check_window(
@@ -203,9 +216,13 @@ class ConntrackTable:
         """
         if packet.ct is not None:
             return None
-        if packet.proto == ICMP and is_icmp_error(packet):
-            self._track_icmp_error(packet, local=local)
-            return None
+        if packet.proto in _ICMP_TIMEOUTS:
+            if is_icmp_error(packet):
+                self._track_icmp_error(packet, local=local)
+                return None
+            if packet.proto == ICMPV6 and icmp_type(packet) in icmpv6.UNTRACKED_TYPES:
+                packet.ct = UNTRACKED
+                return None
         key = tuple_of(packet)
         if key is None or not is_sound(packet):
             self.statistics.invalid += 1
@@ -397,8 +414,9 @@ class ConntrackTable:
                 return bool(self._sysctl.get(settings.TCP_LOOSE, 1))
             connection.client = tcp_window.Side(packet.data, packet.header_len)
             return True
-        connection.timeout_s = self.timeout(_DATAGRAM_TIMEOUTS.get(proto, settings.GENERIC_TIMEOUT))
-        return proto != ICMP or connection.original.dport >> 8 in icmpv4.QUERY_REPLY
+        connection.timeout_s = self.timeout(_datagram_timeout(connection))
+        src = packet.src
+        return not is_icmp(proto, src) or icmp_type(packet) in family_of(src).query_reply
 
     @staticmethod
     def _reopens(packet: Packet, connection: Connection, reply: bool) -> bool:
@@ -435,7 +453,7 @@ class ConntrackTable:
             if reply:
                 connection.status |= SEEN_REPLY
                 connection.steady = bool(connection.status & CONFIRMED)
-            name = _DATAGRAM_TIMEOUTS.get(connection.proto, settings.GENERIC_TIMEOUT)
+            name = _datagram_timeout(connection)
             if (
                 connection.proto == UDP
                 and connection.status & SEEN_REPLY

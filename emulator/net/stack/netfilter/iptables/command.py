@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, Generic, TypeVar
 
+from podwire.emulator.net.addr import V6
 from podwire.emulator.net.stack.netfilter.extension import (
     Extension,
     GivenOption,
@@ -11,18 +12,12 @@ from podwire.emulator.net.stack.netfilter.extension import (
     RuleScope,
 )
 from podwire.emulator.net.stack.netfilter.iptables.lexer import (
+    PROGRAMS,
     parse_network,
     parse_protocol,
     parse_unsigned,
 )
-from podwire.emulator.net.stack.netfilter.registry import (
-    MATCHES,
-    OTHER_MATCHES,
-    OTHER_TARGETS,
-    PROTOCOL_MATCHES,
-    STANDARD_VERDICTS,
-    TARGETS,
-)
+from podwire.emulator.net.stack.netfilter.registry import STANDARD_VERDICTS, TARGETS, extensions_of
 from podwire.emulator.net.stack.netfilter.rules import NetworkTest, RuleSpec
 
 if TYPE_CHECKING:
@@ -79,6 +74,8 @@ COMMANDS: Final = frozenset("ADCIRLSFZNXEPVh")
 _NEEDS_VALUE: Final = frozenset("ADCIRNEPsdpiojgtmcWM")
 _MAY_HAVE_VALUE: Final = frozenset("LSFZXwhV")
 _RULE_COMMANDS: Final = frozenset("ADCIR")
+# IPv6's routing, fragment, authentication and destination headers, which -p skips.
+_EXTENSION_HEADERS: Final = (43, 44, 51, 60)
 
 
 class BadArgumentError(ParameterError):
@@ -86,7 +83,10 @@ class BadArgumentError(ParameterError):
 
 
 class Command:
-    """One command as typed.  ``rule_number`` is 0 where none was given."""
+    """One command as typed.  ``rule_number`` is 0 where none was given.
+
+    ``letter`` is empty for a line of a rule file that -4 or -6 limits to the other IP version.
+    """
 
     __slots__ = (
         "chain",
@@ -99,6 +99,7 @@ class Command:
         "specs",
         "table",
         "verbose",
+        "warning",
         "zeroes",
     )
 
@@ -112,6 +113,7 @@ class Command:
         self.specs: tuple[RuleSpec, ...] = ()
         self.counters = (0, 0)
         self.verbose = False
+        self.warning = ""
         # -Z was given, possibly with -L.
         self.zeroes = False
         # numeric, exact, line-numbers as the letters n, x, 0
@@ -152,7 +154,10 @@ def check_chain_name(name: str) -> None:
 class CommandParser:
     """Reads the words of one command, left to right, as getopt_long(3) would."""
 
-    def __init__(self, words: Sequence[str], *, in_restore: bool = False) -> None:
+    def __init__(self, words: Sequence[str], *, in_restore: bool = False, version: int = 4) -> None:
+        self._version = version
+        self._known = extensions_of(version)
+        self._is_other_version = False
         self.words = list(words)
         self._at = 0
         self._in_restore = in_restore
@@ -193,6 +198,8 @@ class CommandParser:
                 self._short(word[1:])
             else:
                 raise BadArgumentError(f"Bad argument `{word}'")
+            if self._is_other_version:
+                return Command()
             self._inverted = False
         return self._finish()
 
@@ -268,7 +275,7 @@ class CommandParser:
                 return found
             self._extension_option(owner, found, attached)
             return None
-        match = PROTOCOL_MATCHES.get(self._proto)
+        match = self._known.protocol_matches.get(self._proto)
         if (
             not hits
             and match is not None
@@ -312,22 +319,21 @@ class CommandParser:
             case "d":
                 self._destinations = self._networks(letter, value)
             case "p":
-                self._proto = parse_protocol(value)
-                if self._inverted and not self._proto:
-                    raise ParameterError("rule would never match protocol")
-                self._proto_inverted = self._inverted
+                self._take_protocol(value)
             case "i":
                 self._in = self._device(value)
             case "o":
                 self._out = self._device(value)
+            case "f" if self._version == 6:
+                raise ParameterError("`-f' is not supported in IPv6, use -m frag instead")
             case "f":
                 self._once("f")
                 self._fragment = -1 if self._inverted else 1
             case "j" | "g":
                 self._take_jump(value, goto=letter == "g")
             case "m":
-                match = MATCHES.get(value)
-                if match is None and value in OTHER_MATCHES:
+                match = self._known.matches.get(value)
+                if match is None and value in self._known.other_matches:
                     raise ParameterError(f"the match {value} is not emulated")
                 if match is None:
                     raise ParameterError(
@@ -336,7 +342,8 @@ class CommandParser:
                 self.loaded.append(Loaded(match))
             case "t":
                 if self._in_restore:
-                    raise ParameterError("The -t option cannot be used in iptables-restore.\n")
+                    program = f"{PROGRAMS[self._version]}-restore"
+                    raise ParameterError(f"The -t option cannot be used in {program}.\n")
                 self._command.table = value
             case "c":
                 self._take_counters(value)
@@ -347,8 +354,23 @@ class CommandParser:
                 raise ParameterError("wait seconds not numeric")
             case "M":
                 raise ParameterError("--modprobe is not emulated")
-            case "6":
-                raise ParameterError("this is the IPv4 version of iptables; -6 is for ip6tables")
+            case "4" | "6" if int(letter) != self._version:
+                if not self._in_restore:
+                    raise ParameterError(
+                        f"this is the IPv{self._version} version of iptables; "
+                        f"-{letter} is for {PROGRAMS[int(letter)]}"
+                    )
+                self._is_other_version = True
+
+    def _take_protocol(self, text: str) -> None:
+        self._proto = parse_protocol(text)
+        if self._inverted and not self._proto:
+            raise ParameterError("rule would never match protocol")
+        self._proto_inverted = self._inverted
+        if self._version == 6 and self._proto in _EXTENSION_HEADERS and not self._inverted:
+            self._command.warning = (
+                f"Warning: never matched protocol: {text}. use extension match instead.\n"
+            )
 
     def _once(self, letter: str) -> None:
         if letter in self._seen:
@@ -360,7 +382,7 @@ class CommandParser:
         if len(parts) > 1 and self._inverted:
             raise ParameterError("! not allowed with multiple source or destination IP addresses")
         self.networks[letter] = text, self._inverted
-        return [NetworkTest(*parse_network(part), self._inverted) for part in parts]
+        return [NetworkTest(*parse_network(part, self._version), self._inverted) for part in parts]
 
     def _device(self, name: str) -> tuple[str, bool]:
         if not name:
@@ -380,7 +402,7 @@ class CommandParser:
         self._goto = goto
         if not goto and name in TARGETS:
             self.target = Loaded(TARGETS[name])
-        elif not goto and name in OTHER_TARGETS:
+        elif not goto and name in self._known.other_targets:
             raise ParameterError(f"the target {name} is not emulated")
 
     def _take_counters(self, value: str) -> None:
@@ -474,7 +496,7 @@ class CommandParser:
     @property
     def scope(self) -> RuleScope:
         """What the rule's extensions know of it."""
-        return RuleScope(self._proto, self._proto_inverted)
+        return RuleScope(self._proto, self._proto_inverted, self._version)
 
     def _specs(self) -> tuple[RuleSpec, ...]:
         scope = self.scope
@@ -502,8 +524,8 @@ class CommandParser:
 
 
 def unless_any(test: NetworkTest | None) -> NetworkTest | None:
-    """``-s 0.0.0.0/0`` is the same as no -s."""
-    return None if test is None or (test.mask == 0 and not test.inverted) else test
+    """``-s 0.0.0.0/0`` or ``-s ::/0`` is the same as no -s."""
+    return None if test is None or (test.mask in (0, V6) and not test.inverted) else test
 
 
 def _long_name(letter: str) -> str:

@@ -90,7 +90,7 @@ class RuleForm(NamedTuple):
         fields: list[Any] = [*self.spec]
         try:
             for field, slot, inverted in self.networks:
-                test = NetworkTest(*parse_network(values[slot]), inverted)
+                test = NetworkTest(*parse_network(values[slot], self.scope.version), inverted)
                 fields[field] = unless_any(test)
             if self.matches:
                 matches = [*self.spec.matches]
@@ -140,8 +140,8 @@ class RuleForms:
 
 
 # What a text means is the same in all namespaces, so they learn together, and nodes from what was
-# read before their fork.
-FORMS: Final = RuleForms()
+# read before their fork.  The keys are IP versions.
+FORMS: Final = {4: RuleForms(), 6: RuleForms()}
 
 
 def _form(spec: RuleSpec, parser: CommandParser, values: list[str]) -> RuleForm | None:

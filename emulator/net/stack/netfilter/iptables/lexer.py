@@ -6,11 +6,16 @@ import re
 from typing import Final
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import IP_MAX, format_ip, mask_of, parse_ip
+from podwire.emulator.net.addr import IP_MAX, V6, format_ip, ip_version, parse_address, parse_ip
 from podwire.emulator.net.stack.netfilter.extension import ParameterError
 
 _ESCAPES: Final = str.maketrans({char: "\\" + char for char in "\"'\\"})
 _NO_QUOTES_NEEDED: Final = re.compile(r"[A-Za-z0-9_-]+\Z")
+
+# By IP version: the mask of a single address.  An IPv6 mask has the tag, like an address.
+HOST_MASKS: Final = {4: IP_MAX, 6: V6 | (1 << 128) - 1}
+WIDTHS: Final = {4: 32, 6: 128}
+PROGRAMS: Final = {4: "iptables", 6: "ip6tables"}
 
 # iptables' own list first, then /etc/protocols.
 PROTOCOLS: Final[dict[int, str]] = {
@@ -27,8 +32,12 @@ PROTOCOLS: Final[dict[int, str]] = {
     4: "ipencap",
     33: "dccp",
     41: "ipv6",
+    43: "ipv6-route",
+    44: "ipv6-frag",
     46: "rsvp",
     47: "gre",
+    59: "ipv6-nonxt",
+    60: "ipv6-opts",
     89: "ospf",
     103: "pim",
     112: "vrrp",
@@ -170,44 +179,51 @@ def masked(value: int, mask: int) -> str:
     return f"{value:#x}" if mask == 0xFFFFFFFF else f"{value:#x}/{mask:#x}"
 
 
-def parse_network(text: str) -> tuple[int, int]:
+def parse_host(text: str, version: int) -> int:
+    """Parse an address of one IP version; raises UsageError."""
+    if version == 4:
+        return parse_ip(text)
+    if ":" not in text:
+        raise UsageError(f"{text!r} is not an IPv6 address")
+    return parse_address(text)
+
+
+def mask_of(length: int, version: int) -> int:
+    """Return the mask of a prefix length."""
+    host_bits = WIDTHS[version] - length
+    return HOST_MASKS[version] >> host_bits << host_bits
+
+
+def parse_network(text: str, version: int = 4) -> tuple[int, int]:
     """Read ``address[/length or mask]`` as (network, mask) with the host bits cut."""
     ip_text, slash, mask_text = text.partition("/")
-    if not slash and text.count(".") == 3:
-        try:
-            return parse_ip(text), IP_MAX
-        except UsageError:
-            raise ParameterError(f"host/network `{text}' not found") from None
-    mask = IP_MAX
+    mask = HOST_MASKS[version]
     if slash:
-        length = parse_unsigned(mask_text, 0, 32)
-        if length is not None:
-            mask = mask_of(length)
-        else:
-            try:
-                mask = parse_ip(mask_text)
-            except UsageError:
-                raise ParameterError(f"invalid mask `{mask_text}' specified") from None
-    return _parse_host(ip_text, slash, mask_text) & mask, mask
-
-
-def _parse_host(text: str, slash: str, mask_text: str) -> int:
-    parts = text.split(".")
-    if slash and len(parts) < 4 and mask_text:
-        parts += ["0"] * (4 - len(parts))
-    elif text == "localhost":
-        return 0x7F000001
+        length = parse_unsigned(mask_text, 0, WIDTHS[version])
+        try:
+            mask = parse_host(mask_text, version) if length is None else mask_of(length, version)
+        except UsageError:
+            raise ParameterError(f"invalid mask `{mask_text}' specified") from None
+    host = ip_text
+    if version == 6:
+        # With a length of 0 the address is not looked at, so that 0/0 serves both programs.
+        host = "::" if mask == V6 else host
+    elif slash and (dots := host.count(".")) < 3:
+        host += ".0" * (3 - dots)
+    elif host == "localhost":
+        host = "127.0.0.1"
     try:
-        return parse_ip(".".join(parts))
+        return parse_host(host, version) & mask, mask
     except UsageError:
-        raise ParameterError(f"host/network `{text}' not found") from None
+        raise ParameterError(f"host/network `{ip_text}' not found") from None
 
 
 def format_network(network: int, mask: int, *, save: bool) -> str:
     """Print a network; iptables-save shows the length of a single address, -L does not."""
-    length = mask.bit_count()
-    if mask != mask_of(length):
+    version = ip_version(mask)
+    length = (mask & ~V6).bit_count()
+    if mask != mask_of(length, version):
         return f"{format_ip(network)}/{format_ip(mask)}"
-    if length == 32 and not save:
+    if length == WIDTHS[version] and not save:
         return format_ip(network)
     return f"{format_ip(network)}/{length}"

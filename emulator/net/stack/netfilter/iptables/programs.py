@@ -1,4 +1,7 @@
-"""The iptables, iptables-save and iptables-restore commands as pure functions."""
+"""The iptables, iptables-save and iptables-restore commands as pure functions.
+
+Given the filter of IPv6, they are ip6tables, ip6tables-save and ip6tables-restore.
+"""
 
 from __future__ import annotations
 
@@ -17,6 +20,7 @@ from podwire.emulator.net.stack.netfilter.iptables.command import (
     Command,
     CommandParser,
 )
+from podwire.emulator.net.stack.netfilter.iptables.lexer import PROGRAMS
 from podwire.emulator.net.stack.netfilter.iptables.listing import (
     MODERN,
     Style,
@@ -72,10 +76,10 @@ def run_iptables(
     netfilter: Netfilter, argv: Sequence[str], *, style: Style = MODERN
 ) -> CommandResult:
     """Run ``iptables`` with the arguments after the program's name."""
-    program = "iptables"
+    program = PROGRAMS[netfilter.version]
     try:
-        command = CommandParser(argv).parse()
-        return CommandResult(0, _run(netfilter, command, style), "")
+        command = CommandParser(argv, version=netfilter.version).parse()
+        return CommandResult(0, _run(netfilter, command, style), command.warning)
     except BadArgumentError as error:
         return CommandResult(2, "", f"{error}\n{_try(program)}")
     except ParameterError as error:
@@ -98,9 +102,9 @@ def _try(program: str) -> str:
 def _run(netfilter: Netfilter, command: Command, style: Style) -> str:
     letter, chain = command.letter, command.chain
     if letter == "V":
-        return f"iptables {style.version}\n"
+        return f"{PROGRAMS[netfilter.version]} {style.version}\n"
     if letter == "h":
-        return usage("iptables", style)
+        return usage(PROGRAMS[netfilter.version], style)
     if command.table not in TABLES:
         raise TableMissingError(f"table '{command.table}' does not exist")
     if letter in "LS":
@@ -138,7 +142,7 @@ def _verbose_text(command: Command, edit: TableEdit) -> str:
     """What -v adds to commands that change chains."""
     verb = {"F": "Flushing", "Z": "Zeroing", "X": "Deleting"}.get(command.letter)
     if verb is None:
-        return "".join(map(render_given_rule, command.specs))
+        return "".join(render_given_rule(spec, edit.table.version) for spec in command.specs)
     names = [command.chain] if command.chain else [c.name for c in edit.table.ordered()]
     return "".join(f"{verb} chain `{name}'\n" for name in names)
 
@@ -151,6 +155,7 @@ def run_iptables_save(
     epoch_s: float | None = None,
 ) -> CommandResult:
     """Run ``iptables-save [-c] [-t table]``; ``epoch_s`` is the wall clock for its comments."""
+    program = f"{PROGRAMS[netfilter.version]}-save"
     counters = False
     wanted = ""
     words = list(argv)
@@ -163,10 +168,10 @@ def run_iptables_save(
         elif word.startswith("--table="):
             wanted = word.partition("=")[2]
         elif word in ("-V", "--version"):
-            return CommandResult(0, f"iptables-save {style.version}\n", "")
+            return CommandResult(0, f"{program} {style.version}\n", "")
         elif word.startswith("-"):
-            hint = "Look at manual page `iptables-save.8' for more information."
-            text = f"iptables-save: unrecognized option '{word}'\n{hint}\n"
+            hint = f"Look at manual page `{program}.8' for more information."
+            text = f"{program}: unrecognized option '{word}'\n{hint}\n"
             return CommandResult(1, "", text)
         else:
             return CommandResult(1, "", "Unknown arguments found on commandline\n")
@@ -186,7 +191,7 @@ def run_iptables_restore(
     netfilter: Netfilter, argv: Sequence[str], stdin: str, *, style: Style = MODERN
 ) -> CommandResult:
     """Run ``iptables-restore [-n] [-c] [-t] [-w [s]] [-T table]`` on a rule file."""
-    program = "iptables-restore"
+    program = f"{PROGRAMS[netfilter.version]}-restore"
     noflush = counters = test = False
     only = ""
     words = list(argv)
@@ -219,12 +224,11 @@ def run_iptables_restore(
     try:
         restore(netfilter, stdin, noflush=noflush, counters=counters, test=test, only=only)
     except RestoreError as error:
-        return CommandResult(error.exit_code, "", _restore_text(error, style))
+        return CommandResult(error.exit_code, "", _restore_text(error, program, style))
     return CommandResult(0, "", "")
 
 
-def _restore_text(error: RestoreError, style: Style) -> str:
-    program = "iptables-restore"
+def _restore_text(error: RestoreError, program: str, style: Style) -> str:
     cause, line = error.cause, error.line
     if isinstance(cause, BadArgumentError):
         return f"{cause}\nError occurred at line: {line}\n{_try(program)}"

@@ -19,7 +19,7 @@ from podwire.emulator.net.stack.netfilter.edit import (
 from podwire.emulator.net.stack.netfilter.extension import ParameterError
 from podwire.emulator.net.stack.netfilter.iptables.command import CommandParser, check_chain_name
 from podwire.emulator.net.stack.netfilter.iptables.forms import FORMS
-from podwire.emulator.net.stack.netfilter.iptables.lexer import tokenize
+from podwire.emulator.net.stack.netfilter.iptables.lexer import PROGRAMS, tokenize
 from podwire.emulator.net.stack.netfilter.rules import TABLES
 
 if TYPE_CHECKING:
@@ -102,13 +102,14 @@ def _steps(reader: _Reader, text: str) -> Iterator[None]:
     reader.end()
 
 
-def learn_rules(text: str) -> None:
+def learn_rules(text: str, version: int = 4) -> None:
     """Learn the forms of a file's rules and change nothing: others are read faster then."""
+    forms = FORMS[version]
     for line in text.split("\n"):
         found = _RULE.match(line)
-        if found is not None and FORMS.read(found[5]) is None:
-            parser = CommandParser(tokenize(line), in_restore=True)
-            FORMS.learn(found[5], parser, parser.parse().specs)
+        if found is not None and forms.read(found[5]) is None:
+            parser = CommandParser(tokenize(line), in_restore=True, version=version)
+            forms.learn(found[5], parser, parser.parse().specs)
 
 
 def read_rule(netfilter: Netfilter, chain: str, text: str) -> tuple[RuleSpec, ...]:
@@ -116,7 +117,7 @@ def read_rule(netfilter: Netfilter, chain: str, text: str) -> tuple[RuleSpec, ..
     reader = _Reader(netfilter, noflush=True, counters=False)
     specs = reader.known(text)
     if specs is None:
-        parser = CommandParser(tokenize(f"-A {chain} {text}"), in_restore=True)
+        parser = reader.parser(f"-A {chain} {text}")
         specs = parser.parse().specs
         reader.learn(text, parser, specs)
     return specs
@@ -136,6 +137,7 @@ class _Reader:
         owner: bool = False,
     ) -> None:
         self._netfilter = netfilter
+        self._program = f"{PROGRAMS[netfilter.version]}-restore"
         self._owner = owner
         self._noflush = noflush
         self._counters = counters
@@ -186,7 +188,7 @@ class _Reader:
         if name not in TABLES:
             shown = f"'{name}' " if name else ""
             raise ParameterError(
-                f"iptables-restore: line {self.line_number} table name {shown}invalid"
+                f"{self._program}: line {self.line_number} table name {shown}invalid"
             )
         table = self._netfilter.table(name)
         self._edit = TableEdit(table, self._netfilter.sets, owner=self._owner)
@@ -207,7 +209,7 @@ class _Reader:
     def _declare(self, edit: TableEdit, line: str) -> None:
         words = line[1:].split()
         if len(words) < 2:
-            raise ParameterError(f"iptables-restore: line {self.line_number} policy invalid")
+            raise ParameterError(f"{self._program}: line {self.line_number} policy invalid")
         name, policy = words[0], words[1]
         counters: tuple[int, int] | None = None
         if self._counters and len(words) > 2 and policy != "-":
@@ -235,12 +237,12 @@ class _Reader:
             line = line[found.end() :].lstrip()
         found = _RULE.match(line)
         if found is None:
-            self._apply(edit, CommandParser(tokenize(line), in_restore=True).parse(), counters)
+            self._apply(edit, self.parser(line).parse(), counters)
             return
         appended, letter, chain, number, text = found.groups()
         specs = self.known(text)
         if specs is None or (letter == "R" and (number is None or len(specs) != 1)):
-            parser = CommandParser(tokenize(line), in_restore=True)
+            parser = self.parser(line)
             command = parser.parse()
             self.learn(text, parser, command.specs)
             self._apply(edit, command, counters)
@@ -253,6 +255,10 @@ class _Reader:
         else:
             edit.replace(chain, int(number), specs[0], counters)
 
+    def parser(self, line: str) -> CommandParser:
+        """Return a parser for one line."""
+        return CommandParser(tokenize(line), in_restore=True, version=self._netfilter.version)
+
     def known(self, text: str) -> tuple[RuleSpec, ...] | None:
         """The rules of a text that was parsed before, or whose form was."""
         specs = self._netfilter.rule_cache.get(text)
@@ -263,7 +269,7 @@ class _Reader:
 
     def learn(self, text: str, parser: CommandParser, specs: tuple[RuleSpec, ...]) -> None:
         """Keep what was parsed word by word, and its form."""
-        if not _PLAIN_COUNTER_OPTION.search(text):
+        if specs and not _PLAIN_COUNTER_OPTION.search(text):
             self._remember(text, specs)
             self._netfilter.rule_forms.learn(text, parser, specs)
 
@@ -279,6 +285,8 @@ class _Reader:
 
     def _apply(self, edit: TableEdit, command: Command, counters: tuple[int, int]) -> None:
         """Make the change of a command that was read word by word."""
+        if not command.letter:
+            return
         if command.letter in "LSVhC":
             raise EditError(NO_CHAIN)
         self._note(edit, command.letter, command.chain)

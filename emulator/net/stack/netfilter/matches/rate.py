@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, ClassVar, Final
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import format_ip, parse_ip
+from podwire.emulator.net.addr import format_ip
 from podwire.emulator.net.stack.netfilter.extension import (
     GivenOption,
     Match,
@@ -19,7 +19,12 @@ from podwire.emulator.net.stack.netfilter.extension import (
     RuleScope,
     single,
 )
-from podwire.emulator.net.stack.netfilter.iptables.lexer import parse_unsigned, quote
+from podwire.emulator.net.stack.netfilter.iptables.lexer import (
+    HOST_MASKS,
+    parse_host,
+    parse_unsigned,
+    quote,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -257,10 +262,10 @@ class RecentMatch(Match):
             )
         if "--reap" in found and "--seconds" not in found:
             raise ParameterError('recent: option "--reap" also requires "--seconds".\n')
-        mask = 0xFFFFFFFF
+        mask = HOST_MASKS[scope.version]
         if "--mask" in found:
             try:
-                mask = parse_ip(found["--mask"].values[0])
+                mask = parse_host(found["--mask"].values[0], scope.version)
             except UsageError:
                 raise ParameterError(
                     'recent: bad value for option "--mask", or out of range.\n'

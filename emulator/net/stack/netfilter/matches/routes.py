@@ -5,7 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, ClassVar, Final
 
-from podwire.emulator.net.stack.hooks import Hook
+from podwire.emulator.net.addr import V6, is_link_local, is_multicast
+from podwire.emulator.net.stack.hooks import AddressType, Hook
 from podwire.emulator.net.stack.netfilter.extension import (
     READS_ADDRESSES,
     GivenOption,
@@ -21,6 +22,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
     from typing import Self
 
+    from podwire.emulator.net.stack.hooks import NamespaceView
     from podwire.emulator.net.stack.packet import Packet
 
 ADDRESS_TYPES: Final = (
@@ -38,6 +40,11 @@ ADDRESS_TYPES: Final = (
     "XRESOLVE",
 )
 MAX_SET_DIMENSIONS: Final = 6  # IPSET_DIM_MAX
+# As bits: the types that IPv6 has, and those of them that the routing tables give.
+_ROUTED_TYPES: Final = sum(1 << AddressType[name] for name in ("LOCAL", "ANYCAST", "UNREACHABLE"))
+_IPV6_TYPES: Final = _ROUTED_TYPES + sum(
+    1 << AddressType[name] for name in ("UNSPEC", "UNICAST", "MULTICAST")
+)
 _ALL_HOOKS: Final = frozenset(hook.name for hook in Hook)
 
 
@@ -120,6 +127,9 @@ class AddrtypeMatch(Match):
             return _ALL_HOOKS - {"PREROUTING", "INPUT"}
         return frozenset()
 
+    def kernel_rejects(self, scope: RuleScope) -> bool:
+        return scope.version == 6 and bool((self.src_types | self.dst_types) & ~_IPV6_TYPES)
+
     def compile(self, env: RuleEnvironment) -> Predicate | None:
         view = env.view
         src, dst, src_inv, dst_inv = (
@@ -129,19 +139,31 @@ class AddrtypeMatch(Match):
             self.dst_inverted,
         )
         limit_in, limit_out = self.limit_in, self.limit_out
+        has_type = _has_routed_type if env.version == 4 else _has_ipv6_type
 
-        def limited(packet: Packet, in_dev: str, out_dev: str) -> bool:
-            dev = in_dev if limit_in else out_dev
-            if src and bool(src >> view.address_type_on(packet.src, dev) & 1) is src_inv:
+        def matches(packet: Packet, in_dev: str, out_dev: str) -> bool:
+            dev = in_dev if limit_in else out_dev if limit_out else None
+            if src and has_type(view, packet.src, dev, src) is src_inv:
                 return False
-            return not dst or bool(dst >> view.address_type_on(packet.dst, dev) & 1) is not dst_inv
+            return not dst or has_type(view, packet.dst, dev, dst) is not dst_inv
 
-        def matches(packet: Packet, _in: str, _out: str) -> bool:
-            if src and bool(src >> view.address_type(packet.src) & 1) is src_inv:
-                return False
-            return not dst or bool(dst >> view.address_type(packet.dst) & 1) is not dst_inv
+        return matches
 
-        return limited if limit_in or limit_out else matches
+
+def _has_routed_type(view: NamespaceView, ip: int, dev: str | None, types: int) -> bool:
+    """Report whether the routing tables give an address one of the types."""
+    found = view.address_type(ip) if dev is None else view.address_type_on(ip, dev)
+    return bool(types >> found & 1)
+
+
+def _has_ipv6_type(view: NamespaceView, ip: int, dev: str | None, types: int) -> bool:
+    """Match as match_type6 does: the form of the address must fit every type that names one."""
+    form = AddressType.MULTICAST if is_multicast(ip) else AddressType.UNICAST
+    if types & ~_ROUTED_TYPES & ~(1 << (AddressType.UNSPEC if ip == V6 else form)):
+        return False
+    if types >> AddressType.UNREACHABLE & 1 and view.route_rejection(ip) is not None:
+        return True
+    return not types & _ROUTED_TYPES or _has_routed_type(view, ip, dev, types & _ROUTED_TYPES)
 
 
 def _parse_types(text: str) -> int:
@@ -202,6 +224,9 @@ class RpfilterMatch(Match):
             # address.
             src, dst = packet.src, packet.dst
             if in_dev == "lo" or (src >> 24 == 0 and (dst == 0xFFFFFFFF or dst >> 8 == 0xE00000)):
+                return not inverted
+            # Duplicate address detection has no source, and each link has a route to fe80::/64.
+            if src == V6 or is_link_local(src):
                 return not inverted
             return (
                 view.reverse_path_ok(

@@ -11,7 +11,7 @@ from podwire.emulator.net.stack.netfilter.matches.transport import (
     PortRange,
     given_ports,
 )
-from podwire.emulator.net.wire import ipv4
+from podwire.emulator.net.wire import ip
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -65,7 +65,7 @@ class SctpMatch(Match):
 
         def matches(packet: Packet, _in: str, _out: str) -> bool:
             # Packet parses the ports of TCP and UDP only.
-            found = ipv4.ports(packet.data)
+            found = ip.ports(packet.data)
             return found is not None and all(
                 (ports.low <= found[end] <= ports.high) != ports.inverted for end, ports in ends
             )

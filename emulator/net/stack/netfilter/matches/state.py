@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, ClassVar, Final
 
-from podwire.emulator.net.addr import format_ip
+from podwire.emulator.net.addr import format_ip, ip_version
 from podwire.emulator.net.stack.netfilter.conntrack.connection import (
     ASSURED,
     CONFIRMED,
@@ -31,6 +31,7 @@ from podwire.emulator.net.stack.netfilter.extension import (
     single,
 )
 from podwire.emulator.net.stack.netfilter.iptables.lexer import (
+    HOST_MASKS,
     format_network,
     parse_network,
     parse_port,
@@ -93,7 +94,7 @@ class ConntrackMatch(Match):
         for option in _ORDER:
             item = found.get(f"--{option}")
             if item is not None:
-                tests.append((option, item.inverted, _parse(option, item.values[0])))
+                tests.append((option, item.inverted, _parse(option, item.values[0], scope)))
         if not tests:
             raise ParameterError("conntrack: At least one option is required")
         return cls(tuple(tests))
@@ -146,7 +147,7 @@ def _parse_names(text: str, names: dict[str, int], label: str) -> int:
     return bits
 
 
-def _parse(option: str, text: str) -> tuple[int, ...]:
+def _parse(option: str, text: str, scope: RuleScope) -> tuple[int, ...]:
     if option == "ctstate":
         return (_parse_names(text, CT_STATES, "ctstate"),)
     if option == "ctproto":
@@ -177,7 +178,7 @@ def _parse(option: str, text: str) -> tuple[int, ...]:
             return low, high
         port = parse_port(low_text)
         return port, parse_port(high_text) if colon else port
-    return parse_network(text)
+    return parse_network(text, scope.version)
 
 
 def _format(option: str, numbers: tuple[int, ...], *, save: bool) -> str:
@@ -192,7 +193,7 @@ def _format(option: str, numbers: tuple[int, ...], *, save: bool) -> str:
     low, high = numbers
     if option == "ctexpire" or option.endswith("port"):
         return str(low) if low == high else f"{low}:{high}"
-    if high == 0xFFFFFFFF:
+    if high == HOST_MASKS[ip_version(high)]:
         return format_ip(low)
     return format_network(low, high, save=save)
 

@@ -1,4 +1,4 @@
-"""Matches on transport headers: tcp, udp, icmp, multiport."""
+"""Matches on transport headers: tcp, udp, multiport."""
 
 from __future__ import annotations
 
@@ -17,8 +17,8 @@ from podwire.emulator.net.stack.netfilter.extension import (
     single,
 )
 from podwire.emulator.net.stack.netfilter.iptables.lexer import SERVICES, parse_port, parse_unsigned
-from podwire.emulator.net.stack.packet import ICMP, TCP, UDP, Packet
-from podwire.emulator.net.wire import icmpv4, tcp
+from podwire.emulator.net.stack.packet import TCP, UDP, Packet
+from podwire.emulator.net.wire import tcp
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -27,42 +27,6 @@ if TYPE_CHECKING:
 MAX_MULTIPORTS: Final = 15  # XT_MULTI_PORTS
 TCP_FLAGS: Final = {"FIN": 1, "SYN": 2, "RST": 4, "PSH": 8, "ACK": 16, "URG": 32}
 PORT_PROTOCOLS: Final = frozenset((TCP, UDP, 33, 132, 136))
-
-# name -> (type, lowest code, highest code); the first name of a pair is the one printed.
-ICMP_NAMES: Final[dict[str, tuple[int, int, int]]] = {
-    "any": (255, 0, 255),
-    "echo-reply": (0, 0, 255),
-    "pong": (0, 0, 255),
-    "destination-unreachable": (3, 0, 255),
-    "network-unreachable": (3, 0, 0),
-    "host-unreachable": (3, 1, 1),
-    "protocol-unreachable": (3, 2, 2),
-    "port-unreachable": (3, 3, 3),
-    "fragmentation-needed": (3, 4, 4),
-    "source-route-failed": (3, 5, 5),
-    "network-unknown": (3, 6, 6),
-    "host-unknown": (3, 7, 7),
-    "network-prohibited": (3, 9, 9),
-    "host-prohibited": (3, 10, 10),
-    "communication-prohibited": (3, 13, 13),
-    "source-quench": (4, 0, 255),
-    "redirect": (5, 0, 255),
-    "network-redirect": (5, 0, 0),
-    "host-redirect": (5, 1, 1),
-    "echo-request": (8, 0, 255),
-    "ping": (8, 0, 255),
-    "router-advertisement": (9, 0, 255),
-    "router-solicitation": (10, 0, 255),
-    "time-exceeded": (11, 0, 255),
-    "ttl-exceeded": (11, 0, 255),
-    "ttl-zero-during-transit": (11, 0, 0),
-    "ttl-zero-during-reassembly": (11, 1, 1),
-    "parameter-problem": (12, 0, 255),
-    "timestamp-request": (13, 0, 255),
-    "timestamp-reply": (14, 0, 255),
-    "address-mask-request": (17, 0, 255),
-    "address-mask-reply": (18, 0, 255),
-}
 
 
 def port_name(port: int, numeric: bool) -> str:
@@ -300,73 +264,6 @@ class UdpMatch(Match):
 
     def compile(self, env: RuleEnvironment) -> Predicate | None:
         return _port_predicate(self.sport, self.dport, UDP)
-
-
-@dataclass(frozen=True, slots=True)
-class IcmpMatch(Match):
-    """-m icmp: type and code; type 255 is any."""
-
-    name: ClassVar[str] = "icmp"
-    options: ClassVar = {"--icmp-type": 1}
-
-    kind: int
-    low_code: int
-    high_code: int
-    inverted: bool = False
-
-    @classmethod
-    def build(cls, given: Sequence[GivenOption], scope: RuleScope) -> Self:
-        found = single(given, "icmp")
-        item = found.get("--icmp-type")
-        if item is None:
-            return cls(255, 0, 255)
-        text = item.values[0]
-        hits = {name: v for name, v in ICMP_NAMES.items() if name.startswith(text.lower())}
-        exact = ICMP_NAMES.get(text.lower())
-        if exact is not None:
-            return cls(*exact, item.inverted)
-        if text and len(hits) == 1:
-            return cls(*next(iter(hits.values())), item.inverted)
-        kind_text, slash, code_text = text.partition("/")
-        kind = parse_unsigned(kind_text, 0, 255)
-        code = parse_unsigned(code_text, 0, 255) if slash else 0
-        if kind is None or code is None:
-            raise ParameterError(f"Unknown ICMP type `{text}'")
-        return cls(kind, code, code if slash else 255, item.inverted)
-
-    def save(self) -> str:
-        sign = "! " if self.inverted else ""
-        if self.kind == 255:
-            return f"{sign}--icmp-type any"
-        code = "" if (self.low_code, self.high_code) == (0, 255) else f"/{self.low_code}"
-        return f"{sign}--icmp-type {self.kind}{code}"
-
-    def listing(self, numeric: bool) -> str:
-        sign = "!" if self.inverted else ""
-        if not numeric:
-            wanted = (self.kind, self.low_code, self.high_code)
-            for name, value in ICMP_NAMES.items():
-                if value == wanted:
-                    return f"icmp {sign}{name}"
-        label = "icmp !type" if self.inverted else "icmptype"
-        code = "" if (self.low_code, self.high_code) == (0, 255) else f" code {self.low_code}"
-        return f"{label} {self.kind}{code}"
-
-    def kernel_rejects(self, scope: RuleScope) -> bool:
-        return scope.proto != ICMP or scope.proto_inverted
-
-    def compile(self, env: RuleEnvironment) -> Predicate | None:
-        kind, low, high, inverted = self.kind, self.low_code, self.high_code, self.inverted
-
-        def matches(packet: Packet, _in: str, _out: str) -> bool:
-            data, at = packet.data, packet.header_len
-            if packet.proto != ICMP or len(data) < at + 2:
-                return False
-            found, code = icmpv4.type_and_code(data, at)
-            hit = kind == 255 or (found == kind and low <= code <= high)
-            return hit is not inverted
-
-        return matches
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,7 +7,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.net.stack.netfilter.nftables.listing import Listing, enclose
+from podwire.emulator.net.stack.netfilter.nftables.listing import Listing, enclose, heading
+from podwire.emulator.net.stack.netfilter.nftables.statements import FAMILY_NAMES
 from podwire.emulator.net.stack.netfilter.result import CommandResult
 
 if TYPE_CHECKING:
@@ -61,21 +62,23 @@ class _Program:
     """One command."""
 
     def __init__(self, netfilter: Netfilter, words: list[str], listing: Listing) -> None:
-        self._netfilter = netfilter
-        self._tables = netfilter.nftables.tables if netfilter.nftables is not None else {}
         self._words = words
         self._listing = listing
         # Whether the command names a family, and the place of what follows.
         self._family = words[2] if len(words) > 2 and words[2] in FAMILIES else ""
         self._next = 3 if self._family else 2
+        self._rulesets = {
+            FAMILY_NAMES[each.version]: each.nftables
+            for each in netfilter.families()
+            if each.nftables is not None
+        }
 
     def run(self) -> str:
         verb, what = self._words[0], self._words[1] if len(self._words) > 1 else ""
         match verb, what:
             case "list", "ruleset" | "tables" | "chains" | "sets" | "maps":
                 self._end(self._next)
-                tables = self._tables.values() if self._family in ("", "ip") else ()
-                return "".join(self._list_all(what, table) for table in tables)
+                return "".join(self._list_all(what, table) for _, table in self._all_tables())
             case "list", "table":
                 table = self._table(self._next)
                 self._end(self._next + 1)
@@ -84,36 +87,38 @@ class _Program:
                 return self._list_one(what)
             case "flush", "ruleset":
                 self._end(self._next)
-                for name in list(self._tables) if self._family in ("", "ip") else ():
-                    self._ruleset.delete_table(name)
+                for ruleset, table in self._all_tables():
+                    ruleset.delete_table(table.name)
                 return ""
             case "flush" | "delete", "table":
                 name = self._table(self._next).name
                 self._end(self._next + 1)
-                change = self._ruleset.flush_table
-                if verb == "delete":
-                    change = self._ruleset.delete_table
-                change(name)
+                ruleset = self._rulesets[self._family or "ip"]
+                (ruleset.delete_table if verb == "delete" else ruleset.flush_table)(name)
                 return ""
         raise _FailedError(f"not emulated; supported commands: {_SUPPORTED}", 0)
 
-    @property
-    def _ruleset(self) -> Ruleset:
-        assert self._netfilter.nftables is not None
-        return self._netfilter.nftables
+    def _all_tables(self) -> list[tuple[Ruleset, Table]]:
+        """Return the tables of the command's family, or of all if it names none."""
+        return [
+            (ruleset, table)
+            for family, ruleset in self._rulesets.items()
+            if self._family in ("", family)
+            for table in ruleset.tables.values()
+        ]
 
     def _list_all(self, what: str, table: Table) -> str:
         listing = self._listing
         if what == "ruleset":
             return listing.table(table)
         if what == "tables":
-            return f"table ip {table.name}\n"
+            return f"{heading(table)}\n"
         if what == "chains":
             parts = (listing.chain(*each, rules=False) for each in table.chains.items())
         elif what == "sets":
-            parts = (listing.address_set(*each) for each in table.sets.items())
+            parts = (listing.address_set(table, name) for name in table.sets)
         else:
-            parts = (listing.verdict_map(*each) for each in table.maps.items())
+            parts = (listing.verdict_map(table, name) for name in table.maps)
         return enclose(table, parts)
 
     def _list_one(self, what: str) -> str:
@@ -122,8 +127,8 @@ class _Program:
         self._end(at + 1)
         texts: dict[str, Callable[[], str]] = {
             "chain": lambda: self._listing.chain(name, table.chains[name]),
-            "set": lambda: self._listing.address_set(name, table.sets[name]),
-            "map": lambda: self._listing.verdict_map(name, table.maps[name]),
+            "set": lambda: self._listing.address_set(table, name),
+            "map": lambda: self._listing.verdict_map(table, name),
         }
         try:
             return enclose(table, [texts[what]()])
@@ -132,9 +137,10 @@ class _Program:
 
     def _table(self, at: int) -> Table:
         name = self._words[at] if at < len(self._words) else ""
-        if name not in self._tables or self._family not in ("", "ip"):
+        ruleset = self._rulesets.get(self._family or "ip")
+        if ruleset is None or name not in ruleset.tables:
             raise _missing(at, self._words)
-        return self._tables[name]
+        return ruleset.tables[name]
 
     def _end(self, at: int) -> None:
         if len(self._words) > at:

@@ -8,19 +8,17 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.net.addr import format_ip
 from podwire.emulator.net.stack.hooks import Hook
 from podwire.emulator.net.stack.netfilter.nftables.ruleset import DSTNAT, FILTER, SRCNAT
-from podwire.emulator.net.stack.netfilter.nftables.statements import PROTOCOLS
+from podwire.emulator.net.stack.netfilter.nftables.statements import FAMILY_NAMES, PROTOCOLS
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
     from podwire.emulator.net.stack.netfilter.nftables.tables import (
-        AddressSet,
         Base,
         Chain,
         Element,
         Key,
         Table,
-        VerdictMap,
     )
 
 # Priorities have names at some hooks, and so have those close by.
@@ -28,7 +26,8 @@ _PRIORITIES: Final = {Hook.PREROUTING: ("dstnat", DSTNAT), Hook.POSTROUTING: ("s
 _CLOSE: Final = 10
 _UNITS: Final = (("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1000), ("ms", 1))
 _BETWEEN_LINES: Final = ",\n\t\t\t     "
-_ADDRESSES_PER_LINE: Final = 2
+# By IP version.
+_ADDRESSES_PER_LINE: Final = {4: 2, 6: 1}
 
 
 class Listing:
@@ -43,17 +42,18 @@ class Listing:
         # Sets that packets fill belong to endpoints, and are made after the others.
         filled = {name for name, known in table.sets.items() if known.timeout_s}
         parts = [
-            *(self.address_set(*each) for each in table.sets.items() if each[0] not in filled),
-            *(self.verdict_map(*each) for each in table.maps.items()),
-            *(self.address_set(name, table.sets[name]) for name in table.sets if name in filled),
+            *(self.address_set(table, name) for name in table.sets if name not in filled),
+            *(self.verdict_map(table, name) for name in table.maps),
+            *(self.address_set(table, name) for name in table.sets if name in filled),
             *(self.chain(name, chain) for name, chain in table.chains.items()),
         ]
         comment = f'\tcomment "{table.comment}"\n' if table.comment else ""
         return enclose(table, [comment + "\n".join(parts)])
 
-    def address_set(self, name: str, known: AddressSet) -> str:
+    def address_set(self, table: Table, name: str) -> str:
         """``set NAME { … }``"""
-        lines = ["type ipv4_addr"]
+        known = table.sets[name]
+        lines = [f"type ipv{table.version}_addr"]
         if known.timeout_s:
             timeout = format_time(known.timeout_s)
             lines += ["size 65535", "flags dynamic,timeout", f"timeout {timeout}"]
@@ -65,13 +65,14 @@ class Listing:
                 ends = math.isfinite(expires)
                 left = f" expires {format_time(expires - self._now)}" if ends else ""
                 texts.append(format_ip(ip) + left)
-        size = _ADDRESSES_PER_LINE
+        size = _ADDRESSES_PER_LINE[table.version]
         rows = [", ".join(texts[at : at + size]) for at in range(0, len(texts), size)]
         return _block(f"set {name}", [*lines, *self._elements(rows)])
 
-    def verdict_map(self, name: str, known: VerdictMap) -> str:
+    def verdict_map(self, table: Table, name: str) -> str:
         """``map NAME { … }``"""
-        address = "ipv4_addr . " if known.has_address else ""
+        known = table.maps[name]
+        address = f"ipv{table.version}_addr . " if known.has_address else ""
         lines = [f"type {address}inet_proto . inet_service : verdict"]
         if known.comment:
             lines.append(f'comment "{known.comment}"')
@@ -92,9 +93,14 @@ class Listing:
         return _block(f"chain {name}", lines)
 
 
+def heading(table: Table) -> str:
+    """Return ``table FAMILY NAME``."""
+    return f"table {FAMILY_NAMES[table.version]} {table.name}"
+
+
 def enclose(table: Table, blocks: Iterable[str]) -> str:
     """Parts of a table in its braces."""
-    return f"table ip {table.name} {{\n{''.join(blocks)}}}\n"
+    return f"{heading(table)} {{\n{''.join(blocks)}}}\n"
 
 
 def _block(head: str, lines: Iterable[str]) -> str:

@@ -9,13 +9,13 @@ from __future__ import annotations
 import enum
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
-from podwire.emulator.net.addr import format_ip
+from podwire.emulator.net.addr import format_ip, join_host_port
 from podwire.emulator.net.stack.hooks import AddressType
 from podwire.emulator.net.stack.netfilter.conntrack.connection import CT_NEW, ct_state
 from podwire.emulator.net.stack.netfilter.extension import Accept
 from podwire.emulator.net.stack.netfilter.matches.sctp import SCTP
 from podwire.emulator.net.stack.netfilter.targets.nat import DnatTarget, MasqueradeTarget
-from podwire.emulator.net.stack.netfilter.targets.plain import RejectTarget
+from podwire.emulator.net.stack.netfilter.targets.plain import DEFAULT_REJECT_TYPES, RejectTarget
 from podwire.emulator.net.stack.packet import TCP, UDP, Drop, DropReason
 
 if TYPE_CHECKING:
@@ -27,6 +27,8 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.packet import Packet
 
 PROTOCOLS: Final = {TCP: "tcp", UDP: "udp", SCTP: "sctp"}
+# nft's name for each IP version, as a table's family and as a header.
+FAMILY_NAMES: Final = {4: "ip", 6: "ip6"}
 
 
 class Control(enum.Enum):
@@ -98,7 +100,8 @@ class Reject(NamedTuple):
         return "reject"
 
     def see(self, packet: Packet, at: Place) -> Outcome:
-        return RejectTarget().compile(at.env)(packet, at.in_dev, at.out_dev)
+        target = RejectTarget(DEFAULT_REJECT_TYPES[at.env.version])
+        return target.compile(at.env)(packet, at.in_dev, at.out_dev)
 
 
 class Address(NamedTuple):
@@ -112,7 +115,8 @@ class Address(NamedTuple):
         text = ", ".join(_intervals(self.prefixes))
         if len(self.prefixes) > 1:
             text = f"{{ {text} }}"
-        return f"ip {self.field} {'!= ' if self.inverted else ''}{text}"
+        header = FAMILY_NAMES[self.prefixes[0].version]
+        return f"{header} {self.field} {'!= ' if self.inverted else ''}{text}"
 
     def see(self, packet: Packet, at: Place) -> Outcome:
         ip = _address(packet, self.field)
@@ -125,9 +129,10 @@ class AddressInSet(NamedTuple):
 
     field: str
     name: str
+    version: int = 4
 
     def save(self) -> str:
-        return f"ip {self.field} @{self.name}"
+        return f"{FAMILY_NAMES[self.version]} {self.field} @{self.name}"
 
     def see(self, packet: Packet, at: Place) -> Outcome:
         known = at.table.sets.get(self.name)
@@ -140,9 +145,10 @@ class RememberSource(NamedTuple):
     """``update``: put the source into a named set, for the set's time from now on."""
 
     name: str
+    version: int = 4
 
     def save(self) -> str:
-        return f"update @{self.name} {{ ip saddr }}"
+        return f"update @{self.name} {{ {FAMILY_NAMES[self.version]} saddr }}"
 
     def see(self, packet: Packet, at: Place) -> Outcome:
         known = at.table.sets.get(self.name)
@@ -182,9 +188,10 @@ class Lookup(NamedTuple):
 
     name: str
     has_address: bool = False
+    version: int = 4
 
     def save(self) -> str:
-        address = "ip daddr . " if self.has_address else ""
+        address = f"{FAMILY_NAMES[self.version]} daddr . " if self.has_address else ""
         return f"{address}meta l4proto . th dport vmap @{self.name}"
 
     def see(self, packet: Packet, at: Place) -> Outcome:
@@ -241,7 +248,8 @@ class Dnat(NamedTuple):
     port: int
 
     def save(self) -> str:
-        return f"meta l4proto {PROTOCOLS[self.proto]} dnat to {format_ip(self.ip)}:{self.port}"
+        target = join_host_port(format_ip(self.ip), self.port)
+        return f"meta l4proto {PROTOCOLS[self.proto]} dnat to {target}"
 
     def see(self, packet: Packet, at: Place) -> Outcome:
         if packet.proto != self.proto:
@@ -276,8 +284,9 @@ class Rule(NamedTuple):
 def _intervals(prefixes: Sequence[Prefix]) -> Iterator[str]:
     """Yield the elements of an anonymous set, in which nft merges adjacent and nested ranges."""
     merged: list[tuple[int, int]] = []
+    width = prefixes[0].width
     for first, length in sorted(prefixes):
-        end = first + (1 << 32 - length)
+        end = first + (1 << width - length)
         if merged and first <= merged[-1][1]:
             merged[-1] = merged[-1][0], max(end, merged[-1][1])
         else:
@@ -285,7 +294,7 @@ def _intervals(prefixes: Sequence[Prefix]) -> Iterator[str]:
     for first, end in merged:
         size = end - first
         if size.bit_count() == 1 and first % size == 0:
-            yield f"{format_ip(first)}/{33 - size.bit_length()}".removesuffix("/32")
+            yield f"{format_ip(first)}/{width + 1 - size.bit_length()}".removesuffix(f"/{width}")
         else:
             yield f"{format_ip(first)}-{format_ip(end - 1)}"
 

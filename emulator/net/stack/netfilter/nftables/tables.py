@@ -105,10 +105,11 @@ class VerdictMap:
 
 
 class Table:
-    """A table of IPv4; all in it has the order in which it was made."""
+    """A table of one IP version; all in it has the order in which it was made."""
 
-    def __init__(self, name: str, comment: str = "") -> None:
+    def __init__(self, name: str, comment: str = "", version: int = 4) -> None:
         self.name = name
+        self.version = version
         self.comment = comment
         self.sets: dict[str, AddressSet] = {}
         self.maps: dict[str, VerdictMap] = {}

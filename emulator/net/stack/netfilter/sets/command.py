@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import address_or_none
 from podwire.emulator.net.stack.netfilter.result import CommandResult
 from podwire.emulator.net.stack.netfilter.sets.sets import DEFAULT_HASHSIZE, DEFAULT_MAXELEM
 
@@ -16,6 +17,7 @@ if TYPE_CHECKING:
 VERSION: Final = "ipset v7.17, protocol version: 7\n"
 _HELP: Final = "Try `ipset help' for more information."
 _QUIET: Final = ("-q", "-quiet", "--quiet")
+_VERSIONS: Final = {"inet": 4, "ipv4": 4, "-4": 4, "inet6": 6, "ipv6": 6, "-6": 6}
 _ALIASES: Final = {
     "n": "create",
     "new": "create",
@@ -160,9 +162,12 @@ def _change(sets: IpSets, command: str, words: list[str], *, exist: bool) -> Non
 def _create(sets: IpSets, name: str, kind: str, words: list[str], *, exist: bool) -> None:
     maxelem, hashsize = DEFAULT_MAXELEM, DEFAULT_HASHSIZE
     ports: tuple[int, int] | None = None
-    rest = list(words)
+    version, rest = 4, list(words)
     while rest:
         option = rest.pop(0)
+        if option in ("-4", "-6") and kind != "bitmap:port":
+            version = _VERSIONS[option]
+            continue
         if option in (
             "timeout",
             "counters",
@@ -180,8 +185,9 @@ def _create(sets: IpSets, name: str, kind: str, words: list[str], *, exist: bool
             raise CommandLineError(f"Unknown argument: `{option}'")
         match option:
             case "family":
-                if value not in ("inet", "-4"):
-                    raise UsageError("Set cannot be created: only family inet is emulated")
+                if value not in _VERSIONS:
+                    raise UsageError(f"Syntax error: unknown inet family {value}")
+                version = _VERSIONS[value]
             case "maxelem":
                 maxelem = _number(value)
             case "hashsize":
@@ -197,7 +203,12 @@ def _create(sets: IpSets, name: str, kind: str, words: list[str], *, exist: bool
     if kind == "bitmap:port" and ports is None:
         raise CommandLineError("Mandatory option `range' is missing")
     sets.create(
-        *(name, kind), maxelem=maxelem, hashsize=hashsize, ports=ports or (0, 65535), exist=exist
+        *(name, kind),
+        maxelem=maxelem,
+        hashsize=hashsize,
+        ports=ports or (0, 65535),
+        exist=exist,
+        version=version,
     )
 
 
@@ -267,7 +278,8 @@ def _members(found: SetInfo, line: _Line) -> tuple[str, ...]:
 def _natural(text: str) -> tuple[object, ...]:
     """Numbers by value, so that 10.0.0.2 comes before 10.0.0.10."""
     words = text.replace(",", ".").replace(":", ".").replace("/", ".").split(".")
-    return tuple((0, int(word), "") if word.isdecimal() else (1, 0, word) for word in words)
+    address = address_or_none(text.replace(",", " ").replace("/", " ").partition(" ")[0]) or 0
+    return address, *((0, int(word), "") if word.isdecimal() else (1, 0, word) for word in words)
 
 
 def _saved(found: SetInfo, line: _Line) -> str:

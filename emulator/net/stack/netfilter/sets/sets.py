@@ -10,7 +10,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.stack.netfilter.conntrack.connection import is_icmp
+from podwire.emulator.net.stack.netfilter.iptables.lexer import WIDTHS
 from podwire.emulator.net.stack.netfilter.sets.members import (
+    FAMILY_NAMES,
     IP,
     NET,
     PORT,
@@ -18,8 +21,8 @@ from podwire.emulator.net.stack.netfilter.sets.members import (
     format_member,
     parse_members,
 )
-from podwire.emulator.net.stack.packet import ICMP, TCP, UDP
-from podwire.emulator.net.wire import icmpv4, ipv4
+from podwire.emulator.net.stack.packet import TCP, UDP
+from podwire.emulator.net.wire import icmpv4, ip, ipv4
 
 if TYPE_CHECKING:
     import random
@@ -64,10 +67,14 @@ class SetInfo(NamedTuple):
 
 
 class IpSet:
-    """One set.  ``first_port`` and ``last_port`` are a bitmap's range."""
+    """One set.  ``first_port`` and ``last_port`` are a bitmap's range.
+
+    ``version`` is the IP version of its addresses, and 0 if it has only ports.
+    """
 
     __slots__ = (
         "_lengths",
+        "_width",
         "dimensions",
         "first_port",
         "hashsize",
@@ -77,6 +84,7 @@ class IpSet:
         "maxelem",
         "members",
         "name",
+        "version",
     )
 
     def __init__(
@@ -88,10 +96,13 @@ class IpSet:
         hashsize: int = DEFAULT_HASHSIZE,
         ports: tuple[int, int] = (0, 65535),
         initval: int = 0,
+        version: int = 4,
     ) -> None:
         self.name = name
         self.kind = kind
         self.dimensions = KINDS[kind][0]
+        self.version = 0 if self.dimensions == (PORT,) else version
+        self._width = WIDTHS[version]
         self.maxelem = maxelem
         self.hashsize = hashsize
         self.first_port, self.last_port = ports
@@ -109,15 +120,15 @@ class IpSet:
         if self.kind == "bitmap:port":
             return f"range {self.first_port}-{self.last_port}"
         return (
-            f"family inet hashsize {self.hashsize} maxelem {self.maxelem} bucketsize 12 "
-            f"initval {self.initval:#010x}"
+            f"family {FAMILY_NAMES[self.version]} hashsize {self.hashsize} maxelem {self.maxelem} "
+            f"bucketsize 12 initval {self.initval:#010x}"
         )
 
     # -- members ---------------------------------------------------------------------------------
 
     def parse(self, text: str) -> list[Member]:
         """Parse a member or a range of them; UsageError with ipset's text."""
-        return parse_members(self.kind, self.dimensions, text)
+        return parse_members(self.kind, self.dimensions, text, self.version)
 
     def put(self, member: Member, nomatch: bool) -> bool:
         """Add a member or change its ``nomatch``; False if it was there."""
@@ -166,7 +177,7 @@ class IpSet:
         for each in self._lengths:
             if each > length:
                 continue
-            mask = 0xFFFFFFFF << (32 - each) & 0xFFFFFFFF
+            mask = -1 << self._width - each
             nomatch = self.members.get((network & mask, each, *rest))
             if nomatch is not None:
                 return not nomatch
@@ -183,25 +194,25 @@ class IpSet:
             return port is not None and (port[1],) in self.members
         address = packet.src if sources[0] else packet.dst
         if len(dimensions) == 1:
-            return (address,) in self.members if first == IP else self.holds((address, 32))
+            return (address,) in self.members if first == IP else self.holds((address, self._width))
         port = _port_of(packet, sources[1])
         if port is None:
             return False
         if first == IP:
             return (address, *port) in self.members
-        return self.holds((address, 32, *port))
+        return self.holds((address, self._width, *port))
 
 
 def _port_of(packet: Packet, source: bool) -> tuple[int, int] | None:
-    """ip_set_get_ip4_port: (protocol, port); for ICMP the type and code."""
+    """get_port: (protocol, port); for ICMP the type and code."""
     data, start, proto = packet.data, packet.header_len, packet.proto
     if packet.frag & ipv4.OFFSET_MASK:
         return None
     if proto in (TCP, UDP):
         return proto, packet.sport if source else packet.dport
-    if proto in (SCTP, UDPLITE) and (ports := ipv4.ports(data)) is not None:
+    if proto in (SCTP, UDPLITE) and (ports := ip.ports(data)) is not None:
         return proto, ports[0] if source else ports[1]
-    if proto == ICMP and len(data) >= start + 2:
+    if is_icmp(proto, packet.src) and len(data) >= start + 2:
         kind, code = icmpv4.type_and_code(data, start)
         return proto, kind << 8 | code
     return None
@@ -249,6 +260,7 @@ class IpSets:
         hashsize: int = DEFAULT_HASHSIZE,
         ports: tuple[int, int] = (0, 65535),
         exist: bool = False,
+        version: int = 4,
     ) -> IpSet:
         """``ipset create``; with ``exist`` a set of the same kind and size may be there."""
         if kind not in KINDS:
@@ -274,6 +286,7 @@ class IpSets:
             hashsize=max(64, 1 << (max(hashsize, 1) - 1).bit_length()),
             ports=ports,
             initval=self._rng.getrandbits(32),
+            version=version,
         )
         self._sets[name] = made
         return made
@@ -313,7 +326,7 @@ class IpSets:
         second = self._sets.get(other)
         if second is None:
             raise UsageError("Sets cannot be swapped: the second set does not exist")
-        if first.kind != second.kind:
+        if (first.kind, first.version) != (second.kind, second.version):
             raise UsageError("The sets cannot be swapped: their type does not match")
         first.name, second.name = other, one
         self._sets[one], self._sets[other] = second, first

@@ -6,7 +6,8 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, ClassVar, Final
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import format_ip, parse_ip
+from podwire.emulator.net.addr import IP_MAX, format_ip
+from podwire.emulator.net.stack.ip.family import FAMILIES
 from podwire.emulator.net.stack.netfilter.conntrack.connection import UNTRACKED
 from podwire.emulator.net.stack.netfilter.conntrack.nat import NatRange
 from podwire.emulator.net.stack.netfilter.extension import (
@@ -21,7 +22,7 @@ from podwire.emulator.net.stack.netfilter.extension import (
     require,
     single,
 )
-from podwire.emulator.net.stack.netfilter.iptables.lexer import parse_unsigned
+from podwire.emulator.net.stack.netfilter.iptables.lexer import parse_host, parse_unsigned
 from podwire.emulator.net.stack.netfilter.matches.transport import PORT_PROTOCOLS
 from podwire.emulator.net.stack.packet import Drop, DropReason, Packet
 
@@ -30,7 +31,6 @@ if TYPE_CHECKING:
     from typing import Self
 
 _FLAG_OPTIONS: Final = {"--random": 0, "--random-fully": 0, "--persistent": 0}
-LOOPBACK: Final = 0x7F000001
 _NAT: Final = frozenset({"nat"})
 _DST_CHAINS: Final = frozenset({"PREROUTING", "OUTPUT"})
 
@@ -70,6 +70,8 @@ class _NatTarget(Target):
         if self.ip_max is not None and self.ip_max != self.ip_min:
             text += f"-{format_ip(self.ip_max)}"
         ports = self._ports()
+        if ports and self.ip_min is not None and self.ip_min > IP_MAX:
+            text = f"[{text}]"
         return f"{text}:{ports}" if ports else text
 
     def _range(self, ip_min: int, ip_max: int | None = None) -> NatRange:
@@ -107,9 +109,20 @@ def _parse_ports(text: str, scope: RuleScope) -> tuple[int, int, int | None]:
     return low, high, numbers[-1] if slash else None
 
 
-def _parse_address(text: str) -> int:
+def _split_ports(text: str, version: int) -> tuple[str, str, str]:
+    """Partition a target at the colon before its ports; IPv6 addresses then have brackets."""
+    if version == 6 and text.startswith("["):
+        addresses, bracket, rest = text[1:].partition("]")
+        if bracket and rest[:1] in ("", ":"):
+            return addresses, rest[:1], rest[1:]
+    if "[" in text:
+        raise ParameterError("Invalid address format")
+    return (text, "", "") if version == 6 and text.count(":") > 1 else text.partition(":")
+
+
+def _parse_address(text: str, scope: RuleScope) -> int:
     try:
-        return parse_ip(text)
+        return parse_host(text, scope.version)
     except UsageError:
         raise ParameterError(f'Bad IP address "{text}"') from None
 
@@ -117,15 +130,15 @@ def _parse_address(text: str) -> int:
 def _parse_to(
     text: str, scope: RuleScope
 ) -> tuple[int | None, int | None, int | None, int | None, int | None]:
-    addresses, colon, ports = text.partition(":")
+    addresses, colon, ports = _split_ports(text, scope.version)
     low = high = base = None
     if colon:
         low, high, base = _parse_ports(ports, scope)
         if not addresses:
             return None, None, low, high, base
     first, dash, last = addresses.partition("-")
-    ip_min = _parse_address(first)
-    return ip_min, _parse_address(last) if dash else ip_min, low, high, base
+    ip_min = _parse_address(first, scope)
+    return ip_min, _parse_address(last, scope) if dash else ip_min, low, high, base
 
 
 def _flags_of(found: dict[str, GivenOption]) -> tuple[bool, bool, bool]:
@@ -283,7 +296,7 @@ class RedirectTarget(_NatTarget):
             if connection is None or connection is UNTRACKED:
                 return ACCEPT_VERDICT
             # A packet of this host goes to the loopback address, one that arrives to the device's.
-            ip = primary(in_dev, packet.src) if in_dev else LOOPBACK
+            ip = primary(in_dev, packet.src) if in_dev else FAMILIES[env.version].loopback
             if ip is None:
                 return Drop(DropReason.NETFILTER_DROP, f"REDIRECT: {in_dev} has no address")
             setup(connection, self._range(ip), source=False)

@@ -24,17 +24,29 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
     from typing import Self
 
-# --reject-with: full name -> (short name, ICMP error; None for a TCP RST)
-REJECT_TYPES: Final[dict[str, tuple[str, IcmpError | None]]] = {
-    "icmp-net-unreachable": ("net-unreach", IcmpError.NO_ROUTE),
-    "icmp-host-unreachable": ("host-unreach", IcmpError.HOST_UNREACHABLE),
-    "icmp-proto-unreachable": ("proto-unreach", IcmpError.PROTOCOL_UNREACHABLE),
-    "icmp-port-unreachable": ("port-unreach", IcmpError.PORT_UNREACHABLE),
-    "icmp-net-prohibited": ("net-prohib", IcmpError.NET_PROHIBITED),
-    "icmp-host-prohibited": ("host-prohib", IcmpError.HOST_PROHIBITED),
-    "tcp-reset": ("tcp-rst", None),
-    "icmp-admin-prohibited": ("admin-prohib", IcmpError.ADMIN_PROHIBITED),
+# --reject-with, by IP version: full name -> (short name, ICMP error; None for a TCP RST)
+REJECT_TYPES: Final[dict[int, dict[str, tuple[str, IcmpError | None]]]] = {
+    4: {
+        "icmp-net-unreachable": ("net-unreach", IcmpError.NO_ROUTE),
+        "icmp-host-unreachable": ("host-unreach", IcmpError.HOST_UNREACHABLE),
+        "icmp-proto-unreachable": ("proto-unreach", IcmpError.PROTOCOL_UNREACHABLE),
+        "icmp-port-unreachable": ("port-unreach", IcmpError.PORT_UNREACHABLE),
+        "icmp-net-prohibited": ("net-prohib", IcmpError.NET_PROHIBITED),
+        "icmp-host-prohibited": ("host-prohib", IcmpError.HOST_PROHIBITED),
+        "tcp-reset": ("tcp-rst", None),
+        "icmp-admin-prohibited": ("admin-prohib", IcmpError.ADMIN_PROHIBITED),
+    },
+    6: {
+        "icmp6-no-route": ("no-route", IcmpError.NO_ROUTE),
+        "icmp6-adm-prohibited": ("adm-prohibited", IcmpError.ADMIN_PROHIBITED),
+        "icmp6-addr-unreachable": ("addr-unreach", IcmpError.HOST_UNREACHABLE),
+        "icmp6-port-unreachable": ("port-unreach", IcmpError.PORT_UNREACHABLE),
+        "tcp-reset": ("tcp-reset", None),
+        "icmp6-policy-fail": ("policy-fail", IcmpError.POLICY_FAILED),
+        "icmp6-reject-route": ("reject-route", IcmpError.REJECT_ROUTE),
+    },
 }
+DEFAULT_REJECT_TYPES: Final = {4: "icmp-port-unreachable", 6: "icmp6-port-unreachable"}
 MAX_LOG_PREFIX: Final = 29
 _LOG_LEVELS: Final = {
     "panic": 0,
@@ -66,15 +78,15 @@ class RejectTarget(Target):
     tables: ClassVar = frozenset({"filter"})
     chains: ClassVar = frozenset({"INPUT", "FORWARD", "OUTPUT"})
 
-    kind: str = "icmp-port-unreachable"
+    kind: str
 
     @classmethod
     def build(cls, given: Sequence[GivenOption], scope: RuleScope) -> Self:
         found = single(given, "REJECT")
         if "--reject-with" not in found:
-            return cls()
+            return cls(DEFAULT_REJECT_TYPES[scope.version])
         text = found["--reject-with"].values[0].lower()
-        for name, (short, _) in REJECT_TYPES.items():
+        for name, (short, _) in REJECT_TYPES[scope.version].items():
             if text and (name.startswith(text) or short.startswith(text)):
                 return cls(name)
         raise ParameterError(f'unknown reject type "{found["--reject-with"].values[0]}"')
@@ -89,7 +101,7 @@ class RejectTarget(Target):
         return self.kind == "tcp-reset" and (scope.proto != TCP or scope.proto_inverted)
 
     def compile(self, env: RuleEnvironment) -> Action:
-        error = REJECT_TYPES[self.kind][1]
+        error = REJECT_TYPES[env.version][self.kind][1]
         detail = f"REJECT --reject-with {self.kind}"
         if error is None:
             reset = Drop(DropReason.NETFILTER_REJECT, detail, reset=True)

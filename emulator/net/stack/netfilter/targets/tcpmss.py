@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, ClassVar, Final
 
+from podwire.emulator.net.stack.ip.family import FAMILIES
 from podwire.emulator.net.stack.netfilter.extension import ParameterError, Target, single
 from podwire.emulator.net.stack.netfilter.iptables.lexer import parse_unsigned
 from podwire.emulator.net.stack.packet import TCP
@@ -22,7 +23,7 @@ if TYPE_CHECKING:
     )
     from podwire.emulator.net.stack.packet import Packet
 
-_MAX_MSS: Final = 65515
+_MAX_LENGTH: Final = 65535
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,10 +47,11 @@ class TcpmssTarget(Target):
             )
         if "--set-mss" not in found:
             return cls()
-        mss = parse_unsigned(found["--set-mss"].values[0], 0, _MAX_MSS)
+        most = _MAX_LENGTH - FAMILIES[scope.version].header_len
+        mss = parse_unsigned(found["--set-mss"].values[0], 0, most)
         if mss is None:
             raise ParameterError(
-                f'TCPMSS: bad value for option "--set-mss", or out of range (0-{_MAX_MSS}).\n'
+                f'TCPMSS: bad value for option "--set-mss", or out of range (0-{most}).\n'
             )
         return cls(mss)
 
@@ -67,6 +69,7 @@ class TcpmssTarget(Target):
 
     def compile(self, env: RuleEnvironment) -> Action:
         fixed, view = self.mss, env.view
+        headers = FAMILIES[env.version].header_len + tcp.HEADER_LEN
 
         def clamp(packet: Packet, _in: str, _out: str) -> None:
             at = packet.header_len
@@ -77,7 +80,7 @@ class TcpmssTarget(Target):
                 mtu = view.route_mtu(packet.dst)
                 if view.route_rejection(packet.src) is None:
                     mtu = min(mtu, view.route_mtu(packet.src))
-                mss = mtu - ipv4.HEADER_LEN - tcp.HEADER_LEN
+                mss = mtu - headers
             packet.replace(tcp.with_lower_mss(packet.data, at, mss))
 
         return clamp

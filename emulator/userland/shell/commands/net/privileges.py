@@ -19,7 +19,7 @@ def denial(name: str, words: Sequence[str], *, is_busybox: bool) -> tuple[str, i
     """Return the error and the exit status of a command; None if it needs no capability."""
     if words and words[0] in _ABOUT_THE_TOOL:
         return None
-    if "iptables" in name:
+    if name.startswith(("iptables", "ip6tables")):
         reason = "Could not fetch rule set generation id: Permission denied (you must be root)"
         return f"{name} v1.8.9 (nf_tables): {reason}", 4
     if name == "conntrack":

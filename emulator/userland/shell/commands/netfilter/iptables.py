@@ -1,4 +1,4 @@
-"""iptables, iptables-nft and iptables-legacy."""
+"""iptables and ip6tables, also with the suffixes -nft and -legacy."""
 
 from __future__ import annotations
 
@@ -11,12 +11,18 @@ from podwire.emulator.userland.shell.options import not_emulated
 
 if TYPE_CHECKING:
     from podwire.emulator.net.stack.netfilter.iptables.listing import Style
+    from podwire.emulator.net.stack.netfilter.netfilter import Netfilter
     from podwire.emulator.net.stack.netfilter.result import CommandResult
 
 
 def style_of(ctx: ShellContext) -> Style:
     """The output format of the context's era."""
     return LEGACY if ctx.tools.has_legacy_iptables else MODERN
+
+
+def netfilter_of(ctx: ShellContext, program: str) -> Netfilter:
+    """Return the packet filter of the IP version in a program's name."""
+    return ctx.ns.netfilter.of(6 if program.rpartition("/")[2].startswith("ip6") else 4)
 
 
 def print_result(ctx: ShellContext, result: CommandResult) -> int:
@@ -38,7 +44,8 @@ def check_owner_match(ctx: ShellContext, words: list[str]) -> None:
 async def iptables(ctx: ShellContext, argv: list[str]) -> int:
     """Run one command on the tables of the network namespace."""
     check_owner_match(ctx, argv)
-    return print_result(ctx, run_iptables(ctx.ns.netfilter, argv[1:], style=style_of(ctx)))
+    netfilter = netfilter_of(ctx, argv[0])
+    return print_result(ctx, run_iptables(netfilter, argv[1:], style=style_of(ctx)))
 
 
 COMMAND: Final = Command(

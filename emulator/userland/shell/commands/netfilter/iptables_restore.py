@@ -1,4 +1,4 @@
-"""iptables-restore."""
+"""iptables-restore and ip6tables-restore."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from typing import Final
 from podwire.emulator.net.stack.netfilter.iptables.programs import run_iptables_restore
 from podwire.emulator.userland.shell.commands.netfilter.iptables import (
     check_owner_match,
+    netfilter_of,
     print_result,
     style_of,
 )
@@ -37,7 +38,7 @@ async def iptables_restore(ctx: ShellContext, argv: list[str]) -> int:
     text = data.decode("utf-8", "replace")
     check_owner_match(ctx, text.split())
     return print_result(
-        ctx, run_iptables_restore(ctx.ns.netfilter, words, text, style=style_of(ctx))
+        ctx, run_iptables_restore(netfilter_of(ctx, argv[0]), words, text, style=style_of(ctx))
     )
 
 

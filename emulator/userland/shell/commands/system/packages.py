@@ -29,7 +29,9 @@ _PACKAGES: Final = {
     "procps procps-ng": "ps free pgrep pkill uptime watch",
     "apache2-utils httpd-tools": "ab",
     "httping": "httping",
-    "iptables": "iptables iptables-save iptables-restore",
+    "iptables": (
+        "iptables iptables-save iptables-restore ip6tables ip6tables-save ip6tables-restore"
+    ),
     "less": "less more",
     "gawk mawk": "awk",
     "bash": "bash",
