@@ -13,12 +13,12 @@ from podwire.agents.networkpolicy.core.policy_table import PolicyTable
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.notices import API_SERVER
 from podwire.emulator.kube.client.informer import SharedInformers
-from podwire.emulator.kube.client.meta import key_of
+from podwire.emulator.kube.client.meta import key_of, pod_ips
 from podwire.emulator.kube.client.resource import NAMESPACES, NETWORKPOLICIES, PODS
 from podwire.emulator.kube.client.rest import RestClient
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Mapping, Sequence
 
     from podwire.agents.networkpolicy.core.policies import Layout
     from podwire.emulator.host.role import RoleEnv
@@ -38,9 +38,16 @@ KNOWN_S: Final = 5.0
 class PolicyKeeper:
     """Programs the policies of one node into its kernel."""
 
-    def __init__(self, linux: NetNs, layout: Layout, node_name: str, env: RoleEnv) -> None:
-        """``linux`` is the node's root namespace."""
-        self._table = PolicyTable(linux, layout)
+    def __init__(
+        self,
+        linux: NetNs,
+        layout: Layout,
+        node_name: str,
+        env: RoleEnv,
+        versions: Sequence[int] = (4,),
+    ) -> None:
+        """``linux`` is the node's root namespace, ``versions`` are the IP versions of pods."""
+        self._tables = [PolicyTable(linux, layout.of(version)) for version in versions]
         self._layout = layout
         self._node_name = node_name
         self._env = env
@@ -50,7 +57,7 @@ class PolicyKeeper:
         # From the end of one run until the next has synced, the kernel keeps the last rules.
         self._is_stale = False
         # This node's pods and their addresses, which the API server learns later.
-        self._own: dict[str, tuple[str, Mapping[str, Any]]] = {}
+        self._own: dict[str, tuple[tuple[str, ...], Mapping[str, Any]]] = {}
 
     async def add_pod(self, pod: Mapping[str, Any], ip: str) -> None:
         """A pod of this node has got an address: its policies hold when this returns."""
@@ -67,9 +74,9 @@ class PolicyKeeper:
                 "%s: %s starts before the policies are synced", self._layout.program, key_of(pod)
             )
 
-    def protect(self, pod: Mapping[str, Any], ip: str) -> None:
+    def protect(self, pod: Mapping[str, Any], *ips: str) -> None:
         """Apply the known policies to a new pod of this node."""
-        self._own[key_of(pod)] = (ip, pod)
+        self._own[key_of(pod)] = (ips, pod)
         if self._env.gate.is_healthy:
             self._apply()
         else:
@@ -77,7 +84,7 @@ class PolicyKeeper:
 
     def delete_pod(self, ip: str) -> None:
         """A pod of this node has lost its address."""
-        self._own = {key: own for key, own in self._own.items() if own[0] != ip}
+        self._own = {key: own for key, own in self._own.items() if ip not in own[0]}
         self._changed.set()
 
     async def run(self, kubeconfig: KubeConfig, servers: ServerNetwork | None = None) -> None:
@@ -101,7 +108,8 @@ class PolicyKeeper:
                     group.create_task(self._sync(self._informers), name="networkpolicy.sync")
             finally:
                 self._is_stale = True
-                self._table.invalidate()
+                for table in self._tables:
+                    table.invalidate()
 
     def _object_changed(self, event: str, old: object, new: object) -> None:
         self._changed.set()
@@ -133,33 +141,35 @@ class PolicyKeeper:
     def _apply(self) -> None:
         if self._is_stale:
             return
-        try:
-            self._table.apply(self._compile())
-        except PodwireError as error:
-            self._env.log.error("%s: %s", self._layout.program, error)
+        for table in self._tables:
+            try:
+                table.apply(self._compile(table.layout))
+            except PodwireError as error:
+                self._env.log.error("%s: %s", self._layout.program, error)
 
-    def _compile(self) -> Rules:
+    def _compile(self, layout: Layout) -> Rules:
         if self._informers is None:
-            return compile_policies(self._layout, (), (), {})
+            return compile_policies(layout, (), (), {})
         policies = self._informers.informer(NETWORKPOLICIES).lister.list()
         if not policies:
-            return compile_policies(self._layout, (), (), {})
+            return compile_policies(layout, (), (), {})
         namespaces = {
             each["metadata"]["name"]: each["metadata"].get("labels") or {}
             for each in self._informers.informer(NAMESPACES).lister.list()
         }
         objects = {key: pod for key, (_, pod) in self._own.items()}
         objects |= {key_of(each): each for each in self._informers.informer(PODS).lister.list()}
-        found = [self._pod(each) for each in objects.values()]
+        found = [self._pod(each, layout.version) for each in objects.values()]
         return compile_policies(
-            self._layout, policies, [pod for pod in found if pod is not None], namespaces
+            layout, policies, [pod for pod in found if pod is not None], namespaces
         )
 
-    def _pod(self, obj: Mapping[str, Any]) -> Pod | None:
-        """A pod in the pod network, with an address."""
+    def _pod(self, obj: Mapping[str, Any], version: int) -> Pod | None:
+        """A pod in the pod network, with an address of this IP version."""
         meta, spec, status = obj["metadata"], obj["spec"], obj.get("status") or {}
         own = self._own.get(key_of(obj))
-        ip = own[0] if own is not None else status.get("podIP")
+        ips = own[0] if own is not None else pod_ips(obj)
+        ip = next((each for each in ips if (":" in each) == (version == 6)), "")
         if not ip or spec.get("hostNetwork") or status.get("phase") in ("Succeeded", "Failed"):
             return None
         ports = {

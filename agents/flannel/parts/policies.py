@@ -23,7 +23,9 @@ class FlannelWithPolicies(FlannelNetwork):
     def __init__(self, machine: Machine) -> None:
         super().__init__(machine)
         node_name = machine.config.kubernetes_name
-        self._policies = PolicyKeeper(machine.kernel.root, LAYOUT, node_name, machine.env)
+        self._policies = PolicyKeeper(
+            machine.kernel.root, LAYOUT, node_name, machine.env, machine.config.families
+        )
         self.plugin = _PolicedPods(self.plugin, self._policies)
 
     async def run(self, daemon_env: DaemonEnv) -> None:
@@ -51,7 +53,7 @@ class _PolicedPods:
         await self._policies.until_known(pod.obj)
         attachment = await self._plugin.add(container_id, netns, pod)
         self._addresses[container_id] = attachment.ip
-        self._policies.protect(pod.obj, attachment.ip)
+        self._policies.protect(pod.obj, *getattr(attachment, "ips", (attachment.ip,)))
         return attachment
 
     async def delete(self, container_id: str, netns: str) -> None:

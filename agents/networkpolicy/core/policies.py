@@ -2,6 +2,7 @@
 
 Frames between pods of one bridge pass the chain FORWARD as well.  So each node decides about what
 its own pods receive and send: a pod that a policy selects gets and sends only what a rule accepts.
+Each IP version has the same chains, with separate sets.
 """
 
 from __future__ import annotations
@@ -19,6 +20,12 @@ if TYPE_CHECKING:
 # Marks new connections that a rule for sent packets accepts; weave-npc's mark.
 ACCEPTED: Final = "0x40000/0x40000"
 MAX_COMMENT: Final = 255  # iptables' limit
+# By IP version, the packets that no policy stops: multicast, and neighbor discovery, without which
+# pods on one bridge could not reach each other.
+_ALWAYS_ALLOWED: Final = {
+    4: ("-d 224.0.0.0/4",),
+    6: ("-d ff00::/8", *(f"-p ipv6-icmp -m icmp6 --icmpv6-type {kind}" for kind in (135, 136))),
+}
 
 
 class Layout(NamedTuple):
@@ -33,6 +40,13 @@ class Layout(NamedTuple):
     chain: str
     set_prefix: str
     last_hooks: tuple[str, ...] = ()
+    version: int = 4
+
+    def of(self, version: int) -> Layout:
+        """Return the layout of an IP version: both share the names of sets, so IPv6 adds a 6."""
+        if version == self.version:
+            return self
+        return self._replace(set_prefix=f"{self.set_prefix.rstrip('-')}6-", version=version)
 
     @property
     def hooks(self) -> tuple[str, ...]:
@@ -51,18 +65,24 @@ class Layout(NamedTuple):
 
 def _fixed_chains(layout: Layout) -> str:
     chain = layout.chain
+
+    def allow(name: str, verdict: str) -> str:
+        return "\n".join(
+            f"-A {name} {each} -j {verdict}" for each in _ALWAYS_ALLOWED[layout.version]
+        )
+
     return f"""*filter
 :{chain} - [0:0]
 :{chain}-INGRESS - [0:0]
 :{chain}-EGRESS - [0:0]
 :{chain}-EGRESS-CUSTOM - [0:0]
 -A {chain} -m state --state RELATED,ESTABLISHED -j ACCEPT
--A {chain} -d 224.0.0.0/4 -j ACCEPT
+{allow(chain, "ACCEPT")}
 -A {chain} -m set ! --match-set {layout.isolated("ingress")} dst -j ACCEPT
 -A {chain} -j {chain}-INGRESS
 -A {chain}-EGRESS -m state --state RELATED,ESTABLISHED -j RETURN
 -A {chain}-EGRESS -m addrtype --dst-type LOCAL -j RETURN
--A {chain}-EGRESS -d 224.0.0.0/4 -j RETURN
+{allow(chain + "-EGRESS", "RETURN")}
 -A {chain}-EGRESS -m set ! --match-set {layout.isolated("egress")} src -j RETURN
 -A {chain}-EGRESS -j {chain}-EGRESS-CUSTOM
 -A {chain}-EGRESS -m mark ! --mark {ACCEPTED} -j DROP
@@ -200,7 +220,8 @@ class _Compiler:
         for peer in peers:
             block = peer.get("ipBlock")
             if block is not None:
-                if ":" not in block["cidr"]:  # an IPv6 block matches no IPv4 packet
+                # A block matches only packets of its own IP version.
+                if (6 if ":" in block["cidr"] else 4) == self._layout.version:
                     yield self._block(block)
                 continue
             spaces = peer.get("namespaceSelector")
@@ -258,7 +279,10 @@ def compile_policies(
     pods: Sequence[Pod],
     namespaces: Mapping[str, Mapping[str, str]],
 ) -> Rules:
-    """Return the rules of a node; ``namespaces`` are their labels by name."""
+    """Return the rules of a node; ``namespaces`` are their labels by name.
+
+    ``pods`` have addresses of the layout's IP version.
+    """
     compiler = _Compiler(layout, pods, namespaces)
     for policy in sorted(
         policies, key=lambda each: (each["metadata"]["namespace"], each["metadata"]["name"])

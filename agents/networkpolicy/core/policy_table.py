@@ -13,11 +13,11 @@ if TYPE_CHECKING:
 
 
 class PolicyTable:
-    """The rules and sets of NetworkPolicies in a node's root namespace."""
+    """The rules and sets of NetworkPolicies for one IP version in a node's root namespace."""
 
     def __init__(self, linux: NetNs, layout: Layout) -> None:
-        self._layout = layout
-        self._linux = linux
+        self.layout = layout
+        self._netfilter = linux.netfilter.of(layout.version)
         self._applied: Rules | None = None
 
     def apply(self, rules: Rules) -> None:
@@ -34,23 +34,25 @@ class PolicyTable:
 
     def _program(self, rules: Rules) -> None:
         """Make sets before the rules that use them, and remove them after these."""
-        netfilter = self._linux.netfilter
+        netfilter = self._netfilter
         for name, wanted in rules.sets.items():
             if netfilter.sets.find(name) is None:
-                netfilter.sets.create(name, wanted.kind, maxelem=MAX_MAXELEM)
+                netfilter.sets.create(
+                    name, wanted.kind, maxelem=MAX_MAXELEM, version=netfilter.version
+                )
             netfilter.sets.replace(name, tuple(sorted(wanted.members)))
         netfilter.restore(rules.text)
         for each in netfilter.sets:
-            if each.name.startswith(self._layout.set_prefix) and each.name not in rules.sets:
+            if each.name.startswith(self.layout.set_prefix) and each.name not in rules.sets:
                 netfilter.sets.destroy(each.name)
 
     def _put_in_front(self) -> None:
         """Have our rules at the beginning of FORWARD."""
-        netfilter = self._linux.netfilter
+        netfilter = self._netfilter
         listed = run_iptables(netfilter, ["-S", "FORWARD"]).stdout.splitlines()[1:]
-        ours = [f"-A FORWARD {rule}" for rule in self._layout.hooks]
+        ours = [f"-A FORWARD {rule}" for rule in self.layout.hooks]
         if listed[: len(ours)] == ours:
             return
         lines = [f"-D{line[2:]}" for line in listed if line in ours]
-        lines += [f"-I FORWARD {place} {rule}" for place, rule in enumerate(self._layout.hooks, 1)]
+        lines += [f"-I FORWARD {place} {rule}" for place, rule in enumerate(self.layout.hooks, 1)]
         netfilter.restore("\n".join(["*filter", *lines, "COMMIT", ""]))

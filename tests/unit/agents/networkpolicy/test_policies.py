@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import random
 from typing import TYPE_CHECKING, Any
 
@@ -10,10 +11,12 @@ import pytest
 from podwire.agents.networkpolicy.core.policies import Pod, compile_policies
 from podwire.agents.networkpolicy.core.policy_table import PolicyTable
 from podwire.agents.weave.parts.policies import LAYOUT
-from podwire.emulator.net.addr import Prefix, parse_ip
+from podwire.emulator.net.addr import Prefix
+from podwire.emulator.net.stack.ip.family import FAMILIES
 from podwire.emulator.net.stack.ip.fib import Route
 from podwire.emulator.net.stack.kernel import Kernel
-from podwire.emulator.net.wire import ipv4, tcp, udp
+from podwire.emulator.net.wire import ip, tcp, udp
+from tests.support.net.translate import address, translate
 
 if TYPE_CHECKING:
     from podwire.emulator.net.stack.netns import NetNs
@@ -33,12 +36,20 @@ ADDRESSES = {pod.name: pod.ip for pod in PODS} | {"node": "10.32.0.1", "world": 
 class World:
     """A node with the bridge ``weave``; everything else is behind its ports."""
 
-    def __init__(self) -> None:
-        self.kernel = Kernel("kube-0", clock=lambda: 0.0, rng=random.Random(1))
+    def __init__(self, version: int) -> None:
+        self.version = version
+        self.kernel = Kernel("kube-0", clock=lambda: 0.0, rng=random.Random(1), ipv6=version == 6)
         root = self.kernel.root
+        default = Prefix(FAMILIES[version].any, 0)
+
+        def add_address(ns: NetNs, dev: str, text: str, length: int) -> None:
+            ns.addr_add(dev, address(text, version), length + default.width - 32, nodad=True)
+
+        if version == 6:
+            root.sysctl["net.ipv6.conf.default.accept_dad"] = 0
         root.link_add("weave", "bridge")
         root.link_set("weave", up=True)
-        root.addr_add("weave", parse_ip(ADDRESSES["node"]), 12)
+        add_address(root, "weave", ADDRESSES["node"], 12)
         root.sysctl["net.ipv4.ip_forward"] = 1
         self.places: dict[str, NetNs] = {"node": root}
         for name in ("web", "api", "vault", "far"):
@@ -46,21 +57,21 @@ class World:
             root.link_add(f"veth{name}", "veth", peer="eth0", peer_ns=place)
             root.link_set(f"veth{name}", master="weave", hairpin=True, up=True)
             place.link_set("eth0", up=True)
-            place.addr_add("eth0", parse_ip(ADDRESSES[name]), 12)
-            gateway = parse_ip(ADDRESSES["node"])
-            place.route_replace(Route(Prefix(0, 0), gateway=gateway, dev="eth0"))
+            add_address(place, "eth0", ADDRESSES[name], 12)
+            gateway = address(ADDRESSES["node"], version)
+            place.route_replace(Route(default, gateway=gateway, dev="eth0"))
         world = self.places["world"] = self.kernel.netns_add("world")
         root.link_add("eth0", "veth", peer="eth0", peer_ns=world)
         root.link_set("eth0", up=True)
-        root.addr_add("eth0", parse_ip("192.0.2.2"), 24)
+        add_address(root, "eth0", "192.0.2.2", 24)
         world.link_set("eth0", up=True)
-        world.addr_add("eth0", parse_ip(ADDRESSES["world"]), 24)
-        gateway = parse_ip("192.0.2.2")
-        world.route_replace(Route(Prefix(0, 0), gateway=gateway, dev="eth0"))
-        self.table = PolicyTable(root, LAYOUT)
+        add_address(world, "eth0", ADDRESSES["world"], 24)
+        gateway = address("192.0.2.2", version)
+        world.route_replace(Route(default, gateway=gateway, dev="eth0"))
+        self.table = PolicyTable(root, LAYOUT.of(version))
         self.port = 10000
 
-    def apply(self, *policies: dict[str, Any]) -> None:
+    def apply(self, *policies: dict[str, Any], translated: bool = True) -> None:
         objects = [
             {
                 "metadata": {"namespace": policy.pop("in", "shop"), "name": str(number)},
@@ -68,12 +79,21 @@ class World:
             }
             for number, policy in enumerate(policies)
         ]
-        self.table.apply(compile_policies(LAYOUT, objects, PODS, NAMESPACES))
+        if translated:
+            objects = json.loads(translate(json.dumps(objects), self.version))
+        pods = [pod._replace(ip=translate(pod.ip, self.version)) for pod in PODS]
+        self.table.apply(compile_policies(self.table.layout, objects, pods, NAMESPACES))
+        # Neighbors must be resolved again under the new rules.
+        for ns in self.places.values():
+            for neighbor in ns.neighs(self.version):
+                ns.neigh_del(neighbor.dev, neighbor.ip)
 
     def passes(self, sender: str, receiver: str, port: int = 80, protocol: str = "tcp") -> bool:
         """Send the first packet of a connection; True if it arrives."""
         self.port += 1
-        source, destination = parse_ip(ADDRESSES[sender]), parse_ip(ADDRESSES[receiver])
+        source, destination = (
+            address(ADDRESSES[each], self.version) for each in (sender, receiver)
+        )
         got: list[bytes] = []
 
         class Sink:
@@ -87,13 +107,13 @@ class World:
         else:
             number = 17
             body = udp.Udp(self.port, port, b"x").emit(source, destination)
-        self.places[sender].output(ipv4.build(source, destination, number, body))
+        self.places[sender].output(ip.build(source, destination, number, body))
         return bool(got)
 
 
-@pytest.fixture(scope="module")
-def world() -> World:
-    return World()
+@pytest.fixture(scope="module", params=[4, 6])
+def world(request: pytest.FixtureRequest) -> World:
+    return World(request.param)
 
 
 def test_without_policies_everything_passes(world: World) -> None:
@@ -189,7 +209,7 @@ def test_both_directions_have_to_agree(world: World) -> None:
 
 
 def test_rules_of_others_stay_behind_ours(world: World) -> None:
-    world.kernel.root.netfilter.restore("*filter\n-I FORWARD -j ACCEPT\nCOMMIT\n")
+    world.kernel.root.netfilter.of(world.version).restore("*filter\n-I FORWARD -j ACCEPT\nCOMMIT\n")
     world.apply({"podSelector": WEB, "policyTypes": ["Ingress"]})
     assert not world.passes("api", "web")
 
@@ -197,12 +217,14 @@ def test_rules_of_others_stay_behind_ours(world: World) -> None:
 def test_sets_that_no_rule_needs_are_removed(world: World) -> None:
     world.apply()
     names = {each.name for each in world.kernel.root.netfilter.sets}
-    assert names == {"weave-isolated-ingress", "weave-isolated-egress"}
+    prefix = "weave" if world.version == 4 else "weave6"
+    assert names == {f"{prefix}-isolated-ingress", f"{prefix}-isolated-egress"}
 
 
-def test_an_ipv6_block_allows_nothing_and_breaks_nothing(world: World) -> None:
-    peers = [{"ipBlock": {"cidr": "::/0"}}, {"podSelector": {"matchLabels": {"app": "api"}}}]
-    world.apply({"podSelector": {}, "ingress": [{"from": peers}]})
+def test_a_block_of_the_other_version_allows_nothing_and_breaks_nothing(world: World) -> None:
+    block = {"cidr": "::/0" if world.version == 4 else "0.0.0.0/0"}
+    peers = [{"ipBlock": block}, {"podSelector": {"matchLabels": {"app": "api"}}}]
+    world.apply({"podSelector": {}, "ingress": [{"from": peers}]}, translated=False)
     assert world.passes("api", "web")
     assert not world.passes("vault", "web")
 
