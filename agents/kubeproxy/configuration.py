@@ -8,7 +8,14 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.yamltext import load_yaml
 from podwire.emulator.base.go_duration import parse_duration_s
-from podwire.emulator.net.addr import Prefix, format_ip
+from podwire.emulator.net.addr import (
+    Prefix,
+    format_ip,
+    ip_version,
+    is_loopback,
+    needs_scope,
+    prefix_or_none,
+)
 from podwire.emulator.net.stack.netfilter.conntrack import settings
 
 if TYPE_CHECKING:
@@ -62,9 +69,11 @@ nodePortAddresses: null
 """
 
 
-def default_text(mode: Mode, pod_cidr: Prefix) -> str:
+def default_text(mode: Mode, *pod_cidrs: Prefix) -> str:
     """Return the file of a new cluster; like kubeadm's, it leaves the default mode empty."""
-    return _TEXT.format(cidr=pod_cidr, mode='""' if mode == "iptables" else mode)
+    return _TEXT.format(
+        cidr=",".join(map(str, pod_cidrs)), mode='""' if mode == "iptables" else mode
+    )
 
 
 class _Fields:
@@ -98,11 +107,16 @@ def _invalid(name: str, value: object, why: str) -> UsageError:
 
 
 def read_configuration(
-    text: str | None, node: NodeConfig, addresses: Sequence[int], cpus: int
+    text: str | None,
+    node: NodeConfig,
+    addresses: Sequence[int],
+    cpus: int,
+    versions: Sequence[int] = (4,),
 ) -> tuple[NodeConfig, list[str]]:
-    """Return ``node`` with the file's settings, and the fields that have no effect.
+    """Return ``node`` with the file's settings for its IP version, and the fields without effect.
 
-    ``addresses`` are the node's.  Raises UsageError where kube-proxy would fail to start.
+    ``addresses`` are the node's, ``versions`` the cluster's.  Raises UsageError where kube-proxy
+    would fail to start.
     """
     documents = load_yaml(text or "")
     if not documents or not isinstance(documents[0], dict) or documents[0].get("kind") != KIND:
@@ -122,22 +136,18 @@ def read_configuration(
     masquerades = {
         each: fields.take(f"{each}.masqueradeAll", False) for each in ("iptables", "nftables")
     }
-    cidr = fields.take("clusterCIDR", "")
-    ranges = fields.take("nodePortAddresses", list[Any]())
-    node_ports = _node_port_addresses(ranges, node, addresses)
+    cidrs = _cluster_cidrs(fields.take("clusterCIDR", ""), versions)
     node = replace(
         node,
         mode=mode,
-        cluster_cidr=_prefix("clusterCIDR", cidr) if cidr else None,
+        cluster_cidr=cidrs.get(node.version),
         masquerade_all=masquerades[mode],
         localhost_node_ports=fields.take("iptables.localhostNodePorts", True),
-        node_port_addresses=node_ports,
-        has_node_ports=bool(node_ports or not ranges),
         sysctls=tuple(sysctls),
     )
-    if not node.localhost_node_ports:
-        others = tuple(ip for ip in node_ports if not ip.startswith("127."))
-        node = replace(node, node_port_addresses=others, has_node_ports=bool(others or not ranges))
+    ranges = fields.take("nodePortAddresses", list[Any]())
+    node_ports = _node_port_addresses(ranges, node, addresses, versions)
+    node = replace(node, node_port_addresses=node_ports or (), has_node_ports=node_ports != ())
     for name, value in fields.unread.items():
         if value and value not in ("0s", _FIXED.get(name)):
             ignored.append(f"{name} in {FILE}")
@@ -159,20 +169,34 @@ def _conntrack(fields: _Fields, cpus: int) -> Iterator[tuple[str, int]]:
             yield sysctl, int(seconds)
 
 
+def _cluster_cidrs(text: str, versions: Sequence[int]) -> dict[int, Prefix]:
+    parts = text.split(",") if text else []
+    prefixes = [_prefix("clusterCIDR", part.strip(), versions) for part in parts]
+    found = {prefix.version: prefix for prefix in prefixes}
+    if len(found) < len(prefixes):
+        raise _invalid("clusterCIDR", text, "must have at most one CIDR of each IP family")
+    return found
+
+
 def _node_port_addresses(
-    ranges: Sequence[Any], node: NodeConfig, addresses: Sequence[int]
-) -> tuple[str, ...]:
+    ranges: Sequence[Any], node: NodeConfig, addresses: Sequence[int], versions: Sequence[int]
+) -> tuple[str, ...] | None:
+    """Return the addresses that serve node ports; None for the mode's default."""
     if ranges == ["primary"]:
         return (node.node_ip,)
-    prefixes = [_prefix("nodePortAddresses", each) for each in ranges]
-    found = (ip for ip in sorted({*addresses}) if any(ip in each for each in prefixes))
-    return tuple(map(format_ip, found))
+    prefixes = [_prefix("nodePortAddresses", each, versions) for each in ranges]
+    found = {ip for ip in addresses if ip_version(ip) == node.version and not needs_scope(ip)}
+    if any(prefix.version == node.version for prefix in prefixes):
+        found = {ip for ip in found if any(ip in each for each in prefixes)}
+    elif not prefixes or node.mode == "iptables":
+        # As upstream, ranges of one IP version do not restrict the other.
+        return None
+    usable = (ip for ip in sorted(found) if node.serves_localhost or not is_loopback(ip))
+    return tuple(map(format_ip, usable))
 
 
-def _prefix(name: str, text: object) -> Prefix:
-    if isinstance(text, str) and "/" in text:
-        try:
-            return Prefix.parse(text, strict=False)
-        except UsageError:
-            pass
-    raise _invalid(name, text, "must be an IPv4 CIDR")
+def _prefix(name: str, text: object, versions: Sequence[int]) -> Prefix:
+    prefix = prefix_or_none(text, strict=False) if isinstance(text, str) and "/" in text else None
+    if prefix is None or prefix.version not in versions:
+        raise _invalid(name, text, f"must be an {' or '.join(f'IPv{n}' for n in versions)} CIDR")
+    return prefix

@@ -1,5 +1,7 @@
 """kube-proxy as a daemon: follows Services and EndpointSlices, and updates the rules.
 
+It has one proxier for each IP version of the cluster; they share the informers and the sync task.
+
 A change only notes which service it concerns, and wakes the one task that computes the rules of
 changed services, applies them and reports the node ports to open.  All changes that arrive during a
 run are handled by the next, after a pause that grows while changes continue (``core/pause.py``).
@@ -26,6 +28,7 @@ from podwire.agents.kubeproxy.core.model import (
     read_service,
     read_service_cidrs,
     read_slice,
+    slice_version,
 )
 from podwire.agents.kubeproxy.core.pause import Pause
 from podwire.agents.kubeproxy.core.writer import CHANGES_PER_TEXT
@@ -98,6 +101,7 @@ class ExternalPort(NamedTuple):
     ip: str = ""
     node_port: int = 0
     is_served: bool = True
+    version: int = 4
 
 
 def _is_served(port: ServicePort, backends: Backends) -> bool:
@@ -109,6 +113,7 @@ def _is_served(port: ServicePort, backends: Backends) -> bool:
 class KubeProxyConfig:
     """The settings of one kube-proxy.
 
+    ``node`` is for the primary IP version, ``secondary`` for the other one of a dual-stack cluster.
     ``on_node_ports`` is called with the sorted node ports when the first rules were applied, and
     whenever the ports change, ``on_external_ports`` whenever they change.  ``min_sync_s`` is the
     shortest pause after a sync.  Every ``resync_s``, rules that others removed are restored, and
@@ -124,7 +129,7 @@ class KubeProxyConfig:
     on_applied: Callable[[int], None] = _ignore
     # The same for Services alone: endpoints may come before the Service that they belong to.
     on_services_applied: Callable[[int], None] = _ignore
-    # Called after each sync with the object that knows the rules.
+    # Called after each sync with each proxier.
     on_programmed: Callable[[Proxier], None] = _ignore
     min_sync_s: float = 0.02
     resync_s: float = 30.0
@@ -132,6 +137,7 @@ class KubeProxyConfig:
     servers: ServerNetwork | None = None
     # The node's own, in which health checks are answered.
     network: StackNetwork | None = None
+    secondary: NodeConfig | None = None
 
 
 async def run_kubeproxy(config: KubeProxyConfig, env: RoleEnv, kernel: NodeKernel) -> None:
@@ -164,7 +170,9 @@ class _KubeProxy:
         self._kernel = kernel
         # The kernel's generation when the last sync began, if that was complete and went well.
         self._checked: int | None = None
-        self._proxier = make_proxier(kernel.root, config.node)
+        nodes = (config.node, config.secondary)
+        self._nodes = {node.version: node for node in nodes if node is not None}
+        self._proxiers = [make_proxier(kernel.root, node) for node in self._nodes.values()]
         self._node_ports: tuple[NodePort, ...] | None = None
         self._external_ports: tuple[ExternalPort, ...] = ()
         # Those of each service, if it has any.
@@ -175,17 +183,23 @@ class _KubeProxy:
         self._needs_zone = asyncio.Event()
         self._health: HealthServers | None = None
         if config.network is not None:
-            self._health = HealthServers(config.network, env.clock, env.log, config.node.mode)
+            self._health = HealthServers(
+                config.network, env.clock, env.log, config.node.mode, (*self._nodes,)
+            )
 
     def _slim_service(self, service: Object) -> Object:
-        ports = read_service(service, self._config.node.behavior)
+        behavior = self._config.node.behavior
+        ports = [
+            port for version in self._nodes for port in read_service(service, behavior, version)
+        ]
         return {"metadata": _identity(service), "ports": ports}
 
     def _slim_slice(self, piece: Object) -> Object:
         former = self._slices.lister.get_by_key(key_of(piece))
-        backends = read_slice(
-            piece, self._config.node.node_name, former["backends"] if former is not None else None
-        )
+        version = slice_version(piece)
+        known = former["backends"] if former is not None and former["version"] == version else None
+        name = self._config.node.node_name
+        backends = read_slice(piece, name, known, version) if version in self._nodes else {}
         if not self._needs_zone.is_set():
             others = (endpoint for each in backends.values() for endpoint in each.others.values())
             if any(endpoint.zone_hints for endpoint in others):
@@ -193,6 +207,7 @@ class _KubeProxy:
         services = dict.fromkeys(join_key(key.namespace, key.service) for key in backends)
         return {
             "metadata": _identity(piece),
+            "version": version,
             "backends": backends,
             "protocols": read_protocols(piece),
             "services": tuple(services),
@@ -224,17 +239,20 @@ class _KubeProxy:
         cidrs = Informer(self._client, SERVICECIDRS, log=self._env.log)
 
         def changed(event: str, old: Object | None, new: Object | None) -> None:
-            if self._proxier.set_service_cidrs(read_service_cidrs(cidrs.lister.list())):
-                self._dirty.set()
-                self._is_urgent.set()
+            for proxier in self._proxiers:
+                ranges = read_service_cidrs(cidrs.lister.list(), proxier.version)
+                if proxier.set_service_cidrs(ranges):
+                    self._dirty.set()
+                    self._is_urgent.set()
 
         cidrs.add_handler(changed)
         await cidrs.run()
 
     def _node_changed(self, event: str, old: Object | None, new: Object | None) -> None:
-        if new is not None and self._proxier.move_to_zone(labels_of(new).get(ZONE, "")):
-            self._dirty.set()
-            self._is_urgent.set()
+        for proxier in self._proxiers:
+            if new is not None and proxier.move_to_zone(labels_of(new).get(ZONE, "")):
+                self._dirty.set()
+                self._is_urgent.set()
 
     def _service_changed(self, event: str, old: Object | None, new: Object | None) -> None:
         self._newest_service = max(self._newest_service, resource_version(new or old))
@@ -265,7 +283,8 @@ class _KubeProxy:
             try:
                 await self._sync(complete=complete)
                 self._checked = generation if complete else None
-                self._config.on_programmed(self._proxier)
+                for proxier in self._proxiers:
+                    self._config.on_programmed(proxier)
                 self._config.on_applied(newest)
                 self._config.on_services_applied(newest_service)
             except PodwireError as error:
@@ -315,12 +334,25 @@ class _KubeProxy:
             self._take(key)
             if number % CHANGES_PER_TEXT == 0:
                 await asyncio.sleep(0)
-        if complete or not self._proxier.postpone(self._write_failed):
-            for _ in self._proxier.steps(complete=complete):
-                # Packets are forwarded in between.
-                await asyncio.sleep(0)
+        errors: list[PodwireError] = []
+        for proxier in self._proxiers:
+            try:
+                if complete or not proxier.postpone(self._write_failed):
+                    for _ in proxier.steps(complete=complete):
+                        # Packets are forwarded in between.
+                        await asyncio.sleep(0)
+            except PodwireError as error:
+                # The other IP version still gets its rules.
+                errors.append(error)
+        if errors:
+            raise errors[0]
         node_ports = tuple(
-            port for port in self._proxier.node_ports if port.protocol in CARRIED_PROTOCOLS
+            sorted(
+                port._replace(version=proxier.version)
+                for proxier in self._proxiers
+                for port in proxier.node_ports
+                if port.protocol in CARRIED_PROTOCOLS
+            )
         )
         if node_ports != self._node_ports:
             self._node_ports = node_ports
@@ -331,11 +363,24 @@ class _KubeProxy:
             self._config.on_external_ports(external)
 
     def _take(self, key: str) -> None:
-        """Pass the current state of a service and its endpoints to the proxier."""
+        """Pass the current state of a service and its endpoints to the proxiers."""
         service = self._services.lister.get_by_key(key)
         service_slices = self._slices.lister.by_index(SERVICE_INDEX, key)
         service_slices.sort(key=lambda piece: str(piece["metadata"].get("name")))
         ports = service["ports"] if service is not None else []
+        self._external_of.pop(key, None)
+        for proxier in self._proxiers:
+            self._put(
+                proxier,
+                key,
+                [port for port in ports if port.version == proxier.version],
+                [piece for piece in service_slices if piece["version"] == proxier.version],
+            )
+
+    def _put(
+        self, proxier: Proxier, key: str, ports: list[ServicePort], service_slices: list[Object]
+    ) -> None:
+        """Pass a service's ports and slices of one IP version to its proxier."""
         # The port of a slice belongs to a Service port if both name and protocol are equal.
         protocols = {port.key: port.protocol for port in ports}
         endpoints = join_slices(
@@ -347,9 +392,9 @@ class _KubeProxy:
             for piece in service_slices
         )
         carried = [port for port in ports if port.protocol in CARRIED_PROTOCOLS]
-        own_ip = self._config.node.node_ip
+        own_ip = self._nodes[proxier.version].node_ip
         external = [
-            ExternalPort(port.protocol, port.port, key)
+            ExternalPort(port.protocol, port.port, key, version=proxier.version)
             for port in carried
             if own_ip in port.external_ips
         ]
@@ -361,16 +406,16 @@ class _KubeProxy:
                 ip,
                 port.node_port,
                 _is_served(port, endpoints.get(port.key, NO_BACKENDS)),
+                proxier.version,
             )
             for port in carried
             for ip in port.load_balancer_ips
         ]
-        self._external_of.pop(key, None)
         if external:
-            self._external_of[key] = external
+            self._external_of.setdefault(key, []).extend(external)
         if self._health is not None:
-            self._health.put(key, ports, endpoints)
-        self._proxier.put_service(
+            self._health.put(key, ports, endpoints, proxier.version)
+        proxier.put_service(
             key, [Wanted(port, endpoints.get(port.key, NO_BACKENDS)) for port in ports]
         )
 

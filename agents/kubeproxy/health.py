@@ -35,45 +35,64 @@ METRICS_PORT: Final = 10249
 # A request has one line that matters, and must come within this time.
 REQUEST_S: Final = 5.0
 MAX_REQUEST_BYTES: Final = 16 * 1024
+_ANY_ADDRESS: Final = {4: "0.0.0.0", 6: "::"}
+
+# An IP version and a port: each version counts its own endpoints.
+_Port = tuple[int, int]
 
 
 class HealthServers:
     """Serves the health of a node's kube-proxy and of the Services that want that."""
 
     def __init__(
-        self, network: StackNetwork, clock: Clock, log: logging.Logger, mode: Mode = "iptables"
+        self,
+        network: StackNetwork,
+        clock: Clock,
+        log: logging.Logger,
+        mode: Mode = "iptables",
+        versions: Sequence[int] = (4,),
     ) -> None:
+        """``versions`` are the IP versions of the node's proxiers."""
+        self._versions = versions
         self._network = network
         self._mode = mode
         self._clock = clock
         self._log = log
-        self._wanted: dict[int, ServiceHealth] = {}
-        # The port of each Service, by its key.
-        self._port_of: dict[str, int] = {}
+        self._wanted: dict[_Port, ServiceHealth] = {}
+        # The port of each Service, by its key and IP version.
+        self._port_of: dict[tuple[str, int], int] = {}
         self._changed = asyncio.Event()
-        self._listening: dict[int, asyncio.AbstractServer] = {}
+        self._listening: dict[_Port, asyncio.AbstractServer] = {}
 
     def put(
-        self, key: str, ports: Sequence[ServicePort], endpoints: Mapping[Key, Backends]
+        self,
+        key: str,
+        ports: Sequence[ServicePort],
+        endpoints: Mapping[Key, Backends],
+        version: int = 4,
     ) -> None:
-        """Note what a Service and its endpoints are now."""
+        """Note what a Service and its endpoints of one IP version are now."""
         port = next((each.health_check_node_port for each in ports), 0)
-        known = self._port_of.pop(key, 0)
+        known = self._port_of.pop((key, version), 0)
         if not (port or known):
             return
         if known != port:
-            self._wanted.pop(known, None)
+            self._wanted.pop((version, known), None)
         if port:
-            self._port_of[key] = port
+            self._port_of[key, version] = port
             namespace, _, name = key.partition("/")
             ready = local_endpoints(endpoints.get(each.key, NO_BACKENDS) for each in ports)
-            self._wanted[port] = ServiceHealth(namespace, name, ready)
+            self._wanted[version, port] = ServiceHealth(namespace, name, ready)
         self._changed.set()
 
     async def run(self) -> None:
         """Serve until cancelled."""
         own = [
-            await self._listen(HEALTHZ_PORT, lambda _: healthz_response(self._clock.time())),
+            await self._listen(
+                HEALTHZ_PORT,
+                lambda _: healthz_response(self._clock.time()),
+                _ANY_ADDRESS[max(self._versions)],
+            ),
             await self._listen(
                 METRICS_PORT, lambda target: mode_response(target, self._mode), "127.0.0.1"
             ),
@@ -92,15 +111,17 @@ class HealthServers:
         for port in [port for port in self._listening if port not in self._wanted]:
             self._listening.pop(port).close()
         for port in [port for port in self._wanted if port not in self._listening]:
-            server = await self._listen(port, functools.partial(self._respond, port))
+            version, number = port
+            respond = functools.partial(self._respond, port)
+            server = await self._listen(number, respond, _ANY_ADDRESS[version], v6only=True)
             if server is not None:
                 self._listening[port] = server
 
-    def _respond(self, port: int, _target: str) -> bytes:
+    def _respond(self, port: _Port, _target: str) -> bytes:
         return service_response(self._wanted[port])
 
     async def _listen(
-        self, port: int, respond: Callable[[str], bytes], host: str | None = None
+        self, port: int, respond: Callable[[str], bytes], host: str, *, v6only: bool = False
     ) -> asyncio.AbstractServer | None:
         async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
             with contextlib.suppress(OSError, TimeoutError, asyncio.IncompleteReadError):
@@ -115,7 +136,7 @@ class HealthServers:
 
         try:
             server: asyncio.AbstractServer = await self._network.start_server(
-                serve, host, port, limit=MAX_REQUEST_BYTES
+                serve, host, port, limit=MAX_REQUEST_BYTES, v6only=v6only
             )
             return server
         except (OSError, PodwireError) as error:

@@ -78,7 +78,7 @@ class IptablesProxier(Proxier):
 
     def __init__(self, namespace: NodeNamespace, node: NodeConfig) -> None:
         super().__init__(namespace, node)
-        if node.localhost_node_ports:
+        if node.serves_localhost:
             # Needed for node ports on 127.0.0.1; KUBE-FIREWALL drops other packets to 127.0.0.0/8.
             namespace.sysctl["net.ipv4.conf.all.route_localnet"] = 1
         # The rules of built-in chains that had all jumps; a change makes a new list.
@@ -104,6 +104,7 @@ class IptablesProxier(Proxier):
                 for jump in writer.jumps
             ]
             chains.append(WantedChain("nat", "KUBE-SVC-*", writer.size, prefixes=SERVICE_PREFIXES))
+        chains = [chain._replace(version=self.version) for chain in chains]
         return Wants(KUBE_PROXY, restart_command(KUBE_PROXY), chains=chains)
 
     def _forget(self) -> None:

@@ -32,7 +32,8 @@ class NftablesProxier(Proxier):
 
     def wants(self) -> Wants:
         """See ``Proxier``."""
-        names = () if self._table is None else (self._table.name,)
+        family = "ip6 " if self.version == 6 else ""
+        names = () if self._table is None else (family + self._table.name,)
         return Wants(KUBE_PROXY, restart_command(KUBE_PROXY), nftables=names)
 
     def _forget(self) -> None:

@@ -18,7 +18,7 @@ _CHAINS: Final = (
 
 
 def remove_other_mode(netfilter: Netfilter, mode: Mode) -> None:
-    """Delete what does not belong to ``mode``."""
+    """Delete what does not belong to ``mode``, in the IP version of ``netfilter``."""
     if mode == "iptables":
         if netfilter.nftables is not None and "kube-proxy" in netfilter.nftables.tables:
             netfilter.nftables.delete_table("kube-proxy")

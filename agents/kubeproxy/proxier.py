@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 from podwire.agents.kubeproxy.core.conntrack import UdpFlow, UdpServices
 from podwire.agents.kubeproxy.core.model import NO_BACKENDS, Wanted
 from podwire.emulator.kube.client.meta import join_key
-from podwire.emulator.net.addr import format_ip
+from podwire.emulator.net.addr import format_ip, ip_version
 from podwire.emulator.net.stack.netfilter.conntrack import settings
 from podwire.emulator.net.stack.packet import UDP
 
@@ -49,10 +49,10 @@ class NodeNamespace(Protocol):
 
 
 class Proxier:
-    """Updates the rules of one network namespace; each mode has a subclass."""
+    """Updates the rules of one IP version in a network namespace; each mode has a subclass."""
 
     def __init__(self, namespace: NodeNamespace, node: NodeConfig) -> None:
-        self._netfilter = namespace.netfilter
+        self._netfilter = namespace.netfilter.of(node.version)
         for name, value in CONNTRACK_SYSCTLS.items() if node.sysctls is None else node.sysctls:
             namespace.sysctl[name] = value
         if namespace.sysctl.get(settings.TCP_BE_LIBERAL):
@@ -66,6 +66,11 @@ class Proxier:
     def node_ports(self) -> tuple[NodePort, ...]:
         """The node ports of services with endpoints, sorted."""
         raise NotImplementedError
+
+    @property
+    def version(self) -> int:
+        """The IP version of its rules."""
+        return self._netfilter.version
 
     @property
     def mode(self) -> str:
@@ -176,7 +181,8 @@ class Proxier:
         conntrack = self._netfilter.conntrack
         for connection in list(conntrack):
             sent: Any = connection.original
-            if connection.proto == UDP and services.is_stale(
-                UdpFlow(format_ip(sent.dst), sent.dport, format_ip(connection.reply.src))
-            ):
+            if connection.proto != UDP or ip_version(sent.dst) != self.version:
+                continue
+            flow = UdpFlow(format_ip(sent.dst), sent.dport, format_ip(connection.reply.src))
+            if services.is_stale(flow):
                 conntrack.delete(connection)

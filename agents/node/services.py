@@ -67,8 +67,8 @@ class Services:
         self._routes = RouteNotices(kernel.root.main, env)
         self._speaker = Speaker(config, kernel.root, platform.control)
         self.notices, self.links = env.notices, uplink.links
-        # The last one that has programmed rules.
-        self.proxier: Proxier | None = None
+        # By IP version, the last one that has programmed rules.
+        self.proxiers: dict[int, Proxier] = {}
         self.processes = Processes()
         self.pods: NodeNetwork | None = None
         self.kubelet: Kubelet | None = None
@@ -224,7 +224,7 @@ class Services:
         from podwire.agents.node.system_pods.pods import SystemPods
 
         system = self.system_pods = SystemPods(
-            self._config, self._kernel, self.faults, pods, self._proxy_node()
+            self._config, self._kernel, self.faults, pods, self._proxy_nodes()
         )
         self.waiting_for.add(SYSTEM_PODS)
         self._has_rules.set()  # the kubelet starts kube-proxy
@@ -275,21 +275,26 @@ class Services:
             unit_env=lambda name, env: self.faults.programs.unit(name).attach(env),
         )
 
-    def _proxy_node(self) -> ProxyNode:
+    def _proxy_nodes(self) -> list[ProxyNode]:
+        """Return kube-proxy's settings for each IP version, primary first."""
         config = self._config
-        return ProxyNode(
-            config.kubernetes_name,
-            format_ip(config.ip),
-            cluster_cidr=config.pod_network.pod_cidr,
-            behavior=config.era.kube_proxy,
-            mode=config.proxy_mode,
-        )
+        return [
+            ProxyNode(
+                config.kubernetes_name,
+                format_ip(ip),
+                cluster_cidr=cidr,
+                behavior=config.era.kube_proxy,
+                mode=config.proxy_mode,
+            )
+            for ip, cidr in zip(config.ips, config.pod_network.pod_cidrs, strict=True)
+        ]
 
     async def _run_kubeproxy(self) -> None:
         config, uplink, system = self._config, self._uplink, self.system_pods
+        nodes = self._proxy_nodes()
         proxy = KubeProxyConfig(
             config.kubeconfig_of("kube-proxy"),
-            self._proxy_node(),
+            nodes[0],
             on_node_ports=uplink.host_ports.set_node_ports,
             on_external_ports=uplink.host_ports.set_external_ports,
             on_applied=self.applied.rules_applied,
@@ -301,7 +306,8 @@ class Services:
         env = self.units[KUBE_PROXY].attach(self._daemon_env("kube-proxy"))
 
         async def run(on_ready: Callable[[str], None]) -> None:
-            current = proxy if system is None else dataclasses.replace(proxy, node=system.proxy)
+            node, *others = nodes if system is None else system.proxies
+            current = dataclasses.replace(proxy, node=node, secondary=next(iter(others), None))
             await run_kubeproxy(current, dataclasses.replace(env, on_ready=on_ready), self._kernel)
 
         await self.faults.programs.run(KUBE_PROXY, run, env.on_ready)
@@ -340,7 +346,7 @@ class Services:
         )
 
     def _set_proxier(self, proxier: Proxier) -> None:
-        self.proxier = proxier
+        self.proxiers[proxier.version] = proxier
 
     def _set_kubelet(self, kubelet: Kubelet) -> None:
         self.kubelet = kubelet

@@ -1,7 +1,7 @@
 """Services and endpoints as kube-proxy's records; pure.
 
-The API's objects are parsed here (kubernetes, pkg/proxy/serviceport.go and endpoint.go).  Only IPv4
-is kept.
+The API's objects are parsed here (kubernetes, pkg/proxy/serviceport.go and endpoint.go).  As
+upstream, a proxier sees only the addresses of its IP version.
 """
 
 from __future__ import annotations
@@ -11,13 +11,20 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple
 
 from podwire.emulator.base.eras import MODERN
-from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import Prefix, join_host_port, parse_ip, split_host_port
+from podwire.emulator.net.addr import (
+    address_or_none,
+    format_ip,
+    ip_version,
+    join_host_port,
+    prefix_or_none,
+    split_host_port,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
     from podwire.emulator.base.eras import ProxyBehavior
+    from podwire.emulator.net.addr import Prefix
 
 
 Mode = Literal["iptables", "nftables"]
@@ -31,9 +38,9 @@ _ONLY_LOCAL: Final = "service.beta.kubernetes.io/external-traffic"
 # As the endpointslice controller writes them.
 _READY: Final = {"ready": True, "serving": True, "terminating": False}
 _STARTING: Final = {"ready": False, "serving": False, "terminating": False}
-# The same addresses as ``parse_ip`` takes.
+# The same addresses as ``parse_ip`` takes; matching is faster than parsing.
 _OCTET: Final = "(?:25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])"
-_IPV4_PORT: Final = re.compile(rf"{_OCTET}(?:\.{_OCTET}){{3}}:")
+_IPV4_PORT: Final = re.compile(rf"{_OCTET}(?:\.{_OCTET}){{3}}:[0-9]+")
 DEFAULT_AFFINITY_S: Final = 10800
 
 
@@ -68,6 +75,11 @@ class ServicePort:
     health_check_node_port: int = 0
 
     @property
+    def version(self) -> int:
+        """The IP version of all its addresses."""
+        return 6 if ":" in self.cluster_ip else 4
+
+    @property
     def is_externally_accessible(self) -> bool:
         """True if it has any address besides the cluster IP."""
         return bool(self.node_port or self.external_ips or self.load_balancer_ips)
@@ -99,38 +111,27 @@ class Endpoint(NamedTuple):
         return join_host_port(self.ip, self.port)
 
 
-def _ipv4(values: Iterable[Any]) -> tuple[str, ...]:
-    found: list[str] = []
-    for value in values:
-        try:
-            parse_ip(str(value))
-        except UsageError:
-            continue
-        found.append(str(value))
-    return tuple(found)
+def _addresses(values: Iterable[Any], version: int) -> tuple[str, ...]:
+    """Return the valid addresses of an IP version, in canonical form."""
+    parsed = (address_or_none(str(value)) for value in values)
+    return tuple(format_ip(ip) for ip in parsed if ip is not None and ip_version(ip) == version)
 
 
-def _prefixes(values: Iterable[Any]) -> tuple[Prefix, ...]:
-    found: list[Prefix] = []
-    for value in values:
-        try:
-            # Old API servers accepted spaces around a range.
-            found.append(Prefix.parse(str(value).strip(), strict=False))
-        except UsageError:
-            continue
-    return tuple(found)
+def _prefixes(values: Iterable[Any], version: int) -> tuple[Prefix, ...]:
+    # Old API servers accepted spaces around a range.
+    parsed = (prefix_or_none(str(value).strip(), strict=False) for value in values)
+    return tuple(prefix for prefix in parsed if prefix is not None and prefix.version == version)
 
 
 def read_service(
-    service: Mapping[str, Any], behavior: ProxyBehavior = MODERN.kube_proxy
+    service: Mapping[str, Any], behavior: ProxyBehavior = MODERN.kube_proxy, version: int = 4
 ) -> list[ServicePort]:
     """The ports of a Service object; none for headless, ExternalName and ignored ones."""
     metadata, spec = service["metadata"], service.get("spec") or {}
     labels = metadata.get("labels") or {}
     if _PROXY_NAME_LABEL in labels or _HEADLESS_LABEL in labels:
         return []
-    # Upstream runs one proxier per family, and each takes the cluster IP of its family.
-    cluster_ips = _ipv4((spec.get("clusterIP"), *(spec.get("clusterIPs") or ())))
+    cluster_ips = _addresses((spec.get("clusterIP"), *(spec.get("clusterIPs") or ())), version)
     if spec.get("type") == "ExternalName" or not cluster_ips:
         return []
     is_balanced = spec.get("type") == "LoadBalancer"
@@ -139,7 +140,7 @@ def read_service(
     external_local = spec.get("externalTrafficPolicy") == "Local" or (
         behavior.reads_only_local and annotations.get(_ONLY_LOCAL) == "OnlyLocal"
     )
-    source_ranges = _prefixes(spec.get("loadBalancerSourceRanges") or ())
+    source_ranges = _prefixes(spec.get("loadBalancerSourceRanges") or (), version)
     if behavior.skips_open_ranges and any(prefix.length == 0 for prefix in source_ranges):
         # Every source is allowed, so the port needs no firewall chain.
         source_ranges = ()
@@ -154,9 +155,10 @@ def read_service(
             cluster_ip=cluster_ips[0],
             port=int(port["port"]),
             node_port=int(port.get("nodePort") or 0),
-            external_ips=_ipv4(spec.get("externalIPs") or ()),
-            load_balancer_ips=_ipv4(
-                entry.get("ip", "") for entry in ingress if entry.get("ipMode", "VIP") == "VIP"
+            external_ips=_addresses(spec.get("externalIPs") or (), version),
+            load_balancer_ips=_addresses(
+                (entry.get("ip", "") for entry in ingress if entry.get("ipMode", "VIP") == "VIP"),
+                version,
             ),
             source_ranges=source_ranges,
             external_local=external_local,
@@ -170,10 +172,12 @@ def read_service(
     ]
 
 
-def read_service_cidrs(objects: Iterable[Mapping[str, Any]]) -> tuple[Prefix, ...]:
-    """Return the IPv4 ranges of ServiceCIDR objects, sorted and without duplicates."""
+def read_service_cidrs(
+    objects: Iterable[Mapping[str, Any]], version: int = 4
+) -> tuple[Prefix, ...]:
+    """Return the ranges of ServiceCIDR objects, sorted and without duplicates."""
     texts = (text for each in objects for text in (each.get("spec") or {}).get("cidrs") or ())
-    return tuple(sorted(set(_prefixes(texts))))
+    return tuple(sorted(set(_prefixes(texts, version))))
 
 
 class Backends(NamedTuple):
@@ -230,8 +234,16 @@ class Wanted(NamedTuple):
     backends: Backends
 
 
+def slice_version(piece: Mapping[str, Any]) -> int:
+    """Return the IP version of an EndpointSlice; 0 if it has names."""
+    return {"IPv4": 4, "IPv6": 6}.get(piece.get("addressType", "IPv4"), 0)
+
+
 def read_slice(
-    piece: Mapping[str, Any], node_name: str, former: Mapping[Key, Backends] | None = None
+    piece: Mapping[str, Any],
+    node_name: str,
+    former: Mapping[Key, Backends] | None = None,
+    version: int = 4,
 ) -> dict[Key, Backends]:
     """The endpoints of one EndpointSlice by service port.
 
@@ -240,7 +252,7 @@ def read_slice(
     metadata = piece["metadata"]
     labels = metadata.get("labels") or {}
     service = labels.get(_SERVICE_NAME_LABEL)
-    if not service or piece.get("addressType", "IPv4") != "IPv4" or _HEADLESS_LABEL in labels:
+    if not service or slice_version(piece) != version or _HEADLESS_LABEL in labels:
         return {}
     found: dict[Key, Backends] = {}
     for port in piece.get("ports") or ():
@@ -248,7 +260,7 @@ def read_slice(
             key = Key(metadata.get("namespace", ""), service, port.get("name") or "")
             known = (former or {}).get(key, NO_BACKENDS)
             found[key] = _read_endpoints(
-                piece.get("endpoints") or (), int(number), node_name, known
+                piece.get("endpoints") or (), int(number), node_name, known, version
             )
     return found
 
@@ -262,7 +274,7 @@ def read_protocols(piece: Mapping[str, Any]) -> dict[str, str]:
 
 
 def _read_endpoints(
-    entries: Iterable[Mapping[str, Any]], port: int, node_name: str, known: Backends
+    entries: Iterable[Mapping[str, Any]], port: int, node_name: str, known: Backends, version: int
 ) -> Backends:
     """The endpoints of one port; the addresses of ``known`` ones are valid."""
     found = Backends({}, {})
@@ -274,10 +286,14 @@ def _read_endpoints(
         if not addresses:
             continue
         # Only the first address is used: consumers may treat the rest as the same endpoint.
-        text = f"{addresses[0]}:{port}"
+        ip = addresses[0]
+        text = f"{ip}:{port}" if version == 4 else f"[{ip}]:{port}"
         # One invalid address would make iptables-restore reject the rules of all services.
-        if not (text in known_plain or text in known_others or _IPV4_PORT.match(text)):
-            continue
+        if not (text in known_plain or text in known_others or _IPV4_PORT.fullmatch(text)):
+            if not (valid := _addresses((ip,), version)):
+                continue
+            ip = valid[0]
+            text = join_host_port(ip, port)
         is_local = entry.get("nodeName") == node_name
         conditions = entry.get("conditions")
         if conditions == _READY and not entry.get("hints"):
@@ -292,7 +308,7 @@ def _read_endpoints(
             others[text] = former
             plain.pop(text, None)
         else:
-            found.put(text, _read_endpoint(entry, str(addresses[0]), port, is_local=is_local))
+            found.put(text, _read_endpoint(entry, str(ip), port, is_local=is_local))
     return found
 
 

@@ -19,7 +19,7 @@ from podwire.agents.kubeproxy.core.ruleset import (
     Table,
     comment,
 )
-from podwire.emulator.net.addr import parse_ip
+from podwire.emulator.net.addr import parse_address, split_host_port
 from podwire.emulator.net.stack.netfilter.matches.fields import CommentMatch
 from podwire.emulator.net.stack.netfilter.matches.rate import StatisticMatch, parse_probability
 from podwire.emulator.net.stack.netfilter.rules import RuleSpec
@@ -35,6 +35,7 @@ _MARK: Final = f"{MASQUERADE_MARK}/{MASQUERADE_MARK}"
 _NEW: Final = "-m conntrack --ctstate NEW"
 _LOCAL_SOURCE: Final = "-m addrtype --src-type LOCAL"
 _LOCAL_DESTINATION: Final = "-m addrtype --dst-type LOCAL"
+_LOOPBACKS: Final = {4: "127.0.0.0/8", 6: "::1/128"}
 
 
 def _jump(table: str, source: str, target: str, text: str, extra: str = "") -> Jump:
@@ -93,8 +94,11 @@ def common_rules(node: NodeConfig) -> Ruleset:
         "--random-fully" if node.random_fully and node.behavior.has_random_fully else "",
     )
     nat.rule(names.MARK_MASQ, f"-j MARK --or-mark {MASQUERADE_MARK}")
-    if node.localhost_node_ports:
+    # In IPv6 the chain exists, but stays empty.
+    has_firewall = node.localhost_node_ports or node.version == 6
+    if has_firewall:
         filtering.chain(names.FIREWALL)
+    if node.serves_localhost:
         filtering.rule(
             names.FIREWALL,
             comment("block incoming localnet connections"),
@@ -107,7 +111,7 @@ def common_rules(node: NodeConfig) -> Ruleset:
         for ip in node.node_port_addresses:
             nat.rule(names.SERVICES, last, f"-d {ip}", jump)
     else:
-        spared = "" if node.localhost_node_ports else "! -d 127.0.0.0/8"
+        spared = "" if node.serves_localhost else f"! -d {_LOOPBACKS[node.version]}"
         nat.rule(names.SERVICES, last, _LOCAL_DESTINATION, spared, jump)
     if node.behavior.drops_invalid and not node.tcp_be_liberal:
         filtering.rule(names.FORWARD, "-m conntrack --ctstate INVALID -j DROP")
@@ -119,7 +123,7 @@ def common_rules(node: NodeConfig) -> Ruleset:
         comment("kubernetes forwarding conntrack rule"),
         "-m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT",
     )
-    jumps = JUMPS + (FIREWALL_JUMPS if node.localhost_node_ports else ())
+    jumps = JUMPS + (FIREWALL_JUMPS if has_firewall else ())
     return Ruleset(filtering, nat, jumps, ())
 
 
@@ -145,7 +149,7 @@ def endpoint_rules(name: str, protocol: str, endpoint: str, affinity: str = "") 
     text = f"{comment(name)} " if name else ""
     match = f"{affinity} -m" if affinity else "-m"
     return (
-        f"{text}-s {endpoint.partition(':')[0]} -j {names.MARK_MASQ}",
+        f"{text}-s {split_host_port(endpoint)[0]} -j {names.MARK_MASQ}",
         f"{text}{match} {protocol} -p {protocol} -j DNAT --to-destination {endpoint}",
     )
 
@@ -288,7 +292,7 @@ class PortBuilder:
         text = comment(f"{name} loadbalancer IP")
         for prefix in service.source_ranges:
             rule(chain, text, f"-s {prefix}", f"-j {chains.external}")
-        node_ip = parse_ip(self._node.node_ip)
+        node_ip = parse_address(self._node.node_ip)
         if any(node_ip in prefix for prefix in service.source_ranges):
             # A connection from this node to the load balancer's IP can have that IP as its source.
             for ip in service.load_balancer_ips:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, overload
 
 from podwire.agents.kubeproxy.core.names import name_hash
 from podwire.agents.kubeproxy.core.ruleset import MASQUERADE_MARK, NodePort
-from podwire.emulator.net.addr import Prefix, parse_ip, split_host_port
+from podwire.emulator.net.addr import Prefix, ip_version, parse_address, split_host_port
 from podwire.emulator.net.stack.hooks import Hook
 from podwire.emulator.net.stack.netfilter.matches.sctp import SCTP
 from podwire.emulator.net.stack.netfilter.nftables.ruleset import DSTNAT, FILTER, SRCNAT
@@ -73,18 +73,23 @@ def chain_name(service: ServicePort, endpoint: str = "") -> str:
     key = service.key
     text = f"{key.namespace}/{key.service}/{service.protocol}/{key.port}"
     if endpoint:
-        text += f"__{endpoint.replace(':', '/')}"
+        ip, port = split_host_port(endpoint)
+        text += f"__{ip.replace(':', '.')}/{port}"
     name = f"{name_hash(text)[:8]}-{text}"
     return name if len(name) <= MAX_NAME else f"{name[: MAX_NAME - 3]}..."
 
 
+def _host(ip: str) -> Prefix:
+    return Prefix.single(parse_address(ip))
+
+
 def new_table(node: NodeConfig) -> Table:
     """The table without any service."""
-    table = Table(TABLE, "rules for kube-proxy")
+    table = Table(TABLE, "rules for kube-proxy", node.version)
     table.sets[CLUSTER_IPS] = AddressSet(comment="Active ClusterIPs")
     table.sets[NODE_PORT_IPS] = AddressSet(comment="IPs that accept NodePort traffic")
     for ip in node.node_port_addresses or (node.node_ip,) * node.has_node_ports:
-        table.sets[NODE_PORT_IPS].put(parse_ip(ip), 0)
+        table.sets[NODE_PORT_IPS].put(parse_address(ip), 0)
     table.maps |= {
         NO_ENDPOINT_SERVICES: VerdictMap(
             has_address=True,
@@ -127,10 +132,13 @@ def _base_chains() -> dict[str, Chain]:
 
 
 def _shared_chains(node: NodeConfig) -> dict[str, Chain]:
-    to_node = AddressInSet("daddr", NODE_PORT_IPS)
+    def by_address(name: str) -> Lookup:
+        return Lookup(name, has_address=True, version=node.version)
+
+    to_node = AddressInSet("daddr", NODE_PORT_IPS, node.version)
     checks = [
         Rule(
-            (AddressInSet("daddr", CLUSTER_IPS), Reject()),
+            (AddressInSet("daddr", CLUSTER_IPS, node.version), Reject()),
             "Reject traffic to invalid ports of ClusterIPs",
         )
     ]
@@ -139,11 +147,11 @@ def _shared_chains(node: NodeConfig) -> dict[str, Chain]:
         checks.append(Rule(unallocated, "Drop traffic to unallocated ClusterIPs"))
     return {
         NODE_PORT_CHECK: Chain([Rule((to_node, Lookup(NO_ENDPOINT_NODE_PORTS)))]),
-        SERVICE_CHECK: Chain([Rule((Lookup(NO_ENDPOINT_SERVICES, has_address=True),))]),
-        FIREWALL_CHECK: Chain([Rule((Lookup(FIREWALL_IPS, has_address=True),))]),
+        SERVICE_CHECK: Chain([Rule((by_address(NO_ENDPOINT_SERVICES),))]),
+        FIREWALL_CHECK: Chain([Rule((by_address(FIREWALL_IPS),))]),
         SERVICES: Chain(
             [
-                Rule((Lookup(SERVICE_IPS, has_address=True),)),
+                Rule((by_address(SERVICE_IPS),)),
                 Rule((to_node, Lookup(SERVICE_NODE_PORTS))),
             ]
         ),
@@ -200,7 +208,7 @@ class _PortBuilder:
         first: list[Rule] = []
         if has_internal and (node.masquerade_all or node.cluster_cidr is not None):
             # Replies to clients outside the cluster must return through this node.
-            match: list[Statement] = [Address("daddr", (Prefix(parse_ip(service.cluster_ip), 32),))]
+            match: list[Statement] = [Address("daddr", (_host(service.cluster_ip),))]
             if not node.masquerade_all and node.cluster_cidr is not None:
                 match.append(Address("saddr", (node.cluster_cidr,), inverted=True))
             first.append(Rule((*match, _MASQUERADE)))
@@ -224,7 +232,7 @@ class _PortBuilder:
         put = self.made.elements.__setitem__
 
         def key(ip: str) -> Key:
-            return parse_ip(ip), self._proto, service.port
+            return parse_address(ip), self._proto, service.port
 
         if internal:
             put((SERVICE_IPS, key(service.cluster_ip)), Element(Go(internal)))
@@ -266,16 +274,20 @@ class _PortBuilder:
     def _firewall_rule(self) -> Rule:
         service = self._service
         sources = service.source_ranges
-        if any(parse_ip(self._node.node_ip) in prefix for prefix in sources):
+        if any(parse_address(self._node.node_ip) in prefix for prefix in sources):
             # A connection from this node to the load balancer's IP can have that IP as its source.
-            sources += tuple(Prefix(parse_ip(ip), 32) for ip in service.load_balancer_ips)
+            sources += tuple(map(_host, service.load_balancer_ips))
         return Rule((Address("saddr", sources, inverted=True), DropIt()))
 
     def _balance(self, endpoints: Sequence[str]) -> list[Rule]:
         names = _EndpointChains(self._service, endpoints)
         rules = []
         if self._service.affinity_s:
-            rules = [Rule((AddressInSet("saddr", affinity_set(name)), Go(name))) for name in names]
+            version = self._node.version
+            rules = [
+                Rule((AddressInSet("saddr", affinity_set(name), version), Go(name)))
+                for name in names
+            ]
         return [*rules, Rule((Balance(names),))]
 
 
@@ -319,8 +331,8 @@ def make_endpoint(service: ServicePort, endpoint: str, chain: str) -> Chain:
 
 def _endpoint_rules(protocol: str, endpoint: str, affinity: str) -> list[Rule]:
     text, port = split_host_port(endpoint)
-    ip = parse_ip(text)
-    rules = [Rule((Address("saddr", (Prefix(ip, 32),)), _MASQUERADE))]
+    ip = parse_address(text)
+    rules = [Rule((Address("saddr", (Prefix.single(ip),)), _MASQUERADE))]
     if affinity:
-        rules.append(Rule((RememberSource(affinity),)))
+        rules.append(Rule((RememberSource(affinity, ip_version(ip)),)))
     return [*rules, Rule((Dnat(PROTOCOLS[protocol], ip, int(port)),))]

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
 
 from podwire.agents.kubeproxy.core import nftables
 from podwire.agents.kubeproxy.core.topology import Choice, choose
-from podwire.emulator.net.addr import parse_ip
+from podwire.emulator.net.addr import parse_address
 from podwire.emulator.net.stack.netfilter.nftables.tables import AddressSet, TableChange
 
 if TYPE_CHECKING:
@@ -115,7 +115,7 @@ class NftablesWriter:
         new_ips = {new.service.cluster_ip} if new is not None else set()
         _count(self._cluster_ips, old_ips, new_ips)
         for ip in old_ips | new_ips:
-            change.addresses[nftables.CLUSTER_IPS, parse_ip(ip)] = ip in self._cluster_ips
+            change.addresses[nftables.CLUSTER_IPS, parse_address(ip)] = ip in self._cluster_ips
 
 
 def _count(counter: Counter[T], before: set[T], after: set[T]) -> None:

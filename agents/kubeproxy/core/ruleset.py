@@ -25,7 +25,7 @@ MASQUERADE_MARK: Final = "0x4000"
 
 @dataclass(frozen=True, slots=True)
 class NodeConfig:
-    """The settings that the rules depend on.
+    """The settings that the rules of one IP version depend on; all addresses are of that version.
 
     ``cluster_cidr`` None: pods cannot be recognized, so clients outside the cluster are not
     masqueraded.  ``node_port_addresses`` empty: node ports work on every local address, in the mode
@@ -52,6 +52,16 @@ class NodeConfig:
     sysctls: tuple[tuple[str, int], ...] | None = None
 
     @property
+    def version(self) -> int:
+        """The IP version, 4 or 6."""
+        return 6 if ":" in self.node_ip else 4
+
+    @property
+    def serves_localhost(self) -> bool:
+        """Whether node ports work on the loopback address, which they never do in IPv6."""
+        return self.localhost_node_ports and self.version == 4
+
+    @property
     def masquerades(self) -> bool:
         """Whether a service's chain begins with a rule that masquerades, before it balances."""
         return self.masquerade_all or self.cluster_cidr is not None
@@ -76,6 +86,7 @@ class NodePort(NamedTuple):
 
     protocol: str
     port: int
+    version: int = 4
 
 
 @dataclass(slots=True)

@@ -32,8 +32,7 @@ def all_wants(services: Services) -> list[Wants]:
         found += services.pods.wants()
     if services.router is not None:
         found.append(services.router.wants(BIRD))
-    if services.proxier is not None:
-        found.append(services.proxier.wants())
+    found += [proxier.wants() for proxier in services.proxiers.values()]
     if services.bgp_speaker is not None:
         found.append(services.bgp_speaker.wants())
     return found
@@ -128,9 +127,9 @@ def subnets_of(ns: NetNs, services: Services) -> list[str]:
 
 def proxy_state(services: Services, *, brief: bool) -> ProxyState:
     """Return what kube-proxy last programmed."""
-    proxier = services.proxier
+    proxiers = [*services.proxiers.values()]
     return {
-        "mode": "" if proxier is None else proxier.mode,
+        "mode": proxiers[0].mode if proxiers else "",
         "version": max(services.applied.rules.reached, 0),
-        "ports": [] if proxier is None or brief else proxier.ports(),
+        "ports": [] if brief else [port for proxier in proxiers for port in proxier.ports()],
     }

@@ -152,9 +152,10 @@ def _is_complete(ns: NetNs, wanted: WantedChain) -> bool:
 
 
 def _nftables(ns: NetNs, wants: Wants) -> Iterator[Difference]:
-    ruleset = ns.netfilter.nftables
     for name in wants.nftables:
-        table = None if ruleset is None else ruleset.tables.get(name)
+        # As for nft, a name without a family is IPv4's.
+        ruleset = ns.netfilter.of(6 if name.startswith("ip6 ") else 4).nftables
+        table = None if ruleset is None else ruleset.tables.get(name.removeprefix("ip6 "))
         if table is None or table.foreign_changes:
             yield Difference(
                 "rules", name, f"rules in the nftables table {name}", "", wants.restart

@@ -29,7 +29,7 @@ def system_pods(network: Network, mode: Mode, era: Era) -> tuple[SystemPod, ...]
         KUBE_PROXY,
         (container,),
         config_map=KUBE_PROXY,
-        data={FILE: default_text(mode, network.pod_cidr)},
+        data={FILE: default_text(mode, *network.pod_cidrs)},
         read_keys=(FILE,),
         mount_path=directory,
     )

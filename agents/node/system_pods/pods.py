@@ -38,6 +38,7 @@ if TYPE_CHECKING:
 # The node's commands that the images have in addition to those of any Linux.
 TOOLS: Final = (
     *("iptables", "iptables-save", "iptables-restore", "nft", "ipset", "conntrack"),
+    *("ip6tables", "ip6tables-save", "ip6tables-restore"),
     *("ip", "bridge", "ss", "sysctl", "curl", "ping"),
 )
 
@@ -51,7 +52,7 @@ class SystemPods:
         kernel: Kernel,
         faults: NodeFaults,
         network: NodeNetwork,
-        proxy: ProxyNode,
+        proxies: Sequence[ProxyNode],
     ) -> None:
         self._config = config
         self._kernel = kernel
@@ -59,8 +60,8 @@ class SystemPods:
         programs = self._programs = faults.programs
         self._network = network
         self._pods = system_pods(config.pod_network, config.proxy_mode, config.era)
-        # The settings of kube-proxy's next start.
-        self.proxy = self._first_proxy = proxy
+        # The settings of kube-proxy's next start, for each IP version.
+        self.proxies = self._first_proxies = proxies
         self._containers: dict[str, DaemonContainer] = {}
         for own in (each for pod in self._pods for each in pod.containers):
             self._containers[own.name] = DaemonContainer(programs, own.units)
@@ -180,11 +181,17 @@ class SystemPods:
 
     def _configure_proxy(self, text: str | None) -> Sequence[str]:
         root = self._kernel.root
-        addresses = [each.ip for each in root.addrs()]
+        versions = [node.version for node in self._first_proxies]
+        addresses = [each.ip for version in versions for each in root.addrs(version)]
         cpus = self._kubelet.config.cpus
-        self.proxy, ignored = read_configuration(text, self._first_proxy, addresses, cpus)
-        remove_other_mode(root.netfilter, self.proxy.mode)
-        return ignored
+        read = [
+            read_configuration(text, node, addresses, cpus, versions)
+            for node in self._first_proxies
+        ]
+        self.proxies = [node for node, _ in read]
+        for node in self.proxies:
+            remove_other_mode(root.netfilter.of(node.version), node.mode)
+        return read[0][1]
 
 
 def _warn(container: Container, ctx: ContainerContext, text: str) -> None:

@@ -16,6 +16,9 @@ FORWARDING: Final = ("net.ipv4.ip_forward", 1)
 DISABLED: Final = "disabled with birdc"
 # Replies between two pods on one bridge must pass NAT too.
 BRIDGE_FILTERING: Final = ("net.bridge.bridge-nf-call-iptables", 1)
+# The same by IP version.
+FORWARDING_OF: Final = {4: FORWARDING, 6: ("net.ipv6.conf.all.forwarding", 1)}
+BRIDGE_FILTERING_OF: Final = {4: BRIDGE_FILTERING, 6: ("net.bridge.bridge-nf-call-ip6tables", 1)}
 
 
 class WantedDevice(NamedTuple):
@@ -60,7 +63,7 @@ class WantedChain(NamedTuple):
     """An iptables chain with at least ``size`` rules, and with a rule for each of ``texts``.
 
     A text is part of a rule as ``iptables-save`` prints it.  With ``prefixes``, ``size`` is the
-    total of all chains whose names start with one of them.
+    total of all chains whose names start with one of them.  With ``version`` 6, it is in ip6tables.
     """
 
     table: str
@@ -68,6 +71,7 @@ class WantedChain(NamedTuple):
     size: int = 0
     texts: Sequence[str] = ()
     prefixes: tuple[str, ...] = ()
+    version: int = 4
 
 
 class Wants(NamedTuple):

@@ -1,6 +1,7 @@
 """The real kube-proxy, run against Podwire's API server, writes the same rules as a node.
 
 It runs under ``podwire join``, in a Linux network namespace that belongs to the test's cluster.
+The cluster is dual-stack, and the rules of each IP version are compared.
 """
 
 from __future__ import annotations
@@ -28,15 +29,21 @@ from tests.support.cluster.joined_programs import UserPodwire, skip_without_name
 from tests.support.harness import wait_for
 from tests.support.net import proxy_services
 from tests.support.net.proxy_services import NODE, ZONE
+from tests.support.net.translate import translate
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
 KUBE_PROXY: Final = Path.home() / ".cache/podwire-test-peers/kubernetes-server/bin/kube-proxy"
-POD_CIDR: Final = "10.2.0.0/16"
+POD_CIDR: Final = "10.2.0.0/16,fd00:10:244::/56"
+NODE_IPV6: Final = "fd00:172:17::4:201"
 DEADLINE_S: Final = 90.0
-# Start the program only if its network namespace differs from the test's, which is $0.
-IN_OTHER_NAMESPACE: Final = '[ "$(readlink /proc/self/ns/net)" != "$0" ] && exec "$@"'
+# Start the program only if its network namespace differs from the test's, which is $0.  In nftables
+# mode it serves node ports at the Node's addresses only if a device has them.
+IN_OTHER_NAMESPACE: Final = (
+    '[ "$(readlink /proc/self/ns/net)" != "$0" ] && sysctl -qw net.ipv6.conf.lo.disable_ipv6=0 && '
+    f'ip address replace {NODE_IPV6}/128 dev lo && exec "$@"'
+)
 # With these values kube-proxy leaves the host's conntrack limits and its OOM score unchanged.
 LEAVE_HOST_ALONE: Final = (
     "--conntrack-max-per-core=0",
@@ -101,8 +108,8 @@ def nftables_rules(text: str) -> Rules:
 
 
 MODES: Final = {
-    "iptables": (("iptables-save",), iptables_rules),
-    "nftables": (("nft", "list", "ruleset", "ip"), nftables_rules),
+    "iptables": ({4: "iptables-save", 6: "ip6tables-save"}, iptables_rules),
+    "nftables": ({4: "nft list ruleset ip", 6: "nft list ruleset ip6"}, nftables_rules),
 }
 
 
@@ -114,21 +121,22 @@ class Peers(NamedTuple):
     process: subprocess.Popen[bytes]
     log: Path
 
-    def rules(self) -> tuple[Rules, Rules]:
+    def rules(self, version: int) -> tuple[Rules, Rules]:
         """Return the rules of the real kube-proxy and of the node."""
         assert self.process.poll() is None, self.log.read_text()
-        command, parse = MODES[self.mode]
+        commands, parse = MODES[self.mode]
+        command = commands[version].split()
         real, ours = self.cluster.join(NODE, *command), self.cluster.node(NODE, *command)
         return parse(real.out), parse(ours.out)
 
-    def wait_until_equal(self, without: str) -> str:
+    def wait_until_equal(self, version: int, without: str) -> str:
         """Return the rules once both sides agree and no rule matches ``without``, or fail."""
         deadline = time.monotonic() + DEADLINE_S
 
         def settled() -> tuple[list[str], list[str]] | None:
             real, ours = (
                 [f"{name}: {line}" for name in sorted(rules) for line in ["", *rules[name]]]
-                for rules in self.rules()
+                for rules in self.rules(version)
             )
             is_done = real == ours and not re.search(without, "\n".join(ours))
             return (real, ours) if is_done or time.monotonic() > deadline else None
@@ -156,7 +164,10 @@ async def create_services(cluster: UserPodwire) -> None:
     async with RestClient(
         KubeConfig.from_file(cluster.env["KUBECONFIG"]), rng=random.Random(1)
     ) as client:
-        extra = {"metadata": {"name": "extra"}, "spec": {"cidrs": ["10.99.0.0/24"]}}
+        extra = {
+            "metadata": {"name": "extra"},
+            "spec": {"cidrs": ["10.99.0.0/24", translate("10.99.0.0/24", 6)]},
+        }
         await client.create(SERVICECIDRS, extra)
         for obj in proxy_services.objects():
             obj["metadata"]["namespace"] = "default"
@@ -171,14 +182,14 @@ async def create_services(cluster: UserPodwire) -> None:
 def peers(request: pytest.FixtureRequest) -> Iterator[Peers]:
     mode = request.param
     skip_without_namespaces()
-    for program in (MODES[mode][0][0], "kubectl"):
+    for program in (MODES[mode][0][4].split()[0], "kubectl"):
         if not shutil.which(program, path=f"{Path(sys.executable).parent}:{os.environ['PATH']}"):
             pytest.skip(f"{program} is not installed")
     with tempfile.TemporaryDirectory(prefix="pw-") as home:
         cluster = UserPodwire(Path(home), f"kp{os.getpid()}", None)
         cluster.dns = False
         file = cluster.home / "cluster.yaml"
-        file.write_text(f"nodes: 1\nkubeProxy: {{mode: {mode}}}\n")
+        file.write_text(f"nodes: 1\nipFamily: dual\nkubeProxy: {{mode: {mode}}}\n")
         cluster.podwire("up", str(file), "--detach", "--with-parent")
         try:
             cluster.env["KUBECONFIG"] = cluster.podwire("kubeconfig").out.strip()
@@ -205,7 +216,8 @@ def peers(request: pytest.FixtureRequest) -> Iterator[Peers]:
             cluster.podwire("down", check=False)
 
 
-def test_the_node_has_the_rules_of_the_real_kube_proxy(peers: Peers) -> None:
+@pytest.mark.parametrize("version", [4, 6])
+def test_the_node_has_the_rules_of_the_real_kube_proxy(peers: Peers, version: int) -> None:
     def has_service_cidrs() -> bool:
         assert peers.process.poll() is None, peers.log.read_text()
         return '"Caches are synced" controller="serviceCIDR config"' in peers.log.read_text()
@@ -214,10 +226,13 @@ def test_the_node_has_the_rules_of_the_real_kube_proxy(peers: Peers) -> None:
     # A new zone causes a full sync; kube-proxy applies ServiceCIDRs only then.
     peers.cluster.kubectl("label", "node", NODE, f"topology.kubernetes.io/zone={ZONE}")
     # Until the node knows its zone, it also uses the endpoint that is hinted for another one.
-    rules = peers.wait_until_equal(without=r"default/plain-zoned\b.*10\.2\.200\.1[:/]8080")
-    for expected in ("sctp", "udp", "198.18.0.", "203.0.113.0/25", "default/plain-zoned"):
-        assert expected in rules
-    assert ("10.99.0.0/24" in rules) == (peers.mode == "nftables")
+    other_zone = re.sub("[.:]", "[.:]", translate("10.2.200.1", version))
+    rules = peers.wait_until_equal(version, rf"default/plain-zoned\b.*{other_zone}\]?[:/]8080")
+    for expected in ("sctp", "udp", "198.18.0.23", "203.0.113.0/25", "default/plain-zoned"):
+        assert translate(expected, version) in rules
+    assert f"default/ipv{version}-only" in rules
+    assert f"default/ipv{10 - version}-only" not in rules
+    assert (translate("10.99.0.0/24", version) in rules) == (peers.mode == "nftables")
 
     log = peers.log.read_text()
     assert not re.findall(r".*(?:failed to (?:watch|list)|watch ended).*", log, re.I)

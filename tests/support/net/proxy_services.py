@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import itertools
+import json
 from typing import TYPE_CHECKING, Any, Final
+
+from tests.support.net.translate import translate
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -86,8 +89,17 @@ _RARE_SPECS: Final[dict[str, Object]] = {
     "adjacent-ranges": _BALANCER | {"loadBalancerSourceRanges": ["10.0.0.0/24", "10.0.1.0/24"]},
     "odd-ranges": _BALANCER | {"loadBalancerSourceRanges": ["10.0.1.0/24", "10.0.2.0/24"]},
     "adjacent-hosts": _BALANCER | {"loadBalancerSourceRanges": ["10.0.0.2/32", "10.0.0.3/32"]},
+    "ipv4-range": _BALANCER | _RANGES,
+    "ipv4-only": {"type": "NodePort"},
+    "ipv6-only": {"type": "NodePort"},
+    "ipv6-first": {"type": "NodePort"},
     "ipv6-range": _BALANCER | {"loadBalancerSourceRanges": ["2001:db8::/32"]},
     "ipv6-external": {"externalIPs": ["2001:db8::1", "192.0.2.1"]},
+}
+_FAMILIES: Final[dict[str, Object]] = {
+    "ipv4-only": {"ipFamilies": ["IPv4"]},
+    "ipv6-only": {"ipFamilies": ["IPv6"]},
+    "ipv6-first": {"ipFamilies": ["IPv6", "IPv4"], "ipFamilyPolicy": "RequireDualStack"},
 }
 _RARE_METADATA: Final[dict[str, Object]] = {
     "other-proxy": {"labels": {"service.kubernetes.io/service-proxy-name": "other"}},
@@ -110,8 +122,33 @@ def _cases() -> Iterator[tuple[str, Object, Object, list[list[Object]], tuple[st
         yield kind, metadata, {"type": "NodePort"}, _BACKENDS["mixed"], ("TCP",)
 
 
+def _dual_stack(values: list[Any]) -> list[Any]:
+    """Append the IPv6 counterparts of the values that have IPv4 addresses."""
+    translated = json.loads(translate(json.dumps(values), 6))
+    return values + [each for each in translated if each not in values]
+
+
 def objects() -> Iterator[Object]:
-    """Yield the Services, with the status that load balancers get, and their EndpointSlices."""
+    """Yield dual-stack Services, with the status of load balancers, and their EndpointSlices."""
+    for obj in _ipv4_objects():
+        name, spec = obj["metadata"]["name"], obj.get("spec", {})
+        if obj["kind"] == "EndpointSlice":
+            other = json.loads(translate(json.dumps(obj), 6)) | {"addressType": "IPv6"}
+            other["metadata"]["name"] += "-ipv6"
+            yield other
+        elif name in _FAMILIES:
+            spec |= _FAMILIES[name]
+        elif spec.get("type") != "ExternalName":
+            spec["ipFamilyPolicy"] = "RequireDualStack"
+        for field in ("externalIPs", "loadBalancerSourceRanges"):
+            if field in spec and name != "ipv4-range":
+                spec[field] = _dual_stack(spec[field])
+        if balancer := obj.get("status", {}).get("loadBalancer"):
+            balancer["ingress"] = _dual_stack(balancer["ingress"])
+        yield obj
+
+
+def _ipv4_objects() -> Iterator[Object]:
     numbers = itertools.count(1000)
     for index, (name, metadata, spec, slices, protocols) in enumerate(_cases(), 1):
         ports = [
