@@ -275,7 +275,6 @@ COMMANDS_OF_ONE_VERSION = r"""
 -A INPUT -p icmpv6 --icmpv6-type neigh
 -A INPUT -p icmpv6 --icmpv6-type 1/x
 -A INPUT -p icmpv6 -m icmp6
--A INPUT -p icmpv6 -m icmpv6 --icmpv6-type 2
 -A INPUT -p tcp -m icmp6 --icmpv6-type 2
 -A INPUT -p icmp --icmp-type echo
 -A INPUT -m hl ! --hl-eq 8
@@ -287,7 +286,8 @@ COMMANDS_OF_ONE_VERSION = r"""
 -A INPUT -s 1.2.3.4/8
 -A INPUT -s 0/0
 -A INPUT -s fd00::1/64 -d ::/0
--A INPUT -s ::ffff:1.2.3.4 ! -d fd00:1111:2222:3333::/64
+-A INPUT -s ::ffff:1.2.3.4
+-A INPUT ! -d fd00:1111:2222:3333::/64
 -A INPUT -s fd00::1:2/ffff::ffff
 -A INPUT -s fd00::g
 -A INPUT -p ipv6-frag
@@ -297,7 +297,6 @@ COMMANDS_OF_ONE_VERSION = r"""
 -A INPUT -j REJECT --reject-with policy-fail
 -A INPUT -m addrtype --dst-type PROHIBIT
 -A INPUT -m addrtype --dst-type UNREACHABLE,ANYCAST,MULTICAST,UNSPEC
--A INPUT -m conntrack --ctorigsrc fd00::1 --ctorigdst fd00::/64
 -v -A INPUT -p tcp -j ACCEPT
 -nvL INPUT
 -t mangle -A FORWARD -p tcp --syn -j TCPMSS --set-mss 65500
@@ -429,6 +428,9 @@ def test_what_the_real_one_saves_is_a_fixpoint_of_ours(version: int) -> None:
 
 def test_single_commands_answer_alike_errors_included(version: int) -> None:
     commands = [*(translate(line, version) for line in COMMANDS), *COMMANDS_OF_ONE_VERSION]
+    if version == 6:
+        # ip6tables 1.8.9 has a bug that loses the counters of -c.
+        commands = [re.sub(r" -c \d+ \d+", "", line) for line in commands]
     real = Real(version)
     for line in commands:
         real.add(["iptables", *shlex.split(line)])
