@@ -43,7 +43,8 @@ class World:
         default = Prefix(FAMILIES[version].any, 0)
 
         def add_address(ns: NetNs, dev: str, text: str, length: int) -> None:
-            ns.addr_add(dev, address(text, version), length + default.width - 32, nodad=True)
+            length += default.width - 32
+            ns.addr_add(dev, address(text, version), length, nodad=version == 6)
 
         if version == 6:
             root.sysctl["net.ipv6.conf.default.accept_dad"] = 0

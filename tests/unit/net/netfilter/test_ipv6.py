@@ -149,7 +149,7 @@ def test_conntrack_filters_by_version(options: str, sources: list[str]) -> None:
         (6, Packet(echo())),
     ):
         netfilter = host.netfilter.of(version)
-        netfilter.restore("*nat\n-6 -A PREROUTING -p udp -j DNAT --to :54\nCOMMIT\n")
+        netfilter.restore("*nat\n-A PREROUTING -p udp -j DNAT --to :54\nCOMMIT\n")
         for hook in (Hook.PREROUTING, Hook.INPUT):
             netfilter.hook(hook, packet, "eth0", "")
     lines = run_conntrack(host.ns.netfilter, ["-L", *options.split()]).stdout.splitlines()
