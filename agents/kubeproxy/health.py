@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import functools
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.kubeproxy.core.health import (
     ServiceHealth,
@@ -113,7 +113,7 @@ class HealthServers:
         for port in [port for port in self._wanted if port not in self._listening]:
             version, number = port
             respond = functools.partial(self._respond, port)
-            server = await self._listen(number, respond, _ANY_ADDRESS[version], v6only=True)
+            server = await self._listen(number, respond, _ANY_ADDRESS[version], v6only=version == 6)
             if server is not None:
                 self._listening[port] = server
 
@@ -134,9 +134,10 @@ class HealthServers:
                     await writer.drain()
             writer.close()
 
+        options: dict[str, Any] = {"v6only": True} if v6only else {}
         try:
             server: asyncio.AbstractServer = await self._network.start_server(
-                serve, host, port, limit=MAX_REQUEST_BYTES, v6only=v6only
+                serve, host, port, limit=MAX_REQUEST_BYTES, **options
             )
             return server
         except (OSError, PodwireError) as error:
