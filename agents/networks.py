@@ -1,7 +1,7 @@
 """The table of pod networks, which other packages can extend by entry points.
 
 A package adds a network with an entry point that refers to its ``Network`` class, and a
-subcommand with one that refers to a ``Verb`` (see ``agents/pod_network.py``)::
+subcommand with one that refers to a ``Verb`` (see ``agents/pod_network/``)::
 
     [project.entry-points."podwire.networks"]
     static = "static_routes:StaticRoutes"

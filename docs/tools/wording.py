@@ -55,7 +55,7 @@ DASHBOARD: Final = "agents/apiserver/dashboard/"
 PUBLIC_API: Final = (
     "podwire/__init__.py",
     "podwire/pytest_plugin.py",
-    "agents/pod_network.py",
+    "agents/pod_network/*.py",
     "emulator/base/errors.py",
     "emulator/testing/cluster*.py",
     "emulator/testing/observed.py",
