@@ -12,10 +12,12 @@ import yaml
 from podwire.emulator.base.files.yamlloader import Loader
 from podwire.emulator.cluster.spec.cluster_file import API_VERSION
 from podwire.emulator.cluster.spec.default_networks import DEFAULT_NODE_NETWORK, FIRST_NODE_OFFSET
+from podwire.emulator.cluster.spec.ip_families import IP_FAMILIES
 from podwire.emulator.cluster.spec.kind_config import kubeadm
 from podwire.emulator.cluster.spec.kind_config.validation import (
     ANY_PORT,
     CONTROL_PLANE,
+    DEFAULT_SUBNETS,
     WORKER,
     reject,
     validated,
@@ -37,8 +39,8 @@ ONE_VERSION: Final = (
 )
 _NO_BALANCER_LABEL: Final = "node.kubernetes.io/exclude-from-external-load-balancers"
 _LOOPBACK: Final = "127.0.0.1"
-# kubeadm gives each node a /24, and allows at most 2**16 such subnets.
-_NODE_PREFIX: Final = 24
+# kubeadm gives each node a /24 and a /64, and allows at most 2**16 such subnets.
+_NODE_PREFIX: Final = {4: 24, 6: 64}
 _MAX_SUBNET_BITS: Final = 16
 # Nodes are in the first of these that overlaps neither the pods' nor the Services' subnet.
 _NODE_NETWORKS: Final = (DEFAULT_NODE_NETWORK, "192.168.240.0/22", "10.255.240.0/22")
@@ -69,14 +71,14 @@ class Translation:
         first = roles.index(CONTROL_PLANE)
         settings = self._read_patches(config, first)
         networking = config["networking"]
-        pods = _ipv4(networking["podSubnet"], "10.244.0.0/16")
-        services = _ipv4(networking["serviceSubnet"], "10.96.0.0/16")
+        pods, services = _subnets(networking, "podSubnet"), _subnets(networking, "serviceSubnet")
         self._file: Object = {
             "apiVersion": API_VERSION,
             "kind": "Cluster",
             "name": self.name,
+            **({"ipFamily": networking["ipFamily"]} if 6 in pods else {}),
             "network": self._network(networking, pods, settings[first].node_prefix, len(roles)),
-            "serviceCIDR": str(services),
+            "serviceCIDR": ",".join(map(str, services.values())),
             "rbac": True,
             "systemPods": True,
             # kind has no load balancer, Ingress controller or metrics-server.
@@ -87,7 +89,9 @@ class Translation:
             self._file["nodePortRange"] = ports
         self._read_proxy_mode(networking["kubeProxyMode"])
         nodes = self._nodes(config["nodes"], settings)
-        self._place_api_server(networking, nodes[first], first, (pods, services))
+        self._place_api_server(
+            networking, nodes[first], first, (*pods.values(), *services.values())
+        )
         self._file["nodes"] = nodes
         self._note_the_rest(config)
 
@@ -124,25 +128,30 @@ class Translation:
         return found
 
     def _network(
-        self, networking: Object, pods: Prefix, node_prefix: int | None, nodes: int
+        self, networking: Object, pods: dict[int, Prefix], node_prefix: int | None, nodes: int
     ) -> Object:
-        length = node_prefix or _NODE_PREFIX
-        bits, where = length - pods.length, f"networking.podSubnet: {pods}"
-        if not 0 <= bits <= _MAX_SUBNET_BITS:
-            reject([f"{where} cannot be divided into node subnets of /{length} by kubeadm"])
+        if 4 not in pods and node_prefix not in (None, _NODE_PREFIX[6]):
+            self.warnings.append("node-cidr-mask-size: not emulated for IPv6: nodes get a /64")
+        lengths = _NODE_PREFIX | {4: node_prefix or _NODE_PREFIX[4]}
+        for version, subnet in pods.items():
+            length, where = lengths[version], f"networking.podSubnet: {subnet}"
+            if not 0 <= length - subnet.length <= _MAX_SUBNET_BITS:
+                reject([f"{where} cannot be divided into node subnets of /{length} by kubeadm"])
+            if nodes > 1 << length - subnet.length and not networking["disableDefaultCNI"]:
+                reject([f"{where} has too few subnets of /{length} for {nodes} nodes"])
+        pod_cidr = ",".join(map(str, pods.values()))
         if networking["disableDefaultCNI"]:
             self.warnings.append(
                 "networking.disableDefaultCNI: not emulated: the cluster starts with the built-in "
                 "Calico, so its nodes are Ready before you install a network"
             )
-            return {"type": "calico", "podCIDR": str(pods)}
-        if nodes > 1 << bits:
-            reject([f"{where} has too few subnets of /{length} for {nodes} nodes"])
+            return {"type": "calico", "podCIDR": pod_cidr}
         # kindnet has a route to every node, no tunnel, and enforces NetworkPolicies.
-        network = {"type": "flannel", "podCIDR": str(pods), "backend": "host-gw"}
-        # flannel needs at least four subnets and does not use the first.
-        length = max(length, pods.length + max(2, nodes.bit_length()))
-        return {**network, "subnetLen": length, "networkPolicies": True}
+        network: Object = {"type": "flannel", "podCIDR": pod_cidr, "backend": "host-gw"}
+        if 4 in pods:
+            # flannel needs at least four subnets and does not use the first.
+            network["subnetLen"] = max(lengths[4], pods[4].length + max(2, nodes.bit_length()))
+        return {**network, "networkPolicies": True}
 
     def _read_proxy_mode(self, mode: str) -> None:
         where = "networking.kubeProxyMode"
@@ -226,7 +235,7 @@ class Translation:
         self._file["controlPlane"] = {"ip": node["ip"]}
         address, port = networking["apiServerAddress"], networking["apiServerPort"]
         if ":" in address:
-            self.unsupported.append("networking.apiServerAddress: only IPv4 is emulated")
+            self.unsupported.append("networking.apiServerAddress: host ports must be IPv4")
             return
         if address and port in ANY_PORT:
             if self._free_port is None:
@@ -238,8 +247,6 @@ class Translation:
 
     def _note_the_rest(self, config: Object) -> None:
         networking, unsupported, warnings = config["networking"], self.unsupported, self.warnings
-        if networking["ipFamily"] != "ipv4":
-            unsupported.append("networking.ipFamily: only IPv4 is emulated")
         if networking["dnsSearch"]:
             unsupported.append("networking.dnsSearch: pods search only the cluster's domains")
         if config["featureGates"]:
@@ -264,7 +271,11 @@ def _target(patch: Object) -> str:
     return " ".join(str(patch[key]) for key in ("apiVersion", "kind") if patch.get(key)) or "it"
 
 
-def _ipv4(subnets: str, default: str) -> Prefix:
-    """The IPv4 subnet of a valid list; a dual-stack cluster has two."""
-    found = next((each for each in subnets.split(",") if ":" not in each), default)
-    return Prefix.parse(found, strict=False)
+def _subnets(networking: Object, field: str) -> dict[int, Prefix]:
+    """The subnets of a valid list by IP version, in its order; a missing one is kind's default."""
+    defaults = [DEFAULT_SUBNETS[field][version] for version in IP_FAMILIES[networking["ipFamily"]]]
+    found: dict[int, Prefix] = {}
+    for text in (*networking[field].split(","), *defaults):
+        subnet = Prefix.parse_any(text, strict=False)
+        found.setdefault(subnet.version, subnet)
+    return found

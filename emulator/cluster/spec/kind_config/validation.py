@@ -11,6 +11,7 @@ import tomllib
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cluster.spec.ip_families import IP_FAMILIES
 from podwire.emulator.cluster.spec.kind_config.decoding import default_node
 from podwire.emulator.net.addr import address_or_none, prefix_or_none
 
@@ -28,8 +29,7 @@ MAX_PORT: Final = 65535
 # kubeadm allows at most 2**20 Service addresses.
 MIN_SERVICE_PREFIX: Final = 12
 _NAME: Final = re.compile(r"[a-z0-9.-]+")
-_FAMILIES: Final = {"ipv4": (4,), "ipv6": (6,), "dual": (4, 6)}
-_DEFAULT_SUBNETS: Final = {
+DEFAULT_SUBNETS: Final = {
     "podSubnet": {4: "10.244.0.0/16", 6: "fd00:10:244::/56"},
     "serviceSubnet": {4: "10.96.0.0/16", 6: "fd00:10:96::/112"},
 }
@@ -54,8 +54,8 @@ def _with_defaults(config: Object) -> Object:
     networking = dict(config["networking"])
     networking["ipFamily"] = networking["ipFamily"] or "ipv4"
     networking["kubeProxyMode"] = networking["kubeProxyMode"] or "iptables"
-    versions = _FAMILIES.get(networking["ipFamily"], (4,))
-    for field, defaults in _DEFAULT_SUBNETS.items():
+    versions = IP_FAMILIES.get(networking["ipFamily"], (4,))
+    for field, defaults in DEFAULT_SUBNETS.items():
         networking[field] = networking[field] or ",".join(defaults[each] for each in versions)
     nodes = [
         {
@@ -90,12 +90,12 @@ def _problems(config: Object) -> Iterator[str]:
 
 def _networking_problems(networking: Object) -> Iterator[str]:
     family = networking["ipFamily"]
-    yield from _choice("networking.ipFamily", family, tuple(_FAMILIES))
+    yield from _choice("networking.ipFamily", family, tuple(IP_FAMILIES))
     yield from _choice("networking.kubeProxyMode", networking["kubeProxyMode"], _PROXY_MODES)
     yield from _port("networking.apiServerPort", networking["apiServerPort"], -1)
     yield from _address("networking.apiServerAddress", networking["apiServerAddress"])
-    for field in _DEFAULT_SUBNETS:
-        if problem := _subnet_problem(field, networking[field], _FAMILIES.get(family, (4, 6))):
+    for field in DEFAULT_SUBNETS:
+        if problem := _subnet_problem(field, networking[field], IP_FAMILIES.get(family, (4, 6))):
             yield f"networking.{field}: {networking[field]!r} {problem}"
 
 
@@ -104,7 +104,7 @@ def _subnet_problem(field: str, text: str, versions: tuple[int, ...]) -> str:
     for each in text.split(","):
         subnet = prefix_or_none(each, strict=False) if "/" in each else None
         if subnet is None:
-            return f"is not a CIDR, such as {_DEFAULT_SUBNETS[field][versions[0]]}"
+            return f"is not a CIDR, such as {DEFAULT_SUBNETS[field][versions[0]]}"
         subnets.append(subnet)
     found = [subnet.version for subnet in subnets]
     if len(set(found)) < len(found) or not set(found) <= set(versions):

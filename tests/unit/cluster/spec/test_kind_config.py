@@ -40,6 +40,27 @@ def kubelet_args(kind: str, arguments: object) -> str:
     return patches(kind, nodeRegistration={"kubeletExtraArgs": arguments})
 
 
+@pytest.mark.parametrize(
+    ("networking", "pods", "services"),
+    [
+        ("ipFamily: dual", "10.244.0.0/16 fd00:10:244::/56", "10.96.0.0/16 fd00:10:96::/112"),
+        ("ipFamily: ipv6", "fd00:10:244::/56", "fd00:10:96::/112"),
+        (
+            "ipFamily: dual, podSubnet: 'fd00:1::/48,10.1.0.0/16', serviceSubnet: 'fd00:2::/108'",
+            "fd00:1::/48 10.1.0.0/16",
+            "fd00:2::/108 10.96.0.0/16",
+        ),
+    ],
+)
+def test_ip_families_have_their_subnets(networking: str, pods: str, services: str) -> None:
+    body = f"networking: {{{networking}}}"
+    spec = spec_of(body)
+    assert translate(body).unsupported == translate(body).warnings == []
+    assert " ".join(map(str, spec.network.pod_cidrs)) == pods
+    assert " ".join(map(str, spec.service_cidrs)) == services
+    assert spec.control_plane_ip6 == spec.nodes[0].ip6
+
+
 def test_the_default_cluster_is_like_that_of_kind() -> None:
     spec = spec_of("")
     assert (spec.rbac, spec.balancer_pool, spec.addons) == (True, None, (False, False, "standard"))
@@ -127,8 +148,6 @@ def test_the_header_is_required(text: str) -> None:
 @pytest.mark.parametrize(
     ("body", "is_unsupported", "field"),
     [
-        ("networking: {ipFamily: dual}", True, "ipFamily"),
-        ("networking: {ipFamily: ipv6}", True, "ipFamily"),
         ("networking: {kubeProxyMode: none}", True, "kubeProxyMode"),
         ("networking: {dnsSearch: [example.org]}", True, "dnsSearch"),
         ("networking: {apiServerAddress: '::1'}", True, "apiServerAddress"),
