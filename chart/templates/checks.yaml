@@ -26,7 +26,10 @@
   "apiVersion" "kind" "name" "nodes" "network" "serviceCIDR" "nodeNetwork" "controlPlane" "etcd"
   "nodePortRange" "dockerBridge" "dns" "externalDNS" "controlTraffic" "era" "open" "nodeNames"
   "timings" "rbac" "systemPods" "images" "kubeProxy" "zones" "loadBalancerMode" "loadBalancerPool"
-  "addons" "clients" "racks" "spines" "routers" "links" }}
+  "ipFamily" "addons" "clients" "racks" "spines" "routers" "links" }}
+{{- if ne (toString ($file.ipFamily | default "ipv4")) "ipv4" }}
+{{- fail (printf "clusterFile has the ipFamily %v, but IPv6 on many machines is not emulated" $file.ipFamily) }}
+{{- end }}
 {{- range $field, $value := $file }}
 {{- if and $value (has $field (list "racks" "spines" "routers" "links")) }}
 {{- fail (printf "clusterFile has the field %s, but routers on many machines are not emulated" $field) }}

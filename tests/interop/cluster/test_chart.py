@@ -170,6 +170,12 @@ def test_every_field_of_a_cluster_file_is_known(helm: Helm) -> None:
     assert helm.render({"clusterFile": file, "image": {"repository": "registry.example:5000/a"}})
 
 
+def test_ipv6_is_rejected(helm: Helm) -> None:
+    assert helm.render({"clusterFile": "ipFamily: ipv4"})
+    with pytest.raises(AssertionError, match="has the ipFamily dual, but IPv6 on many machines"):
+        helm.render({"clusterFile": "ipFamily: dual"})
+
+
 def test_racks_are_rejected(helm: Helm) -> None:
     with pytest.raises(AssertionError, match="has the field racks, but routers"):
         helm.render({"clusterFile": "racks: 2"})
