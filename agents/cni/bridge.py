@@ -12,18 +12,19 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from podwire.agents.cni.errors import CniError
 from podwire.agents.cni.result import AddressConf, CniResult, Interface, RouteConf
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import Prefix, format_ip, format_mac
+from podwire.emulator.net.addr import IP_MAX, V6, Prefix, format_ip, format_mac, ip_version
+from podwire.emulator.net.stack.ip.family import FAMILIES
 from podwire.emulator.net.stack.ip.fib import Route
 
 if TYPE_CHECKING:
     import random
-    from collections.abc import Container, Mapping
+    from collections.abc import Container, Mapping, Sequence
 
     from podwire.emulator.base.eras import CniBehavior
     from podwire.emulator.net.stack.kernel import Kernel
     from podwire.emulator.net.stack.netns import NetNs
 
-DEFAULT_ROUTE = Prefix(0, 0)
+DEFAULT_ROUTES = {4: Prefix(0, 0), 6: Prefix(V6, 0)}
 # Attempts to find an unused name for the host's veth, as in ip.makeVethPair.
 _NAME_DRAWS = 10
 
@@ -63,13 +64,28 @@ def random_mac(rng: random.Random) -> bytes:
 
 
 def container_routes(
-    conf: BridgeConf, ipam: Mapping[str, Any], gateway: int
+    conf: BridgeConf, ipam: Mapping[str, Any], addresses: Sequence[AddressConf]
 ) -> tuple[RouteConf, ...]:
-    """The container's routes: those of the IPAM section, then the default route if configured."""
-    routes = [RouteConf(Prefix.parse(route["dst"]), gateway) for route in ipam.get("routes", ())]
-    if conf.is_default_gateway and all(route.dst != DEFAULT_ROUTE for route in routes):
-        routes.append(RouteConf(DEFAULT_ROUTE, gateway))
-    return tuple(routes)
+    """The container's routes: those of the IPAM section, then the default routes if configured."""
+    gateways = {ip_version(each.ip): each.gateway for each in reversed(addresses)}
+    wanted = [Prefix.parse_any(route["dst"]) for route in ipam.get("routes", ())]
+    for version in sorted(gateways) if conf.is_default_gateway else ():
+        if DEFAULT_ROUTES[version] not in wanted:
+            wanted.append(DEFAULT_ROUTES[version])
+    for dst in wanted:
+        if dst.version not in gateways:
+            raise CniError(f"failed to add route {dst}: the pod has no IPv{dst.version} address")
+    return tuple(RouteConf(dst, gateways[dst.version]) for dst in wanted)
+
+
+def _has_ipv6(addresses: Sequence[AddressConf]) -> bool:
+    return any(each.ip > IP_MAX for each in addresses)
+
+
+def _enable_ipv6(ns: NetNs, device: str) -> None:
+    """Enable IPv6 without duplicate address detection, which would delay each pod by seconds."""
+    ns.sysctl[f"net.ipv6.conf.{device}.accept_dad"] = 0
+    ns.sysctl[f"net.ipv6.conf.{device}.disable_ipv6"] = 0
 
 
 @functools.lru_cache(maxsize=2)  # all pods of a node have the same, whose memory they share
@@ -88,7 +104,7 @@ class BridgePlugin:
     def add(
         self,
         conf: BridgeConf,
-        address: AddressConf,
+        addresses: tuple[AddressConf, ...],
         routes: tuple[RouteConf, ...],
         *,
         netns: str,
@@ -97,8 +113,8 @@ class BridgePlugin:
         """Connect ``netns`` to the bridge; a CniError leaves no link behind."""
         pod = self._kernel.netns(netns)
         try:
-            self._ensure_bridge(conf, address)
-            host_veth = self._connect(conf, address, routes, pod, ifname)
+            self._ensure_bridge(conf, addresses)
+            host_veth = self._connect(conf, addresses, routes, pod, ifname)
         except UsageError as error:
             self.delete(netns=netns, ifname=ifname)
             raise CniError(str(error)) from None
@@ -109,7 +125,7 @@ class BridgePlugin:
                 Interface(host_veth, format_mac(root.devices[host_veth].mac)),
                 Interface(ifname, format_mac(pod.devices[ifname].mac), f"/var/run/netns/{netns}"),
             ),
-            (address,),
+            addresses,
             routes,
         )
 
@@ -121,7 +137,7 @@ class BridgePlugin:
         if ifname in pod.devices:
             pod.link_del(ifname)
 
-    def _ensure_bridge(self, conf: BridgeConf, address: AddressConf) -> None:
+    def _ensure_bridge(self, conf: BridgeConf, addresses: Sequence[AddressConf]) -> None:
         root = self._kernel.root
         present = root.devices.get(conf.bridge)
         if present is not None and present.kind != "bridge":
@@ -130,33 +146,40 @@ class BridgePlugin:
             # Without a fixed MAC address, a bridge has the lowest of its ports' and changes with
             # them.
             mac = (
-                hardware_addr(address.gateway)
+                hardware_addr(addresses[0].gateway)
                 if self._behavior.derives_macs
                 else random_mac(self._rng)
             )
             root.link_add(conf.bridge, "bridge", mac=mac, mtu=conf.mtu)
+            if _has_ipv6(addresses):
+                _enable_ipv6(root, conf.bridge)
         if present is None or not present.up:
             root.link_set(conf.bridge, up=True)
-        if not conf.is_gateway:
-            return
-        held = root.addressing.of(conf.bridge)
+        for address in addresses if conf.is_gateway else ():
+            self._ensure_gateway(conf, address)
+
+    def _ensure_gateway(self, conf: BridgeConf, address: AddressConf) -> None:
+        root, version = self._kernel.root, ip_version(address.ip)
+        held = root.layer_of(version).addressing.of(conf.bridge)
         if any(each.ip == address.gateway and each.length == address.length for each in held):
             return
         wanted = f"{format_ip(address.gateway)}/{address.length}"
-        if any(Prefix.of(each.ip, each.length) for each in held):
+        subnet = Prefix.of(address.gateway, address.length)
+        # In IPv6, only an address in an overlapping subnet is a conflict.
+        if any(version == 4 or subnet.overlaps(Prefix.of(each.ip, each.length)) for each in held):
             raise CniError(
                 f'failed to set bridge addr: "{conf.bridge}" already has an IP address '
                 f"different from {wanted}",
             )
-        root.addr_add(
-            conf.bridge, address.gateway, address.length, broadcast=self._broadcast(address)
-        )
-        root.sysctl["net.ipv4.ip_forward"] = 1
+        if version == 6:
+            _enable_ipv6(root, conf.bridge)
+        self._add_address(root, conf.bridge, address.gateway, address.length)
+        root.sysctl[FAMILIES[version].forwarding_sysctl] = 1
 
     def _connect(
         self,
         conf: BridgeConf,
-        address: AddressConf,
+        addresses: Sequence[AddressConf],
         routes: tuple[RouteConf, ...],
         pod: NetNs,
         ifname: str,
@@ -165,18 +188,23 @@ class BridgePlugin:
         if ifname in pod.devices:
             raise CniError(self._taken_text(ifname))
         host_veth = self._draw_name(root.devices)
-        mac = hardware_addr(address.ip) if self._behavior.derives_macs else random_mac(self._rng)
+        derives_macs = self._behavior.derives_macs
+        mac = hardware_addr(addresses[0].ip) if derives_macs else random_mac(self._rng)
         if self._behavior.has_legacy_veth:
             # 0.5 created the pair in the container's namespace and moved the host's end.
             pod.link_add(ifname, "veth", mac=mac, mtu=conf.mtu, peer=host_veth, txqlen=0)
             pod.link_set(host_veth, netns=root)
         else:
             pod.link_add(ifname, "veth", mac=mac, mtu=conf.mtu, peer=host_veth, peer_ns=root)
+        if _has_ipv6(addresses):
+            _enable_ipv6(pod, ifname)
+            root.sysctl[f"net.ipv6.conf.{host_veth}.accept_dad"] = 0
         root.link_set(host_veth, mtu=conf.mtu, master=conf.bridge, hairpin=conf.hairpin, up=True)
-        if not self._behavior.derives_macs:
+        if not derives_macs:
             # Its MAC address is new, but others may remember that of a pod that had the address.
             pod.sysctl[f"net.ipv4.conf.{ifname}.arp_notify"] = 1
-        pod.addr_add(ifname, address.ip, address.length, broadcast=self._broadcast(address))
+        for address in addresses:
+            self._add_address(pod, ifname, address.ip, address.length)
         pod.link_set(ifname, up=True)
         for route in _routes_in_pod(routes, ifname):
             pod.route_replace(route)
@@ -194,9 +222,7 @@ class BridgePlugin:
             return f"container veth name provided ({ifname}) already exists"
         return f'container veth name ("{ifname}") already exists'
 
-    def _broadcast(self, address: AddressConf) -> int | None:
-        return (
-            None
-            if self._behavior.has_legacy_veth
-            else Prefix.of(address.ip, address.length).broadcast
-        )
+    def _add_address(self, ns: NetNs, device: str, ip: int, length: int) -> None:
+        has_broadcast = ip <= IP_MAX and not self._behavior.has_legacy_veth
+        broadcast = Prefix.of(ip, length).broadcast if has_broadcast else None
+        ns.addr_add(device, ip, length, broadcast=broadcast)

@@ -54,14 +54,14 @@ def default_conf(*, legacy: bool) -> tuple[str, str]:
     return "etc/cni/net.d/10-flannel.conflist", _CONF_MODERN
 
 
-def bridge_conf(name: str, subnet: Prefix) -> tuple[str, str]:
-    """Return (path, text) for pods in ``subnet`` on a bridge, which is their default gateway."""
+def bridge_conf(name: str, *subnets: Prefix) -> tuple[str, str]:
+    """Return (path, text) for pods in ``subnets`` on a bridge, which is their default gateway."""
     plugin = {
         "type": "bridge",
         "bridge": "cni0",
         "isDefaultGateway": True,
         "hairpinMode": True,
-        "ipam": {"type": "host-local", "ranges": [[{"subnet": str(subnet)}]]},
+        "ipam": {"type": "host-local", "ranges": [[{"subnet": str(each)}] for each in subnets]},
     }
     portmap = {"type": "portmap", "capabilities": {"portMappings": True}}
     document = {"name": name, "cniVersion": "0.3.1", "plugins": [plugin, portmap]}

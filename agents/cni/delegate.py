@@ -42,13 +42,13 @@ def render_delegate(conf: Mapping[str, Any], env: SubnetEnv, *, legacy: bool) ->
 
 
 def _ipam(conf: Mapping[str, Any], env: SubnetEnv, *, legacy: bool) -> dict[str, Any]:
-    route = {"dst": str(env.network)}
+    routes = [{"dst": str(network)} for network in env.networks]
     if legacy:
-        return {"routes": [route], "subnet": str(env.subnet), "type": "host-local"}
+        return {"routes": routes[:1], "subnet": str(env.subnets[0]), "type": "host-local"}
     own = conf.get("ipam") or {}
     return {
         **{key: value for key, value in own.items() if key not in ("ranges", "routes", "subnet")},
         "type": own.get("type", "host-local"),
-        "ranges": [[{"subnet": str(env.subnet)}]],
-        "routes": [*own.get("routes", ()), route],
+        "ranges": [[{"subnet": str(subnet)}] for subnet in env.subnets],
+        "routes": [*own.get("routes", ()), *routes],
     }

@@ -1,8 +1,8 @@
 """The host-local plugin's data directory, in exactly the real plugin's format.
 
-``<dataDir>/<network>/<ip>`` contains ``<containerID>\\r\\n<ifname>``, ``last_reserved_ip.0`` the
-last assigned address, and ``lock`` is locked with flock for every access.  A real host-local binary
-can use the same directory. Source: containernetworking/plugins,
+``<dataDir>/<network>/<ip>`` contains ``<containerID>\\r\\n<ifname>``, ``last_reserved_ip.N`` the
+last assigned address of range set N, and ``lock`` is locked with flock for every access.  A real
+host-local binary can use the same directory.  Source: containernetworking/plugins,
 plugins/ipam/host-local/backend/disk.
 """
 
@@ -10,16 +10,17 @@ from __future__ import annotations
 
 import contextlib
 import fcntl
+import itertools
 import os
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from podwire.agents.cni.errors import CniError
-from podwire.agents.cni.ipam import Range, RangeSet, allocate, check_requested, parse_ranges
+from podwire.agents.cni.ipam import Range, RangeSet, allocate, check_requested, parse_range_sets
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import format_ip, parse_ip
+from podwire.emulator.net.addr import address_or_none, format_ip, ip_version, parse_address
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Collection, Iterator, Mapping
     from pathlib import Path
 
 _LAST_RESERVED = "last_reserved_ip."
@@ -78,31 +79,42 @@ class HostLocal:
         ifname: str,
         requested: int | None = None,
         *,
-        preferred: int | None = None,
-    ) -> Allocation:
-        """Reserve an address; CniError if the container has one already or none is free.
+        preferred: Collection[int] = (),
+    ) -> tuple[Allocation, ...]:
+        """Reserve an address of each range set, or none at all.
 
-        ``requested`` is the only one that will do, ``preferred`` is taken if it is free.
+        ``requested`` is the only one that will do in its family; those of ``preferred`` are taken
+        if they are free.  Raises CniError if the container has an address already or none is free.
         """
-        ranges = parse_ranges(ipam)
+        found: list[Allocation] = []
+        sets = parse_range_sets(ipam)
         with self._locked():
-            try:
-                return self._allocate(ranges, container_id, ifname, requested, preferred)
-            except CniError as error:
-                raise CniError(f"failed to allocate for range 0: {error}") from None
+            for number, ranges in enumerate(sets):
+                version = ranges[0].subnet.version
+                is_asked = requested and (len(sets) == 1 or ip_version(requested) == version)
+                wanted = requested if is_asked else None
+                try:
+                    found.append(
+                        self._allocate(number, ranges, container_id, ifname, wanted, preferred)
+                    )
+                except CniError as error:
+                    self._release([each.ip for each in found])
+                    raise CniError(f"failed to allocate for range {number}: {error}") from None
+        return tuple(found)
 
     def _allocate(
         self,
+        number: int,
         ranges: RangeSet,
         container_id: str,
         ifname: str,
         requested: int | None,
-        preferred: int | None,
+        preferred: Collection[int],
     ) -> Allocation:
         content = container_id.strip() + _LINE_BREAK + ifname
 
-        def reserve(ip: int, *, as_last: bool = True) -> bool:
-            return self._reserve(ip, content, as_last=as_last)
+        def reserve(ip: int) -> bool:
+            return self._reserve(ip, content, last_of=number)
 
         for ip in self._of(container_id, ifname):
             if any(part.contains(ip) for part in ranges):
@@ -111,13 +123,13 @@ class HostLocal:
                     "duplicate allocation is not allowed",
                 )
         if requested is None:
-            for part in ranges:
-                if preferred is None or preferred == part.gateway or not part.contains(preferred):
+            for part, ip in itertools.product(ranges, preferred):
+                if ip == part.gateway or not part.contains(ip):
                     continue
                 # Else the next pods would get addresses that others had a moment ago.
-                if reserve(preferred, as_last=False):
-                    return Allocation(preferred, part, container_id, ifname)
-            ip, part = allocate(ranges, self._last_reserved(), reserve)
+                if self._reserve(ip, content, last_of=None):
+                    return Allocation(ip, part, container_id, ifname)
+            ip, part = allocate(ranges, self._last_reserved(number), reserve)
             return Allocation(ip, part, container_id, ifname)
         part = check_requested(ranges, requested)
         if not reserve(requested):
@@ -132,10 +144,14 @@ class HostLocal:
         with self._locked():
             self._known.clear()  # nothing is removed that belongs to another by now
             held = tuple(self._of(container_id, ifname))
-            for ip in held:
-                with contextlib.suppress(FileNotFoundError):
-                    os.unlink(f"{self._dir_name}/{format_ip(ip)}")
+            self._release(held)
         return held
+
+    def _release(self, ips: Collection[int]) -> None:
+        for name in map(format_ip, ips):
+            self._known.pop(name, None)
+            with contextlib.suppress(FileNotFoundError):
+                os.unlink(f"{self._dir_name}/{name}")
 
     def containers(self) -> tuple[str, ...]:
         """Return the IDs of all containers that have an address, sorted."""
@@ -154,7 +170,7 @@ class HostLocal:
             del known[name]
         for name in names - known.keys():
             with contextlib.suppress(OSError):
-                known[name] = self._read(name) if _is_ip(name) else ""
+                known[name] = "" if address_or_none(name) is None else self._read(name)
         return known
 
     def _read(self, name: str) -> str:
@@ -168,17 +184,18 @@ class HostLocal:
         # The plugin of 2017 wrote only the container ID.
         ours = (container_id.strip() + _LINE_BREAK + ifname, container_id.strip())
         held = sorted(name for name, content in self._files().items() if content in ours)
-        return [parse_ip(name) for name in held]
+        return [parse_address(name) for name in held]
 
-    def _last_reserved(self) -> int | None:
-        for name in (_LAST_RESERVED + "0", "last_reserved_ip"):
+    def _last_reserved(self, number: int) -> int | None:
+        for name in (f"{_LAST_RESERVED}{number}", "last_reserved_ip"):
             with contextlib.suppress(OSError, UsageError):
-                return parse_ip(self._read(name))
+                return parse_address(self._read(name))
         return None
 
-    def _reserve(self, ip: int, content: str, *, as_last: bool) -> bool:
+    def _reserve(self, ip: int, content: str, *, last_of: int | None) -> bool:
+        """Reserve an address, and record it as the last one of the range set ``last_of``."""
         text = format_ip(ip)
-        path, last = f"{self._dir_name}/{text}", f"{self._dir_name}/{_LAST_RESERVED}0"
+        path, last = f"{self._dir_name}/{text}", f"{self._dir_name}/{_LAST_RESERVED}{last_of}"
         try:
             handle = os.open(path, os.O_RDWR | os.O_EXCL | os.O_CREAT, 0o600)
         except FileExistsError:
@@ -187,7 +204,7 @@ class HostLocal:
             raise CniError(f"{path}: {error.strerror}") from None
         try:
             os.write(handle, content.encode())
-            if as_last:
+            if last_of is not None:
                 _overwrite(last, text.encode())
         except OSError as error:
             with contextlib.suppress(FileNotFoundError):
@@ -198,14 +215,6 @@ class HostLocal:
         self._known[text] = content
         self._known_at = os.stat(self._dir_name).st_mtime_ns
         return True
-
-
-def _is_ip(name: str) -> bool:
-    try:
-        parse_ip(name)
-    except UsageError:
-        return False
-    return True
 
 
 def _overwrite(path: str, data: bytes) -> None:

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from podwire.agents.cni.errors import CniError
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
+from podwire.emulator.net.addr import Prefix, format_ip, parse_address
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
@@ -42,13 +42,14 @@ class Range(NamedTuple):
 @functools.lru_cache(maxsize=16)  # all pods of a node are given addresses of one or two
 def _range(subnet_text: str, start_text: str, end_text: str, gateway_text: str) -> Range:
     try:
-        subnet = Prefix.parse(subnet_text, strict=False)
-        if subnet.length > 30:
+        subnet = Prefix.parse_any(subnet_text, strict=False)
+        if subnet.length > subnet.width - 2:
             raise CniError(f"Network {subnet} too small to allocate from")
-        first, last = subnet.network + 1, subnet.broadcast - 1
-        start = parse_ip(start_text) if start_text else first
-        end = parse_ip(end_text) if end_text else last
-        gateway = parse_ip(gateway_text) if gateway_text else first
+        # IPv6 has no broadcast address.
+        first, last = subnet.network + 1, subnet.broadcast - (subnet.version == 4)
+        start = parse_address(start_text) if start_text else first
+        end = parse_address(end_text) if end_text else last
+        gateway = parse_address(gateway_text) if gateway_text else first
     except UsageError as error:
         raise CniError(f"invalid range: {error}") from None
     for name, ip in (("RangeStart", start), ("RangeEnd", end)):
@@ -60,16 +61,19 @@ def _range(subnet_text: str, start_text: str, end_text: str, gateway_text: str) 
 RangeSet = tuple[Range, ...]
 
 
-def parse_ranges(ipam: Mapping[str, Any]) -> RangeSet:
-    """Return the first range set of an ipam section, old form (``subnet``) or new (``ranges``)."""
-    ranges: list[Range] = []
-    if ipam.get("subnet"):
-        ranges.append(Range.parse(ipam))
-    elif ipam.get("ranges"):
-        ranges.extend(Range.parse(part) for part in ipam["ranges"][0])
-    if not ranges:
+def parse_range_sets(ipam: Mapping[str, Any]) -> tuple[RangeSet, ...]:
+    """Return the range sets of an ipam section; a container gets one address of each.
+
+    The old form (``subnet``) precedes those of the new one (``ranges``).
+    """
+    listed = [*([[ipam]] if ipam.get("subnet") else ()), *(ipam.get("ranges") or ())]
+    if not listed or not all(listed):
         raise CniError("no IP ranges specified")
-    return tuple(ranges)
+    sets = tuple(tuple(map(Range.parse, each)) for each in listed)
+    for number, ranges in enumerate(sets):
+        if any(part.subnet.version != ranges[0].subnet.version for part in ranges):
+            raise CniError(f"invalid range set {number}: mixed address families")
+    return sets
 
 
 def candidates(ranges: RangeSet, last_reserved: int | None) -> Iterator[tuple[int, Range]]:

@@ -17,6 +17,7 @@ if TYPE_CHECKING:
 # XT_EXTENSION_MAXNAMELEN less the final zero.
 _MAX_CHAIN = 28
 _PREFIX = "CNI-"
+_MULTICAST = {4: "224.0.0.0/4", 6: "ff00::/8"}
 
 
 def chain_name(network: str, container_id: str) -> str:
@@ -32,15 +33,17 @@ def _comment(network: str, container_id: str) -> list[str]:
 def set_up(ns: NetNs, network: str, container_id: str, ip: str, subnet: str) -> None:
     """Masquerade packets from ``ip`` to outside the subnet; may be repeated."""
     chain, comment = chain_name(network, container_id), _comment(network, container_id)
-    if run_iptables(ns.netfilter, ["-t", "nat", "-S", chain]).exit_code == 0:
+    version = 6 if ":" in ip else 4
+    netfilter = ns.netfilter.of(version)
+    if run_iptables(netfilter, ["-t", "nat", "-S", chain]).exit_code == 0:
         return
     for words in (
         ["-N", chain],
         ["-A", chain, "-d", subnet, *comment, "-j", "ACCEPT"],
-        ["-A", chain, "!", "-d", "224.0.0.0/4", *comment, "-j", "MASQUERADE"],
+        ["-A", chain, "!", "-d", _MULTICAST[version], *comment, "-j", "MASQUERADE"],
         ["-A", "POSTROUTING", "-s", ip, *comment, "-j", chain],
     ):
-        result = run_iptables(ns.netfilter, ["-t", "nat", *words])
+        result = run_iptables(netfilter, ["-t", "nat", *words])
         if result.exit_code != 0:
             raise CniError(f"failed to set up ip masq: {result.stderr.strip()}")
 
@@ -53,4 +56,4 @@ def tear_down(ns: NetNs, network: str, container_id: str, ip: str) -> None:
         ["-F", chain],
         ["-X", chain],
     ):
-        run_iptables(ns.netfilter, ["-t", "nat", *words])
+        run_iptables(ns.netfilter.of(6 if ":" in ip else 4), ["-t", "nat", *words])

@@ -58,7 +58,7 @@ class BridgePort(NamedTuple):
     """The node's end of a running pod's link."""
 
     veth: str
-    address: AddressConf
+    addresses: tuple[AddressConf, ...]
     conf: BridgeConf
     bridge_mac: str
 
@@ -111,9 +111,14 @@ class NodeCni:
         return None if self._had_subnet_file else NOT_INITIALIZED
 
     def add(
-        self, container_id: str, netns: str, *, ifname: str = "eth0", preferred: int | None = None
+        self,
+        container_id: str,
+        netns: str,
+        *,
+        ifname: str = "eth0",
+        preferred: Collection[int] = (),
     ) -> CniResult:
-        """Give the sandbox's network namespace an interface with an address.
+        """Give the sandbox's network namespace an interface with its addresses.
 
         A repeated call returns the cached result.  After a CniError nothing stays allocated.  For
         ``preferred`` see ``HostLocal.add``.
@@ -126,14 +131,16 @@ class NodeCni:
         saved = self._saved_path(container_id)
         _write(_write_new, saved, text)
         try:
-            lease = ipam.add(delegate["ipam"], container_id, ifname, preferred=preferred)
-            address = AddressConf(lease.ip, lease.range.subnet.length, lease.range.gateway, 2)
-            routes = container_routes(bridge, delegate["ipam"], address.gateway)
-            result = self._bridge.add(bridge, address, routes, netns=netns, ifname=ifname)
-            if delegate.get("ipMasq"):
-                subnet = str(lease.range.subnet)
-                root = self._kernel.root
-                masquerade.set_up(root, delegate["name"], container_id, result.ip, subnet)
+            leases = ipam.add(delegate["ipam"], container_id, ifname, preferred=preferred)
+            addresses = tuple(
+                AddressConf(each.ip, each.range.subnet.length, each.range.gateway, 2)
+                for each in leases
+            )
+            routes = container_routes(bridge, delegate["ipam"], addresses)
+            result = self._bridge.add(bridge, addresses, routes, netns=netns, ifname=ifname)
+            for lease in leases if delegate.get("ipMasq") else ():
+                ip, subnet = format_ip(lease.ip), str(lease.range.subnet)
+                masquerade.set_up(self._kernel.root, delegate["name"], container_id, ip, subnet)
         except CniError:
             ipam.delete(container_id, ifname)
             with contextlib.suppress(FileNotFoundError):
@@ -141,7 +148,7 @@ class NodeCni:
             raise
         self._cache(conf, container_id, ifname, netns, result)
         on_node, veth, _ = result.interfaces
-        self.ports[container_id] = BridgePort(veth.name, address, bridge, on_node.mac)
+        self.ports[container_id] = BridgePort(veth.name, addresses, bridge, on_node.mac)
         return result
 
     def delete(self, container_id: str, netns: str, *, ifname: str = "eth0") -> None:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Protocol
 
+from podwire.emulator.kube.client.meta import pod_address_of
+
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
@@ -13,3 +15,8 @@ class PodLike(Protocol):
 
     @property
     def obj(self) -> Mapping[str, Any]: ...
+
+
+def previous_addresses(pod: PodLike) -> list[int]:
+    """Return the addresses in a pod's status, which it gets again after a crash of its node."""
+    return [ip for version in (4, 6) if (ip := pod_address_of(pod.obj, version)) is not None]

@@ -12,7 +12,14 @@ from podwire.agents.cni.conf import load_conf
 from podwire.agents.cni.errors import CniError
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.kube.apimachinery.hostports import container_ports
-from podwire.emulator.net.addr import Prefix, join_host_port, parse_ip
+from podwire.emulator.net.addr import (
+    V6,
+    Prefix,
+    format_ip,
+    ip_version,
+    join_host_port,
+    parse_address,
+)
 from podwire.emulator.net.stack.netfilter.iptables.programs import run_iptables
 from podwire.emulator.net.stack.packet import UDP
 
@@ -22,6 +29,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.cni.pod import PodLike
     from podwire.emulator.net.stack.kernel import Kernel
+    from podwire.emulator.net.stack.netfilter.netfilter import Netfilter
     from podwire.emulator.net.stack.netns import NetNs
 
 # XT_EXTENSION_MAXNAMELEN less the final zero.
@@ -37,23 +45,26 @@ _MARK = "0x2000/0x2000"
 
 
 class PortMapping(NamedTuple):
-    """One port of the node for one of the pod; an empty ``host_ip`` means every address."""
+    """One port of the node for one of the pod; an empty ``host_ip`` means every address.
+
+    ``version`` is the IP version of the pod's hostIP; without one it is 0, which means both.
+    """
 
     protocol: str
     host_port: int
     container_port: int
     host_ip: str
+    version: int = 0
 
 
 def port_mappings(pod: Mapping[str, Any]) -> tuple[PortMapping, ...]:
-    """The mappings that a Pod asks for; raises CniError for a hostIP that is no IPv4 address."""
+    """The mappings that a Pod asks for; raises CniError for a hostIP that is no IP address."""
     found = []
     for port in container_ports(pod["spec"]):
         if not port.get("hostPort"):
             continue
-        host_ip = port.get("hostIP") or "0.0.0.0"
         try:
-            every = parse_ip(host_ip) == 0
+            ip = parse_address(port.get("hostIP") or "0.0.0.0")
         except UsageError as error:
             raise CniError(f"hostPort {port['hostPort']}: {error}") from None
         found.append(
@@ -61,7 +72,8 @@ def port_mappings(pod: Mapping[str, Any]) -> tuple[PortMapping, ...]:
                 str(port.get("protocol") or "TCP").lower(),
                 int(port["hostPort"]),
                 int(port["containerPort"]),
-                "" if every else host_ip,
+                "" if ip in (0, V6) else format_ip(ip),
+                ip_version(ip) if port.get("hostIP") else 0,
             )
         )
     return tuple(found)
@@ -91,7 +103,8 @@ def _mapping_rules(mapping: PortMapping, ip: str, subnet: str) -> Iterator[list[
     to = ["-d", mapping.host_ip] if mapping.host_ip else []
     port = [*to, "-p", mapping.protocol, "--dport", str(mapping.host_port)]
     yield ["-s", subnet, *port, "-j", _SETMARK]
-    yield ["-s", "127.0.0.1/32", *port, "-j", _SETMARK]
+    if ":" not in ip:  # IPv6 cannot route packets from ::1
+        yield ["-s", "127.0.0.1/32", *port, "-j", _SETMARK]
     yield [*port, "-j", "DNAT", "--to-destination", join_host_port(ip, mapping.container_port)]
 
 
@@ -104,15 +117,20 @@ def set_up(
     mappings: Collection[PortMapping],
 ) -> None:
     """Lead the node's ports to the pod at ``ip``; raises CniError, and then leaves no rule."""
+    version = 6 if ":" in ip else 4
+    mappings = [each for each in mappings if each.version in (0, version)]
+    if not mappings:
+        return
+    netfilter = ns.netfilter.of(version)
     try:
-        _ensure_common_rules(ns)
+        _ensure_common_rules(netfilter)
         chain = chain_name(network, container_id)
-        _ensure_chain(ns, chain)
+        _ensure_chain(netfilter, chain)
         for mapping in mappings:
             for rule in _mapping_rules(mapping, ip, subnet):
-                _iptables(ns, "-A", chain, *rule)
+                _iptables(netfilter, "-A", chain, *rule)
         for rule in _entry_rules(network, container_id, mappings):
-            _iptables(ns, "-A", _TOP_DNAT, *rule)
+            _iptables(netfilter, "-A", _TOP_DNAT, *rule)
     except CniError:
         tear_down(ns, network, container_id)
         raise
@@ -120,53 +138,52 @@ def set_up(
 
 
 def tear_down(ns: NetNs, network: str, container_id: str) -> None:
-    """Undo ``set_up``; missing rules are no error."""
+    """Undo ``set_up`` in both families; missing rules are no error."""
     chain = chain_name(network, container_id)
-    top = ns.netfilter.tables["nat"].chains.get(_TOP_DNAT) if _has_nat(ns) else None
-    rules = () if top is None else tuple(top.rules)
-    for number in range(len(rules), 0, -1):
-        if f"-j {chain}" in rules[number - 1].spec.save():
-            _run(ns, "-D", _TOP_DNAT, str(number))
-    _run(ns, "-F", chain)
-    _run(ns, "-X", chain)
+    for netfilter in (ns.netfilter, ns.netfilter.v6):
+        if netfilter is None or (nat := netfilter.tables.get("nat")) is None:
+            continue
+        top = nat.chains.get(_TOP_DNAT)
+        rules = () if top is None else tuple(top.rules)
+        for number in range(len(rules), 0, -1):
+            if f"-j {chain}" in rules[number - 1].spec.save():
+                _run(netfilter, "-D", _TOP_DNAT, str(number))
+        _run(netfilter, "-F", chain)
+        _run(netfilter, "-X", chain)
 
 
-def _has_nat(ns: NetNs) -> bool:
-    return "nat" in ns.netfilter.tables
-
-
-def _ensure_common_rules(ns: NetNs) -> None:
+def _ensure_common_rules(netfilter: Netfilter) -> None:
     for chain in (_TOP_DNAT, _SETMARK, _MASQ):
-        _ensure_chain(ns, chain)
+        _ensure_chain(netfilter, chain)
     mark = ["-m", "comment", "--comment", "CNI portfwd masquerade mark"]
-    _ensure_rule(ns, "-A", _SETMARK, *mark, "-j", "MARK", "--set-xmark", _MARK)
-    _ensure_rule(ns, "-A", _MASQ, "-m", "mark", "--mark", _MARK, "-j", "MASQUERADE")
+    _ensure_rule(netfilter, "-A", _SETMARK, *mark, "-j", "MARK", "--set-xmark", _MARK)
+    _ensure_rule(netfilter, "-A", _MASQ, "-m", "mark", "--mark", _MARK, "-j", "MASQUERADE")
     local = ["-m", "addrtype", "--dst-type", "LOCAL", "-j", _TOP_DNAT]
-    _ensure_rule(ns, "-A", "PREROUTING", *local)
-    _ensure_rule(ns, "-A", "OUTPUT", *local)
+    _ensure_rule(netfilter, "-A", "PREROUTING", *local)
+    _ensure_rule(netfilter, "-A", "OUTPUT", *local)
     needed = ["-m", "comment", "--comment", "CNI portfwd requiring masquerade"]
-    _ensure_rule(ns, "-I", "POSTROUTING", *needed, "-j", _MASQ)
+    _ensure_rule(netfilter, "-I", "POSTROUTING", *needed, "-j", _MASQ)
 
 
-def _ensure_chain(ns: NetNs, chain: str) -> None:
-    if _run(ns, "-S", chain) is not None:
-        _iptables(ns, "-N", chain)
+def _ensure_chain(netfilter: Netfilter, chain: str) -> None:
+    if _run(netfilter, "-S", chain) is not None:
+        _iptables(netfilter, "-N", chain)
 
 
-def _ensure_rule(ns: NetNs, operation: str, chain: str, *rule: str) -> None:
-    if _run(ns, "-C", chain, *rule) is not None:
-        _iptables(ns, operation, chain, *rule)
+def _ensure_rule(netfilter: Netfilter, operation: str, chain: str, *rule: str) -> None:
+    if _run(netfilter, "-C", chain, *rule) is not None:
+        _iptables(netfilter, operation, chain, *rule)
 
 
-def _iptables(ns: NetNs, *words: str) -> None:
-    error = _run(ns, *words)
+def _iptables(netfilter: Netfilter, *words: str) -> None:
+    error = _run(netfilter, *words)
     if error is not None:
         raise CniError(f"unable to setup port mappings: {error}")
 
 
-def _run(ns: NetNs, *words: str) -> str | None:
+def _run(netfilter: Netfilter, *words: str) -> str | None:
     """Run iptables on the table nat; returns the error, None if there is none."""
-    result = run_iptables(ns.netfilter, ["-t", "nat", *words])
+    result = run_iptables(netfilter, ["-t", "nat", *words])
     return result.stderr.strip() if result.exit_code else None
 
 
@@ -227,7 +244,9 @@ class WithHostPorts:
         if network is None:
             return attachment
         try:
-            self._map(container_id, netns, network, attachment.ip, mappings)
+            # Plugins of earlier releases have only ``ip``.
+            for ip in getattr(attachment, "ips", (attachment.ip,)):
+                self._map(container_id, netns, network, ip, mappings)
         except PodwireError:
             await self._plugin.delete(container_id, netns)
             raise
@@ -241,15 +260,14 @@ class WithHostPorts:
         ip: str,
         mappings: tuple[PortMapping, ...],
     ) -> None:
-        root, number = self._kernel.root, parse_ip(ip)
-        length = next(
-            (each.length for each in self._kernel.netns(netns).addrs() if each.ip == number), 32
-        )
-        set_up(root, network, container_id, ip, str(Prefix.of(number, length)), mappings)
+        root, number = self._kernel.root, parse_address(ip)
+        held = self._kernel.netns(netns).addrs(version=ip_version(number))
+        subnets = (Prefix.of(number, each.length) for each in held if each.ip == number)
+        set_up(root, network, container_id, ip, str(next(subnets, Prefix.single(number))), mappings)
         self._networks[container_id] = network
         # Without it the node's own clients could not use 127.0.0.1.
         route = root.route_output(number)
-        if route is not None:
+        if route is not None and ip_version(number) == 4:
             root.sysctl[f"net.ipv4.conf.{route.dev}.route_localnet"] = 1
 
     def _network(self) -> str | None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any, NamedTuple
 
-from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
+from podwire.emulator.net.addr import Prefix, format_ip, ip_version, parse_address
 
 
 class Interface(NamedTuple):
@@ -49,23 +49,26 @@ class CniResult(NamedTuple):
         return tuple(format_ip(address.ip) for address in self.addresses)
 
     def to_json(self, cni_version: str) -> dict[str, Any]:
-        """The result in a version's format, which up to 0.2.0 has only one IPv4 address."""
+        """The result in a version's format, which up to 0.2.0 has one address per family."""
         routes = [
             {"dst": str(route.dst), **({"gw": format_ip(route.gateway)} if route.gateway else {})}
             for route in self.routes
         ]
         if _version_tuple(cni_version) < (0, 3):
-            first = self.addresses[0]
-            return {
-                "cniVersion": cni_version,
-                "ip4": {
-                    "ip": f"{format_ip(first.ip)}/{first.length}",
-                    "gateway": format_ip(first.gateway),
-                    "routes": routes,
-                },
-                "dns": {},
+            families = {
+                f"ip{ip_version(each.ip)}": {
+                    "ip": f"{format_ip(each.ip)}/{each.length}",
+                    "gateway": format_ip(each.gateway),
+                    "routes": [
+                        text
+                        for route, text in zip(self.routes, routes, strict=True)
+                        if route.dst.version == ip_version(each.ip)
+                    ],
+                }
+                for each in self.addresses
             }
-        version = {"version": "4"} if _version_tuple(cni_version) < (1, 0) else {}
+            return {"cniVersion": cni_version, **families, "dns": {}}
+        has_versions = _version_tuple(cni_version) < (1, 0)
         return {
             "cniVersion": cni_version,
             "interfaces": [
@@ -78,7 +81,7 @@ class CniResult(NamedTuple):
             ],
             "ips": [
                 {
-                    **version,
+                    **({"version": str(ip_version(address.ip))} if has_versions else {}),
                     "interface": address.interface,
                     "address": f"{format_ip(address.ip)}/{address.length}",
                     "gateway": format_ip(address.gateway),
@@ -92,12 +95,11 @@ class CniResult(NamedTuple):
     @classmethod
     def from_json(cls, document: dict[str, Any]) -> CniResult:
         """Parse the output of ``to_json``."""
-        routes = document.get("routes", document.get("ip4", {}).get("routes", []))
-        if "ip4" in document:
-            old = document["ip4"]
-            addresses = [{"address": old["ip"], "gateway": old["gateway"], "interface": 0}]
+        if old := [document[key] for key in ("ip4", "ip6") if key in document]:
+            addresses = [{"address": each["ip"], "gateway": each["gateway"]} for each in old]
+            routes = [route for each in old for route in each.get("routes", ())]
         else:
-            addresses = document["ips"]
+            addresses, routes = document["ips"], document.get("routes", [])
         return cls(
             tuple(
                 Interface(link["name"], link["mac"], link.get("sandbox", ""))
@@ -105,16 +107,17 @@ class CniResult(NamedTuple):
             ),
             tuple(
                 AddressConf(
-                    parse_ip(address["address"].partition("/")[0]),
+                    parse_address(address["address"].partition("/")[0]),
                     int(address["address"].partition("/")[2]),
-                    parse_ip(address["gateway"]),
+                    parse_address(address["gateway"]),
                     address.get("interface", 0),
                 )
                 for address in addresses
             ),
             tuple(
                 RouteConf(
-                    Prefix.parse(route["dst"]), parse_ip(route["gw"]) if route.get("gw") else 0
+                    Prefix.parse_any(route["dst"]),
+                    parse_address(route["gw"]) if route.get("gw") else 0,
                 )
                 for route in routes
             ),

@@ -6,17 +6,17 @@ from typing import TYPE_CHECKING
 
 from podwire.agents.cni.conf import bridge_conf
 from podwire.agents.cni.plugin import NodeCni
-from podwire.emulator.kube.client.meta import pod_address_of
+from podwire.agents.cni.pod import previous_addresses
+from podwire.emulator.net.addr import Prefix
 
 if TYPE_CHECKING:
     import random
-    from collections.abc import Collection
+    from collections.abc import Collection, Sequence
     from pathlib import Path
 
     from podwire.agents.cni.pod import PodLike
     from podwire.agents.cni.result import CniResult
     from podwire.emulator.host.control.wants import Wants
-    from podwire.emulator.net.addr import Prefix
     from podwire.emulator.net.stack.kernel import Kernel
 
 
@@ -33,7 +33,7 @@ class SandboxNetwork:
 
     async def add(self, container_id: str, netns: str, pod: PodLike) -> CniResult:
         """See ``NodeCni.add``."""
-        return self._cni.add(container_id, netns, preferred=pod_address_of(pod.obj))
+        return self._cni.add(container_id, netns, preferred=previous_addresses(pod))
 
     async def delete(self, container_id: str, netns: str) -> None:
         """See ``NodeCni.delete``."""
@@ -51,11 +51,18 @@ class SandboxNetwork:
 
 
 def bridged_pods(
-    kernel: Kernel, root_dir: Path, subnet: Prefix, *, name: str, rng: random.Random
+    kernel: Kernel,
+    root_dir: Path,
+    subnet: Prefix | Sequence[Prefix],
+    *,
+    name: str,
+    rng: random.Random,
 ) -> SandboxNetwork:
     """Connect pods to ``cni0`` with the bridge and host-local plugins, in ``subnet``.
 
-    ``name`` is the network's name in the configuration, which is written to ``/etc/cni/net.d``.
+    ``subnet`` can be a list with one subnet per IP family.  ``name`` is the network's name in the
+    configuration, which is written to ``/etc/cni/net.d``.
     """
-    cni = NodeCni(kernel, root_dir, rng=rng, conf=bridge_conf(name, subnet))
+    subnets = [subnet] if isinstance(subnet, Prefix) else subnet
+    cni = NodeCni(kernel, root_dir, rng=rng, conf=bridge_conf(name, *subnets))
     return SandboxNetwork(cni, "bridge")

@@ -10,14 +10,15 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import Prefix
 
 SUBNET_FILE = "/run/flannel/subnet.env"
-_REQUIRED = ("FLANNEL_NETWORK", "FLANNEL_SUBNET", "FLANNEL_MTU", "FLANNEL_IPMASQ")
+# The beginnings of the variables NETWORK and SUBNET of IPv4 and IPv6.
+_FAMILIES = ("FLANNEL_", "FLANNEL_IPV6_")
 
 
 class SubnetEnv(NamedTuple):
-    """The values in subnet.env; ``subnet`` has no host bits."""
+    """The values in subnet.env; IPv4 precedes IPv6, and ``subnets`` have no host bits."""
 
-    network: Prefix
-    subnet: Prefix
+    networks: tuple[Prefix, ...]
+    subnets: tuple[Prefix, ...]
     mtu: int
     ip_masq: bool
 
@@ -44,13 +45,19 @@ def parse_subnet_env(text: str, *, path: str = SUBNET_FILE) -> SubnetEnv:
         name, equals, value = line.partition("=")
         if equals:
             values[name.strip()] = value.strip()
-    missing = [name for name in _REQUIRED if not values.get(name)]
+    families = [
+        each for each in _FAMILIES if values.get(f"{each}NETWORK") or values.get(f"{each}SUBNET")
+    ] or [_FAMILIES[0]]
+    required = [f"{each}{name}" for each in families for name in ("NETWORK", "SUBNET")]
+    missing = [
+        each for each in (*required, "FLANNEL_MTU", "FLANNEL_IPMASQ") if not values.get(each)
+    ]
     if missing:
         raise CniError(f"{path} is missing {', '.join(missing)}")
     try:
         return SubnetEnv(
-            Prefix.parse(values["FLANNEL_NETWORK"], strict=False),
-            Prefix.parse(values["FLANNEL_SUBNET"], strict=False),
+            tuple(Prefix.parse_any(values[f"{each}NETWORK"], strict=False) for each in families),
+            tuple(Prefix.parse_any(values[f"{each}SUBNET"], strict=False) for each in families),
             int(values["FLANNEL_MTU"]),
             values["FLANNEL_IPMASQ"] == "true",
         )

@@ -5,14 +5,14 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.emulator.host.control.wants import (
-    BRIDGE_FILTERING,
-    FORWARDING,
+    BRIDGE_FILTERING_OF,
+    FORWARDING_OF,
     WantedDevice,
     WantedRoute,
     Wants,
     one_command,
 )
-from podwire.emulator.net.addr import Prefix, format_ip
+from podwire.emulator.net.addr import Prefix, format_ip, ip_version
 from podwire.emulator.net.stack.ip.fib import Route
 
 if TYPE_CHECKING:
@@ -25,15 +25,15 @@ def bridge_wants(ports: Sequence[BridgePort]) -> Wants:
     """Declare the bridge and its ports; a node without pods needs neither."""
     if not ports:
         return Wants("cni")
-    conf, address, mac = ports[-1].conf, ports[-1].address, ports[-1].bridge_mac
+    conf, of_pod, mac = ports[-1].conf, ports[-1].addresses, ports[-1].bridge_mac
     name = conf.bridge
     # Pods remember the MAC address of their gateway.
     create = [f"ip link add {name} address {mac} mtu {conf.mtu} type bridge"]
     addresses, routes = [], []
-    if conf.is_gateway:
-        addresses = [(address.gateway, address.length)]
+    for address in of_pod if conf.is_gateway else ():
+        addresses.append((address.gateway, address.length))
         subnet = Prefix.of(address.gateway, address.length)
-        routes = [WantedRoute(Route(subnet, name, protocol="kernel"))]
+        routes.append(WantedRoute(Route(subnet, name, protocol="kernel")))
         create.append(f"ip addr add {format_ip(address.gateway)}/{address.length} dev {name}")
     create.append(f"ip link set {name} up")
     devices = []
@@ -41,7 +41,7 @@ def bridge_wants(ports: Sequence[BridgePort]) -> Wants:
         bridge, hairpin = port.conf.bridge, port.conf.hairpin
         devices.append(
             WantedDevice(
-                port.veth, port.conf.mtu, master=bridge, hairpin=hairpin, pod=port.address.ip
+                port.veth, port.conf.mtu, master=bridge, hairpin=hairpin, pod=port.addresses[0].ip
             )
         )
         create.append(f"ip link set {port.veth} master {bridge}")
@@ -50,5 +50,9 @@ def bridge_wants(ports: Sequence[BridgePort]) -> Wants:
         "cni",
         devices=[WantedDevice(name, addresses=addresses, create=one_command(*create)), *devices],
         routes=routes,
-        sysctls=[FORWARDING, BRIDGE_FILTERING],
+        sysctls=[
+            table[ip_version(each.ip)]
+            for each in of_pod
+            for table in (FORWARDING_OF, BRIDGE_FILTERING_OF)
+        ],
     )

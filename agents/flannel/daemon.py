@@ -15,23 +15,23 @@ import asyncio
 import contextlib
 import datetime
 import logging
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, TypeVar
+from typing import TYPE_CHECKING, Final, Protocol, TypeVar
 
-from podwire.agents.flannel.core.backend import (
-    backend_mtu,
-    desired_link,
-    link_actions,
+from podwire.agents.flannel.core.backend import backend_mtu
+from podwire.agents.flannel.core.config import (
+    BackendConfig,
+    ConfigError,
+    NetworkConfig,
+    parse_network_config,
 )
-from podwire.agents.flannel.core.config import BackendConfig, NetworkConfig, parse_network_config
-from podwire.agents.flannel.core.lease import Lease, LeaseAttrs, format_vxlan_data
+from podwire.agents.flannel.core.lease import Lease, LeaseAttrs, LeaseKey
 from podwire.agents.flannel.core.leaser import RACE_RETRIES, Create, SubnetLeaser
 from podwire.agents.flannel.core.rules import RuleSet, forward_rules, masquerade_rules
 from podwire.agents.flannel.core.subnetenv import SubnetEnv, docker_options, parse_previous_subnet
-from podwire.agents.flannel.core.view import Change, ChangeKind, LeaseView
+from podwire.agents.flannel.family import FamilyBackend, Knowledge
 from podwire.agents.flannel.netlink import FlannelKernel, NodeNamespace
-from podwire.agents.flannel.programming import LeaseProgrammer
 from podwire.agents.flannel.registry import LeaseRegistry
 from podwire.emulator.base.eras import MODERN
 from podwire.emulator.base.errors import PodwireError, UsageError
@@ -49,7 +49,6 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
     from contextlib import AbstractAsyncContextManager
 
-    from podwire.agents.flannel.core.backend import ExternalInterface
     from podwire.emulator.base.eras import FlannelBehavior
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.net.aio.stack_servers import ServerNetwork
@@ -67,7 +66,6 @@ RENEW_RETRY_S: Final = 60.0
 MARGIN_RANGE_S: Final = (60, 1439 * 60)
 # First and longest pause after an error of the watch, doubled each time, as in flannel.
 WATCH_RETRY_S: Final = (0.1, 5.0)
-_EVENTS: Final = {kind: f"Subnet {kind}" for kind in ChangeKind}
 
 
 class NodeKernel(Protocol):
@@ -83,16 +81,6 @@ class NodeKernel(Protocol):
 
 class LeaseRevokedError(PodwireError):
     """The lease was deleted, has expired or belongs to another node: get a new one."""
-
-
-class Knowledge(NamedTuple):
-    """What flanneld programs the kernel from; ``lease`` is its own."""
-
-    network: NetworkConfig
-    iface: ExternalInterface
-    lease: Lease
-    others: tuple[Lease, ...]
-    rules: list[RuleSet]
 
 
 @dataclass(frozen=True, slots=True)
@@ -129,9 +117,12 @@ class FlannelConfig:
     # Gets the value of the node's lease when the subnet file is written.
     on_lease: Callable[[LeaseAttrs], None] = lambda attrs: None
     # Gets a function that returns what this run knows, also after it has ended.
-    on_running: Callable[[Callable[[], Knowledge]], None] = lambda knowledge: None
+    on_running: Callable[[Callable[[], list[Knowledge]]], None] = lambda knowledge: None
     # Replaces the backend of the network configuration in etcd.
     backend: BackendConfig | None = None
+    # The IP versions that the network configuration must enable, and the NIC's IPv6 address.
+    families: tuple[int, ...] = (4,)
+    node_ip6: int = 0
 
     def __post_init__(self) -> None:
         """Check the margin as flannel does."""
@@ -171,7 +162,11 @@ class _Flanneld:
         self._env = env
         self._log = env.log
         self._client = client
-        self._kernel = FlannelKernel(kernel.root, config.vxlan_source_ports)
+        ports, has_ipv6 = config.vxlan_source_ports, 6 in config.families
+        self._kernels = {
+            version: FlannelKernel(kernel.root, ports, version, skips_dad=has_ipv6)
+            for version in config.families
+        }
         self._registry = LeaseRegistry(
             client,
             config.prefix,
@@ -183,8 +178,7 @@ class _Flanneld:
         self._network: NetworkConfig
         self._lease: Lease
         self._attrs: LeaseAttrs
-        self._view: LeaseView
-        self._programmer: LeaseProgrammer
+        self._families: list[FamilyBackend] = []
         self._lease_changed = asyncio.Event()
         self._node = kernel
         self._public_ip = config.public_ip or parse_ip(config.node_ip)
@@ -193,36 +187,26 @@ class _Flanneld:
         """Run until the lease is revoked."""
         self._network = await self._wait_for_config()
         await self._env.gate.until_open()
-        backend = self._network.backend
-        self._iface = self._kernel.external_interface(
-            self._config.iface, parse_ip(self._config.node_ip)
-        )
-        self._log.info("Using %s as external address", format_ip(self._public_ip))
-        link = desired_link(backend, self._iface)
-        self._kernel.apply(link_actions(link, self._kernel.observe_link(backend)))
-        if link is not None:
-            self._kernel.set_up(link.name)
-        self._attrs = self._make_attrs()
+        self._families = [self._family(each) for each in self._network.families]
+        self._attrs = self._create_devices()
         self._lease = await self._acquire()
-        self._view = LeaseView(self._lease.subnet)
-        self._programmer = LeaseProgrammer(
-            self._kernel, self._network, self._iface, self._lease.subnet, self._log
-        )
-        self._programmer.program(self._view)
-        self._ensure_rules()
+        for family in self._families:
+            subnet = self._lease.key.of_family(family.version)
+            assert subnet is not None
+            family.start(subnet, self._rule_sets(family.network.network, subnet))
         self._write_files()
         self._config.on_running(self._knowledge)
         self._log.info("Running backend.")
-        self._env.ready(f"flannel leased {self._lease.subnet}")
+        subnets = " and ".join(str(family.subnet) for family in self._families)
+        self._env.ready(f"flannel leased {subnets}")
         with single_error():
             async with asyncio.TaskGroup() as group:
                 group.create_task(self._follow_leases(), name="flanneld.watch")
                 group.create_task(self._renew_loop(), name="flanneld.renew")
                 group.create_task(self._resync_loop(), name="flanneld.repair")
 
-    def _knowledge(self) -> Knowledge:
-        others = self._view.leases()
-        return Knowledge(self._network, self._iface, self._lease, others, self._rule_sets())
+    def _knowledge(self) -> list[Knowledge]:
+        return [family.knowledge(self._lease) for family in self._families]
 
     # Start
 
@@ -233,7 +217,8 @@ class _Flanneld:
             try:
                 data = await self._registry.network_config()
                 network = parse_network_config(data, self._config.behavior)
-                return replace(network, backend=self._config.backend or network.backend)
+                self._check_families(network)
+                return network.with_backend(self._config.backend or network.backend)
             except (UsageError, EtcdError, OSError) as error:
                 # Logged once, not on every retry: it may be written later.
                 if str(error) != last_logged:
@@ -248,24 +233,43 @@ class _Flanneld:
             await asyncio.sleep(wait_s)
             wait_s = min(wait_s * 2, CONFIG_RETRY_S)
 
-    def _make_attrs(self) -> LeaseAttrs:
-        backend, public_ip = self._network.backend, self._public_ip
-        if backend.type != "vxlan":
-            return LeaseAttrs(public_ip, backend.type)
-        mac = self._kernel.mac(backend.device)
-        data = format_vxlan_data(backend.vni, mac, self._config.behavior)
-        return LeaseAttrs(public_ip, "vxlan", data)
+    def _check_families(self, network: NetworkConfig) -> None:
+        """Raise ConfigError unless the network has exactly the cluster's IP families."""
+        enabled = {each.network.version for each in network.families}
+        for version in sorted(enabled ^ {*self._config.families}):
+            state, has = ("true", "has no") if version in enabled else ("false", "has")
+            raise ConfigError(
+                f"EnableIPv{version} is {state}, but the cluster {has} IPv{version}; change that "
+                "field, or the cluster's ipFamily"
+            )
+
+    def _family(self, network: NetworkConfig) -> FamilyBackend:
+        config, version = self._config, network.network.version
+        kernel = self._kernels[version]
+        ip = parse_ip(config.node_ip) if version == 4 else config.node_ip6
+        iface = kernel.external_interface(config.iface, ip)
+        public_ip = self._public_ip if version == 4 else ip
+        self._log.info("Using %s as external address", format_ip(public_ip))
+        return FamilyBackend(kernel, network, iface, self._env)
+
+    def _create_devices(self) -> LeaseAttrs:
+        """Create the backend's devices, and return the value of the node's lease."""
+        config = self._config
+        data = {each.version: each.create_device(config.behavior) for each in self._families}
+        kind, public_ip6 = self._network.backend.type, config.node_ip6 if 6 in data else 0
+        return LeaseAttrs(self._public_ip, kind, data.get(4, ""), public_ip6, data.get(6, ""))
 
     async def _acquire(self) -> Lease:
         leaser = SubnetLeaser(
             self._network,
             self._attrs.public_ip,
-            previous=self._previous_subnet(),
+            previous=self._previous_subnet(4),
+            previous6=self._previous_subnet(6) if self._network.ipv6 else None,
             rng=self._env.rng,
             former_ips=self._config.former_ips,
         )
         for _ in range(RACE_RETRIES):
-            leases, _ = await self._retry(self._registry.leases)
+            leases, revision = await self._retry(self._registry.leases)
             decision = leaser.propose(leases)
             for note in decision.notes:
                 self._log.info("%s", note)
@@ -273,7 +277,8 @@ class _Flanneld:
                 for lease in decision.delete:
                     await self._registry.delete(lease)
                 if isinstance(decision.action, Create):
-                    made = await self._registry.create(decision.action.subnet, self._attrs)
+                    key = LeaseKey(decision.action.subnet, decision.action.ipv6)
+                    made = await self._registry.create(key, self._attrs, revision)
                 else:
                     made = await self._registry.extend(decision.action.lease, self._attrs)
             except (EtcdError, OSError) as error:
@@ -287,8 +292,9 @@ class _Flanneld:
                 continue
             if made is not None:
                 self._log.info(
-                    "Allocated lease (ip: %s ipv6: ::/0) to current node (%s)",
+                    "Allocated lease (ip: %s ipv6: %s) to current node (%s)",
                     made.subnet,
+                    made.ipv6 or "::/0",
                     format_ip(self._attrs.public_ip),
                 )
                 return made
@@ -307,10 +313,10 @@ class _Flanneld:
                 self._log.log(level_of(error, logging.ERROR), "etcd is not responding: %s", error)
             await asyncio.sleep(CONFIG_RETRY_S)
 
-    def _previous_subnet(self) -> Prefix | None:
+    def _previous_subnet(self, version: int) -> Prefix | None:
         try:
             with open(self._config.subnet_file, encoding="utf-8", errors="replace") as file:
-                return parse_previous_subnet(file.read())
+                return parse_previous_subnet(file.read(), version)
         except FileNotFoundError:
             return None
         except OSError as error:
@@ -320,9 +326,9 @@ class _Flanneld:
 
     def _write_files(self) -> None:
         env = SubnetEnv(
-            self._network.network,
-            self._lease.subnet,
-            backend_mtu(self._network.backend, self._iface),
+            tuple(family.network.network for family in self._families),
+            tuple(family.subnet for family in self._families),
+            backend_mtu(self._network.backend, self._families[0].iface),
             self._config.ip_masq,
         )
         _write_atomically(self._config.subnet_file, env.text())
@@ -332,25 +338,21 @@ class _Flanneld:
 
     # Kernel
 
-    def _rule_sets(self) -> list[RuleSet]:
-        network, wanted = self._network.network, []
+    def _rule_sets(self, network: Prefix, subnet: Prefix) -> list[RuleSet]:
+        wanted = []
         if self._config.ip_masq:
-            wanted.append(masquerade_rules(network, self._lease.subnet, self._config.behavior))
+            wanted.append(masquerade_rules(network, subnet, self._config.behavior))
         if self._config.forward_rules:
             wanted.append(forward_rules(network))
         return wanted
-
-    def _ensure_rules(self) -> None:
-        for rules in self._rule_sets():
-            self._kernel.ensure_rules(rules)
 
     async def _resync_loop(self) -> None:
         """Repair rules and routes; does nothing if they are unchanged."""
         while True:
             await until_tick(self._config.rules_resync_s)
             await self._env.gate.before_sync()
-            self._ensure_rules()
-            self._programmer.repair(self._view)
+            for family in self._families:
+                family.repair()
             changed = asyncio.Event()
             self._node.on_next_change.append(changed.set)
             await changed.wait()
@@ -387,29 +389,22 @@ class _Flanneld:
     def _apply_snapshot(self, leases: list[Lease]) -> None:
         own = next((lease for lease in leases if lease.subnet == self._lease.subnet), None)
         self._update_own_lease(own)
-        self._apply_changes(self._view.reset(leases))
+        for family in self._families:
+            family.reset(leases)
 
     def _apply_events(self, events: tuple[Event, ...] | list[Event]) -> None:
-        changes: list[Change] = []
+        changed: list[tuple[LeaseKey, Lease | None]] = []
         for event in events:
             key = self._registry.read_key(event.kv.key)
             if key is None:
                 continue
             lease = self._registry.read(event.kv) if event.kind == "PUT" else None
-            if key.subnet == self._lease.subnet:
-                if event.kv.mod_revision >= self._lease.mod_revision:
-                    self._update_own_lease(lease)
-            elif lease is not None:
-                changes += self._view.put(lease)
-            else:
-                changes += self._view.remove(key.subnet)
-        self._apply_changes(changes)
-
-    def _apply_changes(self, changes: list[Change]) -> None:
-        for change in changes:
-            self._env.log_event(_EVENTS[change.kind], _Described(change))
-        if changes:
-            self._programmer.program_changes(self._view, changes)
+            if key.subnet != self._lease.subnet:
+                changed.append((key, lease))
+            elif event.kv.mod_revision >= self._lease.mod_revision:
+                self._update_own_lease(lease)
+        for family in self._families:
+            family.update(changed)
 
     def _update_own_lease(self, lease: Lease | None) -> None:
         """Update the own lease from its key in etcd; LeaseRevokedError if it is not ours any more.
@@ -474,7 +469,7 @@ class _Flanneld:
         made = await self._registry.extend(self._lease, self._attrs)
         if made is None:
             # The key was deleted or written by another client.
-            self._update_own_lease(await self._registry.lease(self._lease.subnet))
+            self._update_own_lease(await self._registry.lease(self._lease.key))
             return
         self._lease = made
         assert made.expires_at is not None
@@ -491,18 +486,3 @@ def _write_atomically(path: str, text: str) -> None:
         replace_file(file, text.encode(), mode=0o644)
     except OSError as error:
         raise UsageError(f"Failed to write subnet file: {path}: {error.strerror}") from None
-
-
-class _Described:
-    """The subnet of a change; of many changes only a few are formatted."""
-
-    __slots__ = ("_change",)
-
-    def __init__(self, change: Change) -> None:
-        self._change = change
-
-    def __str__(self) -> str:
-        kind, lease, _ = self._change
-        if kind is ChangeKind.REMOVED:
-            return str(lease.subnet)
-        return f"{lease.subnet} via {format_ip(lease.attrs.public_ip)}"

@@ -22,7 +22,7 @@ from podwire.agents.flannel.core.backend import (
     VxlanLink,
 )
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import Prefix, format_ip, format_mac
+from podwire.emulator.net.addr import Prefix, format_ip, format_mac, is_link_local
 from podwire.emulator.net.stack.ip.fib import Route, RouteType
 from podwire.emulator.net.stack.records import NeighState
 
@@ -41,6 +41,8 @@ class NodeNamespace(Protocol):
 
     @property
     def netfilter(self) -> Netfilter: ...
+    @property
+    def sysctl(self) -> dict[str, int]: ...
 
     def link_add(self, name: str, kind: str, **attrs: Any) -> object: ...
     def link_del(self, name: str) -> None: ...
@@ -54,17 +56,30 @@ class NodeNamespace(Protocol):
     def fdb_replace(self, dev: str, mac: bytes, dst: int) -> None: ...
     def fdb_del(self, dev: str, mac: bytes) -> None: ...
     def link(self, name: str) -> LinkInfo: ...
-    def addrs(self) -> Sequence[AddrInfo]: ...
-    def routes(self) -> Sequence[Route]: ...
-    def neighs(self) -> Sequence[NeighInfo]: ...
+    def addrs(self, *, version: int) -> Sequence[AddrInfo]: ...
+    def routes(self, *, version: int) -> Sequence[Route]: ...
+    def neighs(self, *, version: int) -> Sequence[NeighInfo]: ...
     def fdb(self) -> Sequence[FdbInfo]: ...
 
 
 class FlannelKernel:
-    """flannel's access to a node's root namespace."""
+    """flannel's access to one IP family of a node's root namespace."""
 
-    def __init__(self, namespace: NodeNamespace, source_ports: tuple[int, int] = (0, 0)) -> None:
-        """``source_ports`` is the range of VXLAN's source ports (``srcport`` of ip-link(8))."""
+    def __init__(
+        self,
+        namespace: NodeNamespace,
+        source_ports: tuple[int, int] = (0, 0),
+        version: int = 4,
+        *,
+        skips_dad: bool = False,
+    ) -> None:
+        """``source_ports`` is the range of VXLAN's source ports (``srcport`` of ip-link(8)).
+
+        With ``skips_dad``, a new device does not check its IPv6 addresses for duplicates.
+        """
+        self._version = version
+        self._skips_dad = skips_dad
+        self._netfilter = namespace.netfilter.of(version)
         self._ns = namespace
         self._source_ports = source_ports
         # The rules of flannel's chains as they were after the last write.
@@ -81,11 +96,17 @@ class FlannelKernel:
         link = self._link(name)
         if link is None:
             raise UsageError(f"Could not find interface {name}: no such network interface")
-        for address in self._ns.addrs():
-            if address.dev == name and address.ip == ip:
+        for address in self._addresses(name):
+            if address.ip == ip:
                 subnet = Prefix.of(ip, address.length)
                 return ExternalInterface(name, ip, subnet, link.mtu, link.index)
-        raise UsageError(f"failed to find IPv4 address {format_ip(ip)} for interface {name}")
+        raise UsageError(
+            f"failed to find IPv{self._version} address {format_ip(ip)} for interface {name}"
+        )
+
+    def _addresses(self, dev: str) -> list[AddrInfo]:
+        found = self._ns.addrs(version=self._version)
+        return [each for each in found if each.dev == dev and not is_link_local(each.ip)]
 
     def mac(self, name: str) -> bytes:
         """The MAC address of an existing device."""
@@ -119,10 +140,10 @@ class FlannelKernel:
         ns = self._ns
         return NetworkState(
             link=self.observe_link(backend) if dev else None,
-            addresses=tuple(Prefix(a.ip, a.length) for a in ns.addrs() if a.dev == dev),
+            addresses=tuple(Prefix(a.ip, a.length) for a in self._addresses(dev)),
             neighs={
                 entry.ip: entry.mac
-                for entry in ns.neighs()
+                for entry in ns.neighs(version=self._version)
                 if entry.dev == dev
                 and entry.mac is not None
                 and entry.state is NeighState.PERMANENT
@@ -134,7 +155,7 @@ class FlannelKernel:
             },
             routes={
                 route.dst: RouteVia(route.gateway, route.dev, route.onlink)
-                for route in ns.routes()
+                for route in ns.routes(version=self._version)
                 if route.gateway is not None
                 and route.table == "main"
                 and route.type is RouteType.UNICAST
@@ -210,6 +231,8 @@ class FlannelKernel:
             learning=link.learning,
             srcport=self._source_ports,
         )
+        if self._skips_dad:
+            self._ns.sysctl[f"net.ipv6.conf.{link.name}.accept_dad"] = 0
         self._ns.link_set(link.name, up=True)
         self._macs[link.name] = self.mac(link.name)
 
@@ -226,12 +249,12 @@ class FlannelKernel:
         if not missing and (not rules.chain or written == self._specs(rules.table, rules.chain)):
             self._found_intact[rules] = present
             return
-        self._ns.netfilter.restore(rules.restore_text(missing))
+        self._netfilter.restore(rules.restore_text(missing))
         self._written[rules.chain] = self._specs(rules.table, rules.chain)
 
     def _specs(self, table: str, chain: str) -> tuple[RuleSpec, ...]:
         # Not ``tables``: kube-proxy would write what may wait, and none of that is flannel's.
-        found = self._ns.netfilter.made_tables.get(table)
+        found = self._netfilter.made_tables.get(table)
         if found is None or chain not in found.present:
             return ()
         return tuple(rule.spec for rule in found.present[chain].rules)

@@ -6,10 +6,11 @@ import re
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, ClassVar, Final, Self
 
+from podwire.agents.flannel.core.config import default_subnet_len
 from podwire.agents.flannel.core.iface_options import DEFAULT_OPTIONS, IfaceOptions
-from podwire.agents.pod_network import Network, require_subnets
+from podwire.agents.pod_network import Network, require_subnets, same_number
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import format_ip, parse_ip
+from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
 from podwire.emulator.net.faults import FLANNELD
 
 if TYPE_CHECKING:
@@ -20,7 +21,6 @@ if TYPE_CHECKING:
     from podwire.agents.pod_network import ControlPlaneNetwork, Demo, Machine, NodeNetwork
     from podwire.emulator.base.clock import Clock
     from podwire.emulator.cluster.spec.fields import Fields
-    from podwire.emulator.net.addr import Prefix
     from podwire.etcd.client import EtcdClient
 
     Reservations = tuple[tuple[int, Prefix], ...]
@@ -91,6 +91,7 @@ class Flannel(Network):
 
     name: ClassVar[str] = "flannel"
     default_pod_cidr: ClassVar[str] = "10.2.0.0/16"
+    families: ClassVar[tuple[int, ...]] = (4, 6)
     can_gather: ClassVar[bool] = True
     etcd_prefix: ClassVar[str] = "/coreos.com"
     policy_drops: ClassVar[Mapping[str, str]] = {
@@ -100,13 +101,19 @@ class Flannel(Network):
     transport: ClassVar[str] = "flannel's VXLAN"
     units: ClassVar[tuple[str, ...]] = (FLANNELD,)
     field_descriptions: ClassVar[Mapping[str, str]] = {
-        "podCIDR": "The range from which each node leases a subnet, /28 or larger.",
+        "podCIDR": (
+            "The range from which each node leases a subnet, /28 or larger. The IPv6 default is "
+            "`fd00:10:244::/56`, with a /64 for each node."
+        ),
         "subnetLen": (
-            "The prefix length of a node's subnet. `podCIDR` must hold at least four subnets; if "
-            "it is smaller than /22, the default divides it into four."
+            "The prefix length of a node's IPv4 subnet. `podCIDR` must hold at least four "
+            "subnets; if it is smaller than /22, the default divides it into four."
         ),
         "backend": "How packets reach other nodes: in a VXLAN tunnel, or by direct routes.",
-        "reservations": "Fixed subnets by node address, such as `{172.17.4.201: 10.2.59.0/24}`.",
+        "reservations": (
+            "Fixed subnets by node address, such as `{172.17.4.201: 10.2.59.0/24}`. With IPv6, the "
+            "node gets the IPv6 subnet with the same number."
+        ),
         "networkPolicies": "Enforce NetworkPolicies, in the iptables chains `POD-POLICY…`.",
         "iface": (
             "`--iface`: the name or address of the interface for traffic between nodes, or a list "
@@ -135,9 +142,7 @@ class Flannel(Network):
     @classmethod
     def read(cls, fields: Fields, pod_cidr: Prefix) -> Self:
         """Read the subnets, the backend, ``networkPolicies`` and the choice of the interface."""
-        # flannel's own default: /24, or two bits below a network of /23 and longer.
-        default_len = 24 if pod_cidr.length <= 22 else pod_cidr.length + 2
-        subnet_len = fields.number("subnetLen", default_len)
+        subnet_len = fields.number("subnetLen", default_subnet_len(pod_cidr))
         backend = fields.text("backend", "vxlan")
         fields.declare("backend", enum=BACKENDS)
         fields.declare("subnetLen", minimum=2, maximum=MAX_SUBNET_LEN)
@@ -165,6 +170,30 @@ class Flannel(Network):
         iface, public_ips = _iface_options(fields), _public_ips(fields)
         return cls(pod_cidr, subnet_len, backend, reservations, policies, iface, public_ips)
 
+    def with_ipv6(self, pod_cidr6: Prefix, ip_families: tuple[int, ...]) -> Self:
+        """Raise UsageError for a range that is too small, also for a reservation."""
+        if pod_cidr6.length > 124:
+            raise UsageError(
+                f"network.podCIDR: {pod_cidr6} is too small; the minimum useful network prefix "
+                "is /124"
+            )
+        network = super().with_ipv6(pod_cidr6, ip_families)
+        for ip, subnet in self.reservations:
+            if (ipv6 := network._subnet6(subnet)) is not None and not pod_cidr6.covers(ipv6):
+                raise UsageError(
+                    f"network.reservations.{format_ip(ip)}: {pod_cidr6} has no subnet with the "
+                    f"number of {subnet}; use a shorter IPv6 podCIDR"
+                )
+        return network
+
+    def _subnet6(self, subnet: Prefix) -> Prefix | None:
+        """Return the IPv6 subnet with the number of an IPv4 one."""
+        if self.pod_cidr6 is None:
+            return None
+        return same_number(
+            subnet, self.pod_cidr, self.pod_cidr6, default_subnet_len(self.pod_cidr6)
+        )
+
     def check_nodes(self, names: Collection[str]) -> None:
         """Raise UsageError if ``publicIP`` names another node."""
         for name, _ in self.public_ips:
@@ -176,13 +205,19 @@ class Flannel(Network):
         require_subnets(
             self.pod_cidr, self.subnet_len, nodes, unused=1, what="subnets", field="subnetLen"
         )
+        if self.pod_cidr6 is not None:
+            length = default_subnet_len(self.pod_cidr6)
+            require_subnets(self.pod_cidr6, length, nodes, unused=1, what="subnets", field="")
 
     @property
     def configuration(self) -> Mapping[str, object]:
         """flannel's own network configuration, the value of ``<prefix>/config`` in etcd."""
+        ipv6 = {"EnableIPv6": True, "IPv6Network": str(self.pod_cidr6)}
         return {
             "Network": str(self.pod_cidr),
             "SubnetLen": self.subnet_len,
+            **({} if 4 in self.ip_families else {"EnableIPv4": False}),
+            **(ipv6 if 6 in self.ip_families else {}),
             "Backend": {"Type": self.backend},
         }
 
@@ -190,7 +225,8 @@ class Flannel(Network):
         """Import the modules that nodes need, and learn to read their rules."""
         from podwire.agents.flannel.parts.node import warm_up
 
-        warm_up(self.pod_cidr)
+        for pod_cidr in self.pod_cidrs:
+            warm_up(pod_cidr)
         if self.network_policies:
             import podwire.agents.flannel.parts.policies  # noqa: F401
 
@@ -206,10 +242,12 @@ class Flannel(Network):
 
     def control_plane(self) -> ControlPlaneNetwork:
         """Writes the network configuration to etcd."""
+        from podwire.agents.flannel.core.lease import LeaseKey
         from podwire.agents.flannel.parts.control_plane import FlannelControlPlane
 
+        reservations = [(ip, LeaseKey(each, self._subnet6(each))) for ip, each in self.reservations]
         return FlannelControlPlane(
-            self.configuration, self.reservations, network_policies=self.network_policies
+            self.configuration, reservations, network_policies=self.network_policies
         )
 
     def system_pod(self) -> SystemPod:

@@ -5,7 +5,7 @@ flannel, pkg/subnet/etcd/registry.go.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from podwire.agents.flannel.core.config import ConfigError
 from podwire.agents.flannel.core.lease import (
@@ -22,12 +22,15 @@ from podwire.etcd.client import Put, mod_revision, version
 
 if TYPE_CHECKING:
     import logging
+    from collections.abc import Sequence
 
     from podwire.emulator.base.clock import Clock
     from podwire.emulator.base.eras import FlannelBehavior
-    from podwire.emulator.net.addr import Prefix
     from podwire.etcd.client import EtcdClient, KeyValue
     from podwire.etcd.client.model import Compare
+
+# Unlike flannel's keys, those below this prefix name one subnet each; see ``create``.
+CLAIMS: Final = "/podwire/flannel/claims"
 
 
 class ConfigMissingError(ConfigError):
@@ -61,8 +64,8 @@ class LeaseRegistry:
         """The prefix of all leases."""
         return f"{self._prefix}/subnets/".encode()
 
-    def _key(self, subnet: Prefix) -> bytes:
-        return self.subnets_prefix + format_key(subnet).encode()
+    def _key(self, key: LeaseKey) -> bytes:
+        return self.subnets_prefix + format_key(*key).encode()
 
     async def network_config(self) -> bytes:
         """The document at ``<prefix>/config``; ConfigMissingError with flannel's hint."""
@@ -90,9 +93,9 @@ class LeaseRegistry:
         """Free what makes the next list cheaper."""
         self._listed = {}
 
-    async def lease(self, subnet: Prefix) -> Lease | None:
-        """The lease of one subnet, None if there is none."""
-        found = await self._client.get(self._key(subnet))
+    async def lease(self, key: LeaseKey) -> Lease | None:
+        """The lease with a key, None if there is none."""
+        found = await self._client.get(self._key(key))
         return self.read(found.kvs[0]) if found.kvs else None
 
     def read_key(self, key: bytes) -> LeaseKey | None:
@@ -112,20 +115,33 @@ class LeaseRegistry:
             return None
         return Lease(key.subnet, attrs, kv.lease, kv.mod_revision, None, key.ipv6)
 
-    async def create(self, subnet: Prefix, attrs: LeaseAttrs) -> Lease | None:
-        """Create a lease if its key does not exist; None if another node was faster."""
-        return await self._put(subnet, attrs, version(self._key(subnet)) == 0)
+    async def create(self, key: LeaseKey, attrs: LeaseAttrs, listed_at: int) -> Lease | None:
+        """Create a lease for subnets that were free at the revision ``listed_at``.
+
+        Returns None if another node was faster.  Two different dual-stack keys can share a subnet,
+        so such a lease also claims each of its subnets, unless another node has done so since.
+        """
+        subnets = () if key.ipv6 is None else (key.subnet, key.ipv6)
+        claims = [f"{CLAIMS}{self._prefix}/{format_key(each)}".encode() for each in subnets]
+        unclaimed = (mod_revision(claim) < listed_at + 1 for claim in claims)
+        return await self._put(key, attrs, [version(self._key(key)) == 0, *unclaimed], claims)
 
     async def extend(self, lease: Lease, attrs: LeaseAttrs) -> Lease | None:
         """Write a lease again with a new TTL; returns None if its key was changed by others.
 
         A reservation stays without a TTL.
         """
-        unchanged = mod_revision(self._key(lease.subnet)) == lease.mod_revision
-        return await self._put(lease.subnet, attrs, unchanged, forever=lease.is_reservation)
+        unchanged = mod_revision(self._key(lease.key)) == lease.mod_revision
+        return await self._put(lease.key, attrs, [unchanged], forever=lease.is_reservation)
 
     async def _put(
-        self, subnet: Prefix, attrs: LeaseAttrs, condition: Compare, *, forever: bool = False
+        self,
+        key: LeaseKey,
+        attrs: LeaseAttrs,
+        conditions: Sequence[Compare],
+        claims: Sequence[bytes] = (),
+        *,
+        forever: bool = False,
     ) -> Lease | None:
         value = format_value(attrs, self._behavior)
         number, expires_at = 0, None
@@ -133,16 +149,15 @@ class LeaseRegistry:
             now = self._clock.monotonic()
             granted = await self._client.lease_grant(self._ttl_s)
             number, expires_at = granted.id, now + granted.ttl_s
-        done = await self._client.txn(
-            compare=[condition], success=[Put(self._key(subnet), value, lease=number)]
-        )
+        writes = [Put(self._key(key), value, lease=number)]
+        writes += [Put(claim, b"", lease=number) for claim in claims]
+        done = await self._client.txn(compare=conditions, success=writes)
         if done.succeeded:
-            return Lease(subnet, attrs, number, done.revision, expires_at)
+            return Lease(key.subnet, attrs, number, done.revision, expires_at, key.ipv6)
         if number:
             await self._client.lease_revoke(number)
         return None
 
     async def delete(self, lease: Lease) -> None:
         """Delete a lease's key, even if it has changed."""
-        key = self.subnets_prefix + format_key(lease.subnet, lease.ipv6).encode()
-        await self._client.delete(key)
+        await self._client.delete(self._key(lease.key))

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, ClassVar, Final, Self
 
 from podwire.agents.gossip.core.settings import PROFILES
-from podwire.agents.pod_network import Network, Traffic, require_subnets
+from podwire.agents.pod_network import Network, Traffic, require_subnets, same_number
 from podwire.emulator.base.errors import UsageError
 
 if TYPE_CHECKING:
@@ -38,13 +38,17 @@ class Gossip(Network):
     """
 
     name: ClassVar[str] = "gossip"
+    families: ClassVar[tuple[int, ...]] = (4, 6)
     discovers_nodes: ClassVar[bool] = True
     own_address_reason: ClassVar[str] = "gossip identifies members by their addresses"
     intended_drops: ClassVar[str] = "-A GOSSIP-DETOUR "
     transport: ClassVar[str] = "IP in IP"
     units: ClassVar[tuple[str, ...]] = (GOSSIP,)
     field_descriptions: ClassVar[Mapping[str, str]] = {
-        "podCIDR": "The range from which nodes claim subnets.",
+        "podCIDR": (
+            "The range from which nodes claim subnets. A node's IPv6 subnet has the number of its "
+            "first IPv4 one; the default range is `fd00:10:244::/56`."
+        ),
         "subnetLen": (
             "The prefix length of a subnet. A node claims more subnets when its pods need them. If "
             "`podCIDR` is smaller than /22, the default divides it into four."
@@ -93,6 +97,23 @@ class Gossip(Network):
         """With subnets of that length."""
         return {cls.name: {"subnetLen": subnet_length}}
 
+    def with_ipv6(self, pod_cidr6: Prefix, ip_families: tuple[int, ...]) -> Self:
+        """Raise UsageError unless the range has a subnet for each IPv4 one, and of its size."""
+        longest = 128 - (32 - self.pod_cidr.length)
+        if pod_cidr6.length > longest:
+            raise UsageError(
+                f"network.podCIDR: {pod_cidr6} is too small for the subnets of {self.pod_cidr}; "
+                f"use /{longest} or a shorter prefix"
+            )
+        return super().with_ipv6(pod_cidr6, ip_families)
+
+    def subnet6_of(self, subnet: Prefix) -> Prefix | None:
+        """Return the IPv6 subnet with the number of an IPv4 one: a /64, if there are enough."""
+        if self.pod_cidr6 is None:
+            return None
+        length = max(64, self.pod_cidr6.length + self.subnet_len - self.pod_cidr.length)
+        return same_number(subnet, self.pod_cidr, self.pod_cidr6, length)
+
     def check_capacity(self, nodes: int) -> None:
         """Raise UsageError if there are fewer subnets than nodes."""
         require_subnets(self.pod_cidr, self.subnet_len, nodes, what="subnets", field="subnetLen")
@@ -114,6 +135,8 @@ class Gossip(Network):
     def warm_up(self) -> None:
         """Import the modules of nodes; those for encryption take as long as all others."""
         importlib.import_module(".parts.node", __package__)
+        if self.pod_cidr6 is not None:
+            importlib.import_module(".parts.vxlan_tunnel", __package__)
         if self.encryption is not False:
             importlib.import_module(".parts.keys", __package__)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.emulator.base.files.replace_file import replace_file
-from podwire.emulator.net.addr import Prefix, format_ip
+from podwire.emulator.net.addr import V6, Prefix, format_ip
 from podwire.emulator.net.stack.ip.fib import Route
 from podwire.emulator.net.stack.kernel import Kernel
 from podwire.emulator.net.stack.sysctl import GC_THRESH1, GC_THRESH2, GC_THRESH3
@@ -31,6 +31,8 @@ KUBECONFIG: Final = ".kube/config"
 VAGRANT_KUBECONFIG: Final = "multi-tier/coreos-kubernetes/multi-node/vagrant/kubeconfig"
 # What IPv4 needs at least (RFC 791), with the headers around it.
 MIN_MTU: Final = 576
+# IPv6's minimum of 1,280 bytes (RFC 8200), inside VXLAN over IPv6.
+MIN_MTU6: Final = 1280 + 70
 # Linux's default of 1,024 neighbours is too few for 1,000 nodes and 110 pods, and for Weave, where
 # all pods share one segment.  Nodes raise the thresholds as operators of large clusters do.
 NEIGHBOUR_THRESHOLDS: Final = {GC_THRESH1: 8192, GC_THRESH2: 32768, GC_THRESH3: 65536}
@@ -57,12 +59,12 @@ def login_of(config: NodeConfig) -> Login:
 
 
 def boot(config: NodeConfig, env: RoleEnv, mtu: int = MTU) -> Kernel:
-    """Return a kernel with the node's address, its default route, and docker0 if configured.
+    """Return a kernel with the node's addresses, its default routes, and docker0 if configured.
 
     ``mtu`` is the real device's, if that is known; pods' MTU follows from it.  Larger packets would
     arrive only as fragments, which some networks drop.
     """
-    kernel = Kernel(config.name, clock=env.clock.monotonic, rng=env.rng)
+    kernel = Kernel(config.name, clock=env.clock.monotonic, rng=env.rng, ipv6=bool(config.ip6))
     root = kernel.root
     root.sysctl.update(NEIGHBOUR_THRESHOLDS)
     if config.topology.is_routed:
@@ -81,12 +83,17 @@ def boot(config: NodeConfig, env: RoleEnv, mtu: int = MTU) -> Kernel:
 def _add_nic(root: NetNs, config: NodeConfig, mtu: int) -> None:
     vxlan_port = config.pod_network.ports.vxlan
     nic = config.machine.nic
-    mtu = max(MIN_MTU, min(nic.mtu, mtu))
+    mtu = max(MIN_MTU6 if config.ip6 else MIN_MTU, min(nic.mtu, mtu))
     root.link_add(nic.name, "underlay", mac=nic.mac, vxlan_port=vxlan_port, mtu=mtu)
+    if config.ip6:
+        # Duplicate address detection would delay each start by up to two seconds.
+        root.sysctl[f"net.ipv6.conf.{nic.name}.accept_dad"] = 0
     for address in nic.addresses:
         root.addr_add(nic.name, *address)
     root.link_set(nic.name, up=True)
     root.route_replace(Route(Prefix(0, 0), dev=nic.name, gateway=config.gateway))
+    if config.gateway6:
+        root.route_replace(Route(Prefix(V6, 0), dev=nic.name, gateway=config.gateway6))
 
 
 def prepare_disk(config: NodeConfig) -> None:
@@ -105,15 +112,17 @@ def write_resolv_conf(config: NodeConfig) -> None:
     path = config.root / "etc" / "resolv.conf"
     if not path.exists():
         path.parent.mkdir(parents=True, exist_ok=True)
-        replace_file(path, f"nameserver {format_ip(config.gateway)}\n".encode())
+        # Cluster DNS forwards to it from a pod, which may have only IPv6.
+        gateway = config.gateway if 4 in config.families else config.gateway6
+        replace_file(path, f"nameserver {format_ip(gateway)}\n".encode())
 
 
 def _write_names(config: NodeConfig) -> None:
     """Name the node itself, unless the user has written the files."""
-    for name, text in (
-        ("hostname", f"{config.name}\n"),
-        ("hosts", f"127.0.0.1\tlocalhost\n{format_ip(config.ip)}\t{config.name}\n"),
-    ):
+    hosts = f"127.0.0.1\tlocalhost\n{format_ip(config.ip)}\t{config.name}\n"
+    if config.ip6:
+        hosts += f"::1\tlocalhost\n{format_ip(config.ip6)}\t{config.name}\n"
+    for name, text in (("hostname", f"{config.name}\n"), ("hosts", hosts)):
         path = config.root / "etc" / name
         if not path.exists():
             replace_file(path, text.encode(), 0o644)

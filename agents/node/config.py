@@ -42,6 +42,12 @@ class Relay:
     name: str = ""
     socket: str = ""
     via: Via | None = None
+    ip6: int = 0
+
+    @property
+    def ips(self) -> tuple[int, ...]:
+        """Its emulated addresses, IPv4 first."""
+        return (self.ip, self.ip6) if self.ip6 else (self.ip,)
 
 
 @dataclass(frozen=True, slots=True)
@@ -181,6 +187,14 @@ class NodeConfig:
         """The range that contains the addresses of all machines on the gateway's segment."""
         name = MANAGEMENT if self.topology.is_routed else self.machine.nic.segment
         return next(each.prefixes[0] for each in self.topology.segments if each.name == name)
+
+    @property
+    def site6(self) -> Prefix | None:
+        """The same for IPv6."""
+        segments = (
+            each for each in self.topology.segments if each.name == self.machine.nic.segment
+        )
+        return next((each for each in next(segments).prefixes if each.version == 6), None)
 
     @property
     def nodes_behind_router(self) -> list[str]:

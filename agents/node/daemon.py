@@ -60,7 +60,7 @@ class Node:
             await (
                 self.services.faults.join()
             )  # changes could not be reported to this node until now
-            await self._ssh.start(uplink.network)
+            await self._ssh.start(uplink.network, has_ipv6=bool(config.ip6))
             await self.services.run()
         finally:
             self.services.close()

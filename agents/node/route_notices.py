@@ -10,6 +10,8 @@ from podwire.emulator.net.stack.ip.fib import Route, RouteType
 from podwire.emulator.net.stack.show.route import render_ip_route
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
+
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.net.addr import Prefix
     from podwire.emulator.net.stack.ip.fib import Fib
@@ -32,19 +34,20 @@ class _RouteText:
 
 
 class RouteNotices:
-    """Logs the changes of one routing table.
+    """Logs the changes of routing tables.
 
     Unicast routes without a gateway are ignored: they belong to the node's own subnets and pods.
     """
 
-    def __init__(self, table: Fib, env: RoleEnv) -> None:
+    def __init__(self, tables: Iterable[Fib], env: RoleEnv) -> None:
         self._env = env
         # Additions minus removals of each route.
         self._changes: dict[Route, int] = {}
         # How many blackhole routes there are to each destination.  Networks that announce a subnet
         # of pods to other nodes have one to it, for addresses without a pod.
         self._blackholes: Counter[Prefix] = Counter()
-        table.on_change = self._changed
+        for table in tables:
+            table.on_change = self._changed
 
     def announced(self) -> list[str]:
         """The subnets with a blackhole route."""

@@ -64,7 +64,7 @@ class Services:
         self._platform = platform
         self._kernel = kernel
         self._uplink = uplink
-        self._routes = RouteNotices(kernel.root.main, env)
+        self._routes = RouteNotices((layer.main for layer in kernel.root.layers()), env)
         self._speaker = Speaker(config, kernel.root, platform.control)
         self.notices, self.links = env.notices, uplink.links
         # By IP version, the last one that has programmed rules.

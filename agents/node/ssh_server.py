@@ -44,10 +44,11 @@ class SshServer:
         self._control = ControlServer({NodeMethod.EXEC: self._exec}, log)
         self._server: asyncio.AbstractServer | None = None
 
-    async def start(self, network: StackNetwork) -> None:
+    async def start(self, network: StackNetwork, *, has_ipv6: bool = False) -> None:
         """Listen at port 22 of all addresses, unless another program has it."""
         with contextlib.suppress(OSError):
-            self._server = await network.start_server(self._accept, "0.0.0.0", PORT)
+            host = None if has_ipv6 else "0.0.0.0"
+            self._server = await network.start_server(self._accept, host, PORT)
 
     async def close(self) -> None:
         """End the sessions."""

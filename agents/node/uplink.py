@@ -15,7 +15,7 @@ from podwire.agents.node.peers import Peers
 from podwire.agents.node.startup_barrier import StartupBarrier
 from podwire.agents.node.underlay_map import UnderlayEntry
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import format_ip, format_mac
+from podwire.emulator.net.addr import format_ip, format_mac, parse_ip
 from podwire.emulator.net.aio.stack import StackNetwork
 from podwire.emulator.net.stack.devices.underlay import Underlay
 from podwire.emulator.net.topology import MANAGEMENT_NIC
@@ -37,11 +37,13 @@ class Uplink:
     ) -> None:
         self._config = config
         self._platform = platform
+        # The IPv6 addresses of other machines, by name.
+        self._reported_ip6: dict[str, int] = {}
         self._early_ports = EarlyPorts(config.root, config.host, env.log, env.guard)
         is_routed = config.topology.is_routed
         eth0 = kernel.root.device(MANAGEMENT_NIC if is_routed else config.machine.nic.name)
         assert isinstance(eth0, Underlay)
-        self._gateway = GatewayStack(config, env, eth0, lambda name: self.links.node_address(name))
+        self._gateway = GatewayStack(config, env, eth0, self._addresses_of)
         self._table = eth0.table
         if config.ip6 and not is_routed:
             owners = config.topology.by_address
@@ -54,7 +56,7 @@ class Uplink:
         # Also receives the changes of peers.
         self.on_peers: OnChange = lambda up, removed: None
         self.barrier = StartupBarrier(is_over=not env.gathers)
-        hosts = {config.name: [format_ip(config.ip)]}
+        hosts = {config.name: [format_ip(ip) for ip in (config.ip, config.ip6) if ip]}
         self.network = StackNetwork(kernel.root, asyncio.get_running_loop(), hosts=hosts)
         # For the clients of the API server and etcd.
         self.servers = server_network(config, self.network, self.links)
@@ -67,13 +69,22 @@ class Uplink:
             guard=env.guard,
             is_node=config.is_node,
             early=self._early_ports,
+            node_ip6=format_ip(config.ip6) if config.ip6 else "",
         )
         if config.port_lists is not None:
             from podwire.agents.node.gateway.port_list import PORTS, PortList
 
             listed = PortList(config.port_lists, config.host + PORTS, env.log)
             self.node_ports.on_applied = listed.write
-        self.host_ports = HostPorts(self.node_ports, self._early_ports)
+        self.host_ports = HostPorts(self.node_ports, self._early_ports, min(config.families))
+
+    def _addresses_of(self, name: str) -> list[int]:
+        """Return the addresses that the gateway's name server gives a machine."""
+        if not (text := self.links.node_address(name)):
+            return []
+        planned = self._config.topology.by_name.get(name)
+        ip6 = self._reported_ip6.get(name, 0 if planned is None else planned.ip6)
+        return [parse_ip(text), ip6] if ip6 else [parse_ip(text)]
 
     def _connect(self, kernel: Kernel) -> LinkTransport:
         return self._platform.link(
@@ -124,6 +135,7 @@ class Uplink:
                     self.transport.vxlan_port,
                     self.transport.carrier_port,
                     config.pod_network.ports.bgp,
+                    format_ip(config.ip6) if config.ip6 else "",
                 )
                 finding = self._platform.find_peers(own, self.peers_changed, self.barrier)
                 group.create_task(finding, name="node.underlay")
@@ -135,6 +147,8 @@ class Uplink:
             if entry.ip6:
                 self._table.add_ipv6(entry.ip6_number, entry.ip_number)
         self.peers.change(up, removed)
+        if self._config.ip6:
+            self._reported_ip6 |= {each.name: each.ip6_number for each in up if each.ip6}
         self.on_peers(up, removed)
 
     async def close(self) -> None:

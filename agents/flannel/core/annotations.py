@@ -10,11 +10,14 @@ if TYPE_CHECKING:
     from podwire.agents.flannel.core.lease import LeaseAttrs
 
 KEYS: Final = tuple(
-    f"flannel.alpha.coreos.com/{name}" for name in ("backend-data", "backend-type", "public-ip")
+    f"flannel.alpha.coreos.com/{name}"
+    for name in ("backend-data", "backend-type", "public-ip", "backend-v6-data", "public-ipv6")
 )
 
 
 def lease_annotations(attrs: LeaseAttrs) -> dict[str, str]:
     """Return the annotations for the value of a lease."""
-    values = (attrs.backend_data or "null", attrs.backend_type, format_ip(attrs.public_ip))
-    return dict(zip(KEYS, values, strict=True))
+    values = [attrs.backend_data or "null", attrs.backend_type, format_ip(attrs.public_ip)]
+    if attrs.public_ip6:
+        values += [attrs.backend_data6 or "null", format_ip(attrs.public_ip6)]
+    return dict(zip(KEYS, values, strict=False))

@@ -2,7 +2,8 @@
 
 vxlan (flannel, pkg/backend/vxlan): device flannel.VNI with address SUBNET.0/32; for each other node
 a permanent neighbour SUBNET.0, an FDB entry of its VtepMAC and an onlink route; with DirectRouting
-a plain route to nodes on the same segment.  host-gw: only plain routes.
+a plain route to nodes on the same segment.  host-gw: only plain routes.  IPv6 is a second instance,
+with the device flannel-v6.VNI.
 """
 
 from __future__ import annotations
@@ -10,7 +11,12 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.agents.flannel.core.config import SUPPORTED_BACKENDS, VXLAN_OVERHEAD, BackendConfig
+from podwire.agents.flannel.core.config import (
+    SUPPORTED_BACKENDS,
+    VXLAN_OVERHEAD,
+    VXLAN_OVERHEAD6,
+    BackendConfig,
+)
 from podwire.agents.flannel.core.lease import parse_vxlan_data
 from podwire.emulator.base.errors import UsageError, WireError
 from podwire.emulator.net.addr import Prefix, format_ip
@@ -149,6 +155,8 @@ def desired_link(backend: BackendConfig, iface: ExternalInterface) -> VxlanLink 
     mtu = backend_mtu(backend, iface)
     if backend.type != "vxlan":
         return None
+    if backend.version == 6:
+        mtu = min(mtu, iface.mtu - VXLAN_OVERHEAD6)
     return VxlanLink(
         backend.device, backend.vni, backend.vxlan_port, iface.ip, iface.name, backend.learning, mtu
     )
@@ -189,8 +197,9 @@ def _vxlan(
     for lease in others:
         attrs, subnet = lease.attrs, lease.subnet
         if attrs.backend_type != "vxlan":
+            ipv4, ipv6 = (subnet, lease.ipv6) if backend.version == 4 else (_EVERYTHING, subnet)
             ignored.append(
-                f"ignoring non-vxlan v4Subnet({subnet}) v6Subnet({lease.ipv6 or '::/0'}):"
+                f"ignoring non-vxlan v4Subnet({ipv4}) v6Subnet({ipv6 or '::/0'}):"
                 f" type={attrs.backend_type}"
             )
             continue
@@ -206,7 +215,7 @@ def _vxlan(
         fdb[data.vtep_mac] = attrs.public_ip
         routes[subnet] = RouteVia(subnet.network, backend.device, True)
     state = NetworkState(
-        desired_link(backend, iface), (Prefix(own.network, 32),), neighs, fdb, routes
+        desired_link(backend, iface), (Prefix.single(own.network),), neighs, fdb, routes
     )
     return Plan(state, tuple(ignored))
 

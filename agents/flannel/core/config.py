@@ -7,12 +7,19 @@ pkg/subnet/config.go).  The limits of flannel 0.7 differ from those of today.
 from __future__ import annotations
 
 import json
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.eras import MODERN
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import Prefix, format_ip, mask_of, parse_ip
+from podwire.emulator.net.addr import (
+    V6,
+    Prefix,
+    format_ip,
+    parse_address,
+    parse_ip,
+    prefix_or_none,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -25,6 +32,10 @@ DEFAULT_VNI: Final = 1
 VXLAN_PORT: Final = 8472
 # Outer Ethernet, IPv4, UDP and VXLAN headers.
 VXLAN_OVERHEAD: Final = 50
+# The same with IPv6.  flannel does not allow for it, but Linux limits the device's MTU.
+VXLAN_OVERHEAD6: Final = 70
+# Keys in etcd begin with an IPv4 subnet.  Without IPv4 and a Network, it is one of this range.
+_KEY_NETWORK: Final = "10.128.0.0/12"
 # A larger document is not a flannel configuration; etcd's own limit is 1.5 MiB.
 MAX_CONFIG_BYTES: Final = 64 * 1024
 
@@ -49,11 +60,13 @@ class BackendConfig:
     direct_routing: bool = False
     learning: bool = False
     mtu: int = 0
+    # The IP version that this instance of the backend carries.
+    version: int = 4
 
     @property
     def device(self) -> str:
         """Name of the vxlan device."""
-        return f"flannel.{self.vni}"
+        return f"flannel.{self.vni}" if self.version == 4 else f"flannel-v6.{self.vni}"
 
     @property
     def vxlan_port(self) -> int:
@@ -66,7 +79,8 @@ class NetworkConfig:
     """A valid configuration with all defaults filled in.
 
     ``subnet_min`` and ``subnet_max`` are the network addresses of the first and last subnet a node
-    may get, both inclusive.
+    may get, both inclusive.  ``ipv6`` has the same fields for IPv6.  Without ``is_enabled``, a node
+    leases a subnet of this family but does not use it.
     """
 
     network: Prefix
@@ -74,11 +88,23 @@ class NetworkConfig:
     subnet_min: int
     subnet_max: int
     backend: BackendConfig
+    is_enabled: bool = True
+    ipv6: NetworkConfig | None = None
+
+    @property
+    def families(self) -> tuple[NetworkConfig, ...]:
+        """The configuration of each enabled family, IPv4 first."""
+        return tuple(each for each in (self, self.ipv6) if each is not None and each.is_enabled)
+
+    def with_backend(self, backend: BackendConfig) -> NetworkConfig:
+        """Return the configuration with another backend for both families."""
+        ipv6 = self.ipv6 and self.ipv6.with_backend(backend)
+        return replace(self, backend=replace(backend, version=self.network.version), ipv6=ipv6)
 
     @property
     def subnet_size(self) -> int:
         """The number of addresses in one node's subnet."""
-        return 1 << (32 - self.subnet_len)
+        return 1 << (self.network.width - self.subnet_len)
 
     def is_compatible(self, subnet: Prefix) -> bool:
         """True if this configuration allows a node to have ``subnet``."""
@@ -102,44 +128,58 @@ def parse_network_config(data: bytes, behavior: FlannelBehavior = MODERN.flannel
         raise ConfigError("the network config must be a JSON object")
     fields = _folded(document)
     backend = _backend(fields.get("backend"))
-    if fields.get("enableipv6"):
-        raise ConfigError("EnableIPv6 is set, but this flannel supports only IPv4; unset it")
-    if fields.get("enableipv4") is False:
-        raise ConfigError(
-            "EnableIPv4 is false, but this flannel supports only IPv4; set it to true or remove it"
-        )
-    network = _network(fields.get("network"))
-    subnet_len = _uint(fields, "subnetlen", "SubnetLen")
+    has_ipv4 = fields.get("enableipv4") is None or _flag(fields, "enableipv4", "EnableIPv4")
+    has_ipv6 = _flag(fields, "enableipv6", "EnableIPv6")
+    if not (has_ipv4 or has_ipv6):
+        raise ConfigError("EnableIPv4 and EnableIPv6 are both false; enable at least one")
+    if not has_ipv4 and not fields.get("network"):
+        fields["network"] = _KEY_NETWORK
+    ipv6 = _family(fields, replace(backend, version=6), behavior) if has_ipv6 else None
+    return replace(_family(fields, backend, behavior), is_enabled=has_ipv4, ipv6=ipv6)
+
+
+def _family(
+    fields: Mapping[str, Any], backend: BackendConfig, behavior: FlannelBehavior
+) -> NetworkConfig:
+    """Read the fields of the backend's family; the names of IPv6's begin with ``IPv6``."""
+    version = backend.version
+    label = "IPv6" if version == 6 else ""
+    network = _network(fields.get(f"{label.lower()}network"), version, label)
+    subnet_len = _uint(fields, f"{label.lower()}subnetlen", f"{label}SubnetLen")
     rules = _modern_length if behavior.validates_subnets else _length_of_2017
     subnet_len = rules(network, subnet_len)
-    size = 1 << (32 - subnet_len)
-    lowest = _ip(fields, "subnetmin", "SubnetMin")
-    highest = _ip(fields, "subnetmax", "SubnetMax")
-    if lowest and lowest not in network:
-        raise ConfigError("SubnetMin is not in the range of the Network")
-    if highest and highest not in network:
-        raise ConfigError("SubnetMax is not in the range of the Network")
+    size = 1 << (network.width - subnet_len)
     # The first subnet is not used, as its first address is the network's.
-    lowest = lowest or network.network + size
-    highest = highest or network.network + network.size - size
-    if behavior.validates_subnets:
-        for name, value in (("SubnetMin", lowest), ("SubnetMax", highest)):
-            if value != value & mask_of(subnet_len):
-                raise ConfigError(f"{name} is not on a SubnetLen boundary: {format_ip(value)}")
-    return NetworkConfig(network, subnet_len, lowest, highest, backend)
+    bounds = {"SubnetMin": network.network + size, "SubnetMax": network.broadcast + 1 - size}
+    for name in bounds:
+        if given := _ip(fields, f"{label}{name}", version):
+            if given not in network:
+                raise ConfigError(f"{label}{name} is not in the range of the {label}Network")
+            bounds[name] = given
+    for name, value in bounds.items() if behavior.validates_subnets else ():
+        if value % size:
+            raise ConfigError(f"{label}{name} is not on a SubnetLen boundary: {format_ip(value)}")
+    return NetworkConfig(network, subnet_len, bounds["SubnetMin"], bounds["SubnetMax"], backend)
+
+
+def default_subnet_len(network: Prefix) -> int:
+    """Return /24 or /64, or the length that divides a smaller network into four."""
+    return max(24 if network.version == 4 else 64, network.length + 2)
 
 
 def _modern_length(network: Prefix, subnet_len: int) -> int:
+    width = network.width
+    name = "network" if network.version == 4 else "IPv6Network"
     if subnet_len:
         # Each host needs addresses for a tunnel and a bridge.
-        if subnet_len > 30:
-            raise ConfigError("SubnetLen must be less than /31")
+        if subnet_len > width - 2:
+            raise ConfigError(f"SubnetLen must be less than /{width - 1}")
         if subnet_len < network.length + 2:
-            raise ConfigError("network must be able to accommodate at least four subnets")
+            raise ConfigError(f"{name} must be able to accommodate at least four subnets")
         return subnet_len
-    if network.length > 28:
-        raise ConfigError("network is too small. Minimum useful network prefix is /28")
-    return 24 if network.length <= 22 else network.length + 2
+    if network.length > width - 4:
+        raise ConfigError(f"{name} is too small. Minimum useful network prefix is /{width - 4}")
+    return default_subnet_len(network)
 
 
 def _length_of_2017(network: Prefix, subnet_len: int) -> int:
@@ -152,17 +192,16 @@ def _length_of_2017(network: Prefix, subnet_len: int) -> int:
     return subnet_len
 
 
-def _network(value: Any) -> Prefix:
+def _network(value: Any, version: int, label: str) -> Prefix:
+    undefined = f"please define a correct {label}Network parameter in the flannel config"
     if value is None or value == "":
-        raise ConfigError("please define a correct Network parameter in the flannel config")
-    if not isinstance(value, str) or "/" not in value:
+        raise ConfigError(undefined)
+    is_cidr = isinstance(value, str) and "/" in value
+    network = prefix_or_none(value, strict=False) if is_cidr else None
+    if network is None or network.version != version:
         raise ConfigError(f"invalid CIDR address: {value}")
-    try:
-        network = Prefix.parse(value, strict=False)
-    except UsageError:
-        raise ConfigError(f"invalid CIDR address: {value}") from None
-    if network.network == 0:
-        raise ConfigError("please define a correct Network parameter in the flannel config")
+    if network.network in (0, V6):
+        raise ConfigError(undefined)
     return network
 
 
@@ -216,11 +255,12 @@ def _flag(fields: Mapping[str, Any], key: str, name: str) -> bool:
     return value
 
 
-def _ip(fields: Mapping[str, Any], key: str, name: str) -> int:
-    value = fields.get(key)
+def _ip(fields: Mapping[str, Any], name: str, version: int) -> int:
+    value = fields.get(name.lower())
     if value is None:
         return 0
+    parse = parse_ip if version == 4 else parse_address
     try:
-        return parse_ip(value if isinstance(value, str) else repr(value))
+        return parse(value if isinstance(value, str) else repr(value))
     except UsageError as error:
         raise ConfigError(f"{name}: {error}") from None

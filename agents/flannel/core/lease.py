@@ -13,7 +13,14 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.emulator.base.eras import MODERN
 from podwire.emulator.base.errors import UsageError, WireError
-from podwire.emulator.net.addr import Prefix, format_ip, format_mac, parse_ip, parse_mac
+from podwire.emulator.net.addr import (
+    Prefix,
+    address_or_none,
+    format_ip,
+    format_mac,
+    parse_ip,
+    parse_mac,
+)
 
 if TYPE_CHECKING:
     from podwire.emulator.base.eras import FlannelBehavior
@@ -33,10 +40,14 @@ MAX_VALUE_BYTES: Final = 16 * 1024
 
 
 class LeaseKey(NamedTuple):
-    """The last element of a lease's key; ``ipv6`` is "" for an IPv4 node."""
+    """The last element of a lease's key; ``ipv6`` is None for an IPv4 node."""
 
     subnet: Prefix
-    ipv6: str = ""
+    ipv6: Prefix | None = None
+
+    def of_family(self, version: int) -> Prefix | None:
+        """Return the subnet of an IP version."""
+        return self.subnet if version == 4 else self.ipv6
 
 
 class VxlanData(NamedTuple):
@@ -52,6 +63,8 @@ class LeaseAttrs(NamedTuple):
     public_ip: int
     backend_type: str = ""
     backend_data: str = ""
+    public_ip6: int = 0
+    backend_data6: str = ""
 
 
 class Lease(NamedTuple):
@@ -66,7 +79,25 @@ class Lease(NamedTuple):
     etcd_lease: int = 0
     mod_revision: int = 0
     expires_at: float | None = None
-    ipv6: str = ""
+    ipv6: Prefix | None = None
+
+    @property
+    def key(self) -> LeaseKey:
+        """Its subnets."""
+        return LeaseKey(self.subnet, self.ipv6)
+
+    def of_family(self, version: int) -> Lease | None:
+        """Return a lease whose ``subnet``, ``public_ip`` and ``backend_data`` are of an IP version.
+
+        Returns None if this lease has no subnet or no address of that version.
+        """
+        if version == 4:
+            return self
+        attrs = self.attrs
+        if self.ipv6 is None or not attrs.public_ip6:
+            return None
+        own = LeaseAttrs(attrs.public_ip6, attrs.backend_type, attrs.backend_data6)
+        return self._replace(subnet=self.ipv6, attrs=own, ipv6=None)
 
     @property
     def is_reservation(self) -> bool:
@@ -74,10 +105,10 @@ class Lease(NamedTuple):
         return self.etcd_lease == 0
 
 
-def format_key(subnet: Prefix, ipv6: str = "") -> str:
+def format_key(subnet: Prefix, ipv6: Prefix | None = None) -> str:
     """Return ``10.2.59.0-24`` or ``10.2.59.0-24&fd00::-64``."""
     text = f"{format_ip(subnet.network)}-{subnet.length}"
-    return f"{text}&{ipv6.replace('/', '-')}" if ipv6 else text
+    return f"{text}&{format_key(ipv6)}" if ipv6 else text
 
 
 def parse_key(text: str) -> LeaseKey | None:
@@ -90,12 +121,11 @@ def parse_key(text: str) -> LeaseKey | None:
         if not length.isascii() or int(length) > 32:
             return None
         subnet = Prefix.of(parse_ip(address), int(length))
-        ipv6 = ""
+        ipv6 = None
         if address6 is not None:
-            subnet6 = Prefix.parse_any(f"{address6}/{length6}", strict=False)
-            if subnet6.version != 6:
+            ipv6 = Prefix.parse_any(f"{address6}/{length6}", strict=False)
+            if ipv6.version != 6:
                 return None
-            ipv6 = str(subnet6)
     except (UsageError, ValueError):
         return None
     return LeaseKey(subnet, ipv6)
@@ -104,12 +134,16 @@ def parse_key(text: str) -> LeaseKey | None:
 def format_value(attrs: LeaseAttrs, behavior: FlannelBehavior = MODERN.flannel) -> bytes:
     """Return the value's exact bytes."""
     parts = [f'"PublicIP":"{format_ip(attrs.public_ip)}"']
-    if behavior.has_extended_leases:
+    if attrs.public_ip6:
+        parts.append(f'"PublicIPv6":"{format_ip(attrs.public_ip6)}"')
+    elif behavior.has_extended_leases:
         parts.append('"PublicIPv6":null')
     if attrs.backend_type:
         parts.append(f'"BackendType":"{attrs.backend_type}"')
     if attrs.backend_data:
         parts.append(f'"BackendData":{attrs.backend_data}')
+    if attrs.backend_data6:
+        parts.append(f'"BackendV6Data":{attrs.backend_data6}')
     return ("{" + ",".join(parts) + "}").encode()
 
 
@@ -131,9 +165,20 @@ def parse_value(data: bytes) -> LeaseAttrs:
     kind = fields.get("backendtype") or ""
     if not isinstance(kind, str):
         raise WireError("BackendType of a lease is not a string")
-    backend_data = fields.get("backenddata")
-    text = "" if backend_data is None else json.dumps(backend_data, separators=(",", ":"))
-    return LeaseAttrs(address, kind, text)
+    text, text6 = (
+        "" if fields.get(name) is None else json.dumps(fields[name], separators=(",", ":"))
+        for name in ("backenddata", "backendv6data")
+    )
+    return LeaseAttrs(address, kind, text, _public_ip6(fields.get("publicipv6")), text6)
+
+
+def _public_ip6(value: object) -> int:
+    if value is None:
+        return 0
+    ip = address_or_none(value) if isinstance(value, str) and ":" in value else None
+    if ip is None:
+        raise WireError(f"PublicIPv6 of a lease: {value!r:.60} is not an IPv6 address")
+    return ip
 
 
 def _public_ip(text: str) -> int:

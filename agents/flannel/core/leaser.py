@@ -49,6 +49,7 @@ class Create:
     """Create a lease, on the condition that its key does not exist."""
 
     subnet: Prefix
+    ipv6: Prefix | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,7 +62,7 @@ class Decision:
 
 
 class SubnetLeaser:
-    """Chooses the subnet of one node."""
+    """Chooses the subnets of one node, each family's independently."""
 
     def __init__(
         self,
@@ -71,15 +72,16 @@ class SubnetLeaser:
         previous: Prefix | None,
         rng: random.Random,
         former_ips: frozenset[int] = frozenset(),
+        previous6: Prefix | None = None,
     ) -> None:
-        """``previous`` is the subnet of an existing subnet.env, None if there is none.
+        """``previous`` and ``previous6`` are the subnets of an existing subnet.env, or None.
 
-        The node keeps that subnet if its lease names one of ``former_ips``.
+        The node keeps them if their lease names one of ``former_ips``.
         """
         self._former_ips = former_ips
         self._config = config
         self._public_ip = public_ip
-        self._previous = previous
+        self._previous = {4: previous, 6: previous6}
         self._rng = rng
         self._candidates = MAX_CANDIDATES
 
@@ -95,9 +97,9 @@ class SubnetLeaser:
         for lease in leases:
             if lease.attrs.public_ip != self._public_ip:
                 continue
-            if self._config.is_compatible(lease.subnet) and not lease.ipv6:
+            if self._is_compatible(lease):
                 notes.append(
-                    f"Found lease (ip: {lease.subnet} ipv6: ::/0)"
+                    f"Found lease (ip: {lease.subnet} ipv6: {lease.ipv6 or '::/0'})"
                     f" for current IP ({own_text}), reusing"
                 )
                 return Decision(Reuse(lease), tuple(delete), tuple(notes))
@@ -106,23 +108,36 @@ class SubnetLeaser:
                 " but not compatible with current config, deleting"
             )
             delete.append(lease)
+        previous = [*filter(None, self._previous.values())]
         for lease in leases:
-            is_previous = lease.subnet == self._previous and lease not in delete
+            is_previous = lease.subnet in previous or lease.ipv6 in previous
             is_own = is_previous and lease.attrs.public_ip in self._former_ips
-            if is_own and self._config.is_compatible(lease.subnet):
+            if is_own and lease not in delete and self._is_compatible(lease):
                 notes.append(f"Found previously leased subnet ({lease.subnet}), reusing")
                 return Decision(Reuse(lease), tuple(delete), tuple(notes))
-        held = [lease.subnet for lease in leases if lease not in delete]
-        subnet = self._previous_subnet(held, notes)
-        if subnet is None:
-            subnet = self._allocate(held, notes)
-        return Decision(Create(subnet), tuple(delete), tuple(notes))
+        kept = [lease for lease in leases if lease not in delete]
+        subnet = self._choose(self._config, [lease.subnet for lease in kept], notes)
+        ipv6 = self._config.ipv6 and self._choose(
+            self._config.ipv6, [lease.ipv6 for lease in kept if lease.ipv6], notes
+        )
+        return Decision(Create(subnet, ipv6), tuple(delete), tuple(notes))
 
-    def _previous_subnet(self, held: list[Prefix], notes: list[str]) -> Prefix | None:
-        previous = self._previous
+    def _is_compatible(self, lease: Lease) -> bool:
+        config = self._config
+        if config.ipv6 is None or lease.ipv6 is None:
+            return config.ipv6 is None and lease.ipv6 is None and config.is_compatible(lease.subnet)
+        return config.is_compatible(lease.subnet) and config.ipv6.is_compatible(lease.ipv6)
+
+    def _choose(self, config: NetworkConfig, held: list[Prefix], notes: list[str]) -> Prefix:
+        return self._previous_subnet(config, held, notes) or self._allocate(config, held, notes)
+
+    def _previous_subnet(
+        self, config: NetworkConfig, held: list[Prefix], notes: list[str]
+    ) -> Prefix | None:
+        previous = self._previous[config.network.version]
         if previous is None or any(previous.overlaps(other) for other in held):
             return None
-        if not self._config.is_compatible(previous):
+        if not config.is_compatible(previous):
             notes.append(
                 f"Found previously leased subnet ({previous}) that is not compatible with"
                 " the Etcd network config, ignoring"
@@ -131,10 +146,10 @@ class SubnetLeaser:
         notes.append(f"Found previously leased subnet ({previous}), reusing")
         return previous
 
-    def _allocate(self, held: list[Prefix], notes: list[str]) -> Prefix:
-        config = self._config
+    def _allocate(self, config: NetworkConfig, held: list[Prefix], notes: list[str]) -> Prefix:
+        kind = "subnet" if config.network.version == 4 else "ipv6 subnet"
         notes.append(
-            f"Picking subnet in range {format_ip(config.subnet_min)}"
+            f"Picking {kind} in range {format_ip(config.subnet_min)}"
             f" ... {format_ip(config.subnet_max)}"
         )
         taken = {subnet.network for subnet in held if subnet.length == config.subnet_len}

@@ -21,6 +21,7 @@ if TYPE_CHECKING:
 
 MASQ_CHAIN: Final = "FLANNEL-POSTRTG"
 FORWARD_CHAIN: Final = "FLANNEL-FWD"
+_MULTICAST: Final = {4: "224.0.0.0/4", 6: "ff00::/8"}
 _MASQ: Final = '-m comment --comment "flanneld masq"'
 _FORWARD: Final = '-m comment --comment "flanneld forward"'
 
@@ -74,7 +75,7 @@ def masquerade_rules(
             f"-s {subnet} -d {network} {_MASQ} -j RETURN",
             f"-s {network} -d {subnet} {_MASQ} -j RETURN",
             f"! -s {network} -d {subnet} {_MASQ} -j RETURN",
-            f"-s {network} ! -d 224.0.0.0/4 {_MASQ} -j {target}",
+            f"-s {network} ! -d {_MULTICAST[network.version]} {_MASQ} -j {target}",
             f"! -s {network} -d {network} {_MASQ} -j {target}",
         ),
         (("POSTROUTING", f"{_MASQ} -j {MASQ_CHAIN}"),),

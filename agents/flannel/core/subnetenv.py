@@ -6,39 +6,44 @@ flannel, pkg/subnet/subnet.go (WriteSubnetFile) and dist/mk-docker-opts.sh.
 from __future__ import annotations
 
 from dataclasses import dataclass
+from typing import Final
 
-from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import Prefix, format_ip
+from podwire.emulator.net.addr import Prefix, format_ip, prefix_or_none
+
+# The beginning of the variables' names, by IP version.
+_VARIABLES: Final = {4: "FLANNEL_", 6: "FLANNEL_IPV6_"}
 
 
 @dataclass(frozen=True, slots=True)
 class SubnetEnv:
-    """The values in subnet.env."""
+    """The values in subnet.env, with one network and subnet per family, IPv4 first."""
 
-    network: Prefix
-    subnet: Prefix
+    networks: tuple[Prefix, ...]
+    subnets: tuple[Prefix, ...]
     mtu: int
     ip_masq: bool
 
     def text(self) -> str:
         """The file's content; FLANNEL_SUBNET is the subnet's first host address."""
-        return (
-            f"FLANNEL_NETWORK={self.network}\n"
-            f"FLANNEL_SUBNET={format_ip(self.subnet.network + 1)}/{self.subnet.length}\n"
-            f"FLANNEL_MTU={self.mtu}\n"
-            f"FLANNEL_IPMASQ={str(self.ip_masq).lower()}\n"
-        )
+        lines = []
+        for network, subnet in zip(self.networks, self.subnets, strict=True):
+            start = _VARIABLES[network.version]
+            lines += [f"{start}NETWORK={network}", f"{start}SUBNET={_first_host(subnet)}"]
+        lines += [f"FLANNEL_MTU={self.mtu}", f"FLANNEL_IPMASQ={str(self.ip_masq).lower()}"]
+        return "\n".join(lines) + "\n"
 
 
-def parse_previous_subnet(text: str) -> Prefix | None:
-    """The subnet in an earlier file; None if it is missing or invalid."""
+def _first_host(subnet: Prefix) -> str:
+    return f"{format_ip(subnet.network + 1)}/{subnet.length}"
+
+
+def parse_previous_subnet(text: str, version: int = 4) -> Prefix | None:
+    """The subnet of an IP version in an earlier file; None if it is missing or invalid."""
     for line in text.splitlines():
         name, _, value = line.strip().partition("=")
-        if name == "FLANNEL_SUBNET" and "/" in value:
-            try:
-                return Prefix.parse(value, strict=False)
-            except UsageError:
-                return None
+        if name == f"{_VARIABLES[version]}SUBNET" and "/" in value:
+            subnet = prefix_or_none(value, strict=False)
+            return subnet if subnet is not None and subnet.version == version else None
     return None
 
 
@@ -46,8 +51,9 @@ def docker_options(
     env: SubnetEnv, *, individual: bool = True, combined: bool = True, key: str = "DOCKER_OPTS"
 ) -> str:
     """The output of ``mk-docker-opts.sh``; ``individual`` is its ``-i``, ``combined`` ``-c``."""
+    first = env.subnets[0]
     options = {
-        "BIP": f"--bip={format_ip(env.subnet.network + 1)}/{env.subnet.length}",
+        **({"BIP": f"--bip={_first_host(first)}"} if first.version == 4 else {}),
         # Either flannel or docker masquerades.
         "IPMASQ": f"--ip-masq={str(not env.ip_masq).lower()}",
         "MTU": f"--mtu={env.mtu}",

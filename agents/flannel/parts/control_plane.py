@@ -13,14 +13,14 @@ from podwire.agents.pod_network import ControlPlaneNetwork
 from podwire.emulator.base.errors import WireError
 from podwire.emulator.base.notices import ETCD, level_of
 from podwire.emulator.base.silence import format_left
-from podwire.emulator.net.addr import format_ip, parse_ip
+from podwire.emulator.net.addr import format_ip, parse_address
 from podwire.etcd.client import Delete, EtcdClient, EtcdError, Put, mod_revision, version
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
+    from podwire.agents.flannel.core.lease import LeaseKey
     from podwire.agents.pod_network import ControlPlane, DaemonEnv
-    from podwire.emulator.net.addr import Prefix
 
 PREFIX: Final = "/coreos.com/network"
 CONFIG_KEY: Final = f"{PREFIX}/config".encode()
@@ -47,7 +47,7 @@ class FlannelControlPlane(ControlPlaneNetwork):
     def __init__(
         self,
         configuration: Mapping[str, object],
-        reservations: Iterable[tuple[int, Prefix]] = (),
+        reservations: Iterable[tuple[int, LeaseKey]] = (),
         *,
         network_policies: bool = False,
     ) -> None:
@@ -58,8 +58,8 @@ class FlannelControlPlane(ControlPlaneNetwork):
         if network_policies:
             self.rules = _POLICY_RULES
         self._writes = [
-            Put(SUBNETS + format_key(subnet).encode(), _unused_reservation(ip))
-            for ip, subnet in reservations
+            Put(SUBNETS + format_key(*key).encode(), _unused_reservation(ip))
+            for ip, key in reservations
         ]
         # Last, because nodes acquire subnets as soon as it exists.
         document = json.dumps(configuration, separators=(",", ":")).encode()
@@ -115,7 +115,9 @@ async def _lease_ids(client: EtcdClient) -> dict[str, list[int]]:
     for kv in (await client.get(SUBNETS, prefix=True)).kvs:
         with contextlib.suppress(WireError):
             if kv.lease:
-                found.setdefault(format_ip(parse_value(kv.value).public_ip), []).append(kv.lease)
+                attrs = parse_value(kv.value)
+                for ip in filter(None, (attrs.public_ip, attrs.public_ip6)):
+                    found.setdefault(format_ip(ip), []).append(kv.lease)
     return found
 
 
@@ -141,11 +143,11 @@ async def release_leases(client: EtcdClient, ip: int) -> None:
 
 async def delete_lease(endpoint: str, address: str) -> bool:
     """Delete the lease of the subnet that an address is in; False if there is none."""
-    ip = parse_ip(address)
+    ip = parse_address(address)
     async with EtcdClient([endpoint]) as client:
         for kv in (await client.get(SUBNETS, prefix=True)).kvs:
             key = parse_key(kv.key[len(SUBNETS) :].decode(errors="replace"))
-            if key is not None and ip in key.subnet:
+            if key is not None and (ip in key.subnet or ip in (key.ipv6 or ())):
                 await client.delete(kv.key)
                 return True
     return False

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.flannel.core.config import BackendConfig
     from podwire.agents.flannel.core.lease import LeaseAttrs
-    from podwire.agents.flannel.daemon import Knowledge
+    from podwire.agents.flannel.family import Knowledge
     from podwire.agents.flannel.parts.interface import Choice
     from podwire.agents.node.config import NodeConfig
     from podwire.agents.pod_network import DaemonEnv, Machine
@@ -48,7 +48,7 @@ _FIELDS: Final = ("iface", "ifaceRegex", "ifaceCanReach", "publicIP")
 def warm_up(network: Prefix) -> None:
     """Learn to read flanneld's rules before nodes are forked, which all have them."""
     for rules in (masquerade_rules(network, network), forward_rules(network)):
-        learn_rules(rules.restore_text(rules.jumps))
+        learn_rules(rules.restore_text(rules.jumps), version=network.version)
 
 
 class FlannelNetwork(NodeNetwork):
@@ -87,7 +87,7 @@ class FlannelNetwork(NodeNetwork):
         self._annotations: Mapping[str, str] = {}
         self._subnet_file = machine.config.root / SUBNET_FILE
         self._backend: BackendConfig | None = None
-        self._knowledge: Callable[[], Knowledge] | None = None
+        self._knowledge: Callable[[], list[Knowledge]] | None = None
 
     def _choose(
         self, backend: str, log: Callable[[str], None] = lambda line: None
@@ -99,6 +99,8 @@ class FlannelNetwork(NodeNetwork):
         from podwire.agents.flannel.parts.interface import choose
 
         choice = choose(self._options, machine.kernel.root, log)
+        if machine.config.ip6 and choice.name != machine.nic:
+            raise UsageError(f"failed to find IPv6 address for interface {choice.name}")
         if backend == "host-gw" and choice.public_ip != choice.ip:
             raise UsageError(
                 "your PublicIP differs from interface IP, meaning that probably you're on a NAT, "
@@ -138,11 +140,9 @@ class FlannelNetwork(NodeNetwork):
                 return found
         if "host-gw" not in self._annotations.values():
             return ()
-        if not (
-            far := nodes_off_link(
-                config.topology, config.name, config.ip if choice is None else choice.ip
-            )
-        ):
+        ips = [choice.ip if choice and ip == config.ip else ip for ip in config.ips]
+        off_link = (node for ip in ips for node in nodes_off_link(config.topology, config.name, ip))
+        if not (far := [*dict.fromkeys(off_link)]):
             return ()
         cause = (
             "flannel's backend host-gw cannot cross a router, and the nodes are in different "
@@ -158,7 +158,7 @@ class FlannelNetwork(NodeNetwork):
         if known and known != self._annotations:
             self._machine.annotations_changed()
 
-    def _note_running(self, knowledge: Callable[[], Knowledge]) -> None:
+    def _note_running(self, knowledge: Callable[[], list[Knowledge]]) -> None:
         self._knowledge = knowledge
 
     def wants(self) -> Sequence[Wants]:
@@ -171,14 +171,15 @@ class FlannelNetwork(NodeNetwork):
         return [flannel_wants(self._knowledge(), now), self._pods.wants()]
 
     def pod_subnets(self) -> Sequence[str]:
-        """The subnet that flanneld leased."""
+        """The subnets that flanneld leased."""
         file = self._subnet_file
         try:
             written_at = file.stat().st_mtime_ns
             # This is asked often, on all nodes.
             if written_at != self._written_at:
-                subnet = parse_previous_subnet(file.read_text())
-                self._subnets = () if subnet is None else (str(subnet),)
+                text, families = file.read_text(), self._machine.config.families
+                subnets = (parse_previous_subnet(text, version) for version in families)
+                self._subnets = tuple(str(subnet) for subnet in subnets if subnet)
                 self._written_at = written_at
         except OSError:
             pass  # the lease outlives the file
@@ -200,6 +201,8 @@ class FlannelNetwork(NodeNetwork):
             reading_nodes=self._machine.reading_nodes,
             on_lease=self._note_lease,
             on_running=self._note_running,
+            families=config.families,
+            node_ip6=config.ip6,
         )
         daemon = functools.partial(self._run_flanneld, flannel)
         await self._machine.supervise(FLANNELD, daemon_env("flannel"), daemon, None)

@@ -22,7 +22,8 @@ if TYPE_CHECKING:
     from podwire.agents.flannel.core.iface_options import IfaceOptions
 
 FILE: Final = "net-conf.json"
-MIN_MTU: Final = 68 + VXLAN_OVERHEAD
+# By IP version: the least MTU of the family, and VXLAN's headers.
+MIN_MTU: Final = {4: 68 + VXLAN_OVERHEAD, 6: 1280 + VXLAN_OVERHEAD}
 _DEFAULTS: Final = {"enableipv4": True, "enableipv6": False, "enablenftables": False}
 _BACKEND_FIELDS: Final = ("type", "vni", "port", "mtu", "directrouting", "learning")
 
@@ -81,9 +82,10 @@ def read_backend(
         return None, [*ignored, f"Backend.Type: {backend.type} in {FILE} ({fallback})"]
     others = (key for key in after[names["backend"]] if key.lower() not in _BACKEND_FIELDS)
     ignored += [f"Backend.{key} in {FILE}" for key in others]
-    if backend.type == "vxlan" and backend.mtu and not MIN_MTU <= backend.mtu <= nic_mtu:
+    least = MIN_MTU[6 if before.get("EnableIPv6") else 4]
+    if backend.type == "vxlan" and backend.mtu and not least <= backend.mtu <= nic_mtu:
         raise ConfigError(
-            f"Error registering network: Backend.MTU must be between {MIN_MTU} and {nic_mtu}, "
+            f"Error registering network: Backend.MTU must be between {least} and {nic_mtu}, "
             "the MTU of the interface"
         )
     return backend, ignored
@@ -96,8 +98,12 @@ def _same_in_effect(first: str, config: NetworkConfig) -> set[str]:
     except ConfigError:  # valid only by the rules of an earlier era
         return set()
     fields = ("network", "subnet_len", "subnet_min", "subnet_max")
-    same = (name for name in fields if getattr(installed, name) == getattr(config, name))
-    return {name.replace("_", "") for name in same}
+    return {
+        label + name.replace("_", "")
+        for label, old, new in (("", installed, config), ("ipv6", installed.ipv6, config.ipv6))
+        for name in fields
+        if old is not None and new is not None and getattr(old, name) == getattr(new, name)
+    }
 
 
 def _folded(document: Mapping[str, Any]) -> dict[str, Any]:

@@ -15,20 +15,33 @@ from podwire.emulator.host.control.wants import (
     restart_command,
     session,
 )
-from podwire.emulator.net.addr import format_ip
+from podwire.emulator.net.addr import Prefix, format_ip
 from podwire.emulator.net.faults import FLANNELD
 from podwire.emulator.net.stack.ip.fib import Route
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterator, Sequence
 
     from podwire.agents.flannel.core.lease import Lease
-    from podwire.agents.flannel.daemon import Knowledge
+    from podwire.agents.flannel.family import Knowledge
     from podwire.emulator.host.control.node_state import Session
 
 
-def flannel_wants(known: Knowledge, now: float) -> Wants:
+def flannel_wants(families: Sequence[Knowledge], now: float) -> Wants:
     """Declare the state for the leases that flanneld knows; ``now`` is on its monotonic clock."""
+    parts, first = [_family_wants(known) for known in families], families[0]
+    return Wants(
+        FLANNELD,
+        restart_command(FLANNELD),
+        [each for part in parts for each in part.devices],
+        [each for part in parts for each in part.routes],
+        [each for part in parts for each in part.vteps],
+        chains=[each for known in families for each in _chains(known)],
+        sessions=[_session(lease, now) for lease in (first.lease, *first.others)],
+    )
+
+
+def _family_wants(known: Knowledge) -> Wants:
     network, own = known.network, known.lease
     state, _ = desired_state(
         network.backend, known.iface, own.subnet, known.others, network.network
@@ -46,17 +59,9 @@ def flannel_wants(known: Knowledge, now: float) -> Wants:
     devices, vteps = [], []
     if (link := state.link) is not None:
         mac = parse_vxlan_data(own.attrs.backend_data).vtep_mac
-        devices = [WantedDevice(link.name, link.mtu, mac, [(own.subnet.network, 32)])]
+        devices = [WantedDevice(link.name, link.mtu, mac, [Prefix.single(own.subnet.network)])]
         vteps = [WantedVtep(link.name, ip, mac, state.fdb[mac]) for ip, mac in state.neighs.items()]
-    return Wants(
-        FLANNELD,
-        restart_command(FLANNELD),
-        devices,
-        routes,
-        vteps,
-        chains=[*_chains(known)],
-        sessions=[_session(lease, now) for lease in (own, *known.others)],
-    )
+    return Wants(FLANNELD, "", devices, routes, vteps)
 
 
 def _why_ignored(known: Knowledge, lease: Lease) -> str:
@@ -70,11 +75,12 @@ def _why_ignored(known: Knowledge, lease: Lease) -> str:
 
 
 def _chains(known: Knowledge) -> Iterator[WantedChain]:
+    version = known.network.network.version
     for rules in known.rules:
         if rules.chain:
-            yield WantedChain(rules.table, rules.chain, len(rules.rules))
+            yield WantedChain(rules.table, rules.chain, len(rules.rules), version=version)
         for chain, text in rules.jumps:
-            yield WantedChain(rules.table, chain, texts=[text])
+            yield WantedChain(rules.table, chain, texts=[text], version=version)
 
 
 def _session(lease: Lease, now: float) -> Session:

@@ -20,19 +20,23 @@ from podwire.agents.gossip.core.member import GONE
 from podwire.agents.gossip.core.tags import NodeTags
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Callable, Mapping
 
     from podwire.agents.gossip.core.streams import MemberRecord
     from podwire.emulator.net.addr import Prefix
 
 
 class PodRoute(NamedTuple):
-    """The route to the pods of ``node``, by its own address or by that of a ``helper``."""
+    """The route to the pods of ``node``, by its own address or by that of a ``helper``.
+
+    With IPv6, the route to a node's first subnet also leads to its ``subnet6``.
+    """
 
     subnet: Prefix
     gateway: int
     node: str
     helper: str = ""
+    subnet6: Prefix | None = None
 
     @property
     def note(self) -> str:
@@ -45,10 +49,20 @@ class PodRoute(NamedTuple):
 class PodRoutes:
     """The routes of the node ``own_name`` to the pods of all others.
 
-    Only subnets of ``pod_cidr`` that have this length are accepted.
+    Only subnets of ``pod_cidr`` that have this length are accepted, and only the IPv6 subnet that
+    ``subnet6_of`` returns for a node's first one.
     """
 
-    def __init__(self, own_name: str, pod_cidr: Prefix, length: int) -> None:
+    def __init__(
+        self,
+        own_name: str,
+        pod_cidr: Prefix,
+        length: int,
+        subnet6_of: Callable[[Prefix], Prefix | None] = lambda subnet: None,
+    ) -> None:
+        self._subnet6_of = subnet6_of
+        # Of each node with IPv6: its first subnet and its IPv6 subnet.
+        self._ipv6: dict[str, tuple[Prefix, Prefix]] = {}
         self._own_name = own_name
         self._pod_cidr = pod_cidr
         self._length = length
@@ -95,9 +109,16 @@ class PodRoutes:
                 text = f"{name}: {subnet} is not a /{self._length} of {self._pod_cidr}"
                 self._invalid.setdefault(name, []).append(text)
         self._replace(name, (member.meta, tags.ip, tuple(accepted)))
+        if accepted and (expected := self._subnet6_of(accepted[0])) is not None:
+            if tags.pods6 == expected:
+                self._ipv6[name] = (accepted[0], expected)
+            else:
+                text = f"{name}: podcidr6 must be {expected}, got {tags.pods6 or 'none'}"
+                self._invalid.setdefault(name, []).append(text)
 
     def _replace(self, name: str, node: tuple[bytes, int, tuple[Prefix, ...]] | None) -> None:
         known = self._nodes.pop(name, None)
+        self._ipv6.pop(name, None)
         _, old_ip, before = known or (b"", 0, ())
         _, ip, after = node or (b"", 0, ())
         if node is not None:
@@ -174,9 +195,11 @@ class PodRoutes:
             return None
         name = owners[0]
         helper = self._helpers.get(name, "")
+        ipv6 = self._ipv6.get(name)
+        subnet6 = ipv6[1] if ipv6 is not None and ipv6[0] == subnet else None
         if helper in self._nodes:
-            return PodRoute(subnet, self._nodes[helper][1], name, helper)
-        return PodRoute(subnet, self._nodes[name][1], name)
+            return PodRoute(subnet, self._nodes[helper][1], name, helper, subnet6)
+        return PodRoute(subnet, self._nodes[name][1], name, "", subnet6)
 
     @property
     def lost(self) -> list[tuple[Prefix, str]]:

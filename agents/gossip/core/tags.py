@@ -9,6 +9,7 @@ first versions of serf.  A node has these tags:
 - ``blocks``: the others, all as long as the first; ``10.244.7.0,9.0,12.0`` leaves out the octets
   that are the same as before, so that the 512 octets of Meta hold the subnets of 110 pods even if
   each has only a few addresses
+- ``addr6``, ``podcidr6``: with IPv6, its address and the subnet with the number of ``podcidr``
 - ``ports``: the real UDP ports of its VXLAN and carrier packets, ``8472,8473``
 """
 
@@ -20,7 +21,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from podwire.agents.gossip.core.errors import GossipMessageError
 from podwire.agents.gossip.core.msgpack_fields import pack, unpack
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
+from podwire.emulator.net.addr import Prefix, format_ip, parse_address, parse_ip
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -30,7 +31,7 @@ ROLE: Final = "node"
 # Tags are read again with each change of any member, so those of so many nodes are remembered.
 MAX_PARSED: Final = 4096
 # Those that others find a node and its pods by.
-NODE_TAGS: Final = ("addr", "blocks", "podcidr", "ports")
+NODE_TAGS: Final = ("addr", "addr6", "blocks", "podcidr", "podcidr6", "ports")
 
 
 def emit_tags(tags: Mapping[str, str]) -> bytes:
@@ -58,6 +59,8 @@ class NodeTags(NamedTuple):
     pods: tuple[Prefix, ...]
     vxlan_port: int
     carrier_port: int
+    ip6: int = 0
+    pods6: Prefix | None = None
 
     @classmethod
     def parse(cls, meta: bytes) -> NodeTags | None:
@@ -83,6 +86,10 @@ class NodeTags(NamedTuple):
             tags["podcidr"] = str(self.pods[0])
         if len(self.pods) > 1:
             tags["blocks"] = _short(self.pods[1:])
+        if self.ip6:
+            tags["addr6"] = format_ip(self.ip6)
+        if self.pods6 is not None:
+            tags["podcidr6"] = str(self.pods6)
         return emit_tags({**tags, "ports": f"{self.vxlan_port},{self.carrier_port}"})
 
 
@@ -97,7 +104,12 @@ def _parse_node(meta: bytes) -> NodeTags | None:
         vxlan_port, carrier_port = map(int, tags.get("ports", "").split(","))
         if not (0 < vxlan_port < 65536 and 0 < carrier_port < 65536):
             raise ValueError
-        return NodeTags(ip, pods, vxlan_port, carrier_port)
+        for name in ("addr6", "podcidr6"):
+            if name in tags and ":" not in tags[name]:
+                raise UsageError(f"{name}: {tags[name]!r} is not IPv6")
+        ip6 = parse_address(tags["addr6"]) if "addr6" in tags else 0
+        pods6 = Prefix.parse_any(tags["podcidr6"]) if "podcidr6" in tags else None
+        return NodeTags(ip, pods, vxlan_port, carrier_port, ip6, pods6)
     except UsageError as error:
         raise GossipMessageError(f"tags: {error}") from None
     except ValueError:

@@ -1,4 +1,4 @@
-"""Programs a node's kernel: the tunnel to other nodes, and the routes to their pods."""
+"""Programs one IP family of a node's kernel: a tunnel, and the routes to other nodes' pods."""
 
 from __future__ import annotations
 
@@ -8,21 +8,22 @@ from typing import TYPE_CHECKING, Final
 from podwire.agents.gossip.core.streams import REMEMBERED
 from podwire.agents.gossip.network import GOSSIP
 from podwire.emulator.host.control.wants import (
-    FORWARDING,
+    FORWARDING_OF,
     WantedChain,
     WantedDevice,
     WantedRoute,
     Wants,
     restart_command,
 )
+from podwire.emulator.net.addr import Prefix
 from podwire.emulator.net.stack.ip.fib import Route, RouteType
 from podwire.emulator.net.stack.netfilter.iptables.programs import run_iptables
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Callable, Iterable, Mapping, Sequence
 
     from podwire.agents.gossip.core.routing import PodRoute
-    from podwire.emulator.net.addr import Prefix
+    from podwire.emulator.host.control.wants import WantedVtep
     from podwire.emulator.net.stack.netns import NetNs
 
 TUNNEL: Final = "tunl0"
@@ -32,7 +33,7 @@ PROTOCOL: Final = "gossip"
 # Pods reach the world with their node's address.  What comes through the tunnel and leaves through
 # it again takes a detour over this node.
 MASQUERADE: Final = "POSTROUTING -s {pods} ! -d {pods} -j MASQUERADE"
-DETOUR: Final = "FORWARD -i tunl0 -o tunl0 -j GOSSIP-DETOUR"
+DETOUR: Final = "FORWARD -i {tunnel} -o {tunnel} -j GOSSIP-DETOUR"
 RULES: Final = f"""
 *nat
 -A {MASQUERADE}
@@ -46,14 +47,45 @@ COMMIT
 NO_SECOND_DETOUR: Final = '-A GOSSIP-DETOUR -d {} -m comment --comment "no second detour" -j DROP\n'
 
 
-class Dataplane:
-    """The part of the kernel that belongs to the gossip network."""
+class Tunnel:
+    """The device that carries packets of pods to other nodes: IP in IP, unless overridden."""
 
-    def __init__(self, linux: NetNs, nic: str, pod_cidr: Prefix) -> None:
-        """``linux`` is the node's root namespace, ``nic`` its device to other nodes."""
+    name = TUNNEL
+    overhead = OVERHEAD
+
+    def __init__(self, linux: NetNs, nic: str) -> None:
         self._linux = linux
         # The largest packet of a pod that fits there.
-        self.mtu = linux.device(nic).mtu - OVERHEAD
+        self.mtu = linux.device(nic).mtu - self.overhead
+
+    def create(self) -> None:
+        """Create the device."""
+        self._linux.link_add(self.name, "ipip", mtu=self.mtu)
+
+    def next_hop(self, node: int) -> int:
+        """Return the gateway of routes that lead to the node with this IPv4 address."""
+        return node
+
+    def set_peers(self, routes: Iterable[PodRoute], *, repairs: bool = False) -> None:
+        """Prepare the device for the gateways of these routes, and forget all others."""
+
+    def vteps(self) -> Sequence[WantedVtep]:
+        """Return what ``set_peers`` has written."""
+        return ()
+
+
+class Dataplane:
+    """The part of the kernel that belongs to the gossip network, in the family of ``pod_cidr``."""
+
+    def __init__(self, linux: NetNs, tunnel: Tunnel, pod_cidr: Prefix) -> None:
+        """``linux`` is the node's root namespace."""
+        self._linux = linux
+        self._tunnel = tunnel
+        self._version = pod_cidr.version
+        self._netfilter = linux.netfilter.of(self._version)
+        self._forwarding = FORWARDING_OF[self._version]
+        self._masquerade = MASQUERADE.format(pods=pod_cidr)
+        self._detour = DETOUR.format(tunnel=tunnel.name)
         self._pod_cidr = pod_cidr
         self._subnets: tuple[Prefix, ...] = ()
         # What other nodes have, and what of it is in the kernel: not what is this node's own.
@@ -63,51 +95,56 @@ class Dataplane:
 
     def start(self) -> None:
         """Make the tunnel and the rules."""
-        self._linux.link_add(TUNNEL, "ipip", mtu=self.mtu)
-        self._linux.link_set(TUNNEL, up=True)
-        self._linux.sysctl["net.ipv4.ip_forward"] = 1
-        self._linux.netfilter.restore(RULES.format(pods=self._pod_cidr))
+        self._set_up_tunnel()
+        self._netfilter.restore(RULES.format(pods=self._pod_cidr, tunnel=self._tunnel.name))
+
+    def _set_up_tunnel(self) -> None:
+        if self._tunnel.name not in self._linux.devices:
+            self._tunnel.create()
+        self._linux.link_set(self._tunnel.name, up=True)
+        name, value = self._forwarding
+        self._linux.sysctl[name] = value
 
     def repair(self) -> None:
         """Restore the tunnel, its address, the routes and the rules."""
-        linux = self._linux
-        if all(link.name != TUNNEL for link in linux.links()):
-            linux.link_add(TUNNEL, "ipip", mtu=self.mtu)
-        linux.link_set(TUNNEL, up=True)
-        linux.sysctl["net.ipv4.ip_forward"] = 1
-        present = [address.ip for address in linux.addrs() if address.dev == TUNNEL]
+        linux, device = self._linux, self._tunnel.name
+        self._set_up_tunnel()
+        present = [each.ip for each in linux.addrs(version=self._version) if each.dev == device]
         if self._subnets and self._subnets[0].network not in present:
-            linux.addr_add(TUNNEL, self._subnets[0].network, 32)
+            linux.addr_add(device, *Prefix.single(self._subnets[0].network))
+        self._tunnel.set_peers(self._wanted.values(), repairs=True)
         self._write_detours()
-        masquerade = MASQUERADE.format(pods=self._pod_cidr)
-        for table, verb, rule in (("nat", "-A", masquerade), ("filter", "-I", DETOUR)):
-            if rule not in run_iptables(linux.netfilter, ["-t", table, "-S"]).stdout:
-                linux.netfilter.restore(f"*{table}\n{verb} {rule}\nCOMMIT\n")
+        for table, verb, rule in (("nat", "-A", self._masquerade), ("filter", "-I", self._detour)):
+            if rule not in run_iptables(self._netfilter, ["-t", table, "-S"]).stdout:
+                self._netfilter.restore(f"*{table}\n{verb} {rule}\nCOMMIT\n")
         for route in (*map(_blackhole, self._subnets), *self._routes.values()):
             linux.route_replace(route)
 
     def wants(self, address_of: Callable[[str], int]) -> Wants:
         """The tunnel, routes and rules; ``address_of`` returns the address of a node."""
-        addresses = [(subnet.network, 32) for subnet in self._subnets[:1]]
+        addresses = [Prefix.single(subnet.network) for subnet in self._subnets[:1]]
         routes = [WantedRoute(_blackhole(subnet)) for subnet in self._subnets]
         routes += [
             WantedRoute(route, address_of(self._wanted[subnet].node))
             for subnet, route in self._routes.items()
         ]
-        masquerade = MASQUERADE.format(pods=self._pod_cidr)
-        rules = (("nat", masquerade.split(" ", 1)), ("filter", DETOUR.split(" ", 1)))
+        rules = (("nat", self._masquerade.split(" ", 1)), ("filter", self._detour.split(" ", 1)))
         return Wants(
             GOSSIP,
             restart_command(GOSSIP),
-            [WantedDevice(TUNNEL, self.mtu, addresses=addresses)],
+            [WantedDevice(self._tunnel.name, self._tunnel.mtu, addresses=addresses)],
             routes,
-            sysctls=[FORWARDING],
-            chains=[WantedChain(table, chain, texts=[rule]) for table, (chain, rule) in rules],
+            self._tunnel.vteps(),
+            sysctls=[self._forwarding],
+            chains=[
+                WantedChain(table, chain, texts=[rule], version=self._version)
+                for table, (chain, rule) in rules
+            ],
         )
 
     def _write_detours(self) -> None:
         rules = "".join(NO_SECOND_DETOUR.format(subnet) for subnet in sorted(self._detours))
-        self._linux.netfilter.restore(f"*filter\n:GOSSIP-DETOUR - [0:0]\n{rules}COMMIT\n")
+        self._netfilter.restore(f"*filter\n:GOSSIP-DETOUR - [0:0]\n{rules}COMMIT\n")
 
     def set_subnets(self, subnets: tuple[Prefix, ...]) -> None:
         """Set the subnets of the node's own pods; the tunnel has the first one's first address."""
@@ -123,9 +160,9 @@ class Dataplane:
                 self._linux.route_replace(_blackhole(subnet))
         if subnets[:1] != old[:1]:
             # First the new one: with its last address a device loses all its routes.
-            self._linux.addr_add(TUNNEL, subnets[0].network, 32)
+            self._linux.addr_add(self._tunnel.name, *Prefix.single(subnets[0].network))
             if old:
-                self._linux.addr_del(TUNNEL, old[0].network, 32)
+                self._linux.addr_del(self._tunnel.name, *Prefix.single(old[0].network))
 
     def change_routes(self, changes: Mapping[Prefix, PodRoute | None]) -> None:
         """Change routes to other nodes' pods; None removes one."""
@@ -141,6 +178,8 @@ class Dataplane:
             # First the rules: there is no moment in which packets could run in circles.
             self._detours = detours
             self._write_detours()
+        if changes:
+            self._tunnel.set_peers(self._wanted.values())
         for subnet in changes:
             self._set_route(subnet)
 
@@ -150,7 +189,8 @@ class Dataplane:
         route = None if subnet in self._subnets else self._wanted.get(subnet)
         if route is not None:
             linux.route_notes[subnet] = route.note
-            made = self._routes[subnet] = _tunnel_route(subnet, route.gateway)
+            gateway = self._tunnel.next_hop(route.gateway)
+            made = self._routes[subnet] = _tunnel_route(subnet, self._tunnel.name, gateway)
             linux.route_replace(made)
         elif subnet in self._routes:
             linux.route_del(self._routes.pop(subnet))
@@ -158,9 +198,9 @@ class Dataplane:
 
 
 @functools.lru_cache(REMEMBERED)
-def _tunnel_route(subnet: Prefix, gateway: int) -> Route:
+def _tunnel_route(subnet: Prefix, device: str, gateway: int) -> Route:
     """Nodes that run on one loop have the same routes."""
-    return Route(subnet, dev=TUNNEL, gateway=gateway, protocol=PROTOCOL, onlink=True)
+    return Route(subnet, dev=device, gateway=gateway, protocol=PROTOCOL, onlink=True)
 
 
 def _blackhole(subnet: Prefix) -> Route:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import functools
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.gossip.core.errors import GossipMessageError
@@ -32,8 +33,9 @@ from podwire.agents.gossip.daemon import Directory, GossipDaemon
 from podwire.agents.gossip.host import HostSockets
 from podwire.agents.gossip.network import GOSSIP
 from podwire.agents.gossip.parts.command import SERF
-from podwire.agents.gossip.parts.dataplane import TUNNEL, Dataplane
-from podwire.agents.gossip.parts.planned import planned_members
+from podwire.agents.gossip.parts.dataplane import TUNNEL
+from podwire.agents.gossip.parts.families import Dataplanes
+from podwire.agents.gossip.parts.planned import planned_members, tags_of
 from podwire.agents.gossip.parts.pods import RoutedPods
 from podwire.agents.gossip.parts.serf import SerfTools
 from podwire.agents.gossip.parts.subnets import OwnSubnets
@@ -96,10 +98,12 @@ class GossipNode(NodeNetwork):
         self._machine = machine
         self._network = network
         self._env = machine.unit_env(GOSSIP, machine.env)
-        self._dataplane = Dataplane(machine.kernel.root, machine.nic, network.pod_cidr)
+        self._dataplane = Dataplanes(network, machine)
         root = machine.kernel.root
         self._traffic = TunnelTraffic(
-            root.netfilter.conntrack, config.ip, lambda: root.device(TUNNEL).tx.packets
+            root.netfilter.conntrack,
+            config.ip,
+            lambda: root.device(TUNNEL).tx.packets if 4 in config.families else 0,
         )
         self._entries = {node.name: node for node in config.nodes}
         own = self._entries.pop(config.name, None)
@@ -112,7 +116,7 @@ class GossipNode(NodeNetwork):
             self._names.setdefault(node.ip, []).append(node.name)
         self._directory = Directory()
         self.plugin = self._pods = pods = RoutedPods(
-            machine.kernel, config.root, mtu=self._dataplane.mtu
+            machine.kernel, config.root, network, mtu=self._dataplane.mtu
         )
         self._keys = self._key_file()
         names = [node.name for node in config.nodes]
@@ -130,7 +134,7 @@ class GossipNode(NodeNetwork):
             renew_pods=machine.renew_pods,
         )
         versions = SERF_VERSIONS if network.serf else PLAIN_VERSIONS
-        others = planned_members(config.nodes, network.pod_cidr, network.subnet_len, versions)
+        others = planned_members(config.nodes, network, versions)
         planned = others.pop(config.name)
         # It takes a subnet when it has heard of those of others.
         self._checks_peers = config.joins_later or bool(self._subnets.remembered())
@@ -142,7 +146,9 @@ class GossipNode(NodeNetwork):
         self._planned = planned
         self._has_run = False
         self._create_member(self._tags(()) if self._checks_peers else planned.meta, others.values())
-        self._routes = PodRoutes(config.name, network.pod_cidr, network.subnet_len)
+        self._routes = PodRoutes(
+            config.name, network.pod_cidr, network.subnet_len, network.subnet6_of
+        )
         self._checking: asyncio.TimerHandle | None = None
         self._update: asyncio.Handle | None = None
         self._has_state = asyncio.Event()
@@ -307,7 +313,7 @@ class GossipNode(NodeNetwork):
                 async with asyncio.timeout(PEER_CHECK_S):
                     await self._has_state.wait()
             self._subnets.start(self._now())
-        env.ready(f"pods get addresses from {self._subnets.current[0]}")
+        env.ready(f"pods get addresses from {self._dataplane.in_use(self._subnets.current)[0]}")
         while True:
             await asyncio.sleep(EMPTY_CHECK_S)
             await env.gate.until_open()
@@ -319,9 +325,8 @@ class GossipNode(NodeNetwork):
         return known_subnets(self._member.members() if has_state else (), self._own.name)
 
     def _tags(self, subnets: tuple[Prefix, ...], meta: bytes = b"") -> bytes:
-        own = self._own
-        ports = (own.vxlan_port, own.carrier_port)
-        return NodeTags(self._machine.config.ip, subnets, *ports).emit(parse_tags(meta))
+        own = replace(self._own, ip=format_ip(self._machine.config.ip))
+        return tags_of(own, self._network, subnets).emit(parse_tags(meta))
 
     def _announce(self, subnets: tuple[Prefix, ...]) -> None:
         """Advertise this node's subnets; raises UsageError if they are too many."""
@@ -472,7 +477,7 @@ class GossipNode(NodeNetwork):
         if not self._has_run:
             return ()
         entries = self._entries
-        wants = self._dataplane.wants(
+        first, *others = self._dataplane.wants(
             lambda name: entries[name].ip_number if name in entries else 0
         )
         sessions = [
@@ -480,7 +485,7 @@ class GossipNode(NodeNetwork):
             for member in self._member.members()
             if member.name != self._own.name and member.state is not MemberState.LEFT
         ]
-        return [wants._replace(sessions=sessions), self._pods.wants()]
+        return [first._replace(sessions=sessions), *others, self._pods.wants()]
 
     def _session(self, member: MemberRecord) -> Session:
         now, suspected = self._now(), self._member.suspected(member.name)
@@ -498,7 +503,7 @@ class GossipNode(NodeNetwork):
 
     def status(self) -> dict[str, Any]:
         """The subnets, the score of Lifeguard and all members."""
-        subnets = [str(subnet) for subnet in self._subnets.current]
+        subnets = [str(subnet) for subnet in self._dataplane.in_use(self._subnets.current)]
         return {
             "subnet": subnets[0] if subnets else "",
             "subnets": subnets,
@@ -553,4 +558,5 @@ def _entry_of(name: str, ip: int, tags: NodeTags) -> UnderlayEntry:
         format_ip(ip),
         tags.vxlan_port,
         tags.carrier_port,
+        ip6=format_ip(tags.ip6) if tags.ip6 else "",
     )

@@ -13,18 +13,26 @@ from podwire.emulator.net.addr import parse_ip
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from podwire.agents.gossip.network import Gossip
     from podwire.agents.node.underlay_map import UnderlayEntry
     from podwire.emulator.net.addr import Prefix
 
 
+def tags_of(node: UnderlayEntry, network: Gossip, subnets: tuple[Prefix, ...]) -> NodeTags:
+    """Return the tags of a node that has these subnets."""
+    subnet6 = network.subnet6_of(subnets[0]) if subnets else None
+    ports = node.vxlan_port, node.carrier_port
+    return NodeTags(node.ip_number, subnets, *ports, node.ip6_number, subnet6)
+
+
 def planned_members(
-    nodes: Sequence[UnderlayEntry], pod_cidr: Prefix, length: int, versions: bytes
+    nodes: Sequence[UnderlayEntry], network: Gossip, versions: bytes
 ) -> dict[str, MemberRecord]:
     """Return the first record of each node by its name, each with the first subnet of its share."""
     records = {}
     for number, node in enumerate(nodes):
-        first = SubnetPlan(pod_cidr, length, number, len(nodes)).first
-        tags = NodeTags(parse_ip(node.ip), (first,), node.vxlan_port, node.carrier_port)
+        first = SubnetPlan(network.pod_cidr, network.subnet_len, number, len(nodes)).first
+        tags = tags_of(node, network, (first,))
         records[node.name] = MemberRecord(
             node.name, parse_ip(node.underlay), PORT, tags.emit(), 1, MemberState.ALIVE, versions
         )

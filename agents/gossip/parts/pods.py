@@ -8,9 +8,9 @@ from podwire.agents.calico.cni.core import wiring
 from podwire.agents.calico.cni.core.conf import host_interface
 from podwire.agents.cni.errors import CniError
 from podwire.agents.cni.hostlocal import HostLocal
+from podwire.agents.cni.pod import previous_addresses
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.host.control.wants import WantedDevice, WantedRoute, Wants
-from podwire.emulator.kube.client.meta import pod_address_of
 from podwire.emulator.net.addr import Prefix, format_ip
 from podwire.emulator.net.stack.ip.fib import Route
 
@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Collection
     from pathlib import Path
 
+    from podwire.agents.gossip.network import Gossip
     from podwire.agents.kubelet.core.spec import PodSpec
     from podwire.emulator.net.stack.kernel import Kernel
 
@@ -28,7 +29,12 @@ ADDRESSES: Final = "var/lib/cni/networks"
 class PodAddress(NamedTuple):
     """The result of ``add``."""
 
-    ip: str
+    ips: tuple[str, ...]
+
+    @property
+    def ip(self) -> str:
+        """The first address."""
+        return self.ips[0]
 
 
 class RoutedPods:
@@ -39,29 +45,40 @@ class RoutedPods:
 
     plugin_type = "gossip"
 
-    def __init__(self, kernel: Kernel, root_dir: Path, *, mtu: int) -> None:
+    def __init__(self, kernel: Kernel, root_dir: Path, network: Gossip, *, mtu: int) -> None:
+        self._network = network
         self.subnets: tuple[Prefix, ...] = ()
         self.take_subnet: Callable[[], None] = lambda: None
         self._kernel = kernel
         self._mtu = mtu
         self._ipam = HostLocal(root_dir / ADDRESSES, "gossip")
         # Pods that run, by the IDs of their containers.
-        self._pods: dict[str, tuple[int, PodAddress]] = {}
+        self._pods: dict[str, tuple[tuple[int, ...], PodAddress]] = {}
         # The ID of the last container that got each of the node's devices.
         self._devices: dict[str, str] = {}
 
     def sandboxes_in(self, subnet: Prefix) -> list[str]:
-        """The IDs of pods' sandboxes with addresses of ``subnet``."""
-        return [container_id for container_id, (ip, _) in self._pods.items() if ip in subnet]
+        """The IDs of pods' sandboxes with addresses of ``subnet``, or of its IPv6 subnet."""
+        ranges = [*filter(None, (subnet, self._network.subnet6_of(subnet)))]
+        return [
+            container_id
+            for container_id, (ips, _) in self._pods.items()
+            if any(ip in each for ip in ips for each in ranges)
+        ]
 
     def wants(self) -> Wants:
-        """The device and the route of each pod."""
+        """The device and the routes of each pod."""
         pods = {name: self._pods[container_id][0] for name, container_id in self._devices.items()}
+        has_arp = 4 in self._network.ip_families
         return Wants(
             "cni",
-            devices=[WantedDevice(name, pod=ip) for name, ip in pods.items()],
-            routes=[WantedRoute(Route(Prefix(ip, 32), name), pod=ip) for name, ip in pods.items()],
-            sysctls=[(f"net.ipv4.conf.{name}.proxy_arp", 1) for name in pods],
+            devices=[WantedDevice(name, pod=ips[0]) for name, ips in pods.items()],
+            routes=[
+                WantedRoute(Route(Prefix.single(ip), name), pod=ip)
+                for name, ips in pods.items()
+                for ip in ips
+            ],
+            sysctls=[(f"net.ipv4.conf.{name}.proxy_arp", 1) for name in pods if has_arp],
         )
 
     def ready(self) -> str | None:
@@ -73,20 +90,32 @@ class RoutedPods:
         known = self._pods.get(container_id)
         if known is not None:
             return known[1]
-        preferred = pod_address_of(pod.obj)
-        ip = self._ipam.add(self._range(), container_id, IFNAME, preferred=preferred).ip
+        preferred = previous_addresses(pod)
+        leases = self._ipam.add(self._ranges(), container_id, IFNAME, preferred=preferred)
+        ips = tuple(each.ip for each in leases)
         interface = host_interface(pod.namespace, pod.name)
         try:
-            wiring.connect(self._kernel, netns, IFNAME, interface, ip, mtu=self._mtu)
+            wiring.connect(self._kernel, netns, IFNAME, interface, *ips, mtu=self._mtu)
         except PodwireError:
             self._ipam.delete(container_id, IFNAME)
             raise
-        address = PodAddress(format_ip(ip))
-        self._pods[container_id] = (ip, address)
+        address = PodAddress(tuple(map(format_ip, ips)))
+        self._pods[container_id] = (ips, address)
         self._devices[interface] = container_id
         return address
 
-    def _range(self) -> dict[str, object]:
+    def _ranges(self) -> dict[str, object]:
+        """The configuration of host-local, with one range for each family."""
+        subnets = [self._ipv4_subnet()] if 4 in self._network.ip_families else []
+        subnets += filter(None, map(self._network.subnet6_of, self.subnets[:1]))
+        # The first address is the node's, for its tunnel.
+        bounds = (
+            (str(each), format_ip(each.network), format_ip(each.broadcast)) for each in subnets
+        )
+        keys = ("subnet", "gateway", "rangeEnd")
+        return {"ranges": [[dict(zip(keys, each, strict=True))] for each in bounds]}
+
+    def _ipv4_subnet(self) -> Prefix:
         """The first subnet with a free address; so the last ones become empty first."""
         subnet = self._subnet_with_space()
         if subnet is None:
@@ -94,12 +123,11 @@ class RoutedPods:
             subnet = self._subnet_with_space()
         if subnet is None:
             raise CniError("no IP addresses available")
-        # The first address is the node's, for its tunnel.
-        gateway, last = format_ip(subnet.network), format_ip(subnet.broadcast)
-        return {"ranges": [[{"subnet": str(subnet), "gateway": gateway, "rangeEnd": last}]]}
+        return subnet
 
     def _subnet_with_space(self) -> Prefix | None:
-        free = (s for s in self.subnets if len(self.sandboxes_in(s)) < s.size - 1)
+        used = [ips[0] for ips, _ in self._pods.values()]
+        free = (s for s in self.subnets if sum(ip in s for ip in used) < s.size - 1)
         return next(free, None)
 
     async def delete(self, container_id: str, netns: str) -> None:

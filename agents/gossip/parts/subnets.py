@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
     from pathlib import Path
 
-    from podwire.agents.gossip.parts.dataplane import Dataplane
+    from podwire.agents.gossip.parts.families import Dataplanes
     from podwire.agents.gossip.parts.pods import RoutedPods
 
 # How long status reports that pods had to move.
@@ -35,7 +35,7 @@ class OwnSubnets:
         plan: SubnetPlan,
         path: Path,
         pods: RoutedPods,
-        dataplane: Dataplane,
+        dataplane: Dataplanes,
         *,
         rng: random.Random,
         log: logging.Logger,

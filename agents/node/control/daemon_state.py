@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.notices import API_SERVER, ETCD
 from podwire.emulator.host.control.wants import WantedDevice, Wants, session
-from podwire.emulator.net.addr import format_ip, parse_ip
+from podwire.emulator.net.addr import format_ip, parse_address
 from podwire.emulator.net.faults import BIRD, KUBELET
 from podwire.emulator.net.stack.ip.fib import RouteType
 
@@ -71,7 +71,7 @@ def sessions_of(services: Services, wants: Sequence[Wants]) -> list[Session]:
     stopped = {name for name, unit in services.units.items() if unit.gate.is_dead}
     found = [each for one in wants for each in one.sessions if each["daemon"] not in stopped]
     for each in found:
-        each["peer"] = each["peer"] or services.links.name_of(parse_ip(each["address"]))
+        each["peer"] = each["peer"] or services.links.name_of(parse_address(each["address"]))
     return found
 
 
@@ -120,9 +120,12 @@ def subnets_of(ns: NetNs, services: Services) -> list[str]:
     declared = () if services.pods is None else services.pods.pod_subnets()
     if declared is not None:
         return [*declared]
-    pods = services.config.pod_network.pod_cidr
-    blackholes = (route.dst for route in ns.main if route.type is RouteType.BLACKHOLE)
-    return [str(dst) for dst in blackholes if dst.network in pods]
+    return [
+        str(route.dst)
+        for pods in services.config.pod_network.pod_cidrs
+        for route in ns.layer(pods.network).main
+        if route.type is RouteType.BLACKHOLE and route.dst.network in pods
+    ]
 
 
 def proxy_state(services: Services, *, brief: bool) -> ProxyState:

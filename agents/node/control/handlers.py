@@ -40,10 +40,12 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.kernel import Kernel
 
 
-def _entry(name: str, ip: int, host: str, vxlan_port: int, carrier_port: int) -> UnderlayEntry:
+def _entry(
+    name: str, ip: int, host: str, vxlan_port: int, carrier_port: int, ip6: str = ""
+) -> UnderlayEntry:
     """Return the entry for a ``NodeAddress``, whose node may be newer than this one's topology."""
     mac = format_mac(mac_of(ip))
-    return UnderlayEntry(name, format_ip(ip), mac, host, vxlan_port, carrier_port)
+    return UnderlayEntry(name, format_ip(ip), mac, host, vxlan_port, carrier_port, ip6=ip6)
 
 
 class Handlers:
@@ -108,7 +110,9 @@ class Handlers:
         entries = [_entry(*node) for node in call.param("nodes", list)]
         self._uplink.peers_changed(entries, [])
         if self._config.is_laptop:
-            self._uplink.network.hosts.update({entry.name: [entry.ip] for entry in entries})
+            self._uplink.network.hosts.update(
+                {each.name: [*filter(None, (each.ip, each.ip6))] for each in entries}
+            )
             prepare_laptop(self._config)
             self._uplink.host_ports.set_network_ports([("tcp", PROXY_PORT)])
 
@@ -284,5 +288,7 @@ class Handlers:
             "external_services": self._uplink.host_ports.external_services(),
             "network_status": {} if services.pods is None else services.pods.status(),
         }
+        if config.ip6:
+            status["ip6"] = format_ip(config.ip6)
         added = config.pod_network.node_status(config.host, config.control_socket)
         return cast("NodeStatus", {**status, **added})

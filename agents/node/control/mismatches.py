@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.agents.node.control.route_mismatches import Difference, route_differences
 from podwire.emulator.host.control.wants import one_command
-from podwire.emulator.net.addr import format_ip, format_mac
+from podwire.emulator.net.addr import format_ip, format_mac, ip_version
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
@@ -87,7 +87,7 @@ def _device(ns: NetNs, wants: Wants, wanted: WantedDevice, lost: set[str]) -> It
         elif hairpin and not link.hairpin:
             yield differs("hairpin", "hairpin on", "hairpin off", hairpin[0])
     for ip, length in wanted.addresses:
-        held = [(each.ip, each.length) for each in ns.addressing.of(name)]
+        held = [(each.ip, each.length) for each in ns.layer(ip).addressing.of(name)]
         if (ip, length) not in held:
             address = f"{format_ip(ip)}/{length}"
             found = ", ".join(f"{format_ip(other)}/{bits}" for other, bits in held)
@@ -107,7 +107,9 @@ def _sysctls(ns: NetNs, wants: Wants) -> Iterator[Difference]:
 def _vteps(ns: NetNs, wants: Wants, lost: set[str]) -> Iterator[Difference]:
     if not wants.vteps:
         return
-    neighbours = {(each.dev, each.ip): each.mac for each in ns.neighs()}
+    versions = {ip_version(each.ip) for each in wants.vteps}
+    known = (each for version in versions for each in ns.neighs(version=version))
+    neighbours = {(each.dev, each.ip): each.mac for each in known}
     entries = {(each.dev, each.mac): each.dst for each in ns.fdb()}
     for device, ip, mac, peer in wants.vteps:
         if device in lost:
@@ -128,7 +130,8 @@ def _iptables(ns: NetNs, wants: Wants) -> Iterator[Difference]:
     damaged: dict[str, list[str]] = {}
     for chain in wants.chains:
         if not _is_complete(ns, chain):
-            damaged.setdefault(chain.table, []).append(chain.name)
+            table = chain.table if chain.version == 4 else f"{chain.table} (ip6tables)"
+            damaged.setdefault(table, []).append(chain.name)
     for table, chains in damaged.items():
         names = [*dict.fromkeys(chains)]
         text = ", ".join(names[:MAX_NAMED_CHAINS])
@@ -139,7 +142,7 @@ def _iptables(ns: NetNs, wants: Wants) -> Iterator[Difference]:
 
 def _is_complete(ns: NetNs, wanted: WantedChain) -> bool:
     # Reading ``tables`` or ``chains`` would write the rules that kube-proxy has postponed.
-    table = ns.netfilter.made_tables.get(wanted.table)
+    table = ns.netfilter.of(wanted.version).made_tables.get(wanted.table)
     chains = {} if table is None else table.present
     if wanted.prefixes:
         sizes = (chain.size for name, chain in chains.items() if name.startswith(wanted.prefixes))

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from podwire.emulator.net.addr import Prefix, format_ip
+from podwire.emulator.net.addr import Prefix, format_ip, ip_version
 from podwire.emulator.net.stack.ip.fib import PROTOCOLS, RouteType
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
 
     from podwire.emulator.host.control.wants import WantedRoute, Wants
-    from podwire.emulator.net.stack.ip.fib import Route
+    from podwire.emulator.net.stack.ip.fib import Fib, Route
     from podwire.emulator.net.stack.ip.rules import RoutingPolicy
     from podwire.emulator.net.stack.netns import NetNs
 
@@ -51,7 +51,7 @@ def route_differences(
             route, peer, pod, problem = wanted
             if route.dev in lost:
                 continue
-            present = ns.main.at(route.dst)
+            present = ns.layer(route.dst.network).main.at(route.dst)
             if not problem and any(_leads_as(each, route) for each in present):
                 installed[route.dst] = _Installed(wants.daemon, wanted)
                 continue
@@ -63,11 +63,15 @@ def route_differences(
                 wants.daemon,
                 Difference("route", _prefix(route), text, found, repair, peer, pod, reason=problem),
             )
-    yield from _shadowing_routes(ns, installed)
-    if ns.policy is not None and ns.policy.has_custom_rules:
-        sources = {device.pod for wants in all_wants for device in wants.devices if device.pod}
-        sources |= {address.ip for address in ns.addrs() if address.scope == "global"}
-        yield from _shadowing_rules(ns.policy, installed, sorted(sources))
+    for layer in ns.layers():
+        version = layer.family.version
+        own = {dst: each for dst, each in installed.items() if dst.version == version}
+        yield from _shadowing_routes(ns, layer.main, own)
+        if layer.policy is not None and layer.policy.has_custom_rules:
+            pods = (device.pod for wants in all_wants for device in wants.devices if device.pod)
+            sources = {ip for ip in pods if ip_version(ip) == version}
+            sources |= {each.ip for each in ns.addrs(version=version) if each.scope == "global"}
+            yield from _shadowing_rules(layer.policy, own, sorted(sources))
 
 
 def _replace_command(route: Route) -> str:
@@ -104,10 +108,10 @@ def _lengths(installed: Mapping[Prefix, _Installed]) -> list[int]:
 
 
 def _shadowing_routes(
-    ns: NetNs, installed: Mapping[Prefix, _Installed]
+    ns: NetNs, main: Fib, installed: Mapping[Prefix, _Installed]
 ) -> Iterator[tuple[str, Difference]]:
     lengths, previous = _lengths(installed), None
-    for route in ns.main:
+    for route in main:
         # Only the first route of a prefix is used.
         is_used, previous = route.dst != previous, route.dst
         hidden = installed.get(route.dst) or _covering(installed, lengths, route.dst)
@@ -115,7 +119,7 @@ def _shadowing_routes(
             continue
         # A pod may have borrowed an address of another node, and a restarted daemon finds its
         # earlier routes.
-        is_pods = route.dst.length == 32 and not route.gateway and _kind(ns, route.dev) == "veth"
+        is_pods = route.dst.size == 1 and not route.gateway and _kind(ns, route.dev) == "veth"
         is_own = route.protocol == hidden.wanted.route.protocol not in ("boot", "kernel")
         is_direct = bool(route.gateway) and route.gateway == hidden.wanted.peer
         if not is_pods and not is_own and not is_direct:

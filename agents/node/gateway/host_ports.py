@@ -19,7 +19,9 @@ if TYPE_CHECKING:
 class HostPorts:
     """Opens ports as kube-proxy reports them, for all users, and others for the cluster's user."""
 
-    def __init__(self, sockets: NodePorts, early: EarlyPorts) -> None:
+    def __init__(self, sockets: NodePorts, early: EarlyPorts, pod_version: int = 4) -> None:
+        """``pod_version`` is the IP version by which the host reaches the ports of pods."""
+        self._pod_version = pod_version
         self._sockets = sockets
         self._early = early
         self._node_ports: tuple[NodePort, ...] = ()
@@ -30,7 +32,7 @@ class HostPorts:
     @property
     def node_ports(self) -> list[tuple[str, int]]:
         """The protocol, in lower case, and number of each NodePort."""
-        return [(each.protocol.lower(), each.port) for each in self._node_ports]
+        return [*dict.fromkeys((each.protocol.lower(), each.port) for each in self._node_ports)]
 
     def set_node_ports(self, ports: tuple[NodePort, ...]) -> None:
         """Services have these NodePorts."""
@@ -54,16 +56,19 @@ class HostPorts:
         self._open()
 
     def _open(self) -> None:
-        wanted = {(each.protocol.lower(), each.port) for each in self._node_ports}
-        wanted |= {(each.protocol, each.port) for each in self._external if not each.ip}
-        wanted |= {*self._of_pods}
-        self._sockets.set_ports(wanted, guarded=self._of_network)
+        wanted: dict[int, set[tuple[str, int]]] = {4: set(), 6: set()}
+        for each in (*self._node_ports, *(each for each in self._external if not each.ip)):
+            wanted[each.version].add((each.protocol.lower(), each.port))
+        wanted[self._pod_version].update(self._of_pods)
+        ipv6_only = wanted[6].difference(wanted[4], self._of_network)
+        self._sockets.set_ports(wanted[4] | wanted[6], self._of_network, ipv6_only)
 
     def external_services(self) -> list[dict[str, Any]]:
         """The Services at external addresses, with the port of the host that leads there."""
         return [
             {
-                **each._asdict(),
+                **{name: value for name, value in each._asdict().items() if name != "version"},
+                **({"version": 6} if each.version == 6 else {}),
                 "real_port": self._sockets.real_port(
                     each.protocol, each.node_port if each.ip else each.port
                 ),

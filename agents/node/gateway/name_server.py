@@ -13,10 +13,10 @@ import asyncio
 import contextlib
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.net.addr import parse_ip
+from podwire.emulator.net.addr import ip_version, pack_ip
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Sequence
 
     from podwire.agents.node.gateway.host_resolver import HostResolver
     from podwire.emulator.net.aio.stack import StackNetwork, StackServer
@@ -26,8 +26,8 @@ PORT: Final = 53
 _HEADER_BYTES: Final = 12
 _MAX_LABEL_BYTES: Final = 63
 _RESPONSE: Final = 0x80
-# The type A and the class IN, at the end of a question.
-_ADDRESS: Final = b"\0\1\0\1"
+# By IP version: the type A or AAAA and the class IN, at the end of a question.
+_ADDRESS: Final = {4: b"\0\1\0\1", 6: b"\0\x1c\0\1"}
 # Nodes come and go.
 _MACHINE_TTL_S: Final = 10
 _SERVER_FAILURE, _NO_SUCH_NAME, _REFUSED = 2, 3, 5
@@ -45,11 +45,14 @@ MAX_WAITING: Final = 100
 class NameServer(asyncio.DatagramProtocol):
     """Serves UDP and TCP; without a ``host`` it refuses names outside the cluster.
 
-    ``machine`` gives the address of a machine by its name, "" if there is none.
+    ``machine`` returns the addresses of a machine by its name, at most one per family.
     """
 
     def __init__(
-        self, network: StackNetwork, host: HostResolver | None, machine: Callable[[str], str]
+        self,
+        network: StackNetwork,
+        host: HostResolver | None,
+        machine: Callable[[str], Sequence[int]],
     ) -> None:
         self._network = network
         self._machine = machine
@@ -118,8 +121,8 @@ class NameServer(asyncio.DatagramProtocol):
     def _answer_alone(self, query: bytes) -> bytes | None:
         """Return the local response; None if the query must go to the host's servers."""
         labels, end = _read_name(query)
-        if len(labels) == 1 and (ip := self._machine(labels[0].decode("latin-1"))):
-            return _with_address(query, end, parse_ip(ip))
+        if len(labels) == 1 and (ips := self._machine(labels[0].decode("latin-1"))):
+            return _with_address(query, end, ips)
         if self._host is None or self._waiting >= MAX_WAITING:
             return _refusal(query)
         return None
@@ -153,16 +156,15 @@ def _is_nowhere(query: bytes) -> bool:
     return len(labels) == 1 or not can_be_domain or last in _NO_DOMAINS
 
 
-def _with_address(query: bytes, end: int, ip: int) -> bytes:
-    """The answer for a machine's name, which ends at ``end``: it has an address of IPv4 alone."""
-    question = query[_HEADER_BYTES : end + len(_ADDRESS)]
-    count = int(question.endswith(_ADDRESS))
+def _with_address(query: bytes, end: int, ips: Sequence[int]) -> bytes:
+    """The answer for the name of a machine with these addresses, which ends at ``end``."""
+    question = query[_HEADER_BYTES : end + len(_ADDRESS[4])]
+    found = [pack_ip(ip) for ip in ips if question.endswith(_ADDRESS[ip_version(ip)])]
     flags = bytes([query[2] | _RESPONSE, 0])
-    header = query[:2] + flags + b"\0\1" + count.to_bytes(2) + bytes(4)
-    # The name again, as a pointer to that in the question.
-    name = (0xC000 | _HEADER_BYTES).to_bytes(2)
-    record = name + _ADDRESS + _MACHINE_TTL_S.to_bytes(4) + b"\0\4" + ip.to_bytes(4)
-    return header + question + record * count
+    header = query[:2] + flags + b"\0\1" + len(found).to_bytes(2) + bytes(4)
+    # The name again, as a pointer to that in the question, and the question's type and class.
+    start = (0xC000 | _HEADER_BYTES).to_bytes(2) + question[-4:] + _MACHINE_TTL_S.to_bytes(4)
+    return header + question + b"".join(start + len(ip).to_bytes(2) + ip for ip in found)
 
 
 def _without_answer(query: bytes, rcode: int) -> bytes:

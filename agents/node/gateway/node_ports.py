@@ -2,14 +2,14 @@
 
 For each (protocol, port) with a rule of kube-proxy there is a real socket on the node's loopback
 address.  Its traffic enters the node through ``eth0`` from the gateway's address, so that packets
-pass PREROUTING, KUBE-NODEPORTS and the masquerading like those of any external client.
+pass PREROUTING, KUBE-NODEPORTS and the masquerading like those of any external client.  The
+real socket is always IPv4; a port that the node serves only in IPv6 is relayed in that family.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-import functools
 import socket
 from typing import TYPE_CHECKING, Any, Final, cast
 
@@ -55,6 +55,7 @@ class NodePorts:
         guard: PeerUidCheck | None = None,
         is_node: Callable[[str], bool] = lambda host: False,
         early: EarlyPorts | None = None,
+        node_ip6: str = "",
     ) -> None:
         """Listens on the real address ``host`` and connects to the emulated ``node_ip``.
 
@@ -66,6 +67,8 @@ class NodePorts:
         self._guarded: frozenset[tuple[str, int]] = frozenset()
         self._gateway = gateway
         self._node_ip = node_ip
+        self._node_ip6 = node_ip6
+        self._ipv6_only: frozenset[tuple[str, int]] = frozenset()
         self._host = host
         self._log = log
         self._wanted: tuple[tuple[str, int], ...] = ()
@@ -84,12 +87,17 @@ class NodePorts:
         self.on_applied: Callable[[list[tuple[str, int, bool]]], None] | None = None
 
     def set_ports(
-        self, ports: Iterable[tuple[str, int]], guarded: Iterable[tuple[str, int]] = ()
+        self,
+        ports: Iterable[tuple[str, int]],
+        guarded: Iterable[tuple[str, int]] = (),
+        ipv6_only: Iterable[tuple[str, int]] = (),
     ) -> None:
         """Set the wanted (protocol "tcp" or "udp", port) pairs; takes effect in ``run``.
 
-        Any user can use ``ports``, and only this process's user those that are ``guarded``.
+        Any user can use ``ports``, and only this process's user those that are ``guarded``.  New
+        clients of ``ipv6_only`` ports, also of published ones, are relayed to ``node_ip6``.
         """
+        self._ipv6_only = frozenset(ipv6_only)
         self._guarded = frozenset(guarded)
         self._wanted = tuple(sorted({*ports, *self._guarded}))
         self._settled.clear()
@@ -99,6 +107,9 @@ class NodePorts:
         """The port of the host that leads to one of the node; 0 if it is not open."""
         key = (protocol, port)
         return self._moved.get(key, port) if key in self._listeners else 0
+
+    def _target(self, protocol: str, port: int) -> tuple[str, int]:
+        return self._node_ip6 if (protocol, port) in self._ipv6_only else self._node_ip, port
 
     async def until_settled(self) -> None:
         """Return when the wanted ports are open, or the reason for a failure is logged."""
@@ -192,7 +203,7 @@ class NodePorts:
             return await self._serve(port, self._guard.for_all().listen(host, real_port, "a port"))
         if protocol == "udp":
             transport, _ = await loop.create_datagram_endpoint(
-                lambda: _UdpPort(self._gateway, (self._node_ip, port), senders),
+                lambda: _UdpPort(self._gateway, lambda: self._target(protocol, port), senders),
                 local_addr=(host, real_port),
             )
             return transport
@@ -200,9 +211,16 @@ class NodePorts:
 
     async def _serve(self, port: int, listener: Any) -> Listener:
         """Relay the connections of a bound socket, which is simulated in virtual time."""
-        start = functools.partial(
-            self._gateway.start_connection, endpoint_of((self._node_ip, port))
+        key, start_connection = ("tcp", port), self._gateway.start_connection
+        ipv4, ipv6 = (
+            endpoint_of((ip or self._node_ip, port)) for ip in (self._node_ip, self._node_ip6)
         )
+
+        def start(
+            protocol: asyncio.Protocol, failed: Callable[[OSError], None]
+        ) -> Callable[[], object]:
+            return start_connection(ipv6 if key in self._ipv6_only else ipv4, protocol, failed)
+
         factory = self._relays.factory_without_tasks(start, f"nodePort {port}")
         if isinstance(listener, socket.socket):
             return self._sockets.serve(listener, factory)
@@ -213,7 +231,7 @@ class _UdpPort(asyncio.DatagramProtocol):
     """Gives each real client its own emulated socket, so that replies reach the right one."""
 
     def __init__(
-        self, gateway: StackNetwork, target: tuple[str, int], senders: Senders | None
+        self, gateway: StackNetwork, target: Callable[[], tuple[str, int]], senders: Senders | None
     ) -> None:
         self._gateway = gateway
         self._target = target
@@ -236,14 +254,14 @@ class _UdpPort(asyncio.DatagramProtocol):
             assert self._transport is not None
             client = self._clients[addr] = _UdpClient(self._transport, addr)
             dial = asyncio.get_running_loop().create_task(
-                self._dial(client), name=f"nodeport.udp.{self._target[1]}"
+                self._dial(client), name=f"nodeport.udp.{self._target()[1]}"
             )
             self._dials.add(dial)
             dial.add_done_callback(self._dials.discard)
         client.send(data)
 
     async def _dial(self, client: _UdpClient) -> None:
-        await self._gateway.create_datagram_endpoint(lambda: client, remote_addr=self._target)
+        await self._gateway.create_datagram_endpoint(lambda: client, remote_addr=self._target())
 
     def connection_lost(self, exc: Exception | None) -> None:
         for dial in self._dials:

@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING
 from podwire.agents.node.gateway.host_resolver import HostResolver
 from podwire.agents.node.gateway.name_server import NameServer
 from podwire.agents.node.segment import Segment
-from podwire.emulator.net.addr import Prefix, format_ip
+from podwire.emulator.net.addr import Prefix, any_address, format_ip
 from podwire.emulator.net.aio.kernel_driver import KernelDriver
 from podwire.emulator.net.aio.relay import Relays
 from podwire.emulator.net.aio.stack import StackNetwork
@@ -30,19 +30,24 @@ from podwire.emulator.net.stack.ip.fib import Route, RouteType
 from podwire.emulator.net.stack.kernel import Kernel
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Sequence
 
     from podwire.agents.node.config import NodeConfig
     from podwire.emulator.host.role import RoleEnv
+    from podwire.emulator.net.stack.netns import NetNs
 
 
 class GatewayStack:
     """The gateway's kernel, its relays, and the ``segment`` that connects it to the node."""
 
     def __init__(
-        self, config: NodeConfig, env: RoleEnv, eth0: Underlay, machine: Callable[[str], str]
+        self,
+        config: NodeConfig,
+        env: RoleEnv,
+        eth0: Underlay,
+        machine: Callable[[str], Sequence[int]],
     ) -> None:
-        """``machine`` returns a machine's address by its name, or "" if there is none."""
+        """``machine`` returns a machine's addresses by its name."""
         self._targets = config.relays
         self._node_ips = config.machine.addresses
         is_routed = config.topology.is_routed
@@ -53,27 +58,33 @@ class GatewayStack:
         self._servers: list[asyncio.AbstractServer] = []
         # The node's clients log unreachable servers themselves.
         self._relays = Relays(env.log, logging.DEBUG)
-        self._kernel = Kernel("gateway", clock=env.clock.monotonic, rng=env.rng)
+        self._kernel = Kernel(
+            "gateway", clock=env.clock.monotonic, rng=env.rng, ipv6=bool(config.ip6)
+        )
         root = self._kernel.root
         root.sysctl["net.ipv4.ip_forward"] = 1
         # ARP requests must not associate the address of another machine with this NIC.
         root.sysctl["net.ipv4.conf.all.arp_announce"] = 2
         nic = config.topology.of_kind("gateway")[0].nic
         root.link_add(nic.name, "underlay", mac=nic.mac)
-        servers = {relay.ip for relay in self._targets} - {*self._node_ips}
+        # The node's subnet and the range of all machines, in each family.
+        ranges = [(subnet, config.site)]
+        if config.network6 is not None and config.site6 is not None:
+            ranges.append((config.network6, config.site6))
+            root.sysctl[f"net.ipv6.conf.{nic.name}.accept_dad"] = 0
+        gateways = [ip for ip in (config.gateway, config.gateway6) if ip]
+        servers = {ip for relay in self._targets for ip in relay.ips} - {*self._node_ips}
         # Addresses of other machines, which have more ports than those of the servers there.
-        self.shared_addresses = frozenset(relay.ip for relay in shared)
-        self.own_addresses = (config.gateway, *sorted(servers - self.shared_addresses))
+        self.shared_addresses = frozenset(ip for relay in shared for ip in relay.ips)
+        self.own_addresses = (*gateways, *sorted(servers - self.shared_addresses))
         for ip in (*self.own_addresses, *sorted(self.shared_addresses)):
-            root.addr_add(nic.name, ip, subnet.length if ip in subnet else 32)
+            on_link = next((each for each, _ in ranges if ip in each), Prefix.single(ip))
+            root.addr_add(nic.name, ip, on_link.length)
         root.link_set(nic.name, up=True)
         for ip in self._node_ips if is_routed else ():
-            root.route_replace(Route(Prefix(ip, 32), dev=nic.name))
-        if config.site != subnet:
-            root.link_add("wan", "dummy")
-            root.link_set("wan", up=True)
-            root.route_replace(Route(config.site, dev="wan", scope="link"))
-        root.route_replace(Route(Prefix(0, 0), type=RouteType.BLACKHOLE))
+            root.route_replace(Route(Prefix.single(ip), dev=nic.name))
+        for own, site in ranges:
+            _add_routes(root, own, site)
         device = root.device(nic.name)
         assert isinstance(device, Underlay)
         self.device = device
@@ -86,37 +97,48 @@ class GatewayStack:
         for ip in self.own_addresses:
             self.segment.add_local(ip)
         for relay in shared:
-            self.segment.add_server(
-                relay.ip, relay.port, config.topology.by_address[relay.ip].nic.mac
-            )
+            for ip in relay.ips:
+                self.segment.add_server(ip, relay.port, config.topology.by_address[ip].nic.mac)
         loop = asyncio.get_running_loop()
         self._driver = KernelDriver(
             self._kernel, loop=loop, drain=self.segment.deliver_from_gateway
         )
         self.network = StackNetwork(root, loop)
-        self._gateway = format_ip(config.gateway)
         resolver = HostResolver.of(config.external_dns) if config.external_dns else None
-        self._name_server = NameServer(self.network, resolver, machine)
+        self._name_servers = {ip: NameServer(self.network, resolver, machine) for ip in gateways}
 
     async def start(self, node: StackNetwork) -> None:
         """Listen on the relayed addresses; on those of the node itself in its own kernel."""
         self._driver.start()
-        await self._name_server.start(self._gateway)
+        for ip, name_server in self._name_servers.items():
+            await name_server.start(format_ip(ip))
         connect = asyncio.get_running_loop().create_connection
         for target in self._targets:
             host, port = (target.host, target.host_port) if target.via is None else target.via[:2]
             dial = functools.partial(connect, host=host, port=port)
             serve = self._relays.factory(dial, f"relay to {host}:{port}")
             if target.ip in self._node_ips:
-                server = await node.create_server(serve, "0.0.0.0", target.port)
+                network, hosts = node, ["::" if target.ip6 else "0.0.0.0"]
             else:
-                server = await self.network.create_server(serve, format_ip(target.ip), target.port)
-            self._servers.append(server)
+                network, hosts = self.network, [*map(format_ip, target.ips)]
+            for host in hosts:
+                self._servers.append(await network.create_server(serve, host, target.port))
 
     async def close(self) -> None:
         """Stop listening and relaying."""
-        self._name_server.close()
+        for name_server in self._name_servers.values():
+            name_server.close()
         for server in self._servers:
             server.close()
         self._relays.cancel()
         self._driver.stop()
+
+
+def _add_routes(root: NetNs, subnet: Prefix, site: Prefix) -> None:
+    """Add one family's routes to the other subnets of the site, and to the Internet."""
+    if site != subnet:
+        if "wan" not in root.devices:
+            root.link_add("wan", "dummy")
+            root.link_set("wan", up=True)
+        root.route_replace(Route(site, dev="wan", scope="link" if site.version == 4 else "global"))
+    root.route_replace(Route(Prefix(any_address(site.network), 0), type=RouteType.BLACKHOLE))

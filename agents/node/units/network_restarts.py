@@ -118,7 +118,7 @@ class NetworkRestarts:
                     status = await supervisor.status()
                 others = {each.name for each in config.machines}
                 nodes = tuple(
-                    self._entry(each["name"], each["ip"], each["underlay"])
+                    self._entry(each["name"], each["ip"], each["underlay"], each.get("ip6", ""))
                     for each in status["nodes"]
                     if each["name"] not in others
                 )
@@ -129,28 +129,24 @@ class NetworkRestarts:
             await asyncio.sleep(RETRY_S)
         return nodes
 
-    def _entry(self, name: str, ip: str, underlay: str) -> UnderlayEntry:
+    def _entry(self, name: str, ip: str, underlay: str, ip6: str) -> UnderlayEntry:
         config = self._machine.config
         mac, bgp = format_mac(mac_of(parse_ip(ip))), config.pod_network.ports.bgp
-        return UnderlayEntry(name, ip, mac, underlay, config.vxlan_port, config.carrier_port, bgp)
+        ports = config.vxlan_port, config.carrier_port, bgp
+        return UnderlayEntry(name, ip, mac, underlay, *ports, ip6)
 
     def _without_repeated_rules(self, daemon_env: DaemonEnv) -> DaemonEnv:
         """Make daemons that become ready delete the iptables rules that they have added again."""
-        netfilter = self._machine.kernel.root.netfilter
-        before = Counter(rule for rule, _ in _rules(netfilter))
+        root = self._machine.kernel.root
+        filters = [root.netfilter.of(version) for version in self._machine.config.families]
+        before = [Counter(rule for rule, _ in _rules(each)) for each in filters]
 
         def env_of(name: str) -> RoleEnv:
             env = daemon_env(name)
 
             def ready(info: str) -> None:
-                seen: Counter[_Rule] = Counter()
-                repeated = []
-                for rule, number in _rules(netfilter):
-                    seen[rule] += 1
-                    if seen[rule] > before[rule] > 0:
-                        repeated.append((rule, number))
-                for (table, chain, _), number in reversed(repeated):
-                    netfilter.restore(f"*{table}\n-D {chain} {number}\nCOMMIT\n")
+                for netfilter, rules in zip(filters, before, strict=True):
+                    _delete_repeated(netfilter, rules)
                 env.on_ready(info)
 
             return dataclasses.replace(env, on_ready=ready)
@@ -160,6 +156,17 @@ class NetworkRestarts:
 
 def _position(name: str, nodes: tuple[UnderlayEntry, ...]) -> int | None:
     return next((at for at, each in enumerate(nodes) if each.name == name), None)
+
+
+def _delete_repeated(netfilter: Netfilter, before: Counter[_Rule]) -> None:
+    seen: Counter[_Rule] = Counter()
+    repeated = []
+    for rule, number in _rules(netfilter):
+        seen[rule] += 1
+        if seen[rule] > before[rule] > 0:
+            repeated.append((rule, number))
+    for (table, chain, _), number in reversed(repeated):
+        netfilter.restore(f"*{table}\n-D {chain} {number}\nCOMMIT\n")
 
 
 def _rules(netfilter: Netfilter) -> Iterator[tuple[_Rule, int]]:

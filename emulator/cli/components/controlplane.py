@@ -14,6 +14,7 @@ from podwire.emulator.cli.components.foreground import (
     join_cluster,
     run_in_terminal,
 )
+from podwire.emulator.cluster.supervisor.status_document import ip6_field, range_fields
 from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
@@ -94,12 +95,12 @@ def status_of(plan: ClusterPlan) -> dict[str, Any]:
     return {
         "name": "controlplane",
         "ip": format_ip(spec.control_plane_ip),
+        **ip6_field(spec.control_plane_ip6),
         "underlay": plan.api_host,
         "server": plan.server,
         "pid": os.getpid(),
         "network": spec.network.name,
-        "pod_cidr": str(spec.network.pod_cidr),
-        "service_cidr": str(spec.service_cidr),
+        **range_fields(spec),
         "etcd_endpoints": list(plan.etcd_endpoints),
         "topology": plan.topology.to_json(),
     }

@@ -16,7 +16,12 @@ from podwire.agents import networks
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cli.components.etcd_access import add_etcd_access_options, etcd_access
 from podwire.emulator.cli.components.fault_switch import FaultSwitch
-from podwire.emulator.cli.lifecycle.up import add_open_option, name_file_in_errors, read_file
+from podwire.emulator.cli.lifecycle.up import (
+    add_ip_family_option,
+    add_open_option,
+    name_file_in_errors,
+    read_file,
+)
 from podwire.emulator.cluster.spec.cluster_file import load_spec
 from podwire.emulator.cluster.spec.plan import make_plan, preferred_range
 from podwire.emulator.cluster.state.directory import ClusterDirectory
@@ -57,6 +62,7 @@ def add_cluster_options(parser: argparse.ArgumentParser) -> None:
         help=f"pod network: {', '.join(networks.NAMES)} (default: the cluster file's, or "
         f"{networks.DEFAULT})",
     )
+    add_ip_family_option(parser)
     parser.add_argument(
         "--etcd-endpoints",
         metavar="URLS",
@@ -85,6 +91,7 @@ def cluster_plan(args: argparse.Namespace) -> ClusterPlan:
             etcd_endpoints=endpoints,
             etcd_access=access,
             is_open=args.open,
+            ip_family=args.ip_family,
         )
     plan = make_plan(spec, cluster_directory(spec.name), preferred_range(spec.name))
     if args.server is not None:

@@ -19,7 +19,7 @@ from podwire.emulator.cli.components.foreground import (
 )
 from podwire.emulator.cli.components.host_identity import address_towards, host_name
 from podwire.emulator.cluster.client.status import RESPONSE_TIMEOUT_S
-from podwire.emulator.cluster.spec.node_spec import NodeSpec, check_node_name
+from podwire.emulator.cluster.spec.node_spec import NodeSpec, check_node_name, plain_node
 from podwire.emulator.host.control.client import ServerClient
 from podwire.emulator.net.addr import IP_MAX, format_ip, is_multicast, parse_ip
 
@@ -154,6 +154,9 @@ def _spec(plan: ClusterPlan, like: NodeSpec, name: str, ip: int) -> NodeSpec:
         raise UsageError(f"--ip: {shown} is {taken[ip]} address")
     # A node of the cluster file keeps its zone, labels and other settings.
     node = like if like.name == name else NodeSpec(name, ip, like.network, like.gateway)
+    if ip != like.ip or like.name != name:
+        default = plain_node(name, ip, spec.segment)
+        node = replace(node, ip6=default.ip6, network6=default.network6, gateway6=default.gateway6)
     if ip in like.network:
         return replace(node, ip=ip)
     return replace(node, ip=ip, network=spec.node_network, gateway=spec.gateway)
@@ -202,7 +205,7 @@ def kubelet_certificate(plan: ClusterPlan, node: NodePlan, log: logging.Logger) 
 
 
 async def check_network(plan: ClusterPlan) -> None:
-    """UsageError if the control plane has another pod network: this node would wait for ever.
+    """UsageError if the control plane has another pod network or IP family.
 
     One that cannot be asked, as it is away or in another container, is not waited for.
     """
@@ -211,14 +214,18 @@ async def check_network(plan: ClusterPlan) -> None:
             asyncio.timeout(RESPONSE_TIMEOUT_S),
             ServerClient(plan.socket("controlplane")) as client,
         ):
-            theirs = (await client.status()).get("network")
+            status = await client.status()
     except (PodwireError, TimeoutError):
         return
-    if theirs != (ours := plan.spec.network.name):
-        raise UsageError(
-            f"this node's pod network is {ours}, the control plane's is {theirs}: "
-            "start both with the same cluster file"
-        )
+    for what, ours, theirs in (
+        ("pod network", plan.spec.network.name, status.get("network")),
+        ("IP family", plan.spec.ip_family, status.get("ip_family", "ipv4")),
+    ):
+        if ours != theirs:
+            raise UsageError(
+                f"this node's {what} is {ours}, the control plane's is {theirs}: "
+                "start both with the same cluster file"
+            )
 
 
 async def _wait_for_credentials(plan: ClusterPlan, timeout_s: float, env: RoleEnv) -> None:

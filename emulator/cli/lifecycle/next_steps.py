@@ -29,7 +29,8 @@ def _shape(spec: ClusterSpec) -> str:
     parts = [_counted(count, word) for word, count in sizes.items() if count] or ["0 nodes"]
     if spec.fabric is not None and spec.fabric.layout.racks:
         parts[0] += f" in {_counted(len(spec.fabric.layout.racks), 'rack')}"
-    return " and ".join(filter(None, (", ".join(parts[:-1]), parts[-1])))
+    family = {"dual": " (dual stack)", "ipv6": " (IPv6)"}.get(spec.ip_family, "")
+    return " and ".join(filter(None, (", ".join(parts[:-1]), parts[-1]))) + family
 
 
 def _router_steps(plan: ClusterPlan, name: str) -> str:
@@ -56,10 +57,11 @@ def next_steps(plan: ClusterPlan, lifetime: Lifetime, took_s: float) -> str:
     name = "" if plan.spec.name == "podwire" else f" --name {plan.spec.name}"
     network = plan.spec.network
     on_node = hints = joining = ""
+    ip = "ip" if plan.spec.families == (4,) else "ip -6"
     for first in plan.nodes[:1]:
         on_node = (
             f"  curl http://{first.host}:<nodePort>\n"
-            f"  podwire exec{name} {first.spec.name} -- ip route\n"
+            f"  podwire exec{name} {first.spec.name} -- {ip} route\n"
         )
         hints = "".join(f"  {line}\n" for line in network.hints(plan.network_status(first)))
     if plan.member is not None and plan.member.is_first:

@@ -12,7 +12,7 @@ from podwire.emulator.cli.lifecycle.health import write_fault
 from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async
 from podwire.emulator.cluster.client.faults import failed_servers
 from podwire.emulator.cluster.client.status import supervisor_of
-from podwire.emulator.net.addr import format_ip, parse_ip
+from podwire.emulator.net.addr import format_ip, parse_address
 
 if TYPE_CHECKING:
     from collections.abc import Coroutine
@@ -40,7 +40,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add.add_argument(
         "--ip",
         default="",
-        help="emulated address of the new node; for a single node only (default: a free address)",
+        help="emulated address of the new node, or one per IP family with a comma; for a single "
+        "node only (default: a free address)",
     )
     add.add_argument(
         "--rack",
@@ -74,7 +75,7 @@ def run(args: argparse.Namespace) -> int:
     if args.ip:
         if len(args.nodes) > 1:
             raise UsageError("--ip applies to a single node")
-        args.ip = format_ip(parse_ip(args.ip))
+        args.ip = ",".join(format_ip(parse_address(each)) for each in args.ip.split(","))
     return run_async(_add(args))
 
 

@@ -28,7 +28,7 @@ from podwire.emulator.cluster.state.switches import stopped_components
 from podwire.emulator.host.control.gateway import GatewayClient, lost_text
 from podwire.emulator.kube.apimachinery.times import human_duration
 from podwire.emulator.net import events
-from podwire.emulator.net.addr import format_ip
+from podwire.emulator.net.addr import format_ip, join_host_port
 from podwire.emulator.net.faults import Impairment, machine_faults, to_json
 from podwire.emulator.net.topology import MTU, ActiveFault, Topology
 
@@ -199,7 +199,8 @@ def _print_table(status: ClusterStatus, components: list[ComponentStatus]) -> No
     rack = ["RACK"] if any(machine.rack for machine in topology.machines) else []
     host = ["MACHINE"] if "machine" in status else []
     process = ("PID", "READY", "RESTARTS", "LAST EXIT")
-    for column in ("COMPONENT", "IP", *zone, *rack, *host, "UNDERLAY", *process):
+    ipv6 = ["IPV6"] if any("ip6" in entry for entry in components) else []
+    for column in ("COMPONENT", "IP", *ipv6, *zone, *rack, *host, "UNDERLAY", *process):
         table.add_column(column, no_wrap=True)
     for entry in components:
         if "pid" in entry:
@@ -215,6 +216,7 @@ def _print_table(status: ClusterStatus, components: list[ComponentStatus]) -> No
         cells = [*(entry.get("machine", "-") for _ in host), where or "-", *cells]
         cells = [*(entry.get("rack") or "-" for _ in rack), *cells]
         cells = [*(topology.zone_of(entry["name"]) or "-" for _ in zone), *cells]
+        cells = [*(entry.get("ip6") or "-" for _ in ipv6), *cells]
         table.add_row(entry["name"], entry.get("ip") or "-", *map(str, cells))
     width = None if sys.stdout.isatty() else WIDE
     # No markup: text of the processes may contain brackets.
@@ -269,7 +271,7 @@ def _external_services(components: Sequence[ComponentStatus], topology: Topology
     }
     for node in components:
         for each in node.get("external_services", ()):
-            ip = each.get("ip") or node["ip"]
+            ip = each.get("ip") or (node["ip6"] if each.get("version") == 6 else node["ip"])
             at = (each["protocol"], ip, each["port"])
             # A load balancer's traffic enters at its owner; with BGP, at any node that serves it.
             is_usable = each.get("is_served", True) or each["service"] not in served
@@ -280,7 +282,7 @@ def _external_services(components: Sequence[ComponentStatus], topology: Topology
                 schemes = {80: "http://", 443: "https://"}
                 scheme = schemes.get(each["port"], "") if each["protocol"] == "tcp" else ""
                 where = f"{scheme}{node['underlay']}:{each['real_port']}"
-                yield f"Service {each['service']} at {ip}:{each['port']}: {where}"
+                yield f"Service {each['service']} at {join_host_port(ip, each['port'])}: {where}"
 
 
 def _lifetime(status: ClusterStatus) -> Iterator[str]:

@@ -204,6 +204,7 @@ def node_config(
             plan.api_port,
             "controlplane",
             str(plan.api_socket),
+            ip6=plan.spec.control_plane_ip6,
         ),
     ]
     relays += etcd_relays(plan.spec.etcd_ip, plan.etcd_endpoints)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import functools
+import importlib
 import os
 import ssl
 from collections.abc import Coroutine, Mapping
@@ -46,6 +47,8 @@ if TYPE_CHECKING:
 # faster.
 SHARED_IMAGES: Final = ("nginx", "busybox")
 SHARED_COMMANDS: Final = ("sh", "ip", "sleep", "echo", "test", "cat", "wget", "curl")
+# The stack imports these on first use, which every node of a cluster with IPv6 makes.
+IPV6_MODULES: Final = ("ip.ipv6_layer", "flow_cache.ipv6.rewrite", "flow_cache.ipv6.outer")
 # Subclass checks that every node makes.  Abstract classes cache the negative result, but computing
 # it visits all their subclasses, which would copy 300 KiB of pages.
 UNRELATED: Final = (
@@ -138,11 +141,15 @@ def share_code(network: Network) -> None:
 def _share_beginning(network: Network) -> None:
     """Load only what nodes need to become ready."""
     network.warm_up()
-    _learn_rules(network.pod_cidr)
+    for module in IPV6_MODULES if 6 in network.ip_families else ():
+        importlib.import_module(f"podwire.emulator.net.stack.{module}")
+    for pod_cidr in network.pod_cidrs:
+        _learn_rules(pod_cidr)
     huffman.decode(huffman.encode(b"?"))  # makes its tables
 
 
 @functools.cache  # a process that this one was forked from may have done it
 def _learn_rules(pod_cidr: Prefix) -> None:
-    for rules in first_rules(ProxyNode("node", "127.0.0.1", cluster_cidr=pod_cidr)):
-        learn_rules(rules)
+    node_ip = "127.0.0.1" if pod_cidr.version == 4 else "::1"
+    for rules in first_rules(ProxyNode("node", node_ip, cluster_cidr=pod_cidr)):
+        learn_rules(rules, version=pod_cidr.version)

@@ -431,7 +431,7 @@ def with_node(spec: ClusterSpec, name: str, ip: str, rack: str = "") -> ClusterS
     numbered = re.fullmatch(r"(.+-)\d+", spec.nodes[-1].name) if spec.nodes else None
     begin = numbered[1] if numbered else "node-"
     while (not name and f"{begin}{index}" in taken) or (
-        not ip and spec.node_network.network + FIRST_NODE_OFFSET + index in addresses
+        "." not in ip and spec.node_network.network + FIRST_NODE_OFFSET + index in addresses
     ):
         index += 1
     entry = {"name": name or f"{begin}{index}"} | ({"ip": ip} if ip else {})

@@ -74,7 +74,8 @@ class NodePlan:
     def address(self) -> NodeAddress:
         """What other nodes need to send packets to this one."""
         spec = self.spec
-        return NodeAddress(spec.name, spec.ip, self.host, self.vxlan_port, self.carrier_port)
+        ip6 = format_ip(spec.ip6) if spec.ip6 else ""
+        return NodeAddress(spec.name, spec.ip, self.host, self.vxlan_port, self.carrier_port, ip6)
 
 
 @dataclass(frozen=True, slots=True)

@@ -67,7 +67,7 @@ async def release_node(plan: ClusterPlan, node: NodePlan) -> str | None:
             EtcdClient(plan.etcd_endpoints, access=plan.spec.etcd_access) as etcd,
         ):
             # The pod network may have chosen any of the node's interfaces.
-            for ip in node.spec.addresses:
+            for ip in (each for each in node.spec.addresses if each != node.spec.ip6):
                 await plan.spec.network.release_node(etcd, ip)
     except (EtcdError, OSError, UsageError) as error:
         cause, prefix = str(error) or "timeout", plan.spec.network.etcd_prefix

@@ -11,6 +11,7 @@ from podwire.emulator.net.topology import MANAGEMENT
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
+    from podwire.emulator.cluster.spec.cluster_file import ClusterSpec
     from podwire.emulator.cluster.spec.plan import ClusterPlan, NodePlan
     from podwire.emulator.cluster.supervisor.component_state import ComponentState
     from podwire.emulator.cluster.supervisor.lifetime import Lifetime
@@ -47,6 +48,7 @@ def status_document(
             # Its name in Kubernetes, "" if it is not a Kubernetes node.
             "node_name": plan.spec.node_name(node.spec) if modeled.kind == "node" else "",
             "ip": format_ip(modeled.ip),
+            **ip6_field(modeled.ip6),
             "zone": modeled.zone,
             "underlay": node.host,
             "vxlan_port": node.vxlan_port,
@@ -73,8 +75,7 @@ def status_document(
         "directory": str(plan.directory),
         "kubeconfig": str(plan.kubeconfig),
         "network": plan.spec.network.name,
-        "pod_cidr": str(plan.spec.network.pod_cidr),
-        "service_cidr": str(plan.spec.service_cidr),
+        **range_fields(plan.spec),
         "not_ready_after_s": plan.spec.timings.not_ready_after_s,
         "supervisor": {"pid": os.getpid()},
         **({} if lifetime is None else lifetime.status()),
@@ -82,6 +83,7 @@ def status_document(
         "controlplane": {
             "name": "controlplane",
             "ip": format_ip(plan.spec.control_plane_ip),
+            **ip6_field(plan.spec.control_plane_ip6),
             "underlay": plan.api_host,
             "server": plan.server,
             **process("controlplane"),
@@ -90,6 +92,22 @@ def status_document(
         **topology_fields(topology),
     }
     return cast("ClusterStatus", document)
+
+
+def range_fields(spec: ClusterSpec) -> dict[str, str]:
+    """Return the ranges of pods and Services; those of IPv4 are empty in a cluster without it."""
+    fields = {"pod_cidr": "", "service_cidr": ""}
+    for name, ranges in (
+        ("pod_cidr", spec.network.pod_cidrs),
+        ("service_cidr", spec.service_cidrs),
+    ):
+        fields |= {name if each.version == 4 else f"{name}6": str(each) for each in ranges}
+    return fields if spec.families == (4,) else {"ip_family": spec.ip_family, **fields}
+
+
+def ip6_field(ip6: int) -> dict[str, str]:
+    """Return the field for a machine's IPv6 address, if it has one."""
+    return {"ip6": format_ip(ip6)} if ip6 else {}
 
 
 def _routed_fields(plan: ClusterPlan, machine: Machine) -> dict[str, Any]:

@@ -288,11 +288,11 @@ class NodeClient(TypedClient):
 
     async def know_nodes(self, nodes: Sequence[NodeAddress]) -> None:
         """Give a machine outside the cluster the names and addresses of the nodes."""
-        await self._call(NodeMethod.KNOW_NODES, nodes=list(nodes))
+        await self._call(NodeMethod.KNOW_NODES, nodes=[node.to_wire() for node in nodes])
 
     async def forget_node(self, node: NodeAddress) -> None:
         """Report that another node was removed, so its host address may be reused."""
-        await self._call(NodeMethod.FORGET_NODE, node=node)
+        await self._call(NodeMethod.FORGET_NODE, node=node.to_wire())
 
     async def give_back(self) -> None:
         """Release what the node owns in the pod network, before it is removed."""

@@ -13,6 +13,7 @@ class NodeStatus(TypedDict):
 
     name: str
     ip: str
+    ip6: NotRequired[str]
     # Its entry in the topology.
     machine: dict[str, object]
     underlay: str
@@ -42,6 +43,11 @@ class NodeAddress(NamedTuple):
     host: str
     vxlan_port: int
     carrier_port: int
+    ip6: str = ""
+
+    def to_wire(self) -> tuple[object, ...]:
+        """Return the fields for a call; nodes of earlier releases do not take ``ip6``."""
+        return self if self.ip6 else self[:-1]
 
 
 class Namespace(TypedDict):

@@ -20,6 +20,8 @@ class ComponentStatus(_AsNumber, total=False):
 
     name: str
     ip: str
+    # Only in a cluster with IPv6, and not for etcd.
+    ip6: str
     # Its address on the host.
     underlay: str
 
@@ -109,8 +111,13 @@ class ClusterStatus(TypedDict):
     directory: str
     kubeconfig: str
     network: str
+    # The IPv4 ranges, which are empty with the family "ipv6".
     pod_cidr: str
     service_cidr: str
+    # Only in a cluster with IPv6.
+    ip_family: NotRequired[str]
+    pod_cidr6: NotRequired[str]
+    service_cidr6: NotRequired[str]
     # The time without a heartbeat after which a node becomes NotReady.
     not_ready_after_s: NotRequired[float]
     # None if the components were started separately.

@@ -18,7 +18,7 @@ from podwire.agents.calico.felix.core.model import (
     State,
 )
 from podwire.agents.gossip.core.routing import PodRoute
-from podwire.agents.gossip.parts.dataplane import TUNNEL, Dataplane
+from podwire.agents.gossip.parts.dataplane import TUNNEL, Dataplane, Tunnel
 from podwire.emulator.net.addr import Prefix
 from podwire.emulator.net.stack.ip.fib import Route
 
@@ -33,7 +33,7 @@ POD: Final = "cali0"
 def gossip(kernel: Kernel, me: int, nodes: Sequence[int], pods: Sequence[Prefix]) -> None:
     """As the gossip network leaves node ``me`` of two, with one pod."""
     other = 1 - me
-    dataplane = Dataplane(kernel.root, "eth0", _pod_cidr(pods))
+    dataplane = Dataplane(kernel.root, Tunnel(kernel.root, "eth0"), _pod_cidr(pods))
     dataplane.start()
     dataplane.set_subnets((pods[me],))
     dataplane.change_routes({pods[other]: PodRoute(pods[other], nodes[other], f"node-{other}")})

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import base64
+import contextlib
 import dataclasses
 import datetime
 import json
@@ -16,11 +17,13 @@ import re
 from ipaddress import ip_address, ip_network
 from typing import TYPE_CHECKING, Any
 
+import aiohttp
 import pytest
 from aiohttp import web
 
 import podwire
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cluster.client.status import fetch_status
 from podwire.emulator.cluster.spec.cluster_file import ClusterSpec, load_spec
 from podwire.emulator.cluster.spec.node_spec import NodeSpec
 from podwire.emulator.cluster.spec.schema import cluster_schema
@@ -28,7 +31,13 @@ from podwire.emulator.cluster.virtual.unsupported import UNSUPPORTED
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.resource import PODS
 from podwire.emulator.userland.workloads.tls_files import self_signed, tls_context
-from tests.support.cluster.every_field import NETWORKS, ROUTED_FILE, SECOND_FILE, cluster_file
+from tests.support.cluster.every_field import (
+    DUAL_FILE,
+    NETWORKS,
+    ROUTED_FILE,
+    SECOND_FILE,
+    cluster_file,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterator
@@ -42,7 +51,7 @@ pytestmark = pytest.mark.e2e
 MODES = ("real", "virtual")
 DEADLINE_S = 90
 MASTER, EDGE, BASTION = "10.50.0.11", "10.50.0.12", "10.50.2.14"
-# By the file that they are for: a network's name, "all" networks, "second" or "routed".
+# By the file that they are for: a network's name, "all" networks, "second", "routed" or "dual".
 CHECKS: dict[str, list[tuple[Check, tuple[str, ...]]]] = {}
 
 
@@ -133,6 +142,45 @@ def test_the_fields_that_exclude_others_have_their_effect(mode: str, tmp_path: P
 @pytest.mark.parametrize("mode", MODES)
 def test_the_fields_of_a_routed_network_have_their_effect(mode: str, tmp_path: Path) -> None:
     run_checks(ROUTED_FILE, mode, tmp_path, "routed")
+
+
+@pytest.mark.parametrize("mode", MODES)
+def test_the_ipv6_values_of_fields_have_their_effect(mode: str, tmp_path: Path) -> None:
+    run_checks(
+        DUAL_FILE, mode, tmp_path, "dual", *(["dual, from the host"] if mode == "real" else [])
+    )
+
+
+# -- dual stack ------------------------------------------------------------------------------------
+
+
+@check("dual", "ipFamily")
+async def ipv6_addresses(cluster: Cluster) -> None:
+    assert "default via fd00:50:0:1::1 " in await sh(cluster, "node-0", "ip -6 route")
+    assert "default via fd00:50::fe " in await sh(cluster, "node-1", "ip -6 route")
+    await expect(cluster, "node-1", "ping -6 -c 1 -W 1 node-0", "fd00:50:0:1::7.* ttl=63")
+    address = await pod_ip(cluster, "web")
+    assert ip_address(address) in ip_network("fd00:200::/48")
+    await expect(cluster, "probe", f"curl -sm 2 [{address}]", "Welcome to nginx")
+    assert (await cluster.get("service/kubernetes"))["spec"]["clusterIP"] == "fd00:96::1"
+    await expect(cluster, "probe", "curl -skm 2 https://kubernetes/version", "gitVersion")
+
+
+@check("dual, from the host")
+async def the_host_reaches_a_service_of_ipv6(cluster: Cluster) -> None:
+    spec = {"type": "LoadBalancer", "selector": {"app": "web"}, "ports": [{"port": 80}]}
+    (service,) = await cluster.apply(manifest("Service", "web", spec=spec))
+    assert service["spec"]["ipFamilies"] == ["IPv6"]
+    await expect(cluster, "node-0", "kubectl get service web", " fd00:50::f:")
+    host = (await fetch_status(cluster.name))["nodes"][0]["underlay"]
+    url = f"http://{host}:{service['spec']['ports'][0]['nodePort']}"
+    async with asyncio.timeout(DEADLINE_S), aiohttp.ClientSession() as session:
+        while True:
+            with contextlib.suppress(aiohttp.ClientError):
+                async with session.get(url) as response:
+                    assert "Welcome to nginx" in await response.text()
+                    return
+            await asyncio.sleep(0.3)
 
 
 # -- all networks ----------------------------------------------------------------------------------
@@ -525,7 +573,7 @@ def test_every_field_of_the_schema_is_set_and_checked_or_rejected(network: str) 
     defaults = {path: field.get("default") for path, field in fields.items()}
     choices = {path: {*field.get("enum", ())} - {None} for path, field in fields.items()}
     files = {"all": cluster_file(network), network: cluster_file(network), "second": SECOND_FILE}
-    files["routed"] = ROUTED_FILE
+    files |= {"routed": ROUTED_FILE, "dual": DUAL_FILE}
     covered = {"network.type", *(path for path, values in choices.items() if len(values) == 1)}
     covered.add("network.seed")  # its effect is a whole allocation: see test_weave.py
     for group, file in files.items():
@@ -540,6 +588,7 @@ def test_every_attribute_of_the_spec_is_changed_by_one_of_the_files() -> None:
         cluster_file("flannel"),
         SECOND_FILE,
         ROUTED_FILE,
+        DUAL_FILE,
         {"racks": 1},
         *REJECTED_FILES.values(),
     )

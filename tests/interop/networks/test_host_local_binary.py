@@ -47,15 +47,24 @@ def address(answer: dict[str, Any]) -> str:
     return text.partition("/")[0]
 
 
-def test_both_give_addresses_out_of_one_pool_in_one_order(tmp_path: Path) -> None:
-    conf, ours = {"subnet": "10.2.59.0/28"}, HostLocal(tmp_path, "podnet")
+@pytest.mark.parametrize(
+    ("subnet", "expected"),
+    [
+        ("10.2.59.0/28", [f"10.2.59.{last}" for last in range(2, 15)]),
+        ("fd00:1::/125", [f"fd00:1::{last}" for last in range(2, 8)]),
+    ],
+)
+def test_both_give_addresses_out_of_one_pool_in_one_order(
+    subnet: str, expected: list[str], tmp_path: Path
+) -> None:
+    conf, ours = {"subnet": subnet}, HostLocal(tmp_path, "podnet")
     given = []
-    for number in range(13):
+    for number in range(len(expected)):
         if number % 2:
             given.append(address(run("ADD", f"c{number}", tmp_path, conf["subnet"])))
         else:
-            given.append(format_ip(ours.add(conf, f"c{number}", "eth0").ip))
-    assert given == [f"10.2.59.{last}" for last in range(2, 15)]
+            given.append(format_ip(ours.add(conf, f"c{number}", "eth0")[0].ip))
+    assert given == expected
     full = run("ADD", "one-more", tmp_path, conf["subnet"])
     with pytest.raises(CniError) as error:
         ours.add(conf, "one-more", "eth0")
@@ -65,7 +74,7 @@ def test_both_give_addresses_out_of_one_pool_in_one_order(tmp_path: Path) -> Non
 def test_each_frees_and_knows_what_the_other_reserved(tmp_path: Path) -> None:
     conf, ours = {"subnet": "10.2.59.0/28"}, HostLocal(tmp_path, "podnet")
     theirs = address(run("ADD", "real", tmp_path, conf["subnet"]))
-    mine = format_ip(ours.add(conf, "mine", "eth0").ip)
+    mine = format_ip(ours.add(conf, "mine", "eth0")[0].ip)
     assert [format_ip(ip) for ip in ours.delete("real", "eth0")] == [theirs]
     assert not (tmp_path / "podnet" / theirs).exists()
     duplicate = run("ADD", "mine", tmp_path, conf["subnet"])

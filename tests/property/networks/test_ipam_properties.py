@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 
 from podwire.agents.cni.errors import CniError
 from podwire.agents.cni.hostlocal import HostLocal
-from podwire.agents.cni.ipam import Range, candidates, parse_ranges
+from podwire.agents.cni.ipam import Range, candidates, parse_range_sets
 from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
 from tests.support.effort import examples
 
@@ -45,7 +45,7 @@ def upstream_order(part: Range, last: int | None) -> list[int]:
 def test_candidates_come_in_the_order_of_the_real_iterator(
     length: int, offset: int, fresh: bool
 ) -> None:
-    (part,) = parse_ranges({"subnet": f"10.2.0.0/{length}"})
+    ((part,),) = parse_range_sets({"subnet": f"10.2.0.0/{length}"})
     last = None if fresh else part.start + offset % (part.end - part.start + 1)
     assert [ip for ip, _ in candidates((part,), last)] == upstream_order(part, last)
 
@@ -81,14 +81,14 @@ def test_no_two_containers_ever_hold_one_address(steps: list[tuple[bool, int]]) 
             else:
                 free = [ip for ip in USABLE if ip not in held.values()]
                 expected = next((ip for ip in free if ip > last), free[0])
-                last = held[number] = ipam.add(CONF, name, "eth0").ip
+                last = held[number] = ipam.add(CONF, name, "eth0")[0].ip
                 assert last == expected
         assert reserved(Path(directory)) == {ip: f"c{number}" for number, ip in held.items()}
 
 
 def test_the_directory_is_what_the_real_plugin_keeps(tmp_path: Path) -> None:
     ipam = HostLocal(tmp_path, "podnet")
-    assert format_ip(ipam.add({"subnet": "10.2.59.0/24"}, "abc", "eth0").ip) == "10.2.59.2"
+    assert format_ip(ipam.add({"subnet": "10.2.59.0/24"}, "abc", "eth0")[0].ip) == "10.2.59.2"
     directory = tmp_path / "podnet"
     assert sorted(path.name for path in directory.iterdir()) == [
         "10.2.59.2",
@@ -140,10 +140,10 @@ def test_the_last_address_given_is_known_by_either_name_of_its_file(tmp_path: Pa
     (tmp_path / "podnet").mkdir()
     (tmp_path / "podnet" / "last_reserved_ip").write_text("10.2.59.7")
     ipam = HostLocal(tmp_path, "podnet")
-    assert format_ip(ipam.add(CONF, "a", "eth0").ip) == "10.2.59.8"
+    assert format_ip(ipam.add(CONF, "a", "eth0")[0].ip) == "10.2.59.8"
     # Since 2018; whatever it holds, an address is found.
     (tmp_path / "podnet" / "last_reserved_ip.0").write_bytes(b"\xff\0")
-    assert format_ip(ipam.add(CONF, "b", "eth0").ip) == "10.2.59.9"
+    assert format_ip(ipam.add(CONF, "b", "eth0")[0].ip) == "10.2.59.9"
 
 
 def test_an_address_that_cannot_be_written_down_is_not_reserved(tmp_path: Path) -> None:
@@ -156,7 +156,7 @@ def test_an_address_that_cannot_be_written_down_is_not_reserved(tmp_path: Path) 
 
 def test_a_fixed_address_is_given_once_and_never_the_gateway(tmp_path: Path) -> None:
     ipam, wanted = HostLocal(tmp_path, "n"), parse_ip("10.2.59.9")
-    assert ipam.add(CONF, "a", "eth0", wanted).ip == wanted
+    assert ipam.add(CONF, "a", "eth0", wanted)[0].ip == wanted
     with pytest.raises(CniError, match=r"requested IP address 10\.2\.59\.9 is not available"):
         ipam.add(CONF, "b", "eth0", wanted)
     with pytest.raises(CniError, match="subnet's gateway"):

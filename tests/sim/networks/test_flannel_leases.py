@@ -10,10 +10,11 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.agents.flannel.core.lease import format_key
+from podwire.agents.flannel.core.lease import LeaseAttrs, format_key, parse_key
 from podwire.agents.flannel.core.subnetenv import parse_previous_subnet
 from podwire.agents.flannel.daemon import FlannelConfig, LeaseRevokedError, run_flannel
 from podwire.agents.flannel.registry import LeaseRegistry
+from podwire.emulator.base.eras import MODERN
 from podwire.emulator.net.sim.fabric import LinkQuality
 from podwire.emulator.net.sim.world import World, simulate
 from podwire.etcd.client import EtcdClient, EtcdError
@@ -144,6 +145,28 @@ async def everybody_knows(cluster: Cluster) -> None:
         lambda: all(node.ready and len(node.routes()) == len(nodes) - 1 for node in nodes),
         what="all nodes have all routes",
     )
+
+
+def test_dual_stack_leases_that_share_a_subnet_exclude_each_other(tmp_path: Path) -> None:
+    async def main(world: World, folder: Path) -> None:
+        cluster = Cluster(world, folder)
+        cluster.start_etcd()
+        env = world.env("admin")
+
+        async def race(etcd: EtcdClient) -> list[bool]:
+            registry = LeaseRegistry(
+                etcd, "/net", behavior=MODERN.flannel, ttl_s=60, clock=env.clock, log=env.log
+            )
+            _, revision = await registry.leases()
+            keys = (parse_key(f"10.2.{a}.0-24&fd00:{b}::-64") for a, b in ("11", "12", "21", "22"))
+            made = [await registry.create(key, LeaseAttrs(1), revision) for key in keys if key]
+            return [each is not None for each in made]
+
+        await cluster.write_config()
+        assert await cluster.ask(race) == [True, False, False, True]
+        await cluster.stop()
+
+    run(main, tmp_path)
 
 
 def run(main: Callable[[World, Path], Awaitable[Any]], folder: Path, seed: int = 0) -> Any:

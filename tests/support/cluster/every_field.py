@@ -117,3 +117,13 @@ ROUTED_FILE: File = {
     ],
     "loadBalancerMode": "l2",
 }
+
+# IPv6 excludes Weave, the earlier eras and racks.
+DUAL_FILE: File = {
+    "ipFamily": "dual",
+    "nodes": [{"ip": "fd00:50:0:1::7/64"}, {"ip": "172.17.4.12,fd00:50::12/64"}],
+    "network": {"podCIDR": "fd00:200::/48"},
+    "serviceCIDR": "fd00:96::/108,10.96.0.0/20",
+    "loadBalancerPool": "fd00:50::f:0/120",
+    "nodeNetwork": {"cidr": "fd00:50::/48", "gateway": "fd00:50::fe"},
+}

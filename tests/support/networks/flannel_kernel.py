@@ -22,6 +22,7 @@ class RememberingKernel:
     def __init__(self, ip: str, seed: int) -> None:
         self.root = self
         self._rng = random.Random(seed)
+        self.sysctl: dict[str, int] = {}
         self.netfilter = Netfilter(self, clock=lambda: 0.0, rng=self._rng)
         self._links = {"eth0": LinkInfo(2, "eth0", "underlay", bytes(6), 1500, True, True)}
         self._addrs = [AddrInfo(2, "eth0", parse_ip(ip), 16)]
@@ -95,13 +96,13 @@ class RememberingKernel:
             raise UsageError(f'Device "{name}" does not exist.')
         return self._links[name]
 
-    def addrs(self) -> list[AddrInfo]:
+    def addrs(self, *, version: int = 4) -> list[AddrInfo]:
         return self._addrs
 
-    def routes(self) -> list[Route]:
+    def routes(self, *, version: int = 4) -> list[Route]:
         return [*self._routes.values()]
 
-    def neighs(self) -> list[NeighInfo]:
+    def neighs(self, *, version: int = 4) -> list[NeighInfo]:
         return [*self._neighs.values()]
 
     def fdb(self) -> list[FdbInfo]:

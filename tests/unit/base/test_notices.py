@@ -115,7 +115,7 @@ def test_only_lasting_changes_of_routes_are_logged(
 ) -> None:
     async def story(kernel: Kernel, env: RoleEnv) -> None:
         root = kernel.root
-        RouteNotices(root.main, env)
+        RouteNotices([root.main], env)
         there = Prefix.parse("10.2.1.0/24")
         one = Route(there, gateway=parse_ip("10.0.0.2"))
         root.route_replace(one)

@@ -23,7 +23,7 @@ def test_a_pod_with_the_address_of_a_deleted_one_is_reached_at_once(era: str) ->
     other = net.pod(0, 9)
     for name in ("first", "second"):
         kernel.netns_add(name)
-        plugin.add(conf, address, (), netns=name, ifname="eth0")
+        plugin.add(conf, (address,), (), netns=name, ifname="eth0")
         for asking in (kernel.root, other):
             assert net.ping(asking, "10.2.1.7"), name
         plugin.delete(netns=name, ifname="eth0")

@@ -21,7 +21,7 @@ SUBNET_ENV = (
 
 def test_subnet_env_of_the_tutorial_is_read() -> None:
     env = parse_subnet_env(SUBNET_ENV)
-    assert (str(env.network), str(env.subnet), env.mtu, env.ip_masq) == (
+    assert (*map(str, env.networks), *map(str, env.subnets), env.mtu, env.ip_masq) == (
         "10.2.0.0/16",
         "10.2.59.0/24",
         1450,

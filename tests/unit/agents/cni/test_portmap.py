@@ -47,13 +47,13 @@ def test_mappings_are_those_with_a_host_port() -> None:
         )
     )
     assert found == (
-        ("tcp", 8080, 80, ""),
-        ("udp", 53, 53, ""),
-        ("tcp", 9, 9, "127.0.0.1"),
-        ("tcp", 2, 2, ""),
+        ("tcp", 8080, 80, "", 0),
+        ("udp", 53, 53, "", 4),
+        ("tcp", 9, 9, "127.0.0.1", 4),
+        ("tcp", 2, 2, "", 0),
     )
     with pytest.raises(CniError, match="hostPort 8080"):
-        port_mappings(pod({"containerPort": 80, "hostPort": 8080, "hostIP": "::1"}))
+        port_mappings(pod({"containerPort": 80, "hostPort": 8080, "hostIP": "localhost"}))
 
 
 def test_the_rules_are_those_of_portmap(ns: NetNs) -> None:
@@ -103,3 +103,17 @@ def test_sixteen_ports_take_two_rules(ns: NetNs) -> None:
 def test_an_sctp_host_port_gets_its_rules(ns: NetNs) -> None:
     set_up(ns, "cbr0", "c1", "10.2.0.5", "10.2.0.0/24", [PortMapping("sctp", 5061, 5060, "")])
     assert "-p sctp -m sctp --dport 5061 -j DNAT --to-destination 10.2.0.5:5060" in nat(ns)
+
+
+def test_a_host_ip_limits_a_port_to_its_family(ns: NetNs) -> None:
+    hosts = enumerate(("", "0.0.0.0", "::", "fd00::9"), 1)
+    ports = ({"containerPort": 80, "hostPort": port, "hostIP": ip} for port, ip in hosts)
+    mappings = port_mappings(pod(*ports))
+    set_up(ns, "net", "pod", "10.2.0.5", "10.2.0.0/24", mappings)
+    set_up(ns, "net", "pod", "fd00:1::5", "fd00:1::/64", mappings)
+    rules = run_iptables(ns.netfilter.of(6), ["-t", "nat", "-S"]).stdout
+    assert "--dports 1,2 " in nat(ns)
+    assert "--dports 1,3,4 " in rules
+    assert "-d fd00::9/128 -p tcp -m tcp --dport 4 -j DNAT --to-destination [fd00:1::5]:80" in rules
+    tear_down(ns, "net", "pod")
+    assert "CNI-DN" not in run_iptables(ns.netfilter.of(6), ["-t", "nat", "-S"]).stdout

@@ -137,7 +137,7 @@ def test_a_previous_subnet_that_overlaps_another_node_s_is_not_taken() -> None:
 
 
 def test_an_own_lease_of_both_families_is_none_of_this_network() -> None:
-    dual = lease("10.3.5.0/24", "172.17.4.201")._replace(ipv6="fd00:1::/64")
+    dual = lease("10.3.5.0/24", "172.17.4.201")._replace(ipv6=Prefix.parse_any("fd00:1::/64"))
     decision = leaser().propose([dual])
     assert decision.delete == (dual,)
     assert isinstance(decision.action, Create)
@@ -184,7 +184,7 @@ def test_resync_sees_changed_attributes_and_vanished_leases() -> None:
 
 
 def test_subnet_env_text_and_reading_it_back() -> None:
-    env = SubnetEnv(Prefix.parse("10.2.0.0/16"), Prefix.parse("10.2.59.0/24"), 1450, True)
+    env = SubnetEnv((Prefix.parse("10.2.0.0/16"),), (Prefix.parse("10.2.59.0/24"),), 1450, True)
     assert env.text() == (
         "FLANNEL_NETWORK=10.2.0.0/16\nFLANNEL_SUBNET=10.2.59.1/24\n"
         "FLANNEL_MTU=1450\nFLANNEL_IPMASQ=true\n"
@@ -195,7 +195,7 @@ def test_subnet_env_text_and_reading_it_back() -> None:
 
 
 def test_docker_options_of_the_tutorial() -> None:
-    env = SubnetEnv(Prefix.parse("10.2.0.0/16"), Prefix.parse("10.2.59.0/24"), 1450, True)
+    env = SubnetEnv((Prefix.parse("10.2.0.0/16"),), (Prefix.parse("10.2.59.0/24"),), 1450, True)
     assert docker_options(env, combined=False) == (
         'DOCKER_OPT_BIP="--bip=10.2.59.1/24"\nDOCKER_OPT_IPMASQ="--ip-masq=false"\n'
         'DOCKER_OPT_MTU="--mtu=1450"\n'

@@ -13,6 +13,7 @@ import pytest
 from podwire.agents.node.gateway import host_resolver
 from podwire.agents.node.gateway.host_resolver import HostResolver
 from podwire.agents.node.gateway.name_server import MAX_WAITING, NameServer
+from podwire.emulator.net.addr import parse_ip
 from podwire.emulator.net.aio.kernel_driver import KernelDriver
 from podwire.emulator.net.aio.stack import StackNetwork
 from podwire.emulator.net.stack.kernel import Kernel
@@ -36,7 +37,9 @@ async def name_server(host: HostResolver | None) -> AsyncIterator[StackNetwork]:
     driver = KernelDriver(kernel, loop=loop)
     driver.start()
     network = StackNetwork(kernel.root, loop)
-    server = NameServer(network, host, lambda name: {"node-1": "172.17.4.202"}.get(name, ""))
+    server = NameServer(
+        network, host, lambda name: {"node-1": [parse_ip("172.17.4.202")]}.get(name, [])
+    )
     await server.start(HERE)
     try:
         yield network
