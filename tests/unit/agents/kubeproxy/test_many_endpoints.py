@@ -157,7 +157,7 @@ def test_many_endpoints_that_come_and_go_get_equal_shares() -> None:
         proxier.sync([service], {service.key: Backends.of(here)})
     changed = ServicePort(service.key, "tcp", service.cluster_ip, 81, node_port=30081)
     proxier.sync([changed], {service.key: Backends.of(here)})
-    assert proxier.node_ports == (("tcp", 30081),)
+    assert proxier.node_ports == (("tcp", 30081, 4),)
     met = Counter(namespace.send(changed) for _ in range(20 * len(here)))
     assert set(met) == {str(endpoint) for endpoint in here}
     # Chi squared with 199 degrees of freedom is below 267 in 999 of 1000 fair runs.

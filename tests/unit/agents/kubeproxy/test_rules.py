@@ -187,7 +187,7 @@ def test_service_without_endpoints_is_rejected_on_every_address() -> None:
     assert not any(chain.startswith("KUBE-SVC-") for chain in made.nat.chains)
     assert made.node_ports == ()
     served = rules([entry], [endpoint_slice("a/b", "10.0.0.4")])
-    assert [tuple(port) for port in served.node_ports] == [("tcp", 30001)]
+    assert [tuple(port) for port in served.node_ports] == [("tcp", 30001, 4)]
 
 
 def test_internal_local_policy_uses_only_this_nodes_endpoints() -> None:
