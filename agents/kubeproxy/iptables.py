@@ -49,10 +49,11 @@ def first_rules(node: NodeConfig) -> Sequence[str]:
     """The rule files of a node in a cluster that has only the API server's and DNS's Services."""
     writer = Writer(node)
     writer.begin(())
+    prefix = "fd00::" if ":" in node.node_ip else "127.0.0."
     for protocol, port in FIRST_PORTS:
         key = Key("default", "first", f"{protocol}-{port}")
-        service = ServicePort(key, protocol, "127.0.0.2", port)
-        wanted = Wanted(service, Backends.of([Endpoint("127.0.0.3", port)]))
+        service = ServicePort(key, protocol, f"{prefix}2", port)
+        wanted = Wanted(service, Backends.of([Endpoint(f"{prefix}3", port)]))
         writer.put((key.text(node.behavior), protocol), wanted)
     _, endpoints, _, texts = writer.take(writer.jumps)
     return [*texts, *("\n".join(chain.write()) for chain in endpoints.values())]
