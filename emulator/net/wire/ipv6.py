@@ -174,8 +174,7 @@ def split_fragment(data: bytes) -> tuple[bytes, bytes]:
 def fragment(data: bytes, mtu: int, ident: int) -> list[bytes]:
     """Split a packet that is not a fragment into fragments of at most ``mtu`` bytes.
 
-    A smaller ``mtu`` than MIN_MTU counts as that.  Raises WireError if the headers that every
-    fragment repeats leave no space for data.
+    Raises WireError if the headers that every fragment repeats leave no space for data.
     """
     # Hop-by-hop and routing headers are repeated, with everything before them (RFC 8200 4.5).
     end, field = HEADER_LEN, _NEXT_HEADER_AT
@@ -186,7 +185,7 @@ def fragment(data: bytes, mtu: int, ident: int) -> list[bytes]:
             end, field = following, at
         at, kind = following, data[at]
     header = b"".join((data[:field], bytes((FRAGMENT,)), data[field + 1 : end]))
-    space = (max(mtu, MIN_MTU) - end - FRAGMENT_HEADER_LEN) & ~7
+    space = (mtu - end - FRAGMENT_HEADER_LEN) & ~7
     if space <= 0:
         raise WireError(f"IPv6 headers of {end} bytes do not fit into fragments")
     out: list[bytes] = []

@@ -174,6 +174,8 @@ class IcmpLayer(ABC):
         if mtu is None or (quoted := packet.quoted()) is None:
             return
         dst = quoted.dst
+        if dst > IP_MAX and mtu < self._family.min_path_mtu:
+            return  # RFC 8201 section 4
         route = self._layer.route_output(dst, packet.in_dev if needs_scope(dst) else "")
         if route is None or route.type is not RouteType.UNICAST:
             return

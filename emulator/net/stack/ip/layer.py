@@ -62,8 +62,8 @@ class IpLayer(ABC):
         self.sysctl = ns.sysctl
         self.family = family
         self.netfilter = ns.netfilter.of(family.version)
-        self.main = Fib(family.width)
-        self.local = Fib(family.width)
+        self.main: Fib = Fib(family.width)
+        self.local: Fib = Fib(family.width)
         # None while there are only the default rules and these two tables.
         self.policy: RoutingPolicy | None = None
         self.vteps: dict[tuple[int, int], Vxlan] = {}

@@ -141,6 +141,17 @@ def test_only_the_sender_fragments() -> None:
     assert lab.a.path_mtu(DST) is None
 
 
+def test_an_mtu_below_the_minimum_is_used_from_a_route_but_not_from_a_router() -> None:
+    lab = Ipv6Lab()
+    lab.router.route_add(route(f"{B}/128", dev="f1", mtu=1000))
+    assert lab.ping(lab.a, B, size=1100) == [(NEAR, 2, 0)]
+    assert lab.a.path_mtu(DST) is None
+    lab.a.route_add(route(f"{B}/128", NEAR, mtu=1000))
+    sent = lab.watch(lab.a, "eth0")
+    assert lab.reaches(lab.a, B, size=1100)
+    assert [each.payload_len for _, each in sent] == [952, 156]
+
+
 def test_a_tracking_router_restores_the_size_of_the_fragments() -> None:
     lab = Ipv6Lab()
     lab.router.netfilter.of(6).restore("*filter\n-A FORWARD -m conntrack --ctstate NEW\nCOMMIT\n")
