@@ -9,21 +9,21 @@ from __future__ import annotations
 
 import asyncio
 import functools
-import socket
 from typing import TYPE_CHECKING, cast
 
 from podwire.agents.bird.core.config import BGP_PORT
 from podwire.agents.bird.core.events import Dial, Event, HangUp, PeerListChanged, ProtocolLogged
 from podwire.agents.bird.pending import PendingConnections
-from podwire.agents.bird.tcp import dial_tcp, protect_accepted, reason_of, set_md5
+from podwire.agents.bird.tcp import dial_tcp, protect_accepted, reason_of, set_md5, set_ttl
 from podwire.agents.bird.transport import TcpConnection
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.host.gate import Gate
 from podwire.emulator.host.sockets.listener import BACKLOG
-from podwire.emulator.net.addr import format_ip, parse_ip
+from podwire.emulator.net.addr import format_ip, parse_address
 
 if TYPE_CHECKING:
     import logging
+    import socket
     from collections.abc import Callable, Collection
 
     from podwire.agents.bird.core.config import SpeakerConfig
@@ -55,9 +55,11 @@ class BirdDaemon:
         is_expected: Callable[[str], bool] = lambda host: False,
         emulated: EmulatedTcp | None = None,
         gate: Gate | None = None,
+        host_port: Callable[[int], int] = lambda port: port,
     ) -> None:
         """``local_host`` is the host address to dial from, ``emulated`` a second way to neighbours.
 
+        ``host_port`` translates a neighbour's configured port to the one of its host socket.
         ``listen`` may be a socket that listens already.  ``patience_s`` is how long a connection of
         a neighbour that is not configured yet is kept open: two nodes learn of each other at
         different moments.  With 0 it is refused at once, as in BIRD.  It waits longer while its
@@ -71,8 +73,9 @@ class BirdDaemon:
         self._pending = PendingConnections(patience_s, log, is_expected)
         self._log = log
         self._resolve = resolve or self._as_it_is
-        self._name_of = name_of or parse_ip
+        self._name_of = name_of or parse_address
         self._local_host = local_host
+        self._host_port = host_port
         self._on_event = on_event
         self._emulated = emulated
         self._server: asyncio.Server | None = None
@@ -367,7 +370,7 @@ class BirdDaemon:
         if emulated is not None and emulated.can_dial(dial):
             return await emulated.connect(dial, lambda: TcpConnection(self, dial.connection))
         if dial.port is not None:
-            port = dial.port
+            port = self._host_port(dial.port)
         if not isinstance(loop, asyncio.SelectorEventLoop) or self._is_simulated:
             _, tcp = await loop.create_connection(
                 lambda: TcpConnection(self, dial.connection), host, port
@@ -473,7 +476,7 @@ class BirdDaemon:
         if any(peer.config.ttl_security for peer in self.speaker.protected.values()):
             # A peer with TTL security ignores a handshake that does not come with 255.
             for listener in self._listeners():
-                listener.setsockopt(socket.IPPROTO_IP, socket.IP_TTL, 255)
+                set_ttl(listener, 255, 0)
         wanted: dict[str, str] = {}
         for peer in self.speaker.protected.values():
             address = self._resolve(peer.config.neighbor) if peer.config.password else None

@@ -11,7 +11,7 @@ from podwire.agents.bird.bfd_sessions import SOURCE_PORTS, TTL, BfdSessions
 from podwire.agents.bird.core.events import BfdWanted
 from podwire.agents.bird.core.monitoring.bfd import MULTIHOP_PORT, SINGLE_HOP_PORT
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import format_ip
+from podwire.emulator.net.addr import V6, format_ip
 from podwire.emulator.net.aio.stack_transport import endpoint_of
 
 if TYPE_CHECKING:
@@ -40,9 +40,11 @@ class EmulatedBfd(BfdSessions):
         interface_to: Callable[[int], str],
         gate: Gate | None = None,
         describe: Callable[[int], str] = format_ip,
+        version: int = 4,
     ) -> None:
         super().__init__(rng, log, on_down, gate, describe, interface_to)
         self._bind = network.sockets.udp_bind
+        self._any = 0 if version == 4 else V6
         self._listeners: dict[bool, UdpSocket] = {}
         # Our address for each neighbor, and the socket that sends from each such address.
         self._sources: dict[int, int] = {}
@@ -53,7 +55,7 @@ class EmulatedBfd(BfdSessions):
         """Open the sockets; UsageError if a port is taken."""
         for multihop, port in _PORTS.items():
             try:
-                listener = self._listeners[multihop] = self._bind(0, port)
+                listener = self._listeners[multihop] = self._bind(self._any, port, v6only=True)
             except OSError as error:
                 self.close()
                 raise UsageError(f"BFD cannot listen on port {port}: {error.strerror}") from None

@@ -25,8 +25,15 @@ class EmulatedTcp:
     """
 
     def __init__(
-        self, network: StackNetwork, reaches: Callable[[int], bool], *, listens: bool = True
+        self,
+        network: StackNetwork,
+        reaches: Callable[[int], bool],
+        *,
+        listens: bool = True,
+        version: int = 4,
     ) -> None:
+        """``version`` is the only IP version that it accepts connections of."""
+        self._version = version
         self._listens = listens
         self._network = network
         self._reaches = reaches

@@ -9,7 +9,7 @@ from podwire.agents.bird.core.interfaces import Interface, InterfaceAddress
 from podwire.agents.bird.core.machine.kernel import PROTOCOL, KernelNextHop, KernelRoute
 from podwire.agents.bird.core.net import Net
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import Prefix, pack_ip, unpack_ip
+from podwire.emulator.net.addr import pack_ip, unpack_ip
 from podwire.emulator.net.stack.ip.fib import NextHop, Route, RouteType
 
 if TYPE_CHECKING:
@@ -39,15 +39,16 @@ class RoutingNamespace(Protocol):
     def kernel(self) -> ChangeCount: ...
     def route_replace(self, route: Route) -> None: ...
     def route_del(self, route: Route) -> None: ...
-    def routes(self) -> Sequence[Route]: ...
-    def addrs(self) -> Sequence[AddrInfo]: ...
+    def routes(self, *, version: int = 4) -> Sequence[Route]: ...
+    def addrs(self, *, version: int = 4) -> Sequence[AddrInfo]: ...
     def links(self) -> Sequence[LinkInfo]: ...
 
 
 class NamespacePort:
-    """One namespace's table main and interfaces."""
+    """One namespace's table main and interfaces, for one IP version."""
 
-    def __init__(self, namespace: RoutingNamespace) -> None:
+    def __init__(self, namespace: RoutingNamespace, version: int = 4) -> None:
+        self._version = version
         self._ns = namespace
 
     @property
@@ -58,7 +59,7 @@ class NamespacePort:
     def interfaces(self) -> tuple[Interface, ...]:
         """All interfaces, by index."""
         addresses: dict[str, list[InterfaceAddress]] = {}
-        for addr in self._ns.addrs():
+        for addr in self._ns.addrs(version=self._version):
             addresses.setdefault(addr.dev, []).append(
                 InterfaceAddress(pack_ip(addr.ip), addr.length, addr.scope)
             )
@@ -80,7 +81,7 @@ class NamespacePort:
     def routes(self) -> tuple[KernelRoute, ...]:
         """Table main, one entry per route."""
         found = []
-        for route in self._ns.routes():
+        for route in self._ns.routes(version=self._version):
             dest = _DESTS.get(route.type)
             if route.table != "main" or dest is None:
                 continue
@@ -111,7 +112,7 @@ class NamespacePort:
 
 def namespace_route(route: KernelRoute) -> Route:
     """The speaker's route as a namespace has it."""
-    prefix = Prefix(route.net.network, route.net.length)
+    prefix = route.net.prefix
     if route.dest is not Dest.UNICAST:
         return Route(prefix, type=_TYPES[route.dest], metric=route.metric, protocol=PROTOCOL)
     if len(route.nexthops) > 1:

@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, Final
 from podwire.agents.bird.core.events import StateChanged
 from podwire.agents.bird.core.monitoring.bmp import BmpFeed, termination
 from podwire.agents.bird.core.monitoring.mrt import Endpoints, message_record, state_record
-from podwire.agents.bird.core.net import Afi
 
 if TYPE_CHECKING:
     import logging
@@ -187,7 +186,8 @@ class MrtLog:
         if session is not None and session.negotiated is not None and session.number == connection:
             negotiated = session.negotiated
             as4 = negotiated.as4
-            path_ids = Afi.IPV4 in (negotiated.add_path_rx if received else negotiated.add_path_tx)
+            with_ids = negotiated.add_path_rx if received else negotiated.add_path_tx
+            path_ids = self._speaker.afi in with_ids
         at = self._clock.time()
         self._write(
             message_record(at, endpoints, kind, body, received=received, as4=as4, path_ids=path_ids)

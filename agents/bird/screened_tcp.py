@@ -12,7 +12,7 @@ from podwire.agents.bird.core.errors import BgpPeerError
 from podwire.agents.bird.core.messages.message import HEADER_SIZE, MARKER, MAX_MESSAGE, OPEN, Open
 from podwire.agents.bird.emulated_tcp import EmulatedTcp
 from podwire.agents.bird.pending import MAX_PENDING
-from podwire.emulator.net.addr import parse_ip
+from podwire.emulator.net.addr import parse_address
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -28,9 +28,9 @@ class ScreenedTcp(EmulatedTcp):
     """``admit(address, asn)`` configures a neighbor, or returns False to close its connection."""
 
     def __init__(
-        self, network: StackNetwork, gate: Gate, admit: Callable[[int, int], bool]
+        self, network: StackNetwork, gate: Gate, admit: Callable[[int, int], bool], version: int = 4
     ) -> None:
-        super().__init__(network, lambda neighbor: True)
+        super().__init__(network, lambda neighbor: True, version=version)
         self.gate = gate
         self.admit = admit
         self.waiting: dict[asyncio.Transport, None] = {}
@@ -93,7 +93,8 @@ class _Screening(asyncio.Protocol):
             return
         self.connection_lost(None)
         asn = self._asn()
-        if not asn or not self._tcp.admit(parse_ip(transport.get_extra_info("peername")[0]), asn):
+        host = transport.get_extra_info("peername")[0].partition("%")[0]
+        if not asn or not self._tcp.admit(parse_address(host), asn):
             transport.abort()
             return
         protocol = cast("asyncio.Protocol", self._factory())

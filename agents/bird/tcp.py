@@ -15,8 +15,19 @@ if TYPE_CHECKING:
 # linux/tcp.h and linux/in.h; Python's socket module has no names for these.
 TCP_MD5SIG: Final = 14
 IP_MINTTL: Final = 21
+IPV6_MINHOPCOUNT: Final = 73
 # DSCP class selector 6, what routers mark BGP with (RFC 4271 says nothing, BIRD sets it).
 TOS_CONTROL: Final = 0xC0
+# By address family: the options' level, then the TTL, the least TTL and the class of service.
+_OPTIONS: Final[dict[int, tuple[int, int, int, int]]] = {
+    socket.AF_INET: (socket.IPPROTO_IP, socket.IP_TTL, IP_MINTTL, socket.IP_TOS),
+    socket.AF_INET6: (
+        socket.IPPROTO_IPV6,
+        socket.IPV6_UNICAST_HOPS,
+        IPV6_MINHOPCOUNT,
+        socket.IPV6_TCLASS,
+    ),
+}
 
 
 def reason_of(error: OSError | None) -> str:
@@ -34,25 +45,29 @@ def reason_of(error: OSError | None) -> str:
 def set_md5(sock: socket.socket, peer: str, key: str) -> None:
     """Sign and check TCP segments to and from one address (RFC 2385); "" removes the key."""
     octets = key.encode()
-    address = struct.pack("=HH4s120x", socket.AF_INET, 0, socket.inet_aton(peer))
+    # A sockaddr_in or sockaddr_in6, padded to a sockaddr_storage.
+    layout = "=H2x124s" if sock.family == socket.AF_INET else "=H6x120s"
+    address = struct.pack(layout, sock.family, socket.inet_pton(sock.family, peer))
     value = address + struct.pack("=BBHi80s", 0, 0, len(octets), 0, octets)
     sock.setsockopt(socket.IPPROTO_TCP, TCP_MD5SIG, value)
 
 
 def set_ttl(sock: socket.socket, ttl: int, min_ttl: int) -> None:
     """The TTL to send with and the least one to accept (RFC 5082)."""
-    sock.setsockopt(socket.IPPROTO_IP, socket.IP_TTL, ttl)
+    level, ttl_option, min_ttl_option, _ = _OPTIONS[sock.family]
+    sock.setsockopt(level, ttl_option, ttl)
     if min_ttl:
-        sock.setsockopt(socket.IPPROTO_IP, IP_MINTTL, min_ttl)
+        sock.setsockopt(level, min_ttl_option, min_ttl)
 
 
 async def dial_tcp(dial: Dial, to: tuple[str, int], local: str | None) -> socket.socket:
     """Connect to a peer, from the host address ``local``; OSError if that fails."""
-    sock = socket.socket(socket.AF_INET, socket.SOCK_STREAM)
+    sock = socket.socket(socket.AF_INET6 if ":" in to[0] else socket.AF_INET, socket.SOCK_STREAM)
     try:
         sock.setblocking(False)
         set_ttl(sock, dial.ttl, dial.min_ttl)
-        sock.setsockopt(socket.IPPROTO_IP, socket.IP_TOS, TOS_CONTROL)
+        level, *_, tos_option = _OPTIONS[sock.family]
+        sock.setsockopt(level, tos_option, TOS_CONTROL)
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if dial.password:
             set_md5(sock, to[0], dial.password)

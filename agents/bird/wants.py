@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from podwire.agents.bird.core.net import Afi, Net
+from podwire.agents.bird.core.net import Net
 from podwire.agents.bird.core.snapshot import peer_state
 from podwire.agents.bird.netlink import namespace_route
 from podwire.emulator.host.control.wants import (
@@ -14,7 +14,7 @@ from podwire.emulator.host.control.wants import (
     restart_command,
     session,
 )
-from podwire.emulator.net.addr import Prefix, format_ip
+from podwire.emulator.net.addr import format_ip
 from podwire.emulator.net.faults import BIRD
 from podwire.emulator.net.stack.ip.fib import Route
 
@@ -34,8 +34,8 @@ def bird_wants(kernel: KernelProtocol | None, sessions: list[Session]) -> Wants:
         installed = map(namespace_route, kernel.installed.values())
         routes = [WantedRoute(route, route.gateway or 0) for route in installed]
         for key, error in kernel.rejected.items():
-            net = Net.from_key(Afi.IPV4, key)
-            routes.append(WantedRoute(Route(Prefix(net.network, net.length)), problem=error))
+            net = Net.from_key(kernel.channel.afi, key)
+            routes.append(WantedRoute(Route(net.prefix), problem=error))
     return Wants(BIRD, restart_command(BIRD), routes=routes, sessions=sessions)
 
 

@@ -33,7 +33,8 @@ class WireSpeaker:
     """A daemon that can run repeatedly; each run starts with new state.
 
     Without a ``namespace`` it installs no routes.  ``name_of`` names a neighbor in the log, or
-    returns "".  A session's ``source_address`` is the address that it connects from.
+    returns "".  A session's ``source_address`` is the address that it connects from.  It listens
+    and installs routes for ``config.afi``, so a dual-stack machine runs two.
     """
 
     def __init__(
@@ -48,7 +49,8 @@ class WireSpeaker:
         self.config = config
         self._network = network
         self._listens = listens
-        self._port = None if namespace is None else NamespacePort(namespace)
+        self.version = config.afi.version
+        self._port = None if namespace is None else NamespacePort(namespace, self.version)
         self._name_of = name_of
         # Of the last run; after a crash its routes stay in the kernel.
         self._exporter: KernelProtocol | None = None
@@ -129,7 +131,9 @@ class WireSpeaker:
     # For subclasses
 
     def _tcp(self, env: RoleEnv) -> EmulatedTcp:
-        return EmulatedTcp(self._network, lambda neighbor: True, listens=self._listens)
+        return EmulatedTcp(
+            self._network, lambda neighbor: True, listens=self._listens, version=self.version
+        )
 
     async def _serve(self, env: RoleEnv, daemon: BirdDaemon) -> None:
         await daemon.run()
@@ -150,6 +154,7 @@ class WireSpeaker:
             interface_to=speaker.interface_to,
             gate=env.gate,
             describe=self._short_name,
+            version=self.version,
         )
         self._bfd.start()
 

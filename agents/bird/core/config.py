@@ -1,6 +1,6 @@
 """The configuration of a speaker: the structured form of BIRD's configuration language.
 
-Addresses of peers are IPv4 integers, next hops 4 or 16 bytes, times seconds.  Defaults are BIRD's
+Addresses of peers are integers, next hops 4 or 16 bytes, times seconds.  Defaults are BIRD's
 (doc/reference), the values Calico sets are in ``CALICO_TIMERS``.  Everything is frozen and compares
 by value: the speaker keeps each session whose protocol did not change.
 """
@@ -13,8 +13,9 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from podwire.agents.bird.core.filters.language import ACCEPT_ALL, REJECT_ALL, Filter
-from podwire.agents.bird.core.net import Afi, Net
+from podwire.agents.bird.core.net import Afi, Net, is_link_local
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import IP_MAX, V6, ip_version, pack_ip
 
 BGP_PORT: Final = 179
 # `merge paths on` without a limit: BIRD's KRT_DEFAULT_ECMP_LIMIT.
@@ -203,7 +204,8 @@ class BfdOptions:
 class BgpConfig:
     """``protocol bgp``.
 
-    ``neighbor`` and ``source_address`` are emulated addresses; 0 as the source means the router id.
+    ``neighbor`` and ``source_address`` are emulated addresses of one family.  0 as the source means
+    the router id, or over IPv6 our address on the neighbour's link.
     ``multihop`` 0 means a directly connected neighbour (TTL 1 for eBGP).  ``peer_as`` may equal
     ``local_as`` (iBGP).  ``allow_local_as`` is how often the own AS may be in a path.
     What only Calico knows of a peer stays in confd.
@@ -254,8 +256,10 @@ class BgpConfig:
 
     def __post_init__(self) -> None:
         """Refuse what BIRD refuses when it reads a configuration."""
-        if not 0 < self.neighbor <= 0xFFFFFFFF:
-            raise UsageError(f"{self.name}: Neighbor must be configured")
+        if not 0 < self.neighbor <= IP_MAX:
+            self._check_ipv6_neighbor()
+        if self.source_address and (self.source_address > IP_MAX) != (self.neighbor > IP_MAX):
+            raise UsageError(f"{self.name}: Local and neighbor addresses must be of one family")
         if not 0 < self.local_as <= 0xFFFFFFFF:
             raise UsageError(f"{self.name}: Local AS number must be set")
         if not 0 < self.peer_as <= 0xFFFFFFFF:
@@ -270,6 +274,21 @@ class BgpConfig:
             )
         if len(self.password.encode()) > 80:
             raise UsageError(f"{self.name}: Password is longer than 80 bytes")
+
+    def _check_ipv6_neighbor(self) -> None:
+        if not 0 < self.neighbor ^ V6 < 1 << 128:
+            raise UsageError(f"{self.name}: Neighbor must be configured")
+        if is_link_local(pack_ip(self.neighbor)):
+            raise UsageError(
+                f"{self.name}: Link-local neighbors are not emulated; use a global address"
+            )
+        if self.ipv4 is not None and not self.ipv4.next_hop_address:
+            raise UsageError(f"{self.name}: IPv4 routes over IPv6 need a next hop address")
+
+    @property
+    def afi(self) -> Afi:
+        """The family of the session's TCP connection."""
+        return Afi.of_version(ip_version(self.neighbor))
 
     @property
     def internal(self) -> bool:
@@ -287,6 +306,9 @@ class SpeakerConfig:
 
     ``recovery_wait_s`` is how long a speaker started with ``-R`` waits for its peers' End-of-RIB
     before it exports and touches the kernel (BIRD's ``graceful restart wait``, 240).
+
+    ``afi`` is the family of the kernel protocol and of BIRD 1's table: like ``bird`` and ``bird6``,
+    a machine runs one speaker for each.  It cannot change while the speaker runs.
     """
 
     router_id: int
@@ -299,6 +321,7 @@ class SpeakerConfig:
     listen_port: int = BGP_PORT
     recovery_wait_s: float = 240.0
     hostname: str = ""
+    afi: Afi = Afi.IPV4
 
     def __post_init__(self) -> None:
         """Names are unique and the router id is a number other than 0."""

@@ -29,6 +29,16 @@ class Afi(enum.IntEnum):
         """Width of an address."""
         return 32 if self == 1 else 128  # several times as fast as with ``Afi.IPV4``
 
+    @property
+    def version(self) -> int:
+        """The IP version, 4 or 6."""
+        return 4 if self == 1 else 6
+
+    @classmethod
+    def of_version(cls, version: int) -> Afi:
+        """Return the family of an IP version."""
+        return cls.IPV4 if version == 4 else cls.IPV6
+
 
 SAFI_UNICAST: Final = 1
 
@@ -70,6 +80,11 @@ class Net(NamedTuple):
         bits = self.afi.bits
         return bytes((self.length,)) + (self.network >> (bits - 8 * size)).to_bytes(size, "big")
 
+    @property
+    def prefix(self) -> Prefix:
+        """The network as the kernel takes it."""
+        return Prefix(self.network if self.afi == 1 else V6 | self.network, self.length)
+
     def __str__(self) -> str:
         return f"{format_address(self.network.to_bytes(self.afi.bits // 8, 'big'))}/{self.length}"
 
@@ -89,6 +104,11 @@ def parse_address(text: str) -> bytes:
     if ip is None:
         raise UsageError(f"{text!r} is not an IPv4 or IPv6 address")
     return pack_ip(ip)
+
+
+def is_link_local(address: bytes) -> bool:
+    """Return True for the 16 bytes of an address in fe80::/10."""
+    return len(address) == 16 and address[0] == 0xFE and address[1] & 0xC0 == 0x80
 
 
 def format_address(address: bytes) -> str:

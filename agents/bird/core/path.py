@@ -28,10 +28,11 @@ class NextHop(NamedTuple):
 class HostEntry:
     """How a NEXT_HOP is resolved now."""
 
-    __slots__ = ("__weakref__", "address", "dest", "metric", "nexthops")
+    __slots__ = ("__weakref__", "address", "dest", "dev", "metric", "nexthops")
 
-    def __init__(self, address: bytes) -> None:
+    def __init__(self, address: bytes, dev: str = "") -> None:
         self.address = address
+        self.dev = dev
         self.dest = Dest.UNREACHABLE
         self.nexthops: tuple[NextHop, ...] = ()
         self.metric = METRIC_UNKNOWN

@@ -160,7 +160,7 @@ def protocols(speaker: Speaker, *, now: float) -> tuple[ProtocolInfo, ...]:
         channels = tuple(
             _channel(channel, state, static.config.preference)
             for channel in static.channels.values()
-            if channel.received or channel.afi is Afi.IPV4
+            if channel.received or channel.afi is speaker.afi
         )
         since = speaker.local.since.get(static.config.name, speaker.started_at)
         found.append(ProtocolInfo(static.config.name, "Static", state, since, channels=channels))
@@ -191,7 +191,7 @@ def protocols(speaker: Speaker, *, now: float) -> tuple[ProtocolInfo, ...]:
         channels = tuple(
             _channel(channel, state, direct.config.preference)
             for channel in direct.channels.values()
-            if channel.received or channel.afi is Afi.IPV4
+            if channel.received or channel.afi is speaker.afi
         )
         since = speaker.local.since.get(direct.config.name, speaker.started_at)
         found.append(ProtocolInfo(direct.config.name, "Direct", state, since, channels=channels))

@@ -63,6 +63,7 @@ class Speaker:
         self.now = now
         self.tap = tap
         self.router_id = config.router_id
+        self.afi = config.afi
         self.started_at = now
         self.configured_at = now
         self.tables = {afi: Table(afi) for afi in Afi}
@@ -181,7 +182,7 @@ class Speaker:
         kernel = self.config.kernel
         if not self.recovering or kernel is None:
             return ()
-        return (Afi.IPV4,) if kernel.persist and kernel.graceful_restart else ()
+        return (self.afi,) if kernel.persist and kernel.graceful_restart else ()
 
     @property
     def uses_bfd(self) -> bool:
@@ -205,8 +206,12 @@ class Speaker:
             self._final_output[number] = connection
 
     def interface_to(self, neighbor: int) -> str:
-        """The interface on whose network an IPv4 address is, "" if there is none."""
+        """The interface on whose network an address is, "" if there is none."""
         return self.local.interface_to(neighbor)
+
+    def ipv6_address_for(self, neighbor: int, scope: str) -> bytes:
+        """See ``SpeakerInterface``."""
+        return self.local.ipv6_address_for(neighbor, scope)
 
     def check_recovery(self) -> None:
         """See ``SpeakerInterface``: our restart may be over."""

@@ -13,13 +13,14 @@ from podwire.emulator.userland.shell.context import END_OF_INPUT, INTERRUPT, Com
 from podwire.emulator.userland.shell.input import input_lines
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
+    from collections.abc import AsyncIterator, Mapping
     from pathlib import Path
 
     from podwire.emulator.userland.shell.context import ShellContext
 
 # Where the socket is in the calico-node container.
 SOCKETS: Final = ("/var/run/calico/bird.ctl", "/run/calico/bird.ctl")
+SOCKETS6: Final = ("/var/run/calico/bird6.ctl", "/run/calico/bird6.ctl")
 # The longest line of a reply: an AS_PATH that fills a message has some 10,000 numbers.
 MAX_LINE: Final = 256 * 1024
 PROMPT: Final = "bird> "
@@ -27,11 +28,15 @@ USAGE: Final = "Usage: birdc [-s <control-socket>] [-v] [-r] [-l]"
 EXIT_SIGINT: Final = 130
 
 
-def client_command(socket: Path, paths: tuple[str, ...] = SOCKETS) -> Command:
+def client_command(
+    socket: Path, paths: tuple[str, ...] = SOCKETS, others: Mapping[str, Path] | None = None
+) -> Command:
     """Return the command for the daemon with this control socket on the host.
 
-    ``paths`` are the socket's names on the machine; the first is the default.
+    ``paths`` are the socket's names on the machine; the first is the default.  ``others`` are the
+    sockets of further daemons that ``-s`` can name.
     """
+    sockets = {**(others or {}), **dict.fromkeys(paths, socket)}
 
     async def run(ctx: ShellContext, argv: list[str]) -> int:
         try:
@@ -40,9 +45,9 @@ def client_command(socket: Path, paths: tuple[str, ...] = SOCKETS) -> Command:
             ctx.err(f"{argv[0]}: {error}\n{USAGE}\n")
             return 1
         try:
-            if name not in paths:
+            if name not in sockets:
                 raise FileNotFoundError(2, os.strerror(2))
-            reader, writer = await asyncio.open_unix_connection(str(socket), limit=MAX_LINE)
+            reader, writer = await asyncio.open_unix_connection(str(sockets[name]), limit=MAX_LINE)
         except OSError as error:
             reason = os.strerror(error.errno) if error.errno else error
             ctx.err(f"Unable to connect to server control socket ({name}): {reason}\n")

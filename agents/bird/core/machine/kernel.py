@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 from podwire.agents.bird.core.config import Dest
 from podwire.agents.bird.core.filters.language import Source
 from podwire.agents.bird.core.messages.attributes import Attrs
-from podwire.agents.bird.core.net import Net
+from podwire.agents.bird.core.net import Afi, Net
 from podwire.agents.bird.core.path import NextHop, Path
 from podwire.agents.bird.core.routes.channel import Channel
 from podwire.agents.bird.core.routes.decision import mergeable
@@ -35,6 +35,8 @@ PROTOCOL: Final = "bird"
 _NOT_ALIEN: Final = frozenset({"kernel", PROTOCOL})
 # Networks that one call of ``work`` writes into the kernel.
 SYNC_SLICE: Final = 1000
+# The metric that Linux gives a route without one.
+_DEFAULT_METRICS: Final = {Afi.IPV4: 0, Afi.IPV6: 1024}
 
 
 class KernelNextHop(NamedTuple):
@@ -78,7 +80,7 @@ class KernelPort(Protocol):
 class KernelProtocol:
     """``protocol kernel``: learns others' routes from the kernel, writes those its filter accepts.
 
-    It is an Exporter of the IPv4 table.  ``held`` keeps it from writing during a graceful restart.
+    It is an Exporter of one table.  ``held`` keeps it from writing during a graceful restart.
     """
 
     def __init__(
@@ -232,7 +234,7 @@ class KernelProtocol:
             stats.exp_updates_filtered += 1
             self._trace_rejected("filtered out", key, best)
             return None
-        metric = first.krt_metric or 0
+        metric = first.krt_metric or _DEFAULT_METRICS[net.afi]
         if self._occupied and (key, metric) in self._occupied:
             return None
         if best.dest is not Dest.UNICAST:

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING
 
 from podwire.agents.bird.core.machine.kernel import KernelProtocol
 from podwire.agents.bird.core.machine.local_routes import DirectProtocol, StaticProtocol
-from podwire.agents.bird.core.net import Afi
 from podwire.agents.bird.core.tracing import trace_interfaces
+from podwire.emulator.net.addr import Prefix, unpack_ip
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from podwire.agents.bird.core.config import SpeakerConfig
     from podwire.agents.bird.core.interfaces import Interface
     from podwire.agents.bird.core.machine.kernel import KernelPort
+    from podwire.agents.bird.core.net import Afi
     from podwire.agents.bird.core.routes.nexthop import Resolver
     from podwire.agents.bird.core.routes.rib import Table
     from podwire.agents.bird.core.tracing import Trace
@@ -113,7 +114,7 @@ class LocalProtocols:
             self.direct.config = config.direct
 
     def _configure_kernel(self, config: SpeakerConfig, now: float, held: bool) -> None:
-        table = self._tables[Afi.IPV4]
+        table = self._tables[config.afi]
         if config.kernel is None or self._port is None:
             if self.kernel is not None:
                 table.exporters.remove(self.kernel)
@@ -121,7 +122,7 @@ class LocalProtocols:
                 self.kernel.channel.withdraw(0, list(self.kernel.channel.received))
             self.kernel = None
         elif self.kernel is None:
-            resolver = self._resolvers[Afi.IPV4]
+            resolver = self._resolvers[config.afi]
             self.kernel = KernelProtocol(config.kernel, table, resolver, self._port)
             self.kernel.held = held
             self.since[config.kernel.name] = now
@@ -181,20 +182,28 @@ class LocalProtocols:
         trace_interfaces(trace, before, self.interfaces, with_addresses=is_direct)
 
     def interface_to(self, address: int) -> str:
-        """The interface on whose network an IPv4 address is, "" if there is none."""
+        """The interface on whose network an address is, "" if there is none."""
         for interface in self.interfaces:
             for have in interface.addresses if interface.up else ():
-                shift = 32 - have.length
-                if (
-                    len(have.address) == 4
-                    and shift
-                    and (int.from_bytes(have.address, "big") >> shift == address >> shift)
-                ):
+                network = Prefix.of(unpack_ip(have.address), have.length)
+                if network.size > 1 and address in network:
                     return interface.name
         return ""
 
+    def ipv6_address_for(self, neighbor: int, scope: str) -> bytes:
+        """Our IPv6 address of a scope on a neighbour's link, or a global one of another link."""
+        name = self.interface_to(neighbor)
+        found = (
+            have.address
+            for interface in self.interfaces
+            if (interface.name == name if name else interface.up and scope == "global")
+            for have in interface.addresses
+            if len(have.address) == 16 and have.scope == scope
+        )
+        return next(found, b"")
+
     def has_link_to(self, address: int) -> bool:
-        """Whether an IPv4 address is on the network of an interface that has a carrier."""
+        """Whether an address is on the network of an interface that has a carrier."""
         name = self.interface_to(address)
         return any(each.running for each in self.interfaces if each.name == name)
 

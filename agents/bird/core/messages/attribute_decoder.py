@@ -312,7 +312,7 @@ def valid_next_hop(address: bytes, context: DecodeContext) -> str:
     if len(address) != 4:
         if first == 0xFF or not any(address[:16]):
             return "NEXT_HOP is not a unicast IPv6 address"
-        return ""
+        return "NEXT_HOP is the local address" if address[:16] == context.own_address else ""
     if first == 0 or first >= 224:
         return f"NEXT_HOP {'.'.join(map(str, address))} is not a unicast address"
     if first == 127 and not context.loopback:

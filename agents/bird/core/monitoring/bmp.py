@@ -19,6 +19,7 @@ from podwire.agents.bird.core.messages.message import (
 )
 from podwire.agents.bird.core.messages.update import announcements, end_of_rib
 from podwire.agents.bird.core.net import Afi
+from podwire.emulator.net.addr import IP_MAX, pack_ip
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -49,7 +50,8 @@ LOCAL_NOTIFICATION: Final = 1
 LOCAL_EVENT: Final = 2
 REMOTE_NOTIFICATION: Final = 3
 REMOTE_CLOSED: Final = 4
-# §4.2: the peer's AS_PATHs have 2-octet numbers.
+# §4.2: the peer's address is IPv6; its AS_PATHs have 2-octet numbers.
+IPV6_PEER: Final = 0x80
 LEGACY_PATHS: Final = 0x20
 # §4.8: counters and gauges.
 REJECTED_BY_POLICY: Final = 0
@@ -81,15 +83,19 @@ def termination(reason: int = ADMINISTRATIVELY_CLOSED) -> bytes:
     return frame(TERMINATION, tlv(REASON, struct.pack(">H", reason)))
 
 
+def _address_field(address: int) -> bytes:
+    return pack_ip(address).rjust(16, b"\0")
+
+
 def peer_header(address: int, asn: int, router_id: int, at: float, *, legacy: bool) -> bytes:
-    """The per-peer header (§4.2) of an IPv4 peer; ``at`` is Unix time."""
+    """The per-peer header (§4.2); ``at`` is Unix time."""
     seconds = int(at)
     return struct.pack(
-        ">BB8s12xIIIII",
+        ">BB8s16sIIII",
         0,
-        LEGACY_PATHS if legacy else 0,
+        LEGACY_PATHS * legacy | IPV6_PEER * (address > IP_MAX),
         bytes(8),
-        address,
+        _address_field(address),
         asn,
         router_id,
         seconds & 0xFFFFFFFF,
@@ -207,7 +213,7 @@ class BmpFeed:
             not session.negotiated.as4,
         )
         local_port, remote_port = self._ports_of(session.number)
-        body = struct.pack(">12xIHH", peer.source_address, local_port, remote_port)
+        body = _address_field(peer.source_address) + struct.pack(">HH", local_port, remote_port)
         body += message(OPEN, session.local_open.body()) + message(OPEN, session.peer_open.body())
         return frame(PEER_UP, self._header(config.name, peer.connections.established_at) + body)
 

@@ -15,6 +15,7 @@ from podwire.agents.bird.core.messages.attributes import AS_TRANS, ORIGIN_IGP, A
 from podwire.agents.bird.core.messages.message import message
 from podwire.agents.bird.core.net import Afi
 from podwire.agents.bird.core.states import State
+from podwire.emulator.net.addr import IP_MAX, ip_version, pack_ip
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -51,7 +52,8 @@ STATES: Final = {
     State.ESTABLISHED: 6,
 }
 
-# A peer's type octet: its address is IPv6 (never here), its AS has four octets.
+# A peer's type octet: its address is IPv6, its AS has four octets.
+_PEER_IPV6: Final = 0x01
 _PEER_AS4: Final = 0x02
 # Networks written between two chances for other tasks.
 SLICE: Final = 500
@@ -64,7 +66,7 @@ _MOST_ATTRIBUTES: Final = 0xFFFF - 40
 
 
 class Endpoints(NamedTuple):
-    """Who a BGP4MP record is about: IPv4 addresses and AS numbers of both ends."""
+    """Who a BGP4MP record is about: the addresses and AS numbers of both ends."""
 
     peer_as: int
     local_as: int
@@ -104,7 +106,8 @@ def state_record(at: float, endpoints: Endpoints, old: State, new: State) -> byt
 def _head(endpoints: Endpoints, *, wide: bool) -> bytes:
     asns = endpoints[:2] if wide else [asn if asn <= 0xFFFF else AS_TRANS for asn in endpoints[:2]]
     numbers = struct.pack(">II" if wide else ">HH", *asns)
-    return numbers + struct.pack(">HHII", 0, Afi.IPV4, endpoints.peer_ip, endpoints.local_ip)
+    family = struct.pack(">HH", 0, Afi.of_version(ip_version(endpoints.peer_ip)))
+    return numbers + family + pack_ip(endpoints.peer_ip) + pack_ip(endpoints.local_ip)
 
 
 def table_dump(speaker: Speaker, afi: Afi, at: float, epoch: float) -> Iterator[bytes]:
@@ -154,7 +157,9 @@ def _peer_index(speaker: Speaker, view: str) -> bytes:
         session = peer.session
         opened = session.peer_open if session is not None else None
         router_id = opened.router_id if opened is not None else 0
-        out += struct.pack(">BIII", _PEER_AS4, router_id, peer.config.neighbor, peer.config.peer_as)
+        address = peer.config.neighbor
+        out += struct.pack(">BI", _PEER_AS4 | _PEER_IPV6 * (address > IP_MAX), router_id)
+        out += pack_ip(address) + struct.pack(">I", peer.config.peer_as)
     return out
 
 

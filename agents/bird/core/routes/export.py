@@ -21,6 +21,7 @@ from podwire.agents.bird.core.messages.attributes import (
     has_community,
     path_prepend,
 )
+from podwire.agents.bird.core.net import is_link_local
 
 if TYPE_CHECKING:
     from podwire.agents.bird.core.config import ChannelConfig
@@ -131,6 +132,11 @@ def _transitive(extended: bytes) -> bytes:
 def _next_hop(verdict: Verdict, path: Path, context: ExportContext, config: ChannelConfig) -> bytes:
     """NEXT_HOP by RFC 4271 §5.1.3 with BIRD's choices (bgp_use_next_hop, bgp_use_gateway)."""
     have = verdict.attrs.next_hop
+    if len(have) > 4 and not (path.nexthops and path.nexthops[0].dev == context.single_hop_dev):
+        # A link-local address is valid only on its link (RFC 2545 §3).
+        have = have[:16]
+    if is_link_local(have[:16]):
+        return context.next_hop
     same_size = len(have) in ((4,) if len(context.next_hop) == 4 else (16, 32))
     if config.next_hop is not NextHopRule.SELF:
         if have and same_size:
@@ -145,8 +151,10 @@ def _next_hop(verdict: Verdict, path: Path, context: ExportContext, config: Chan
                 return have
         elif path.dest is Dest.UNICAST and len(path.nexthops) == 1 and path.hop is None:
             nexthop = path.nexthops[0]
-            if nexthop.gateway and (
-                context.internal or _is_third_party(nexthop.gateway, nexthop.dev, context)
+            if (
+                nexthop.gateway
+                and not is_link_local(nexthop.gateway)
+                and (context.internal or _is_third_party(nexthop.gateway, nexthop.dev, context))
             ):
                 return nexthop.gateway
     return context.next_hop
@@ -154,4 +162,4 @@ def _next_hop(verdict: Verdict, path: Path, context: ExportContext, config: Chan
 
 def _is_third_party(hop: bytes, dev: str, context: ExportContext) -> bool:
     """True for a third router on the neighbour's link, which it can reach without us."""
-    return dev == context.single_hop_dev != "" and hop != context.neighbor
+    return dev == context.single_hop_dev != "" and hop[:16] != context.neighbor

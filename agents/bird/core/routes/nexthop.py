@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 from weakref import WeakValueDictionary
 
 from podwire.agents.bird.core.config import Dest
+from podwire.agents.bird.core.net import is_link_local
 from podwire.agents.bird.core.path import METRIC_UNKNOWN, HostEntry, NextHop
 
 if TYPE_CHECKING:
@@ -24,15 +25,15 @@ class Resolver:
     def __init__(self, table: Table) -> None:
         self._table = table
         # An entry lives as long as any received route with it, imported or not.
-        self._entries: WeakValueDictionary[bytes, HostEntry] = WeakValueDictionary()
+        self._entries: WeakValueDictionary[tuple[bytes, str], HostEntry] = WeakValueDictionary()
         # Addresses of our own interfaces: no valid next hops.
         self.local: Set[bytes] = frozenset()
 
-    def entry(self, address: bytes) -> HostEntry:
-        """The shared entry of a next hop."""
-        found = self._entries.get(address)
+    def entry(self, address: bytes, dev: str = "") -> HostEntry:
+        """The shared entry of a next hop; ``dev`` is the interface of a link-local one."""
+        found = self._entries.get((address, dev))
         if found is None:
-            found = self._entries[address] = HostEntry(address)
+            found = self._entries[address, dev] = HostEntry(address, dev)
             self._resolve(found)
         return found
 
@@ -45,14 +46,20 @@ class Resolver:
 
     def _resolve(self, entry: HostEntry) -> bool:
         before = (entry.dest, entry.nexthops, entry.metric)
-        route = self._table.lookup_igp(entry.address)
+        if entry.dev:
+            entry.dest, entry.metric = Dest.UNICAST, 0
+            entry.nexthops = (NextHop(entry.address, entry.dev),)
+            return False
+        address, second = entry.address[:16], entry.address[16:]
+        on_link = second if is_link_local(second) else address
+        route = self._table.lookup_igp(address)
         entry.dest, entry.nexthops, entry.metric = Dest.UNREACHABLE, (), METRIC_UNKNOWN
-        if route is not None and entry.address not in self.local:
+        if route is not None and address not in self.local:
             entry.dest = route.dest
             # BIRD's rt_get_igp_metric: 0 on the link; kernel and static routes have no metric.
             via = any(nexthop.gateway for nexthop in route.nexthops)
             entry.metric = METRIC_UNKNOWN if via else 0
             entry.nexthops = tuple(
-                NextHop(nexthop.gateway or entry.address, nexthop.dev) for nexthop in route.nexthops
+                NextHop(nexthop.gateway or on_link, nexthop.dev) for nexthop in route.nexthops
             )
         return (entry.dest, entry.nexthops, entry.metric) != before

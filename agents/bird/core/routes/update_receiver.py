@@ -29,11 +29,12 @@ from podwire.agents.bird.core.net import (
     SAFI_UNICAST,
     Afi,
     NlriError,
+    is_link_local,
     routable,
     split_nlri,
     split_path_nlri,
 )
-from podwire.agents.bird.core.path import Path
+from podwire.agents.bird.core.path import HostEntry, Path
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -68,7 +69,10 @@ class UpdateReceiver:
         *,
         on_end_of_rib: Callable[[Afi], None],
         on_bad: Callable[[str], None],
+        link: str = "",
     ) -> None:
+        """``link`` is the interface to a neighbour without ``multihop``."""
+        self._link = link
         self._config = config
         self._negotiated = negotiated
         self._channels = {afi: channels[afi] for afi in negotiated.families}
@@ -172,11 +176,22 @@ class UpdateReceiver:
             afi = Afi(reach.afi)
             if afi in self._channels:
                 hop = reach.next_hop
+                if len(hop) == 32 and not any(hop[:16]):
+                    hop = hop[16:]
                 why = valid_next_hop(hop, self._context)
+                if is_link_local(hop[:16]) and not self._link:
+                    why = "NEXT_HOP is link-local, but the neighbor is not on a link"
                 bad = known if known.bad or not why else known._replace(bad=why)
                 self._reach(afi, bad, hop, reach.nlri, now, True)
         if nlri:
             self._reach(Afi.IPV4, known, known.attrs.next_hop, nlri, now, NEXT_HOP in known.seen)
+
+    def _resolved(self, channel: Channel, next_hop: bytes) -> HostEntry:
+        """BIRD's ``gateway direct`` prefers the global address, ``recursive`` the link-local."""
+        if len(next_hop) == 4 or not self._link:
+            return channel.resolver.entry(next_hop)
+        address = next_hop[:16]
+        return channel.resolver.entry(address, self._link if is_link_local(address) else "")
 
     def _end_of_rib(self, afi: Afi) -> None:
         if afi in self._channels:
@@ -228,7 +243,7 @@ class UpdateReceiver:
                 continue
             within = channel.within_limits(path_id, good)
             if within or channel.trace is not None:
-                hop = channel.resolver.entry(next_hop[:16])
+                hop = self._resolved(channel, next_hop)
                 path = Path(channel, attrs, now, path_id=path_id, hop=hop)
                 if within:
                     channel.announce(within, path)

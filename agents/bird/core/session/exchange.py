@@ -28,6 +28,7 @@ from podwire.agents.bird.core.session.settings import (
     export_context,
     loop_checks,
     make_channel,
+    single_hop_dev,
 )
 
 if TYPE_CHECKING:
@@ -109,6 +110,7 @@ class RouteExchange:
             loop_checks(config, speaker),
             on_end_of_rib=self._end_of_rib,
             on_bad=self._bad_update,
+            link=single_hop_dev(config, speaker),
         )
         for afi in negotiated.families:
             self._start_export(afi, connection)

@@ -12,6 +12,7 @@ from podwire.agents.bird.core.net import Afi
 from podwire.agents.bird.core.routes.channel import Channel
 from podwire.agents.bird.core.routes.export import ExportContext
 from podwire.agents.bird.core.routes.update_receiver import LoopChecks
+from podwire.emulator.net.addr import IP_MAX, V6, pack_ip, unpack_ip
 
 if TYPE_CHECKING:
     from podwire.agents.bird.core.config import ChannelConfig
@@ -25,8 +26,10 @@ def cluster_id(config: BgpConfig, speaker: SpeakerInterface) -> int:
 
 
 def source_address(config: BgpConfig, speaker: SpeakerInterface) -> int:
-    """Our emulated address of the session."""
-    return config.source_address or speaker.router_id
+    """Our emulated address of the session; ``::`` while the machine has none of IPv6."""
+    if config.source_address or config.neighbor <= IP_MAX:
+        return config.source_address or speaker.router_id
+    return V6 | unpack_ip(speaker.ipv6_address_for(config.neighbor, "global"))
 
 
 def ttl(config: BgpConfig) -> tuple[int, int]:
@@ -62,14 +65,15 @@ def make_channel(config: BgpConfig, speaker: SpeakerInterface, afi: Afi) -> Chan
 
 def decode_context(config: BgpConfig, speaker: SpeakerInterface, *, as4: bool) -> DecodeContext:
     """The parameters for decoding the peer's attributes."""
+    channel = config.channel(config.afi)
     return DecodeContext(
         as4=as4,
         internal=config.internal,
         loopback=config.neighbor >> 24 == 127,
-        own_address=source_address(config, speaker).to_bytes(4, "big"),
+        own_address=pack_ip(source_address(config, speaker)),
         enforce_first_as=config.peer_as if config.enforce_first_as else 0,
         default_local_pref=config.default_local_pref,
-        preference=config.ipv4.preference if config.ipv4 is not None else 0,
+        preference=0 if channel is None else channel.preference,
     )
 
 
@@ -89,14 +93,16 @@ def export_context(
 ) -> ExportContext:
     """The parameters for the export of our routes.
 
-    Without ``next hop address`` IPv6 routes get the IPv4-mapped source address: the session has no
-    other.
+    Without ``next hop address``, IPv6 routes over IPv4 get the IPv4-mapped source address.  Over
+    IPv6, a neighbour without ``multihop`` also gets our link-local address (RFC 2545 §3).
     """
     negotiated = connection.negotiated
     assert negotiated is not None
-    own = source_address(config, speaker).to_bytes(4, "big")
-    if afi is Afi.IPV6:
+    own = pack_ip(source_address(config, speaker))
+    if afi is Afi.IPV6 and len(own) == 4:
         own = b"\0" * 10 + b"\xff\xff" + own
+    elif afi is Afi.IPV6 and not config.multihop:
+        own += speaker.ipv6_address_for(config.neighbor, "link")
     return ExportContext(
         internal=config.internal,
         local_as=config.local_as,
@@ -109,9 +115,14 @@ def export_context(
         long_lived=negotiated.peer_long_lived is not None,
         graceful_shutdown=config.graceful_shutdown,
         default_local_pref=config.default_local_pref,
-        single_hop_dev="" if config.multihop else speaker.interface_to(config.neighbor),
-        neighbor=b"" if config.multihop else config.neighbor.to_bytes(4, "big"),
+        single_hop_dev=single_hop_dev(config, speaker),
+        neighbor=b"" if config.multihop else pack_ip(config.neighbor),
     )
+
+
+def single_hop_dev(config: BgpConfig, speaker: SpeakerInterface) -> str:
+    """The interface to a neighbour without ``multihop``; "" for others."""
+    return "" if config.multihop else speaker.interface_to(config.neighbor)
 
 
 def fixed_settings(config: BgpConfig) -> BgpConfig:

@@ -42,7 +42,10 @@ class SpeakerInterface(Protocol):
         """The connection has ended."""
 
     def interface_to(self, neighbor: int) -> str:
-        """The interface on whose network an IPv4 address is, "" if there is none."""
+        """The interface on whose network an address is, "" if there is none."""
+
+    def ipv6_address_for(self, neighbor: int, scope: str) -> bytes:
+        """Our IPv6 address of a scope, preferably on a neighbour's link; b"" if there is none."""
 
     def check_recovery(self) -> None:
         """End the speaker's own graceful restart if it waits for no peer any more."""

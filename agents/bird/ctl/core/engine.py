@@ -170,8 +170,12 @@ class Engine:
         if config.bfd is not None:
             names.append(config.bfd.name)
         names += [bgp.name for bgp in config.bgp]
-        afis = (Afi.IPV4,) if self.dialect is Dialect.BIRD1 else (Afi.IPV4, Afi.IPV6)
-        return Symbols(tuple(names), tuple(table_name(afi, self.dialect) for afi in afis))
+        return Symbols(tuple(names), tuple(table_name(afi, self.dialect) for afi in self._afis))
+
+    @property
+    def _afis(self) -> tuple[Afi, ...]:
+        """The families that commands show; BIRD 1 has a daemon for each."""
+        return (self._daemon.speaker.afi,) if self.dialect is Dialect.BIRD1 else tuple(Afi)
 
     def _times(self) -> Times:
         return Times(self.dialect, self._daemon.now(), self._daemon.wall)
@@ -227,6 +231,7 @@ class Engine:
                 lambda text: speaker.emit(Traced(text)),
                 self._index_of,
                 is_static=name in speaker.local.statics,
+                afi=speaker.afi,
             )
         speaker.set_trace(name, self._traces.get(name))
 
@@ -252,7 +257,8 @@ class Engine:
         configs = {name: peer.config for name, peer in speaker.peers.items()}
         known = {info.name: info for info in protocols(speaker, now=self._daemon.now())}
         infos = [known[name] for name in wanted if name in known]
-        yield from show_protocols(infos, configs, self._times(), detail=command.all)
+        afi = self._daemon.speaker.afi
+        yield from show_protocols(infos, configs, self._times(), detail=command.all, afi=afi)
         yield DONE
 
     def _show(self, command: Show) -> Iterator[Part]:
@@ -264,10 +270,12 @@ class Engine:
                 return
             case "interfaces" if command.detail:
                 yield from show_daemon.show_interfaces_summary(
-                    speaker.local.interfaces, self.dialect
+                    speaker.local.interfaces, self.dialect, speaker.afi
                 )
             case "interfaces":
-                yield from show_daemon.show_interfaces(speaker.local.interfaces, self.dialect)
+                yield from show_daemon.show_interfaces(
+                    speaker.local.interfaces, self.dialect, speaker.afi
+                )
             case "memory":
                 yield from show_daemon.show_memory(memory_use(speaker, self.dialect), self.dialect)
             case "static":
@@ -303,7 +311,7 @@ class Engine:
     def _static_routes(self, config: StaticConfig) -> Iterator[tuple[StaticRoute, bool]]:
         static = self._daemon.speaker.local.statics[config.name]
         for route in config.routes:
-            if self.dialect is Dialect.BIRD2 or route.net.afi is Afi.IPV4:
+            if route.net.afi in self._afis:
                 yield route, route.net.key not in static.channels[route.net.afi].received
 
     def _named(self) -> list[tuple[str, str]]:
@@ -453,10 +461,7 @@ class Engine:
 
     def _dump(self, command: MrtDump) -> Iterator[Part]:
         afis = [
-            afi
-            for afi in (Afi.IPV4, Afi.IPV6)
-            if fnmatchcase(table_name(afi, self.dialect), command.tables)
-            and (afi is Afi.IPV4 or self.dialect is Dialect.BIRD2)
+            afi for afi in self._afis if fnmatchcase(table_name(afi, self.dialect), command.tables)
         ]
         if afis:
             try:

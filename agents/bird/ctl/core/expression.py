@@ -36,6 +36,7 @@ from podwire.agents.bird.ctl.core.values import (
     truth,
 )
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import pack_ip
 
 if TYPE_CHECKING:
     from podwire.agents.bird.core.snapshot import RouteInfo
@@ -59,7 +60,7 @@ _READERS: Final[dict[str, Callable[[Any], Any]]] = {
     "proto": lambda route: route.protocol,
     "source": lambda route: route.source,
     "dest": lambda route: f"RTD_{route.dest.name}",
-    "from": lambda route: route.from_.to_bytes(4, "big"),
+    "from": lambda route: pack_ip(route.from_),
     "gw": lambda route: route.nexthops[0].gateway if route.nexthops else None,
     "ifname": lambda route: route.nexthops[0].dev if route.nexthops else "",
     "preference": _attribute("preference"),
@@ -67,7 +68,7 @@ _READERS: Final[dict[str, Callable[[Any], Any]]] = {
     "scope": lambda route: "SCOPE_UNIVERSE",
     "bgp_origin": _attribute("origin"),
     "bgp_path": lambda route: PathValue(route.attrs.as_path),
-    "bgp_next_hop": lambda route: route.attrs.next_hop or None,
+    "bgp_next_hop": lambda route: route.attrs.next_hop[:16] or None,
     "bgp_local_pref": _attribute("local_pref"),
     "bgp_med": _attribute("med"),
     "bgp_community": lambda route: community_pairs(route.attrs.communities),

@@ -107,7 +107,7 @@ class Listing:
     def _afis(self) -> list[Afi]:
         command, dialect = self._command, self._times.dialect
         if dialect is Dialect.BIRD1:
-            return [Afi.IPV4]
+            return [self._speaker.afi]
         if command.tables:
             return [a for a in (Afi.IPV4, Afi.IPV6) if table_name(a, dialect) in command.tables]
         if command.net is not None:
@@ -116,7 +116,7 @@ class Listing:
         peer = self._speaker.peers.get(name)
         if peer is not None:
             return list(peer.exchange.channels)
-        return [Afi.IPV4] if name else [Afi.IPV4, Afi.IPV6]
+        return [self._speaker.afi] if name else [Afi.IPV4, Afi.IPV6]
 
     def _check_export(self) -> None:
         """Refuse ``export`` for a protocol without a session."""
@@ -253,7 +253,7 @@ class Listing:
                 return []
             return self._offered(net, paths, exporter)
         kernel = speaker.local.kernel
-        if kernel is None or kernel.config.name != name or afi is not Afi.IPV4:
+        if kernel is None or kernel.config.name != name or afi is not speaker.afi:
             return []
         some = paths[:1]
         if not some or some[0].channel.source is Source.DEVICE or some[0].channel is kernel.channel:

@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.agents.bird.core.config import Dest
-from podwire.agents.bird.core.net import format_address
+from podwire.agents.bird.core.net import Afi, format_address
 from podwire.agents.bird.ctl.core.reply import (
     ADDRESS,
     BFD,
@@ -92,17 +92,19 @@ def show_status(status: StatusInfo, version: str, times: Times) -> Iterator[Line
     yield final(RUNNING, word)
 
 
-def show_interfaces(interfaces: Iterable[Interface], dialect: Dialect) -> Iterator[Line]:
+def show_interfaces(interfaces: Iterable[Interface], dialect: Dialect, afi: Afi) -> Iterator[Line]:
     """Each interface with flags and addresses."""
     for link in interfaces:
         yield Line(INTERFACE, f"{link.name} {_state(link, dialect)} (index={link.index})")
         yield Line(FLAGS, f"\t{' '.join(_flags(link))} MTU={link.mtu}")
-        shown = _families(link.addresses, dialect)
+        shown = _families(link.addresses, dialect, afi)
         for at, address in enumerate(shown):
             yield Line(ADDRESS, f"\t{_address(address, dialect, first=_is_first(shown, at))}")
 
 
-def show_interfaces_summary(interfaces: Iterable[Interface], dialect: Dialect) -> Iterator[Line]:
+def show_interfaces_summary(
+    interfaces: Iterable[Interface], dialect: Dialect, afi: Afi
+) -> Iterator[Line]:
     """A table of the interfaces."""
     if dialect is Dialect.BIRD1:
         yield Line(INTERFACE_HEADER, "interface state address")
@@ -119,7 +121,7 @@ def show_interfaces_summary(interfaces: Iterable[Interface], dialect: Dialect) -
             for size, a in first.items()
         }
         if dialect is Dialect.BIRD1:
-            yield Line(INTERFACE_SUMMARY, f"{link.name:<9} {state:<5} {texts[4]}")
+            yield Line(INTERFACE_SUMMARY, f"{link.name:<9} {state:<5} {texts[afi.bits // 8]}")
         else:
             row = f"{link.name:<10} {state:<6} {texts[4]:<18} {texts[16]}"
             yield Line(INTERFACE_SUMMARY, row)
@@ -144,9 +146,11 @@ def _flags(link: Interface) -> Iterator[str]:
         yield "Ignored"
 
 
-def _families(addresses: Sequence[InterfaceAddress], dialect: Dialect) -> list[InterfaceAddress]:
-    """BIRD 1 has a daemon for each family; this is the one for IPv4."""
-    return [a for a in addresses if dialect is Dialect.BIRD2 or len(a.address) == 4]
+def _families(
+    addresses: Sequence[InterfaceAddress], dialect: Dialect, afi: Afi
+) -> list[InterfaceAddress]:
+    """BIRD 1 shows only the addresses of its daemon's family."""
+    return [a for a in addresses if dialect is Dialect.BIRD2 or len(a.address) * 8 == afi.bits]
 
 
 def _is_first(addresses: Sequence[InterfaceAddress], at: int) -> bool:

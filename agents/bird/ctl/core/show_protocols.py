@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.bird.core.config import BGP_PORT
-from podwire.agents.bird.core.net import Afi, format_address
+from podwire.agents.bird.core.net import Afi
 from podwire.agents.bird.core.routes.channel import Stats
 from podwire.agents.bird.ctl.core.reply import (
     PROTOCOL,
@@ -14,6 +14,7 @@ from podwire.agents.bird.ctl.core.reply import (
     Dialect,
     Line,
 )
+from podwire.agents.bird.ctl.core.show_routes import format_next_hops
 from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
@@ -46,6 +47,7 @@ def show_protocols(
     times: Times,
     *,
     detail: bool,
+    afi: Afi = Afi.IPV4,
 ) -> Iterator[Line]:
     """The table, with ``detail`` all of each protocol; ``configs`` are the BGP protocols'."""
     dialect = times.dialect
@@ -59,14 +61,14 @@ def show_protocols(
         if dialect is Dialect.BIRD1:
             row = _row1(info.name, info.proto, "master", info.state, since, info.info)
         else:
-            table = table_name(Afi.IPV4, dialect) if info.proto in _ONE_TABLE else "---"
+            table = table_name(afi, dialect) if info.proto in _ONE_TABLE else "---"
             state = "up" if info.state == "wait" else info.state
             row = _row2(info.name, info.proto, table, state, since, info.info)
         yield Line(PROTOCOL, row)
         if detail:
             config = configs.get(info.name)
             if dialect is Dialect.BIRD1:
-                lines = _detail1(info, config, times)
+                lines = _detail1(info, config, times, afi)
             else:
                 lines = _detail2(info, config, times)
             for text in lines:
@@ -152,10 +154,10 @@ def _statistics(s: Stats, indent: str) -> Iterator[str]:
 # -- BIRD 1 ----------------------------------------------------------------------------------------
 
 
-def _detail1(info: ProtocolInfo, config: BgpConfig | None, times: Times) -> Iterator[str]:
+def _detail1(info: ProtocolInfo, config: BgpConfig | None, times: Times, afi: Afi) -> Iterator[str]:
     if info.description:
         yield f"  Description:    {info.description}"
-    channel = next((c for c in info.channels if c.afi is Afi.IPV4), None)
+    channel = next((c for c in info.channels if c.afi is afi), None)
     if channel is None:
         preference, imports, exports = _PREFERENCES[info.proto], "ACCEPT", "REJECT"
     else:
@@ -354,6 +356,6 @@ def _channel2(
     if channel.restart_active:
         yield "    Neighbor GR:    active"
     if channel.next_hop and state == "UP":
-        yield f"    BGP Next hop:   {format_address(channel.next_hop)}"
+        yield f"    BGP Next hop:   {format_next_hops(channel.next_hop)}"
     family = "IPv4" if channel.afi is Afi.IPV4 else "IPv6"
     yield f"    IGP {family} table: {table_name(channel.afi, times.dialect)}"

@@ -19,7 +19,7 @@ from podwire.agents.bird.core.messages.attributes import (
 from podwire.agents.bird.core.net import format_address
 from podwire.agents.bird.ctl.core.communities import format_extended
 from podwire.agents.bird.ctl.core.reply import ATTRIBUTE, ROUTE, ROUTE_DETAIL, Dialect, Line
-from podwire.emulator.net.addr import format_ip
+from podwire.emulator.net.addr import format_ip, pack_ip
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -62,7 +62,7 @@ def _mark(route: RouteInfo, times: Times) -> str:
     """``[protocol time from X]``, the best route's star, preference and metrics."""
     gateway = route.nexthops[0].gateway if len(route.nexthops) == 1 else b""
     source = ""
-    if route.from_ and route.from_.to_bytes(4, "big") != gateway:
+    if route.from_ and pack_ip(route.from_) != gateway:
         source = f" from {format_ip(route.from_)}"
     best = " *" if route.selected else ""
     when = times.short(route.learned_at)
@@ -150,7 +150,7 @@ def _bgp_attributes(attrs: Attrs) -> Iterator[str]:
     yield f"BGP.origin: {_ORIGINS[min(attrs.origin or 0, 2)]}"
     yield f"BGP.as_path: {format_path(attrs.as_path)}"
     if attrs.next_hop:
-        yield f"BGP.next_hop: {_next_hops(attrs.next_hop)}"
+        yield f"BGP.next_hop: {format_next_hops(attrs.next_hop)}"
     if attrs.med is not None:
         yield f"BGP.med: {attrs.med}"
     if attrs.local_pref is not None:
@@ -180,7 +180,7 @@ def _bgp_attributes(attrs: Attrs) -> Iterator[str]:
         yield f"BGP.{kind:02x} [t]: {value.hex(' ')}"
 
 
-def _next_hops(octets: bytes) -> str:
+def format_next_hops(octets: bytes) -> str:
     """The global next hop, and after it the link-local one of RFC 2545."""
     if len(octets) == 32:
         return f"{format_address(octets[:16])} {format_address(octets[16:])}"

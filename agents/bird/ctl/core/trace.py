@@ -1,7 +1,7 @@
 """The trace lines of ``debug``, as BIRD writes them (pure).
 
 Source: what BIRD 1.6.8 and 2.0.12 log with each flag alone.  BIRD 2 does not log channels' states
-if tracing was enabled by birdc.  BIRD 1 has a daemon for each family; this is the one for IPv4.
+if tracing was enabled by birdc.  BIRD 1 logs only the family of its daemon.
 """
 
 from __future__ import annotations
@@ -60,9 +60,11 @@ class ProtocolTrace:
         index_of: Callable[[str], int],
         *,
         is_static: bool,
+        afi: Afi = Afi.IPV4,
     ) -> None:
         """``index_of`` gives an interface's number."""
         self._name = name
+        self._afi = afi
         self._flags = frozenset(flags)
         self._dialect = dialect
         self._write = write
@@ -115,7 +117,7 @@ class ProtocolTrace:
             ids = f"{self._private_id(path)}L {path.channel.tx_path_id(path.path_id)}G"
             dest = _DESTS.get(path.dest, "unicast")
             self._write(f"{self._name}.{_CHANNELS[afi]} {arrow} {what} {net} {ids} {dest}")
-        elif afi is Afi.IPV4:
+        elif afi is self._afi:
             self._write(f"{self._name} {arrow} {what} {net} {_via(path, several)}")
 
     def _private_id(self, path: Path) -> int:
@@ -159,7 +161,7 @@ class ProtocolTrace:
 
     def fed(self, afi: Afi) -> None:
         """As ``Trace``."""
-        if self._dialect is Dialect.BIRD1 and afi is Afi.IPV4:
+        if self._dialect is Dialect.BIRD1 and afi is self._afi:
             self._log("states", "State changed to up")
 
     def switched(self, *, off: bool) -> None:
@@ -180,7 +182,7 @@ class ProtocolTrace:
         if off:
             self._log("states", "State changed to down")
         else:
-            self.fed(Afi.IPV4)
+            self.fed(self._afi)
 
     def event(self, text: str) -> None:
         """As ``Trace``."""
@@ -224,11 +226,11 @@ class ProtocolTrace:
         """As ``Trace``."""
         if what == "installing" and self._dialect is Dialect.BIRD1:
             what = "reinstalling"
-        self._log("packets", f"{Net.from_key(Afi.IPV4, key)}: {what}")
+        self._log("packets", f"{Net.from_key(self._afi, key)}: {what}")
 
     def pruning(self) -> None:
         """As ``Trace``."""
-        self.event(f"Pruning table {table_name(Afi.IPV4, self._dialect)}")
+        self.event(f"Pruning table {table_name(self._afi, self._dialect)}")
 
     # -- interfaces --------------------------------------------------------------------------------
 
@@ -240,7 +242,7 @@ class ProtocolTrace:
     def address(self, address: bytes, length: int, dev: str, *, first: bool, added: bool) -> None:
         """As ``Trace``."""
         old = self._dialect is Dialect.BIRD1
-        if "interfaces" not in self._flags or (old and len(address) != 4):
+        if "interfaces" not in self._flags or (old and len(address) * 8 != self._afi.bits):
             return
         afi = Afi.IPV4 if len(address) == 4 else Afi.IPV6
         shift = afi.bits - length
