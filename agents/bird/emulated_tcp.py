@@ -43,7 +43,7 @@ class EmulatedTcp:
         self._server: StackServer | None = None
 
     def _listen(self) -> TcpListener:
-        return self._network.listen(self._port, BACKLOG)
+        return self._network.listen(self._port, BACKLOG, self._version)
 
     def start(self, factory: Callable[[], asyncio.BaseProtocol], port: int) -> None:
         """Accept connections at ``port``; ``factory`` makes the protocol of each."""

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import re
 import shlex
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, ClassVar, Final, NamedTuple, Self
 
+from podwire.agents.calico.resources.net import bird_name
 from podwire.agents.pod_network import Network, Ports, Traffic, require_subnets
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.faults import BIRD, FELIX
@@ -40,6 +41,8 @@ MAX_AS_NUMBER: Final = (1 << 32) - 1
 SESSION_BYTES: Final = 24_000
 # Instead of BGP's port 179, which needs privileges; the cluster file may set 179.
 BGP_PORT: Final = 1790
+# Calico's default for IPv6: 64 addresses, like a /26.
+BLOCK_SIZE6: Final = 122
 # For one hop (RFC 5881) and for several (RFC 5883).
 BFD_PORTS: Final = (3784, 4784)
 
@@ -55,6 +58,16 @@ class BfdSettings(NamedTuple):
     graceful: bool = False
 
 
+class FirstPool(NamedTuple):
+    """The settings of an IPPool that calico-node creates in a new cluster."""
+
+    cidr: Prefix
+    block_size: int
+    ipip_mode: str
+    vxlan_mode: str
+    nat_outgoing: bool
+
+
 @dataclass(frozen=True)
 class Calico(Network):
     """Settings of the first IPPool and of the BGPConfiguration, named as in Calico's resources.
@@ -63,11 +76,12 @@ class Calico(Network):
     or None.  ``mrt_messages`` records all BGP messages in a file.  ``bird_dialect`` is the version
     of BIRD whose output format bird.ctl uses: 1 for 1.6, which Calico's own tools require, or 2.
     ``autodetection`` is IP_AUTODETECTION_METHOD.  With ``as_per_rack``, each node is in its rack's
-    AS and peers with the rack's routers.
+    AS and peers with the rack's routers.  ``given`` are the pool's fields that the file sets.
     """
 
     name: ClassVar[str] = "calico"
     default_pod_cidr: ClassVar[str] = "192.168.0.0/16"
+    families: ClassVar[tuple[int, ...]] = (4, 6)
     can_gather: ClassVar[bool] = True
     own_address_reason: ClassVar[str] = "BGP identifies routers by their addresses"
     etcd_prefix: ClassVar[str] = "/calico/ipam"
@@ -82,11 +96,16 @@ class Calico(Network):
     units: ClassVar[tuple[str, ...]] = (BIRD, FELIX)
     account: ClassVar[str] = "calico-node"
     field_descriptions: ClassVar[Mapping[str, str]] = {
-        "podCIDR": "The range of the first IPPool.",
-        "blockSize": "The prefix length of the address blocks that IPAM assigns to nodes.",
-        "vxlanMode": "When the pool uses VXLAN. A pool uses either VXLAN or IP in IP.",
-        "ipipMode": "When the pool uses IP in IP. The default is `Never` with VXLAN or `racks`.",
-        "natOutgoing": "Masquerade packets from pods to addresses outside the pools.",
+        "podCIDR": "The range of the first IPPool of each IP family.",
+        "blockSize": "The prefix length of the nodes' IPv4 address blocks. IPv6 blocks are /122.",
+        "vxlanMode": "When the pools use VXLAN. A pool uses either VXLAN or IP in IP.",
+        "ipipMode": (
+            "When the IPv4 pool uses IP in IP. The default is `Never` with VXLAN or `racks`."
+        ),
+        "natOutgoing": (
+            "Masquerade IPv4 packets from pods to addresses outside the pools. With "
+            "`ipFamily: ipv6`, it applies to IPv6 and is off by default."
+        ),
         "asNumber": "The AS number of the nodes. With `racks`, it needs `ipipMode` or `vxlanMode`.",
         "nodeToNodeMesh": (
             "Peer every node with every other node over BGP. With `racks`, it is off by default "
@@ -97,7 +116,10 @@ class Calico(Network):
             "default; it starts at the last interface), `kubernetes-internal-ip`, "
             "`can-reach=ADDRESS`, `interface=REGEX`, `skip-interface=REGEX` or `cidr=CIDR`."
         ),
-        "bgpPort": "The host port of the BGP speakers. The standard port 179 needs privileges.",
+        "bgpPort": (
+            "The host port of the BGP speakers; those for IPv6 use the next port. The standard "
+            "port 179 needs privileges."
+        ),
         "bfd": (
             "Run BFD with every BGP peer. It is off by default; with `bfd: {}` a failed peer is "
             "detected in 0.3 s."
@@ -125,6 +147,7 @@ class Calico(Network):
     bird_dialect: int = 1
     autodetection: str = ""
     as_per_rack: bool = False
+    given: frozenset[str] = field(default=frozenset(), compare=False)
 
     @classmethod
     def read(cls, fields: Fields, pod_cidr: Prefix) -> Self:
@@ -132,10 +155,7 @@ class Calico(Network):
         # A pool's limits: libcalico-go, lib/clientv3/ippool.go.
         block_size = fields.number("blockSize", 26, 20, 32)
         if pod_cidr.length > block_size:
-            raise UsageError(
-                f"network.podCIDR: {pod_cidr} is too small; a pool must hold at least one block "
-                f"of /{block_size}"
-            )
+            raise _too_small(pod_cidr, block_size)
         vxlan_mode = fields.choice("vxlanMode", "Never", MODES)
         ipip_default = "Always" if vxlan_mode == "Never" else "Never"
         ipip_mode = fields.choice("ipipMode", ipip_default, MODES)
@@ -155,7 +175,46 @@ class Calico(Network):
             fields.boolean("mrtMessages", False),
             fields.number("birdDialect", 1, 1, 2),
             _autodetection(fields),
+            given=frozenset(
+                name for name in ("blockSize", "ipipMode", "natOutgoing") if name in fields
+            ),
         )
+
+    def with_ipv6(self, pod_cidr6: Prefix, ip_families: tuple[int, ...]) -> Self:
+        """Add the second pool; raises UsageError for settings that IPv6 cannot have."""
+        if pod_cidr6.length > BLOCK_SIZE6:
+            raise _too_small(pod_cidr6, BLOCK_SIZE6)
+        if self.bgp_port == 65535:
+            raise UsageError("network.bgpPort: must be below 65535, as bird6 uses the next port")
+        both = super().with_ipv6(pod_cidr6, ip_families)
+        if 4 in ip_families:
+            return both
+        if "blockSize" in self.given:
+            raise UsageError("network.blockSize: applies only to IPv4; IPv6 blocks are /122")
+        if "ipipMode" in self.given and self.ipip_mode != "Never":
+            raise UsageError("network.ipipMode: there is no IP in IP for IPv6; use vxlanMode")
+        return replace(both, ipip_mode="Never")
+
+    @property
+    def pools(self) -> tuple[FirstPool, ...]:
+        """The first IPPool of each of the cluster's families."""
+        pools = []
+        if 4 in self.ip_families:
+            pools.append(
+                FirstPool(
+                    self.pod_cidr,
+                    self.block_size,
+                    self.ipip_mode,
+                    self.vxlan_mode,
+                    self.nat_outgoing,
+                )
+            )
+        if self.pod_cidr6 is not None:
+            masquerades = not pools and self.nat_outgoing and "natOutgoing" in self.given
+            pools.append(
+                FirstPool(self.pod_cidr6, BLOCK_SIZE6, "Never", self.vxlan_mode, masquerades)
+            )
+        return tuple(pools)
 
     def in_racks(self, fields: Fields, racks: Sequence[Rack]) -> Self:
         """Use the design "AS per rack", unless the file chooses an encapsulation."""
@@ -181,12 +240,14 @@ class Calico(Network):
         )
 
     def check_capacity(self, nodes: int) -> None:
-        """Raise UsageError if the pool has fewer blocks than the cluster has nodes."""
-        require_subnets(self.pod_cidr, self.block_size, nodes, what="blocks", field="blockSize")
+        """Raise UsageError if a pool has fewer blocks than the cluster has nodes."""
+        for pool in self.pools:
+            field = "blockSize" if pool.cidr.version == 4 else ""
+            require_subnets(pool.cidr, pool.block_size, nodes, what="blocks", field=field)
 
     def mesh_bytes(self, nodes: int) -> int:
         """Estimate the memory of the sessions of a full mesh."""
-        return nodes * (nodes - 1) * SESSION_BYTES if self.mesh else 0
+        return nodes * (nodes - 1) * len(self.ip_families) * SESSION_BYTES if self.mesh else 0
 
     @property
     def ports(self) -> Ports:
@@ -201,14 +262,19 @@ class Calico(Network):
 
     def node_status(self, host: str, control_socket: Path) -> dict[str, Any]:
         """The address of its BGP speaker and the path of BIRD's control socket."""
-        return {
+        status: dict[str, Any] = {
             "bgp": {"address": host, "port": self.bgp_port},
             "bird_ctl": str(bird_ctl(control_socket)),
         }
+        if 6 in self.ip_families:
+            status["bird6_ctl"] = str(bird_ctl(control_socket, 6))
+            status["ip_versions"] = list(self.ip_families)
+        return status
 
     def hints(self, node: Mapping[str, Any]) -> Sequence[str]:
         """The command that connects BIRD's own client."""
-        return (f"birdc -s {shlex.quote(node['bird_ctl'])} show protocols",)
+        sockets = (node[f"{bird_name(version)}_ctl"] for version in self.ip_families)
+        return tuple(f"birdc -s {shlex.quote(path)} show protocols" for path in sockets)
 
     def traffic(self) -> Sequence[Traffic]:
         """BGP, and BFD if it is enabled."""
@@ -231,7 +297,7 @@ class Calico(Network):
         """Calico's resources in the API server, and its controllers."""
         from podwire.agents.calico.parts.control_plane import CalicoControlPlane
 
-        return CalicoControlPlane(peers_with_routers=self.as_per_rack)
+        return CalicoControlPlane(peers_with_routers=self.as_per_rack, families=self.ip_families)
 
     @classmethod
     def custom_resources(cls) -> Sequence[Resource]:
@@ -259,7 +325,7 @@ class Calico(Network):
         """The DaemonSet calico-node."""
         from podwire.agents.calico.parts.system_pod import system_pod
 
-        return system_pod(self.autodetection)
+        return system_pod(self.autodetection, self.ip_families)
 
     @classmethod
     def variants(cls, subnet_length: int) -> Mapping[str, Mapping[str, Any]]:
@@ -311,9 +377,16 @@ class Calico(Network):
         demonstrate(demo, cluster["nodes"], pods)
 
 
-def bird_ctl(control_socket: Path) -> Path:
+def bird_ctl(control_socket: Path, version: int = 4) -> Path:
     """The path of BIRD's control socket, in the folder of the node's own."""
-    return control_socket.with_suffix(".bird.ctl")
+    return control_socket.with_suffix(f".{bird_name(version)}.ctl")
+
+
+def _too_small(pod_cidr: Prefix, block_size: int) -> UsageError:
+    return UsageError(
+        f"network.podCIDR: {pod_cidr} is too small; a pool must hold at least one block "
+        f"of /{block_size}"
+    )
 
 
 def _autodetection(fields: Fields) -> str:

@@ -82,6 +82,11 @@ class CalicoResult:
         return format_ip(self.addresses[0])
 
     @property
+    def ips(self) -> tuple[str, ...]:
+        """The pod's addresses as text, one for each family."""
+        return tuple(map(format_ip, self.addresses))
+
+    @property
     def _networks(self) -> list[Prefix]:
         return [Prefix.single(ip) for ip in self.addresses]
 
@@ -131,7 +136,7 @@ class CalicoCni:
     Namespace from the API server, whose annotations and labels can select IP pools; None: they are
     ignored.  ``annotate`` writes annotations on a pod once it is connected.  ``programmed`` reports
     whether felix has programmed the kernel: before that, network policies would not apply to new
-    pods.
+    pods.  ``families`` are the cluster's IP versions.
     """
 
     plugin_type = "calico"
@@ -151,7 +156,9 @@ class CalicoCni:
         annotate: Callable[[PodLike, dict[str, str]], Awaitable[None]] | None = None,
         programmed: Callable[[], bool] = lambda: True,
         mtu: int = DEFAULT_MTU,
+        families: tuple[int, ...] = (4,),
     ) -> None:
+        self._families = families
         self._kernel = kernel
         self._root = root_dir
         self._node = node
@@ -166,11 +173,11 @@ class CalicoCni:
         self._lock = asyncio.Lock()
         target = self._root / CONF_FILE
         if not target.exists():
-            _write(target, default_conf(node, mtu))
+            _write(target, default_conf(node, mtu, families))
 
     def install(self, mtu: int) -> None:
         """Overwrite the network configuration, as install-cni does in each new calico-node pod."""
-        _write(self._root / CONF_FILE, default_conf(self._node, mtu))
+        _write(self._root / CONF_FILE, default_conf(self._node, mtu, self._families))
 
     def ready(self) -> str | None:
         """None when pods can be connected, else the message of the container runtime."""
@@ -214,8 +221,8 @@ class CalicoCni:
         namespace = await self._namespace_of(pod.namespace) if self._namespace_of else {}
         meta = namespace.get("metadata") or {}
         annotations = (pod.obj.get("metadata") or {}).get("annotations") or {}
-        request = read_request(conf, annotations, meta.get("annotations") or {})
-        address = await self._address(
+        request = read_request(conf, annotations, meta.get("annotations") or {}, self._families)
+        addresses = await self._addresses(
             conf, node, container_id, pod, request, meta.get("labels") or {}
         )
         interface = host_interface(pod.namespace, pod.name)
@@ -225,17 +232,17 @@ class CalicoCni:
                 netns,
                 IFNAME,
                 interface,
-                address,
+                addresses,
                 mtu=conf.mtu,
                 mac=request.mac,
             )
         )
         await self._resources.apply(
             workload_endpoint(
-                node, pod, container_id, interface, [address], mac, request.floating_ips
+                node, pod, container_id, interface, addresses, mac, request.floating_ips
             )
         )
-        return CalicoResult((address,), interface, mac, container_id)
+        return CalicoResult(addresses, interface, mac, container_id)
 
     async def _check_ready(self) -> None:
         key = resource_key("ClusterInformation", "default")
@@ -244,7 +251,7 @@ class CalicoCni:
         if found is None or not spec_of(found.value).get("datastoreReady"):
             raise CniError(NOT_READY)
 
-    async def _address(
+    async def _addresses(
         self,
         conf: CalicoConf,
         node: str,
@@ -252,9 +259,11 @@ class CalicoCni:
         pod: PodLike,
         request: PodRequest,
         namespace_labels: dict[str, str],
-    ) -> Addr:
+    ) -> tuple[Addr, ...]:
+        """Assign the pod's addresses, IPv4 first; after an error the caller releases the handle."""
+        requested = tuple(sorted(request.addresses))
         if request.without_ipam:
-            return request.addresses[0]
+            return requested
         handle = handle_id(conf.network, container_id)
         secondary = {
             "node": node,
@@ -263,28 +272,29 @@ class CalicoCni:
             "namespace": pod.namespace,
         }
         async with self._ipam_lock():
-            if request.addresses:
+            if requested:
                 await self._release_previous(pod)
-                await self._ipam.assign_ip(node, request.addresses[0], handle, secondary)
-                return request.addresses[0]
-            pools: tuple[Prefix, ...] = ()
-            if request.pools:
-                pools = resolve_pools(request.pools, await self._ipam.pools())
-            former = pod_address_of(pod.obj)
-            got = await self._ipam.auto_assign(
-                AssignRequest(
-                    node,
-                    handle=handle,
-                    secondary=secondary,
-                    pools=pools,
-                    namespace_labels=namespace_labels,
-                    preferred=former,
+                for ip in requested:
+                    await self._ipam.assign_ip(node, ip, handle, secondary)
+                return requested
+            assigned = []
+            for version, named in request.pools.items():
+                pools = resolve_pools(named, await self._ipam.pools(), version) if named else ()
+                got = await self._ipam.auto_assign(
+                    AssignRequest(
+                        node,
+                        handle=handle,
+                        secondary=secondary,
+                        pools=pools,
+                        namespace_labels=namespace_labels,
+                        version=version,
+                        preferred=pod_address_of(pod.obj, version),
+                    )
                 )
-            )
-        shortfall = got.shortfall()
-        if shortfall is not None:
-            raise CniError(f"failed to request IPv4 addresses: {shortfall}")
-        return got.ips[0]
+                if (shortfall := got.shortfall()) is not None:
+                    raise CniError(f"failed to request IPv{version} addresses: {shortfall}")
+                assigned.append(got.ips[0])
+        return tuple(assigned)
 
     async def _release_previous(self, pod: PodLike) -> None:
         """Release the address of an earlier sandbox of the pod: the pod requests the same again."""
@@ -419,6 +429,8 @@ class CalicoCni:
         result = record.result
         if result is not None and conf is not None:
             document["result"] = {"ip": result.ip, "interface": result.interface, "mac": result.mac}
+            if len(result.addresses) > 1:
+                document["result"]["ips"] = result.ips
             cache = {
                 "kind": "cniCacheV1",
                 "containerId": container_id,
@@ -443,11 +455,10 @@ class CalicoCni:
         except ValueError as error:
             raise CniError(f"{self._path(container_id)}: {error}; remove the file") from None
         stored = document.get("result")
-        result = (
-            CalicoResult((read_ip(stored["ip"]),), stored["interface"], stored["mac"], container_id)
-            if stored
-            else None
-        )
+        result = None
+        if stored:
+            addresses = tuple(map(read_ip, stored.get("ips") or [stored["ip"]]))
+            result = CalicoResult(addresses, stored["interface"], stored["mac"], container_id)
         return _Record(
             document["namespace"], document["pod"], document["netns"], document["network"], result
         )

@@ -74,6 +74,7 @@ class ConfdConfig:
     ``root`` is the node's root directory; ``router_id`` is calico-node's CALICO_ROUTER_ID.
     ``bfd`` enables BFD with the peers, for which Calico's resources have no field.
     ``on_missing_passwords`` receives the reason for each password that cannot be read.
+    ``version`` is the IP version of the speaker that it configures.
     """
 
     node_name: str
@@ -83,6 +84,7 @@ class ConfdConfig:
     recovery_wait_s: float = 240.0
     bfd: BfdOptions | None = None
     on_missing_passwords: Callable[[list[str]], None] = lambda reasons: None
+    version: int = 4
 
 
 async def run_confd(
@@ -102,9 +104,9 @@ async def run_confd(
     await _Confd(config, env, datastore, client, on_config, mirror).run()
 
 
-def prefixes_of(node_name: str) -> tuple[str, ...]:
+def prefixes_of(node_name: str, versions: tuple[int, ...] = (4,)) -> tuple[str, ...]:
     """The datastore's prefixes that a node's configuration depends on."""
-    return *(resource_prefix(kind) for kind in _KINDS), affinity_prefix(node_name, 4)
+    return *map(resource_prefix, _KINDS), *(affinity_prefix(node_name, each) for each in versions)
 
 
 class _Confd:
@@ -126,12 +128,12 @@ class _Confd:
         self._stale = asyncio.Event()
         self._pace = Pace(env.clock.monotonic, max_yield_s=MAX_YIELD_S)
         self._datastore = datastore
-        self._claims = affinity_prefix(config.node_name, 4)
-        prefixes = prefixes_of(config.node_name)
+        self._claims = affinity_prefix(config.node_name, config.version)
+        prefixes = prefixes_of(config.node_name, (config.version,))
         self._runs_mirror = mirror is None
         self._mirror = mirror or Mirror(datastore, prefixes, None, env.log)
         self._configs = SpeakerConfigs(config.timers, config.recovery_wait_s)
-        self._reader = StateReader()
+        self._reader = StateReader(config.version)
         self._sent: SpeakerConfig | None = None
         self._nodes = 1
         # The state of the last plan, and this node in it.
@@ -327,7 +329,7 @@ class _Confd:
         services, slices = (
             informers.informer(resource).lister.list() for resource in (SERVICES, ENDPOINTSLICES)
         )
-        return read_services(services, slices)
+        return read_services(services, slices, self._config.version)
 
     def _plan(self, state: State) -> BgpPlan | None:
         services = self._services()

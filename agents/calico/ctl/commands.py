@@ -97,7 +97,8 @@ def find_kind(text: str) -> Kind:
 class Commands:
     """The commands; each returns the exit code."""
 
-    def __init__(self, client: ResourceClient, console: Console) -> None:
+    def __init__(self, client: ResourceClient, console: Console, families: tuple[int, ...]) -> None:
+        self._families = families
         self._client = client
         self._console = console
 
@@ -340,7 +341,7 @@ class Commands:
 
     def _warn(self, resource: Resource) -> None:
         """Print warnings about parts of a resource that have no effect."""
-        for text in warnings_about(resource):
+        for text in warnings_about(resource, self._families):
             self._console.err(f"WARNING: {text}\n")
 
     def _wanted(self, verb: str, args: argparse.Namespace) -> list[Resource]:

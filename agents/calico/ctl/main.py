@@ -31,7 +31,8 @@ class Environment:
     """The datastore and other dependencies of calicoctl.
 
     ``ask_bird`` sends a command to the node's BIRD and returns the reply without its last line; it
-    raises OSError if BIRD does not answer.
+    raises OSError if BIRD does not answer.  ``ask_bird6`` is the same for bird6, and ``families``
+    are the cluster's IP versions.
     """
 
     datastore: Datastore
@@ -39,6 +40,8 @@ class Environment:
     rng: random.Random
     console: Console
     ask_bird: Callable[[str], Awaitable[list[str]]]
+    ask_bird6: Callable[[str], Awaitable[list[str]]] | None = None
+    families: tuple[int, ...] = (4,)
 
 
 class _Parser(argparse.ArgumentParser):
@@ -187,18 +190,21 @@ async def _run(args: argparse.Namespace, env: Environment) -> int:
     if args.verb == "version":
         return await _version(client, env)
     verb: Callable[[argparse.Namespace], Awaitable[int]] = getattr(
-        Commands(client, env.console), args.verb
+        Commands(client, env.console, env.families), args.verb
     )
     return await verb(args)
 
 
 async def _node_status(env: Environment) -> int:
-    try:
-        lines = await env.ask_bird(node_status.COMMAND)
-    except OSError:
-        env.console.out(node_status.render(None))
-        return 0
-    env.console.out(node_status.render(node_status.peers_of(lines)))
+    peers: dict[int, list[tuple[str, ...]] | None] = {}
+    for version, ask in ((4, env.ask_bird), (6, env.ask_bird6)):
+        try:
+            lines = [] if ask is None else await ask(node_status.COMMAND)
+        except OSError:
+            peers[version] = None
+        else:
+            peers[version] = node_status.peers_of(lines, version)
+    env.console.out(node_status.render(peers))
     return 0
 
 

@@ -25,10 +25,12 @@ from podwire.agents.calico.felix.core.apply import Dataplane
 from podwire.agents.calico.felix.core.compute import compute
 from podwire.agents.calico.felix.core.model import Host, NodeInfo, State
 from podwire.agents.calico.felix.core.other_nodes import OtherNodes
-from podwire.agents.calico.felix.core.reading import BLOCKS, PREFIXES, StateReader
+from podwire.agents.calico.felix.core.reading import PREFIXES, StateReader
+from podwire.agents.calico.ipam.core.model import block_prefix
 from podwire.agents.calico.store.mirror import Mirror
 from podwire.agents.calico.store.pace import Pace
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.net.stack.ip.family import FAMILIES
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -46,7 +48,7 @@ _POLICIES: Final = "networkpolicies/"
 
 @dataclass(frozen=True, slots=True)
 class FelixConfig:
-    """Settings of felix on one node.
+    """Settings of felix for one IP ``version`` of a node.
 
     ``vxlan_source_ports`` is the range of source ports that VXLAN packets have on this host.
     ``min_sync_s`` is the shortest pause after a sync.  Every ``resync_s`` felix also checks what
@@ -62,6 +64,7 @@ class FelixConfig:
     tunnel_mtu: int = 0
     # Gets the dataplane of a run when that has programmed the kernel.
     on_programmed: Callable[[Dataplane], None] = lambda dataplane: None
+    version: int = 4
 
 
 async def run_felix(
@@ -96,11 +99,17 @@ class _Felix:
         self._runs_mirror = mirror is None
         self._mirror = mirror or Mirror(datastore, PREFIXES, None, env.log)
         # Watched only once VXLAN is in use; without it, the routes to blocks come from BGP.
-        self._blocks = Mirror(datastore, (BLOCKS,), self._blocks_changed, env.log)
+        self._blocks = Mirror(
+            datastore, (block_prefix(config.version),), self._blocks_changed, env.log
+        )
         self._follows_blocks = False
-        self._dataplane = Dataplane(ns, vxlan_source_ports=config.vxlan_source_ports)
+        self._dataplane = Dataplane(
+            ns, vxlan_source_ports=config.vxlan_source_ports, version=config.version
+        )
         self._others = OtherNodes()
-        self._reader = StateReader(config.node_name, self._dataplane.elsewhere, self._others)
+        self._reader = StateReader(
+            config.node_name, self._dataplane.elsewhere, self._others, config.version
+        )
         self._warnings: tuple[str, ...] = ()
         self._last_error = ""
         self._nodes = 1
@@ -115,7 +124,7 @@ class _Felix:
 
     async def run(self) -> None:
         # As upstream, only at the start.
-        self._ns.sysctl["net.ipv4.ip_forward"] = 1
+        self._ns.sysctl[FAMILIES[self._config.version].forwarding_sysctl] = 1
         try:
             async with asyncio.TaskGroup() as group:
                 if self._runs_mirror:
@@ -199,6 +208,10 @@ class _Felix:
         """Apply a state; unless ``resync``, only if it differs from the one applied last."""
         self._log_warnings(state)
         applied, self._applied = self._applied, None
+        if not state.settings.is_enabled:
+            # As upstream, what was programmed before stays, but is no longer updated.
+            self._dataplane.programmed = None
+            return True
         if not resync and (state is applied or (state == applied and not self._is_ahead)):
             self._dataplane.apply_elsewhere()
             if self._others.have_changed and self._me is not None:
@@ -228,7 +241,7 @@ class _Felix:
     def _host(self) -> Host:
         ns = self._ns
         nic = ns.devices.get(self._config.nic)
-        addresses = tuple(sorted({each.ip for each in ns.addrs()}))
+        addresses = tuple(sorted({each.ip for each in ns.addrs(version=self._config.version)}))
         mtu = nic.mtu if nic is not None else 1500
         return Host(self._config.nic, mtu, addresses, self._config.tunnel_mtu)
 

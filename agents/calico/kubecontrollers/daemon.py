@@ -29,11 +29,12 @@ MAX_REQUESTS: Final = 4
 
 @dataclass(frozen=True, slots=True)
 class KubeControllersConfig:
-    """How to connect to Kubernetes and the datastore."""
+    """How to connect to Kubernetes and the datastore, and the cluster's IP versions."""
 
     kubeconfig: KubeConfig
     etcd_endpoints: tuple[str, ...]
     etcd_access: EtcdAccess = NO_ACCESS
+    families: tuple[int, ...] = (4,)
 
 
 async def run_kubecontrollers(config: KubeControllersConfig, env: RoleEnv) -> None:
@@ -76,6 +77,6 @@ async def run_kubecontrollers(config: KubeControllersConfig, env: RoleEnv) -> No
             await informers.wait_synced()
             group.create_task(nodes.run(), name="kube-controllers.nodes")
             recorder = EventRecorder(client, env.clock, "calico-kube-controllers", log=env.log)
-            warnings = WarningEvents(datastore, recorder, env.log)
+            warnings = WarningEvents(datastore, recorder, env.log, config.families)
             group.create_task(recorder.run(), name="kube-controllers.events")
             group.create_task(warnings.run(), name="kube-controllers.warnings")

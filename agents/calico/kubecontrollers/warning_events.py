@@ -26,7 +26,14 @@ MAX_MESSAGE: Final = 1024
 class WarningEvents:
     """Writes one Event for each change that adds warnings to a resource."""
 
-    def __init__(self, datastore: Datastore, recorder: EventRecorder, log: logging.Logger) -> None:
+    def __init__(
+        self,
+        datastore: Datastore,
+        recorder: EventRecorder,
+        log: logging.Logger,
+        families: tuple[int, ...] = (4,),
+    ) -> None:
+        self._families = families
         self._recorder = recorder
         prefixes = [resource_prefix(kind) for kind in SERVED]
         self._mirror = Mirror(datastore, prefixes, self._keys_changed, log)
@@ -44,7 +51,7 @@ class WarningEvents:
             if kvp is None or identity is None:
                 continue
             try:
-                found = warnings_about(kvp.value)
+                found = warnings_about(kvp.value, self._families)
                 uid = str(kvp.value["metadata"].get("uid") or "")
             except (AttributeError, KeyError, TypeError):
                 continue  # Any client may write to etcd; the daemons log what they cannot parse.

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.agents.calico.cni.core.conf import NODENAME_FILE
 from podwire.agents.calico.ipam.affinity import RETRIES
+from podwire.agents.calico.network import FirstPool
 from podwire.agents.calico.resources.errors import (
     AlreadyExistsError,
     DoesNotExistError,
@@ -24,12 +25,12 @@ from podwire.agents.calico.resources.kinds import (
     new_resource,
     spec_of,
 )
-from podwire.agents.calico.resources.net import read_cidr
+from podwire.agents.calico.resources.net import read_cidr, version_of
 from podwire.emulator.base.errors import UsageError
 
 if TYPE_CHECKING:
     import random
-    from collections.abc import Callable, Iterable, Mapping
+    from collections.abc import Callable, Iterable, Iterator, Mapping
     from pathlib import Path
 
     from podwire.agents.calico.ipam.ipam import Ipam
@@ -37,14 +38,15 @@ if TYPE_CHECKING:
     from podwire.agents.calico.store.client import ResourceClient
 
 VERSION: Final = "v3.28.0"
-DEFAULT_POOL: Final = "default-ipv4-ippool"
+DEFAULT_POOL: Final = "default-ipv{}-ippool"
 
 
 @dataclass(frozen=True, slots=True)
 class NodeFacts:
-    """Settings of one node; ``ipv4`` is its address with the prefix length of its subnet.
+    """Settings of one node; ``ipv4`` and ``ipv6`` are its addresses with prefix lengths, or "".
 
-    ``pool_cidr`` "" creates no pool; ``ipip`` and ``vxlan`` are the pool's modes.
+    ``pool_cidr`` "" creates no IPv4 pool; ``ipip`` and ``vxlan`` are that pool's modes.  It and
+    ``pool6`` are created if the cluster has no pool of their family.
     ``as_number`` applies to a new Node.  ``initial`` are further resources of a new
     cluster; users may change or delete them later.
     """
@@ -59,6 +61,21 @@ class NodeFacts:
     nat_outgoing: bool = True
     as_number: int | None = None
     initial: Callable[[], Iterable[Resource]] = tuple
+    ipv6: str = ""
+    pool6: FirstPool | None = None
+
+    def pools(self) -> Iterator[FirstPool]:
+        """Yield the first pool of each family."""
+        if self.pool_cidr:
+            cidr = read_cidr(self.pool_cidr)
+            yield FirstPool(cidr, self.block_size, self.ipip, self.vxlan, self.nat_outgoing)
+        if self.pool6 is not None:
+            yield self.pool6
+
+    @property
+    def addresses(self) -> dict[str, str]:
+        """The node's addresses, by their fields in ``spec.bgp``."""
+        return {f"ipv{version_of(each)}Address": each for each in (self.ipv4, self.ipv6) if each}
 
 
 async def start_node(
@@ -78,8 +95,8 @@ async def start_node(
     if "default" not in felix:
         spec = {"logSeverityScreen": "Info", "reportingInterval": "0s"}
         missing.append(new_resource("FelixConfiguration", "default", spec))
-    if facts.pool_cidr and not pools:
-        missing.append(_default_pool(facts))
+    present = {version_of(str(spec_of(pool).get("cidr"))) for pool in pools.values()}
+    missing += [_default_pool(pool) for pool in facts.pools() if pool.cidr.version not in present]
     for resource in missing:
         with contextlib.suppress(AlreadyExistsError):
             await resources.create(resource)
@@ -101,29 +118,30 @@ def _cluster_information(rng: random.Random) -> Resource:
     return new_resource("ClusterInformation", "default", spec)
 
 
-def _default_pool(facts: NodeFacts) -> Resource:
+def _default_pool(pool: FirstPool) -> Resource:
     spec = {
-        "cidr": facts.pool_cidr,
-        "ipipMode": facts.ipip,
-        "vxlanMode": facts.vxlan,
-        "natOutgoing": facts.nat_outgoing,
-        "blockSize": facts.block_size,
+        "cidr": str(pool.cidr),
+        "ipipMode": pool.ipip_mode,
+        "vxlanMode": pool.vxlan_mode,
+        "natOutgoing": pool.nat_outgoing,
+        "blockSize": pool.block_size,
         "nodeSelector": "all()",
     }
-    return new_resource("IPPool", DEFAULT_POOL, spec)
+    return new_resource("IPPool", DEFAULT_POOL.format(pool.cidr.version), spec)
 
 
 async def _ensure_node(
     facts: NodeFacts, resources: ResourceClient, nodes: Mapping[str, Resource]
 ) -> Resource:
-    address = facts.ipv4.partition("/")[0]
-    read_cidr(facts.ipv4)
-    for other in nodes.values():
-        theirs = (spec_of(other).get("bgp") or {}).get("ipv4Address", "")
-        if name_of(other) != facts.name and theirs.partition("/")[0] == address:
-            raise UsageError(
-                f"Calico node '{name_of(other)}' is already using the IPv4 address {address}."
-            )
+    for name, own in facts.addresses.items():
+        address, version = own.partition("/")[0], read_cidr(own).version
+        for other in nodes.values():
+            theirs = (spec_of(other).get("bgp") or {}).get(name, "")
+            if name_of(other) != facts.name and theirs.partition("/")[0] == address:
+                raise UsageError(
+                    f"Calico node '{name_of(other)}' is already using the IPv{version} address "
+                    f"{address}."
+                )
     node = nodes.get(facts.name)
     for _ in range(RETRIES):
         with contextlib.suppress(AlreadyExistsError, UpdateConflictError, DoesNotExistError):
@@ -154,7 +172,7 @@ def _new_node(facts: NodeFacts) -> Resource:
 def _with_facts(node: Resource, facts: NodeFacts) -> Resource:
     """Set the node's fields in its resource; other fields, such as tunnel addresses, stay."""
     spec = node["spec"] = {**(node.get("spec") or {})}
-    spec["bgp"] = {**(spec.get("bgp") or {}), "ipv4Address": facts.ipv4}
+    spec["bgp"] = {**(spec.get("bgp") or {}), **facts.addresses}
     spec["orchRefs"] = [{"nodeName": facts.name, "orchestrator": "k8s"}]
     # With the annotation, the labels follow those of the Kubernetes Node, which users may change.
     if facts.labels and KUBE_LABELS not in (node["metadata"].get("annotations") or {}):

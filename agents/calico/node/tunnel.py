@@ -48,6 +48,7 @@ class Kind(NamedTuple):
     attribute: str
     handle_prefix: str
     path: tuple[str, ...]
+    version: int = 4
 
     def handle(self, node: str) -> str:
         """The IPAM handle of a node's address."""
@@ -61,7 +62,8 @@ class Kind(NamedTuple):
 
 IPIP: Final = Kind("ipipTunnelAddress", "ipip-tunnel-addr-", ("bgp", "ipv4IPIPTunnelAddr"))
 VXLAN: Final = Kind("vxlanTunnelAddress", "vxlan-tunnel-addr-", ("ipv4VXLANTunnelAddr",))
-KINDS: Final = (IPIP, VXLAN)
+VXLAN6: Final = Kind("vxlanV6TunnelAddress", "vxlan-v6-tunnel-addr-", ("ipv6VXLANTunnelAddr",), 6)
+KINDS: Final = (IPIP, VXLAN, VXLAN6)
 
 
 def needed_pools(kind: Kind, pools: tuple[Pool, ...], node: Resource) -> tuple[Prefix, ...]:
@@ -71,7 +73,7 @@ def needed_pools(kind: Kind, pools: tuple[Pool, ...], node: Resource) -> tuple[P
         pool.cidr
         for pool in pools
         if kind.wants(pool)
-        and pool.cidr.version == 4
+        and pool.cidr.version == kind.version
         and not pool.disabled
         and "Tunnel" in pool.uses
         and pool.selects_node(labels)
@@ -110,7 +112,9 @@ class TunnelAddresses:
         resources: ResourceClient,
         log: logging.Logger,
         on_change: Callable[[Kind, str], None] | None = None,
+        families: tuple[int, ...] = (4,),
     ) -> None:
+        self._kinds = [kind for kind in KINDS if kind.version in families]
         self._node = node
         self._datastore = datastore
         self._ipam = ipam
@@ -126,7 +130,7 @@ class TunnelAddresses:
         """Assign or release addresses once, as needed; raises DatastoreError, EtcdError."""
         self._reconciled, self._had_conflict = None, False
         node, pools = await self._resources.get("Node", self._node), await self._ipam.pools()
-        for kind in KINDS:
+        for kind in self._kinds:
             address = await self._wanted_address(kind, node, pools)
             node = await self._update_node(kind, node, address)
             if self._on_change is not None and self._reported.get(kind, "") != address:
@@ -231,6 +235,7 @@ class TunnelAddresses:
                 secondary={"node": self._node, "type": kind.attribute},
                 pools=cidrs,
                 use="Tunnel",
+                version=kind.version,
             )
         )
         shortfall = got.shortfall()

@@ -20,10 +20,11 @@ from podwire.agents.bird.netlink import NamespacePort
 from podwire.agents.bird.session_notices import SessionNotices, hold_timers
 from podwire.agents.calico.network import bird_ctl
 from podwire.agents.calico.parts.readiness import until_established
+from podwire.agents.calico.resources.net import bird_name
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.silence import SilenceLog, SilenceWatch
 from podwire.emulator.host.sockets.listener import listen_tcp
-from podwire.emulator.net.addr import format_ip, parse_ip
+from podwire.emulator.net.addr import format_ip, parse_address
 
 if TYPE_CHECKING:
     import socket
@@ -49,7 +50,7 @@ UNKNOWN_PEER_TIMEOUT_S: Final = 5.0
 # Before bird starts again after `birdc down`, as runsv waits.
 RESPAWN_S: Final = 1.0
 # The file that ``mrtMessages`` writes, below the node's "/".
-MRT_FILE: Final = "var/log/calico/bird/messages.mrt"
+MRT_FILE: Final = "var/log/calico/{}/messages.mrt"
 
 
 def bfd_options(settings: Calico) -> BfdOptions | None:
@@ -61,9 +62,11 @@ def bfd_options(settings: Calico) -> BfdOptions | None:
 
 
 class NodeBird:
-    """Keeps bird running; neighbours are identified by their emulated addresses."""
+    """Keeps bird or bird6 running; neighbours are identified by their emulated addresses."""
 
-    def __init__(self, settings: Calico, machine: Machine) -> None:
+    def __init__(self, settings: Calico, machine: Machine, version: int = 4) -> None:
+        self._version = version
+        self._name = bird_name(version)
         self._config = machine.config
         self._settings = settings
         self._kernel = machine.kernel
@@ -81,12 +84,12 @@ class NodeBird:
         # Set with every configuration, as the port to listen on may have changed.
         self._reconfigured = asyncio.Event()
         self._established = asyncio.Event()
-        # Set when bird is ready for the first time.
-        self.has_peers = asyncio.Event()
         # Opened before other nodes know of this one, and passed to the first run of bird.
         self._listener: socket.socket | None = self._listen()
         self._by_ip: dict[int, tuple[str, int]] = {}
-        self._emulated = EmulatedTcp(machine.sockets, self._is_emulated)
+        self._emulated = EmulatedTcp(machine.sockets, self._is_emulated, version=version)
+        # Links are known by the nodes' IPv4 addresses.
+        self._ipv4_of: dict[int, int] = {}
         self._by_host: dict[str, int] = {}
         self._names: dict[int, str] = {}
         if self._is_routed:
@@ -109,13 +112,17 @@ class NodeBird:
             self._listener.close()
         self._emulated.close()
 
+    def _host_port(self, port: int) -> int:
+        """The host's sockets are IPv4, so bird6 uses the port after bird's."""
+        return port if self._version == 4 else port % 65535 + 1
+
     def _listen(self) -> socket.socket:
         """Open BGP's socket: from now on the neighbours' connections wait in its backlog."""
-        host, port = self._config.host, self._settings.bgp_port
+        host, port = self._config.host, self._host_port(self._settings.bgp_port)
         try:
             return listen_tcp(host, port, guard=self._guard, what="BGP")
         except OSError as error:
-            raise UsageError(f"bird cannot listen on {host}:{port}: {error}") from None
+            raise UsageError(f"{self._name} cannot listen on {host}:{port}: {error}") from None
 
     def configure(self, config: SpeakerConfig) -> None:
         """Take the configuration that confd computed."""
@@ -139,9 +146,10 @@ class NodeBird:
     def _with_source(self, session: BgpConfig) -> BgpConfig:
         """For ``sourceAddress: None``, use the node's address on the neighbor's link."""
         for nic in () if session.source_address else self._config.machine.interfaces:
-            if session.neighbor in (address := nic.addresses[0]).subnet:
-                bfd = bfd_options(self._settings)
-                return dataclasses.replace(session, source_address=address.ip, bfd=bfd)
+            for address in nic.addresses:
+                if session.neighbor in address.subnet:
+                    bfd = bfd_options(self._settings)
+                    return dataclasses.replace(session, source_address=address.ip, bfd=bfd)
         return session
 
     def _reconfigure(self) -> None:
@@ -197,7 +205,7 @@ class NodeBird:
             self._speaker_config,
             env.rng,
             now=now,
-            kernel=NamespacePort(self._kernel.root),
+            kernel=NamespacePort(self._kernel.root, self._version),
             tap=self._tap(),
             recover=recover,
         )
@@ -214,9 +222,10 @@ class NodeBird:
             # A node whose underlay entry is not read yet, or has expired while it was starved.
             is_expected=lambda host: host not in self._by_host and self._config.is_node(host),
             emulated=self._emulated,
+            host_port=self._host_port,
             gate=env.gate,
         )
-        if self._config.port_lists is not None:
+        if self._config.port_lists is not None and self._version == 4:
             from podwire.agents.node.gateway.port_list import KEYS, PortList
 
             keys = PortList(self._config.port_lists, self._config.host + KEYS, env.log)
@@ -230,7 +239,8 @@ class NodeBird:
         )
         control = self._control = BirdControl(
             daemon,
-            path=bird_ctl(self._config.control_socket),
+            path=bird_ctl(self._config.control_socket, self._version),
+            config_name=f"/etc/calico/confd/config/{self._name}.cfg",
             read_config=lambda: self._speaker_config,
             clock=env.clock,
             log=env.log,
@@ -264,15 +274,12 @@ class NodeBird:
             wanted = self._speaker_config.listen_port
             if wanted != port:
                 port = wanted
+                host, real, listener = self._config.host, self._host_port(port), None
                 try:
-                    host, listener = self._config.host, None
                     if port not in known:
-                        listener = listen_tcp(host, port, guard=self._guard, what="BGP")
+                        listener = listen_tcp(host, real, guard=self._guard, what="BGP")
                 except OSError as error:
-                    listener = None
-                    env.log.warning(
-                        "bird cannot listen on %s:%s: %s", self._config.host, port, error
-                    )
+                    env.log.warning("%s cannot listen on %s:%s: %s", self._name, host, real, error)
                 await daemon.listen_also(listener)
                 daemon.listen_emulated(port)
             self._reconfigured.clear()
@@ -281,7 +288,7 @@ class NodeBird:
     def _start_observers(self, env: RoleEnv) -> None:
         """Start BFD, BMP and MRT if configured; their modules are imported only then."""
         settings = self._settings
-        if settings.bfd is not None and self._is_routed:
+        if settings.bfd is not None and (self._is_routed or self._version == 6):
             from podwire.agents.bird.emulated_bfd import EmulatedBfd
 
             self._bfd = EmulatedBfd(
@@ -290,6 +297,7 @@ class NodeBird:
                 env.log,
                 on_down=self._bfd_down,
                 interface_to=self._interface_to,
+                version=self._version,
                 gate=env.gate,
                 describe=self._short_name,
             )
@@ -317,7 +325,9 @@ class NodeBird:
                 self._bmp = BmpClient(settings.bmp, env.clock, env.log)
             if settings.mrt_messages:
                 try:
-                    self._mrt = MrtLog(self._config.root / MRT_FILE, env.clock, env.log)
+                    self._mrt = MrtLog(
+                        self._config.root / MRT_FILE.format(self._name), env.clock, env.log
+                    )
                 except OSError as error:
                     env.log.warning("mrt: %s: %s", error.filename, error.strerror)
 
@@ -369,8 +379,7 @@ class NodeBird:
     async def _wait_for_peers(self, env: RoleEnv, daemon: BirdDaemon) -> None:
         if pending := await until_established(daemon.speaker, self._established):
             env.log.warning("BGP not established with %s", ", ".join(pending))
-        self.has_peers.set()
-        env.ready("bird is listening for BGP")
+        env.ready(f"{self._name} is listening for BGP")
 
     # -- neighbours --------------------------------------------------------------------------------
 
@@ -384,7 +393,7 @@ class NodeBird:
         if self._is_routed:
             return ip >> 24 != _LOOPBACK
         links = self._links
-        is_broken = links is not None and links.are_impaired(ip)
+        is_broken = links is not None and links.are_impaired(self._ipv4_of.get(ip, ip))
         return ip in self._by_ip and (self._config.emulates_control or is_broken)
 
     def _links_changed(self) -> None:
@@ -392,7 +401,9 @@ class NodeBird:
         if self._daemon is None or self._links is None:
             return
         is_deaf_to = self._links.is_deaf_to
-        self._daemon.set_silent({host for host, ip in self._by_host.items() if is_deaf_to(ip)})
+        self._daemon.set_silent(
+            {host for host, ip in self._by_host.items() if is_deaf_to(self._ipv4_of.get(ip, ip))}
+        )
 
     def _bfd_host_of(self, ip: int) -> str | None:
         """The real address of a neighbour; None if the packet to it gets lost."""
@@ -403,7 +414,7 @@ class NodeBird:
 
     def _name_of(self, host: str) -> int | None:
         known = self._by_host.get(host)
-        return parse_ip(host) if known is None else known
+        return parse_address(host) if known is None else known
 
     def _short_name(self, ip: int) -> str:
         return self._names.get(ip) or format_ip(ip)
@@ -412,14 +423,25 @@ class NodeBird:
         name, address = self._names.get(ip), format_ip(ip)
         return address if name is None else f"{name} ({address})"
 
+    def _address_of(self, entry: UnderlayEntry) -> int:
+        """A node's emulated address of this speaker's family; 0 if it has none."""
+        if self._version == 4:
+            return entry.ip_number
+        return parse_address(entry.ip6) if entry.ip6 else 0
+
     def peers_changed(self, up: list[UnderlayEntry], gone: list[UnderlayEntry]) -> None:
         """Update the real addresses at which the other nodes' BGP speakers listen."""
         for entry in gone:
-            self._by_ip.pop(entry.ip_number, None)
+            self._by_ip.pop(ip := self._address_of(entry), None)
+            self._ipv4_of.pop(ip, None)
             self._by_host.pop(entry.underlay, None)
         for entry in up:
-            ip = entry.ip_number
-            self._by_ip[ip] = (entry.underlay, entry.bgp_port or self._settings.bgp_port)
+            if not (ip := self._address_of(entry)):
+                continue
+            if self._version == 6:
+                self._ipv4_of[ip] = entry.ip_number
+            port = self._host_port(entry.bgp_port or self._settings.bgp_port)
+            self._by_ip[ip] = (entry.underlay, port)
             self._by_host[entry.underlay] = ip
             self._names[ip] = entry.name
         if self._daemon is not None:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import argparse
 import asyncio
+import functools
 import sys
 from typing import TYPE_CHECKING, Any, Final
 
@@ -53,15 +54,16 @@ async def run(args: argparse.Namespace, cluster: Cluster) -> int:
     status = await cluster.status()
     node = _node(status, cluster.name, args.node)
 
-    async def ask_bird(line: str) -> list[str]:
-        return await query_bird(node["bird_ctl"], line)
+    bird = functools.partial(query_bird, node["bird_ctl"])
+    bird6 = functools.partial(query_bird, node["bird6_ctl"]) if "bird6_ctl" in node else None
+    families = tuple(node.get("ip_versions", (4,)))
 
     console = Console(_out, _err, read_text_file, _write)
     access = _access(status["etcd"], args.password)
     try:
         async with EtcdClient(status["etcd"]["endpoints"], access=access) as client:
             env = Environment(
-                EtcdDatastore(client), real_clock(), random.Random(), console, ask_bird
+                EtcdDatastore(client), real_clock(), random.Random(), console, bird, bird6, families
             )
             return await run_calicoctl(argv, env)
     except EtcdError as error:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.apiserver.config import StorageRoot, Verdict
@@ -54,7 +55,10 @@ class CalicoControlPlane(ControlPlaneNetwork):
         },
     )
 
-    def __init__(self, *, peers_with_routers: bool = False) -> None:
+    def __init__(
+        self, *, peers_with_routers: bool = False, families: tuple[int, ...] = (4,)
+    ) -> None:
+        self._families = families
         if peers_with_routers:
             kind = Resource(
                 crds.GROUP, crds.VERSION, "bgpconfigurations", "BGPConfiguration", False
@@ -63,7 +67,7 @@ class CalicoControlPlane(ControlPlaneNetwork):
             self.service_routes = NetworkRoutes(kind, _balancer_ranges, setting)
         self.definitions = crds.definitions()
         self.storage_roots = {crds.GROUP: StorageRoot(resources.ROOT, resources.API_VERSION)}
-        self.admissions = {crds.GROUP: calico_admission}
+        self.admissions = {crds.GROUP: functools.partial(calico_admission, families=families)}
 
     def annotation_problem(self, kind: str, key: str, value: str) -> str:
         """See ``ControlPlaneNetwork.annotation_problem``."""
@@ -78,12 +82,16 @@ class CalicoControlPlane(ControlPlaneNetwork):
             run_kubecontrollers,
         )
 
-        config = KubeControllersConfig(plane.kubeconfig, plane.etcd_endpoints, plane.etcd_access)
+        config = KubeControllersConfig(
+            plane.kubeconfig, plane.etcd_endpoints, plane.etcd_access, self._families
+        )
         await run_kubecontrollers(config, daemon_env(CONTROLLERS))
 
 
-def calico_admission(new: Object, old: Object | None, others: Iterable[Object]) -> Verdict:
+def calico_admission(
+    new: Object, old: Object | None, others: Iterable[Object], families: tuple[int, ...] = (4,)
+) -> Verdict:
     """Validate one of Calico's resources for the API server."""
-    found = admit(new, old, others)
+    found = admit(new, old, others, families)
     broken = tuple((each.name, each.value, each.reason) for each in found.broken)
     return Verdict(found.unknown, broken, found.warnings)

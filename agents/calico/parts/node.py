@@ -3,6 +3,7 @@
 startup creates the resources of the cluster and the node; the tunnel address is assigned before any
 pod's; felix programs the kernel; confd computes the configuration of the BGP speaker (``bird``),
 which exchanges routes to the IPAM blocks with the other nodes over TCP on the host's loopback.
+felix, confd and bird each run once for every IP family of the cluster.
 """
 
 from __future__ import annotations
@@ -12,8 +13,8 @@ import contextlib
 import dataclasses
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.agents.bird.core.config import CALICO_TIMERS
-from podwire.agents.bird.ctl.client import client_command
+from podwire.agents.bird.core.config import CALICO_TIMERS, SpeakerConfig
+from podwire.agents.bird.ctl.client import SOCKETS, SOCKETS6, client_command
 from podwire.agents.calico.cni.core.conf import DEFAULT_MTU
 from podwire.agents.calico.cni.plugin import CalicoCni
 from podwire.agents.calico.confd.core.state import DEFAULT_AS
@@ -29,6 +30,7 @@ from podwire.agents.calico.network import bird_ctl
 from podwire.agents.calico.node.startup import NodeFacts, start_node
 from podwire.agents.calico.node.tunnel import TunnelAddresses
 from podwire.agents.calico.parts.bird import NodeBird, bfd_options
+from podwire.agents.calico.parts.families import run_each
 from podwire.agents.calico.parts.node_calicoctl import calicoctl_command
 from podwire.agents.calico.resources.annotations import reported_annotations
 from podwire.agents.calico.resources.errors import AlreadyExistsError, DatastoreError
@@ -43,6 +45,7 @@ from podwire.emulator.base.notices import API_SERVER, level_of
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kube.client.resource import NAMESPACES, PODS
 from podwire.emulator.kube.client.rest import RestClient
+from podwire.emulator.net.addr import format_ip
 from podwire.emulator.net.faults import BIRD, FELIX
 from podwire.emulator.net.stack.netfilter.iptables.restore import learn_rules
 from podwire.emulator.net.topology import Address
@@ -72,8 +75,10 @@ TIMERS: Final = dataclasses.replace(CALICO_TIMERS, first_delay_s=0.0)
 
 def warm_up(network: Calico) -> None:
     """Compute what is the same on every node, once in the process that they are forked from."""
-    pool = Pool(network.pod_cidr, network.ipip_mode, network.vxlan_mode, network.nat_outgoing)
-    learn_rules(full_text(compute(State("node", pools=(pool,))).tables))
+    for first in network.pools:
+        pool = Pool(first.cidr, first.ipip_mode, first.vxlan_mode, first.nat_outgoing)
+        state = State("node", pools=(pool,), version=pool.cidr.version)
+        learn_rules(full_text(compute(state).tables), version=state.version)
 
 
 class CalicoNetwork(NodeNetwork):
@@ -86,6 +91,7 @@ class CalicoNetwork(NodeNetwork):
         config, env, kernel = machine.config, machine.env, machine.kernel
         self._config = config
         self._settings = network
+        self._families = families = tuple(sorted(network.ip_families))
         self._env = env
         self._machine = machine
         self._datastore = EtcdDatastore(machine.etcd)
@@ -111,9 +117,9 @@ class CalicoNetwork(NodeNetwork):
             self._detect_address(network.autodetection)
         except UsageError as error:
             raise UsageError(f"network.ipAutodetectionMethod: {config.name}: {error}") from None
-        self._missing_passwords: list[str] = []
-        # Of the last felix that has programmed the kernel.
-        self._dataplane: Dataplane | None = None
+        self._missing_passwords: dict[int, list[str]] = {}
+        # Of the last felix that has programmed the kernel, by IP version.
+        self._dataplanes: dict[int, Dataplane] = {}
         self.plugin = self._cni = CalicoCni(
             kernel,
             config.root,
@@ -126,20 +132,51 @@ class CalicoNetwork(NodeNetwork):
             namespace_of=self._namespace,
             annotate=self._annotate if config.era.calico_annotates_pods else None,
             programmed=self._programmed.is_set,
-            mtu=self._mtus({})[0] if config.topology.is_routed else DEFAULT_MTU,
+            mtu=self._first_mtu(),
+            families=network.ip_families,
         )
-        self._bird = NodeBird(network, machine)
-        self.connected = self._bird.has_peers
+        self._birds = {each: NodeBird(network, machine, each) for each in sorted({4, *families})}
+        if 4 not in families:
+            # As upstream, bird runs without IPv4 too, and has no peers.
+            self._birds[4].configure(SpeakerConfig(config.ip))
+        self.connected = self._has_peers = asyncio.Event()
         self.peers_with_routers = network.as_per_rack
-        socket = bird_ctl(config.control_socket)
-        birdc = client_command(socket)
-        calicoctl = calicoctl_command(self._datastore, env.clock, env.rng, socket)
-        self.commands = {"birdc": birdc, "birdcl": birdc, "calicoctl": calicoctl}
+        calicoctl = calicoctl_command(
+            self._datastore, env.clock, env.rng, config.control_socket, families
+        )
+        self.commands = {**self._bird_commands(), "calicoctl": calicoctl}
         self._node_key = resource_key("Node", config.kubernetes_name)
         # One copy of the datastore for all daemons of this node.
-        prefixes = (*FELIX_PREFIXES, *prefixes_of(config.kubernetes_name))
+        prefixes = (*FELIX_PREFIXES, *prefixes_of(config.kubernetes_name, families))
         self._mirror = Mirror(self._datastore, prefixes, None, env.log)
         self._mirror.subscribe((self._node_key,), self._node_changed)
+
+    def _bird_commands(self) -> dict[str, Command]:
+        socket, socket6 = (bird_ctl(self._config.control_socket, each) for each in (4, 6))
+        birdc = client_command(socket, SOCKETS, dict.fromkeys(SOCKETS6, socket6))
+        commands = {"birdc": birdc, "birdcl": birdc}
+        if 6 in self._families:
+            birdc6 = client_command(socket6, SOCKETS6, dict.fromkeys(SOCKETS, socket))
+            commands |= {"birdc6": birdc6, "birdcl6": birdc6}
+        return commands
+
+    def _first_mtu(self) -> int:
+        """The MTU of pods until calico-config is read; it must fit into every tunnel."""
+        if self._config.topology.is_routed:
+            return self._mtus({})[0]
+        return min(DEFAULT_MTU, self._mtus({})[0]) if 6 in self._families else DEFAULT_MTU
+
+    def _address6(self) -> str:
+        """The IPv6 address of the interface that has the detected IPv4 address."""
+        ns = self._machine.kernel.root
+        dev = next((each.dev for each in ns.addrs() if each.ip == self._address.ip), self._nic)
+        found = [each for each in ns.addrs(version=6) if each.scope == "global"]
+        for each in sorted(found, key=lambda each: each.dev != dev):
+            return str(Address(each.ip, each.length))
+        raise UsageError(
+            "Unable to auto-detect an IPv6 address: no valid IPv6 addresses found on the host "
+            "interfaces"
+        )
 
     def _detect_address(self, method: str) -> None:
         """Select the node's address; raises UsageError."""
@@ -159,7 +196,9 @@ class CalicoNetwork(NodeNetwork):
 
     async def run(self, daemon_env: DaemonEnv) -> None:
         """Run calico-node until cancelled."""
-        with contextlib.closing(self._bird):
+        with contextlib.ExitStack() as stack:
+            for bird in self._birds.values():
+                stack.callback(bird.close)
             await self._run(daemon_env)
 
     async def _run(self, daemon_env: DaemonEnv) -> None:
@@ -170,6 +209,7 @@ class CalicoNetwork(NodeNetwork):
                 self._ipam,
                 self._resources,
                 self._env.child("calico-tunnel").log,
+                families=self._families,
             )
             await self._start(tunnels)
             group.create_task(tunnels.run(self._mirror), name="calico.tunnel")
@@ -186,7 +226,8 @@ class CalicoNetwork(NodeNetwork):
                 group.create_task(self._mirror.run(has_read=True), name="calico.mirror")
                 group.create_task(self._run_confd(daemon_env), name="calico.confd")
                 group.create_task(self._run_bird(daemon_env), name="calico.bird")
-                await self._bird.configured.wait()
+                for bird in self._birds.values():
+                    await bird.configured.wait()
 
     async def _follow_address(self, tunnels: TunnelAddresses) -> None:
         """Update the Node when a new container has selected another address."""
@@ -203,13 +244,15 @@ class CalicoNetwork(NodeNetwork):
         config, settings = self._config, self._settings
         facts = NodeFacts(
             config.kubernetes_name,
-            str(self._address),
+            str(self._address) if 4 in self._families else "",
             labels=node_labels(config.kubernetes_name, config.labels),
-            pool_cidr=str(settings.pod_cidr),
+            pool_cidr=str(settings.pod_cidr) if 4 in self._families else "",
             block_size=settings.block_size,
             ipip=settings.ipip_mode,
             vxlan=settings.vxlan_mode,
             nat_outgoing=settings.nat_outgoing,
+            ipv6=self._address6() if 6 in self._families else "",
+            pool6=settings.pools[-1] if 6 in self._families else None,
             as_number=config.machine.asn if settings.as_per_rack else None,
             initial=self._rack_resources if settings.as_per_rack else tuple,
         )
@@ -272,40 +315,48 @@ class CalicoNetwork(NodeNetwork):
             if self._detection:
                 own.log.info("%s", self._detection)
             current = dataclasses.replace(felix, nic=self._nic, tunnel_mtu=self._tunnel_mtu)
-            await run_felix(current, own, machine.kernel, self._datastore, self._mirror)
+
+            async def run_one(version: int, env: RoleEnv) -> None:
+                config = dataclasses.replace(current, version=version)
+                await run_felix(config, env, machine.kernel, self._datastore, self._mirror)
+
+            await run_each(self._families, own, run_one)
 
         await machine.supervise(FELIX, dataclasses.replace(env, on_ready=ready), run, None)
 
     async def _run_confd(self, daemon_env: DaemonEnv) -> None:
-        confd = ConfdConfig(
-            self._config.kubernetes_name,
-            self._config.root,
-            timers=TIMERS,
-            bfd=bfd_options(self._settings),
-            on_missing_passwords=self._note_missing_passwords,
-        )
-        await run_confd(
-            confd,
-            daemon_env("confd"),
-            self._datastore,
-            self._client,
-            self._bird.configure,
-            self._mirror,
-        )
+        async def run(version: int, env: RoleEnv) -> None:
+            confd = ConfdConfig(
+                self._config.kubernetes_name,
+                self._config.root,
+                router_id="" if version == 4 else format_ip(self._address.ip),
+                timers=TIMERS,
+                bfd=bfd_options(self._settings),
+                on_missing_passwords=lambda why: self._missing_passwords.update({version: why}),
+                version=version,
+            )
+            configure = self._birds[version].configure
+            await run_confd(confd, env, self._datastore, self._client, configure, self._mirror)
 
-    def _note_missing_passwords(self, reasons: list[str]) -> None:
-        self._missing_passwords = reasons
+        await run_each(self._families, daemon_env("confd"), run)
 
     async def _run_bird(self, daemon_env: DaemonEnv) -> None:
         await self._felix_settled.wait()
-        env, bird = daemon_env("bird"), self._bird
+        env, birds = daemon_env("bird"), self._birds
 
         def ready(info: str) -> None:
-            bird.has_peers.set()  # also if a fault keeps it from starting
+            self._has_peers.set()  # also if a fault keeps it from starting
             env.on_ready(info)
 
+        async def run(supervised: RoleEnv) -> None:
+            await run_each(birds, supervised, lambda version, env: birds[version].run(env))
+
+        def prepare_kill() -> None:
+            for bird in birds.values():
+                bird.prepare_kill()
+
         own = dataclasses.replace(env, on_ready=ready)
-        await self._machine.supervise(BIRD, own, bird.run, bird.prepare_kill)
+        await self._machine.supervise(BIRD, own, run, prepare_kill)
 
     def _node_changed(self, keys: tuple[str, ...]) -> None:
         if self._node_key in keys and self._programmed.is_set():
@@ -342,7 +393,7 @@ class CalicoNetwork(NodeNetwork):
         """The node's commands, and ``calico-node``."""
         from podwire.agents.calico.parts.system_pod import calico_node_command
 
-        probe = calico_node_command(unit, self._bird, self._programmed.is_set)
+        probe = calico_node_command(unit, self._birds, self._programmed.is_set)
         return {**self.commands, "calico-node": probe}
 
     def annotations(self) -> Mapping[str, str]:
@@ -356,26 +407,30 @@ class CalicoNetwork(NodeNetwork):
         """The settings in Calico's resources that cannot work on this node."""
         from podwire.agents.calico.parts.misconfigurations import misconfigurations
 
-        items, missing = self._mirror.items, self._missing_passwords
+        items = self._mirror.items
+        missing = sorted({why for each in self._missing_passwords.values() for why in each})
         return list(misconfigurations(self._config, items, missing, self._address))
 
     def _set_dataplane(self, dataplane: Dataplane) -> None:
-        self._dataplane = dataplane
+        self._dataplanes[dataplane.version] = dataplane
 
     def wants(self) -> Sequence[Wants]:
         """Those of felix and bird."""
-        from podwire.agents.calico.parts.wants import felix_wants, name_peers
+        from podwire.agents.calico.parts.wants import felix_wants, merged, name_peers
 
-        bird = self._bird.wants()
+        bird = merged([each.wants() for each in self._birds.values()])
         name_peers(bird.sessions, self._config, self._mirror.items)
-        programmed = None if self._dataplane is None else self._dataplane.programmed
-        if programmed is None:
-            return [bird]
-        return [felix_wants(programmed, self._machine.kernel.root.devices), bird]
+        felix = [
+            felix_wants(each.programmed, self._machine.kernel.root.devices)
+            for _, each in sorted(self._dataplanes.items())
+            if each.programmed is not None
+        ]
+        return [merged(felix), bird] if felix else [bird]
 
     def peers_changed(self, up: list[UnderlayEntry], gone: list[UnderlayEntry]) -> None:
         """See ``NodeBird.peers_changed``."""
-        self._bird.peers_changed(up, gone)
+        for bird in self._birds.values():
+            bird.peers_changed(up, gone)
 
     # -- pods --------------------------------------------------------------------------------------
 

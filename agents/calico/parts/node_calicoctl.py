@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import functools
 from typing import TYPE_CHECKING, Final
 
+from podwire.agents.calico.network import bird_ctl
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.userland.shell.context import Command, os_error_text
 
@@ -20,9 +22,13 @@ MAX_INPUT_BYTES: Final = 3 * 1024 * 1024
 
 
 def calicoctl_command(
-    datastore: Datastore, clock: Clock, rng: random.Random, bird: Path
+    datastore: Datastore,
+    clock: Clock,
+    rng: random.Random,
+    control_socket: Path,
+    families: tuple[int, ...],
 ) -> Command:
-    """The command of the node whose BIRD has the control socket ``bird`` on the host."""
+    """The command of the node with this control socket on the host."""
 
     async def run(ctx: ShellContext, argv: list[str]) -> int:
         # Imported lazily: every import costs memory in each node.
@@ -46,11 +52,18 @@ def calicoctl_command(
             except OSError as error:
                 raise UsageError(f"{name}: {os_error_text(error)}") from None
 
-        async def ask_bird(line: str) -> list[str]:
-            return await query_bird(str(bird), line)
+        bird, bird6 = (
+            functools.partial(query_bird, str(bird_ctl(control_socket, version)))
+            for version in (4, 6)
+        )
 
         console = Console(ctx.out, ctx.err, read, write)
-        return await run_calicoctl(argv[1:], Environment(datastore, clock, rng, console, ask_bird))
+        return await run_calicoctl(
+            argv[1:],
+            Environment(
+                datastore, clock, rng, console, bird, bird6 if 6 in families else None, families
+            ),
+        )
 
     return Command(run, usage="Usage: calicoctl COMMAND [ARGS]", interruptible=True)
 

@@ -10,8 +10,10 @@ from podwire.agents.calico.felix.core.reading import types_of
 from podwire.agents.calico.kubecontrollers.core import conversion
 from podwire.agents.calico.resources.crds import GROUP
 from podwire.agents.calico.resources.kinds import labels_of, name_of, namespace_of, spec_of
+from podwire.agents.calico.resources.net import version_of
 from podwire.agents.calico.resources.unenforced import applies_to_workloads
 from podwire.agents.networkpolicy.core.flows import Miss, Ruling, distance, labels_text
+from podwire.emulator.net.stack.ip.family import FAMILIES
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
@@ -21,8 +23,7 @@ if TYPE_CHECKING:
 
     Objects = Mapping[str, Sequence[dict[str, Any]]]
 
-_PROTOCOLS: Final = {"1": "icmp", "6": "tcp", "17": "udp"}
-_ECHO_REQUEST: Final = ((8, None), (8, 0))
+_PROTOCOLS: Final = {"1": "icmp", "6": "tcp", "17": "udp", "58": "icmp", "icmpv6": "icmp"}
 _SELECTORS: Final = ("selector", "namespaceSelector", "serviceAccounts")
 
 
@@ -58,7 +59,7 @@ def _ruling(kind: str, policy: dict[str, Any], flow: Flow, objects: Objects) -> 
     )
     near = []
     for number, written in enumerate(spec.get(flow.direction) or (), 1):
-        for rule in read_rules([written], namespace):
+        for rule in read_rules([written], namespace, version_of(flow.source.ip)):
             misses = tuple(_misses(rule, written, flow, objects))
             if not misses and rule.action != "Log":
                 # Pass leaves the decision to the namespace's profile, which allows everything.
@@ -101,11 +102,15 @@ def _misses(
     wanted, excluded = (_PROTOCOLS.get(each, each) for each in (rule.protocol, rule.not_protocol))
     protocol = flow.protocol.upper()
     remedy = f"Allow {flow.port_text}"
+    echo = FAMILIES[version_of(flow.source.ip)].echo_request
+    echoes = ((echo, None), (echo, 0))
     if wanted not in ("", flow.protocol) or excluded == flow.protocol:
         text = wanted.upper() or f"protocols other than {protocol}"
         yield Miss(3, text, f"the packet is {protocol}", remedy)
-    elif rule.icmp not in (None, *_ECHO_REQUEST) or rule.not_icmp in _ECHO_REQUEST:
-        yield Miss(2, "other ICMP types", "an echo request has type 8", "Allow ICMP type 8")
+    elif rule.icmp not in (None, *echoes) or rule.not_icmp in echoes:
+        yield Miss(
+            2, "other ICMP types", f"an echo request has type {echo}", f"Allow ICMP type {echo}"
+        )
     for side, word, entity, end in (
         ("source", "from", rule.source, flow.source),
         ("destination", "to", rule.destination, flow.destination),

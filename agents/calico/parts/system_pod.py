@@ -5,10 +5,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.bird.core.states import State
-from podwire.agents.calico.felix.core.model import IPIP_OVERHEAD, VXLAN_OVERHEAD
+from podwire.agents.calico.felix.core.model import IPIP_OVERHEAD, VXLAN_OVERHEADS
+from podwire.agents.calico.resources.net import bird_name
 from podwire.agents.node.system_pods.manifests import SystemContainer, SystemPod
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.faults import BIRD, FELIX
+from podwire.emulator.net.wire.ipv6 import MIN_MTU
 from podwire.emulator.userland.shell.context import Command
 from podwire.emulator.userland.shell.options import OptionError, Syntax
 
@@ -26,8 +28,8 @@ MTU_RANGE: Final = range(68, 65536)
 # For this long after BIRD's start, all sessions must be established; later one is enough.
 THRESHOLD_S: Final = 30.0
 CALICO_NODE: Final = Syntax(
-    "bird-ready felix-ready bird-live felix-live",
-    missing="bird6-ready bird6-live threshold-time felix confd startup shutdown init v show-status "
+    "bird-ready bird6-ready felix-ready bird-live bird6-live felix-live",
+    missing="threshold-time felix confd startup shutdown init v show-status "
     "allocate-tunnel-addrs monitor-addresses monitor-token status-reporter bpf best-effort",
     most=0,
 )
@@ -37,9 +39,10 @@ def _from_config(name: str, key: str) -> dict[str, Any]:
     return {"name": name, "valueFrom": {"configMapKeyRef": {"name": CONFIG_MAP, "key": key}}}
 
 
-def system_pod(autodetection: str = "") -> SystemPod:
+def system_pod(autodetection: str = "", families: tuple[int, ...] = (4,)) -> SystemPod:
     """Describe the pod."""
-    probe = {"exec": {"command": ["/bin/calico-node", "-felix-ready", "-bird-ready"]}}
+    birds = [f"-{bird_name(version)}-ready" for version in sorted(families)]
+    probe = {"exec": {"command": ["/bin/calico-node", "-felix-ready", *birds]}}
     method = [{"name": AUTODETECTION, "value": autodetection}] if autodetection else []
     fields = {
         "env": [
@@ -74,17 +77,19 @@ def read_mtus(data: Mapping[str, str], settings: Calico, nic_mtu: int) -> tuple[
     """Return the MTU of pods, and that of tunnels (0: automatic); raises UsageError."""
     text = data.get("veth_mtu", "0")
     mtu = int(text) if text.isascii() and text.isdigit() and len(text) <= 5 else -1
+    if 0 < mtu < MIN_MTU and 6 in settings.ip_families:
+        raise UsageError(f"{CONFIG_MAP}: IPv6 needs a veth_mtu of at least {MIN_MTU}, not {mtu}")
     if mtu in MTU_RANGE:
         return mtu, mtu
     if mtu:
         raise UsageError(f"{CONFIG_MAP}: veth_mtu must be 0 or from 68 to 65535, not {text!r}")
     if settings.vxlan_mode != "Never":
-        return nic_mtu - VXLAN_OVERHEAD, 0
+        return nic_mtu - VXLAN_OVERHEADS[max(settings.ip_families)], 0
     return nic_mtu - (0 if settings.ipip_mode == "Never" else IPIP_OVERHEAD), 0
 
 
 def calico_node_command(
-    unit: Callable[[str], Unit], bird: NodeBird, is_programmed: Callable[[], bool]
+    unit: Callable[[str], Unit], birds: Mapping[int, NodeBird], is_programmed: Callable[[], bool]
 ) -> Command:
     """Return ``calico-node``, for the health checks of its container."""
 
@@ -94,11 +99,15 @@ def calico_node_command(
                 return f"felix is not {check.partition('-')[2]}: its health port does not answer"
             is_late = check == "felix-ready" and not is_programmed()
             return "felix is not ready: readiness probe reporting 503" if is_late else ""
-        if check == "bird-live":
-            return "bird/confd is not live: bird is not running" * unit(BIRD).gate.is_dead
-        sessions = bird.sessions() if unit(BIRD).gate.is_open else None
+        version = 6 if check.startswith("bird6") else 4
+        bird = birds.get(version)
+        if check.endswith("-live"):
+            is_dead = bird is None or unit(BIRD).gate.is_dead
+            return f"bird/confd is not live: {bird_name(version)} is not running" * is_dead
+        sessions = bird.sessions() if bird is not None and unit(BIRD).gate.is_open else None
         if sessions is None:
-            return "BIRD is not ready: Error querying BIRD: unable to connect to BIRDv4 socket"
+            reason = f"unable to connect to BIRDv{version} socket"
+            return f"BIRD is not ready: Error querying BIRD: {reason}"
         down = [peer for peer, state in sessions.items() if state is not State.ESTABLISHED]
         if down and (len(down) == len(sessions) or now - unit(BIRD).since < THRESHOLD_S):
             return f"BIRD is not ready: BGP not established with {','.join(down)}"
@@ -110,7 +119,8 @@ def calico_node_command(
         checks = sorted(CALICO_NODE.parse(words).flags, reverse=True)
         if not checks:
             raise OptionError(
-                "only -felix-ready, -bird-ready, -felix-live and -bird-live are emulated"
+                "only -felix-ready, -bird-ready, -felix-live and -bird-live are emulated, and "
+                "the same for bird6"
             )
         for check in checks:
             if text := problem(check, ctx.clock.time()):
@@ -118,4 +128,6 @@ def calico_node_command(
                 return 1
         return 0
 
-    return Command(run, usage="calico-node [-felix-ready] [-bird-ready] [-felix-live] [-bird-live]")
+    return Command(
+        run, usage="calico-node [-felix-ready] [-bird[6]-ready] [-felix-live] [-bird[6]-live]"
+    )

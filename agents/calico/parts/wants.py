@@ -4,11 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from podwire.agents.calico.felix.core.model import INTERFACE_PREFIX, VXLAN_DEVICE
+from podwire.agents.calico.felix.core.model import INTERFACE_PREFIX, VXLAN_DEVICES
 from podwire.agents.calico.felix.core.tables import appended_lines
 from podwire.agents.calico.resources.kinds import resource_key
 from podwire.emulator.host.control.wants import (
-    FORWARDING,
     WantedChain,
     WantedDevice,
     WantedRoute,
@@ -17,14 +16,26 @@ from podwire.emulator.host.control.wants import (
     restart_command,
 )
 from podwire.emulator.net.faults import FELIX
+from podwire.emulator.net.stack.ip.family import FAMILIES
 
 if TYPE_CHECKING:
-    from collections.abc import Container, Iterable, Iterator, Mapping
+    from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 
     from podwire.agents.calico.felix.core.apply import Programmed
     from podwire.agents.calico.felix.core.chains import TableRules
     from podwire.agents.node.config import NodeConfig
     from podwire.emulator.host.control.node_state import Session
+
+
+def merged(parts: Sequence[Wants]) -> Wants:
+    """Combine what one daemon wants for each IP version."""
+    if len(parts) == 1:
+        return parts[0]
+    names = ("devices", "routes", "vteps", "sysctls", "chains", "sessions")
+    lists: dict[str, Any] = {
+        name: [item for each in parts for item in getattr(each, name)] for name in names
+    }
+    return parts[0]._replace(**lists)
 
 
 def felix_wants(programmed: Programmed, present: Container[str]) -> Wants:
@@ -33,12 +44,14 @@ def felix_wants(programmed: Programmed, present: Container[str]) -> Wants:
     Of the pods' devices only the ``present`` ones count: the CNI plugin creates them after their
     endpoints, and deletes them before.
     """
-    network, peers = programmed.network, programmed.peers
+    network, peers, family = programmed.network, programmed.peers, FAMILIES[programmed.version]
     devices = [
-        WantedDevice(each.name, each.mtu, each.mac, [(each.address, 32)] if each.address else ())
+        WantedDevice(
+            each.name, each.mtu, each.mac, [(each.address, family.width)] if each.address else ()
+        )
         for each in network.tunnels
     ]
-    routes, sysctls = [], [FORWARDING]
+    routes, sysctls = [], [(family.forwarding_sysctl, 1)]
     for route in programmed.routes.values():
         if not route.dev.startswith(INTERFACE_PREFIX):
             gateway = route.gateway or 0
@@ -46,10 +59,11 @@ def felix_wants(programmed: Programmed, present: Container[str]) -> Wants:
         elif route.dev in present:
             routes.append(WantedRoute(route, pod=route.dst.network))
             devices.append(WantedDevice(route.dev, pod=route.dst.network))
-            # Without it, the pod cannot resolve its gateway.
-            sysctls.append((f"net.ipv4.conf.{route.dev}.proxy_arp", 1))
-    vteps = [WantedVtep(VXLAN_DEVICE, *peer) for peer in peers.values()]
-    chains = [*_chains(programmed.tables)]
+            if family.version == 4:
+                # Without it, the pod cannot resolve its gateway.
+                sysctls.append((f"net.ipv4.conf.{route.dev}.proxy_arp", 1))
+    vteps = [WantedVtep(VXLAN_DEVICES[family.version], *peer) for peer in peers.values()]
+    chains = [chain._replace(version=family.version) for chain in _chains(programmed.tables)]
     return Wants(FELIX, restart_command(FELIX), devices, routes, vteps, sysctls, chains)
 
 
@@ -71,6 +85,7 @@ def name_peers(sessions: Iterable[Session], config: NodeConfig, items: Mapping[s
         item = items.get(resource_key("Node", name))
         if item is not None and isinstance(item.value, dict):
             bgp = (item.value.get("spec") or {}).get("bgp") or {}
-            address = str(bgp.get("ipv4Address", "")).partition("/")[0]
-            if address in down and address != node.ip:
-                down[address]["peer"] = node.name
+            for field in ("ipv4Address", "ipv6Address"):
+                address = str(bgp.get(field, "")).partition("/")[0]
+                if address in down and address != node.ip:
+                    down[address]["peer"] = node.name

@@ -21,7 +21,7 @@ from podwire.agents.calico.resources.validation.pool import (
 from podwire.agents.calico.resources.validation.resource import prepare
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Collection, Iterable
 
     from podwire.agents.calico.resources.kinds import Resource
 
@@ -34,16 +34,23 @@ class Findings(NamedTuple):
     warnings: tuple[str, ...]
 
 
-def admit(new: Resource, old: Resource | None, others: Iterable[Resource]) -> Findings:
+def admit(
+    new: Resource,
+    old: Resource | None,
+    others: Iterable[Resource],
+    families: Collection[int] = (4,),
+) -> Findings:
     """Validate a resource; ``old`` is what it replaces, ``others`` are all of its kind."""
     try:
-        return _validate(new, old, others)
+        return _validate(new, old, others, families)
     except RecursionError:
         # Nested deeper than Python's stack allows; no field of Calico's is.
         return Findings((), (ErroredField("Spec", "is nested too deeply"),), ())
 
 
-def _validate(new: Resource, old: Resource | None, others: Iterable[Resource]) -> Findings:
+def _validate(
+    new: Resource, old: Resource | None, others: Iterable[Resource], families: Collection[int]
+) -> Findings:
     broken: tuple[ErroredField, ...] = ()
     try:
         ready = prepare(new)
@@ -53,7 +60,7 @@ def _validate(new: Resource, old: Resource | None, others: Iterable[Resource]) -
     except ValidationError as error:
         broken = error.fields
     # With generateName, admission runs before the name is generated.
-    warnings = warnings_about(new) if new["metadata"].get("name") else ()
+    warnings = warnings_about(new, families) if new["metadata"].get("name") else ()
     return Findings(tuple(unknown_paths(new)), broken, warnings)
 
 

@@ -26,13 +26,15 @@ _REPORTED: Final = {
     "projectcalico.org/IPv4Address": "ipv4Address",
     "projectcalico.org/IPv4IPIPTunnelAddr": "ipv4IPIPTunnelAddr",
     "projectcalico.org/IPv4VXLANTunnelAddr": "ipv4VXLANTunnelAddr",
+    "projectcalico.org/IPv6Address": "ipv6Address",
+    "projectcalico.org/IPv6VXLANTunnelAddr": "ipv6VXLANTunnelAddr",
 }
 # What the CNI plugin reads, by kind.
 _CNI: Final = {
     kind: frozenset(f"cni.projectcalico.org/{name}" for name in names.split())
     for kind, names in (
-        ("Pod", "ipFamilies ipv4pools ipAddrs ipAddrsNoIpam floatingIPs hwAddr"),
-        ("Namespace", "ipFamilies ipv4pools"),
+        ("Pod", "ipFamilies ipv4pools ipv6pools ipAddrs ipAddrsNoIpam floatingIPs hwAddr"),
+        ("Namespace", "ipFamilies ipv4pools ipv6pools"),
     )
 }
 

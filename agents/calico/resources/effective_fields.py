@@ -9,10 +9,14 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.calico.resources.kinds import name_of, namespace_of, spec_of
 from podwire.agents.calico.resources.known_fields import SPECS, dotted
+from podwire.agents.calico.resources.net import version_of
 from podwire.agents.calico.resources.unenforced import unenforced
+from podwire.agents.calico.resources.validation.bgp import split_peer
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import LOOPBACK6, ip_version
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Collection, Iterator, Mapping
 
     from podwire.agents.calico.resources.kinds import Resource
     from podwire.agents.calico.resources.known_fields import Path
@@ -33,7 +37,7 @@ EFFECTIVE: Final[Mapping[str, frozenset[str]]] = {
     for kind, paths in {
         "FelixConfiguration": (
             "defaultEndpointToHostAction chainInsertMode ipipEnabled ipipMTU vxlanEnabled "
-            "vxlanMTU vxlanPort vxlanVNI logPrefix natOutgoingRandomFully"
+            "vxlanMTU vxlanMTUV6 vxlanPort vxlanVNI logPrefix natOutgoingRandomFully ipv6Support"
         ),
         "BGPConfiguration": (
             f"{_PER_NODE_BGP} nodeToNodeMeshEnabled asNumber nodeMeshMaxRestartTime "
@@ -44,7 +48,7 @@ EFFECTIVE: Final[Mapping[str, frozenset[str]]] = {
             "sourceAddress maxRestartTime keepaliveTime numAllowedLocalASNumbers ttlSecurity "
             "reachableBy filters localASNumber reversePeering password"
         ),
-        "BGPFilter": "exportV4 importV4",
+        "BGPFilter": "exportV4 importV4 exportV6 importV6",
         "IPPool": (
             "cidr ipipMode vxlanMode natOutgoing disabled disableBGPExport blockSize "
             "nodeSelector namespaceSelector allowedUses assignmentMode"
@@ -52,7 +56,8 @@ EFFECTIVE: Final[Mapping[str, frozenset[str]]] = {
         "IPReservation": "reservedCIDRs",
         "Node": (
             "bgp.asNumber bgp.ipv4Address bgp.ipv4IPIPTunnelAddr bgp.routeReflectorClusterID "
-            "ipv4VXLANTunnelAddr vxlanTunnelMACAddr orchRefs"
+            "ipv4VXLANTunnelAddr vxlanTunnelMACAddr orchRefs "
+            "bgp.ipv6Address ipv6VXLANTunnelAddr vxlanTunnelMACAddrV6"
         ),
         "GlobalNetworkPolicy": f"{_POLICY} namespaceSelector doNotTrack preDNAT applyOnForward",
         "NetworkPolicy": _POLICY,
@@ -76,7 +81,6 @@ AS_EMULATED: Final[Mapping[str, Mapping[str, object]]] = {
         "bpfEnabled": False,
         "wireguardEnabled": False,
         "wireguardEnabledV6": False,
-        "ipv6Support": False,
         "healthEnabled": False,
         "prometheusMetricsEnabled": False,
         "usageReportingEnabled": False,
@@ -85,17 +89,42 @@ AS_EMULATED: Final[Mapping[str, Mapping[str, object]]] = {
     "IPPool": {"nat-outgoing": False},
     "Tier": {"defaultAction": "Deny"},
 }
+# The effective fields that need an IP version, by kind and version.
+_OF_FAMILY: Final = {
+    ("FelixConfiguration", 4): "ipipEnabled ipipMTU vxlanMTU",
+    ("FelixConfiguration", 6): "ipv6Support vxlanMTUV6",
+    ("BGPFilter", 4): "exportV4 importV4",
+    ("BGPFilter", 6): "exportV6 importV6",
+    ("Node", 4): "bgp.ipv4Address bgp.ipv4IPIPTunnelAddr ipv4VXLANTunnelAddr vxlanTunnelMACAddr",
+    ("Node", 6): "bgp.ipv6Address ipv6VXLANTunnelAddr vxlanTunnelMACAddrV6",
+}
+# The lists whose items have a ``cidr``.
+_RANGES: Final = (
+    "serviceClusterIPs",
+    "serviceExternalIPs",
+    "serviceLoadBalancerIPs",
+    "prefixAdvertisements",
+)
 _HINTS: Final = {
     "IPAMConfiguration": "; use 'calicoctl ipam configure'",
 }
 _NODE_PREFIX: Final = "node."
 
 
-def warnings_about(resource: Resource) -> tuple[str, ...]:
-    """Return one line for each part of a resource that is accepted but has no effect."""
+def warnings_about(resource: Resource, families: Collection[int] = (4,)) -> tuple[str, ...]:
+    """Return one line for each part of a resource that is accepted but has no effect.
+
+    ``families`` are the cluster's IP versions.
+    """
     namespace = namespace_of(resource)
     name = f"{namespace}/{name_of(resource)}" if namespace else name_of(resource)
-    found = [f"{resource.get('kind')} {name}: {text}" for text in _findings(resource)]
+    texts = [*_findings(resource)]
+    for version in {4, 6}.difference(families):
+        texts += (
+            f"{what}: the cluster has no IPv{version} (see 'podwire up --ip-family')"
+            for what in _of_family(resource, version)
+        )
+    found = [f"{resource.get('kind')} {name}: {text}" for text in texts]
     return (*unenforced(resource), *found[:MAX_WARNINGS])
 
 
@@ -120,13 +149,38 @@ def _findings(resource: Resource) -> Iterator[str]:
     for path in _outside(given, effective, ()):
         field = dotted(("spec", *path))[:_MAX_NAME]
         yield f"{field} is not emulated and has no effect{_HINTS.get(kind, '')}"
-    if kind == "IPPool":
-        if ":" in str(spec.get("cidr")):
-            yield "IPv6 pools are not emulated; no address is assigned from this pool"
-        if isinstance(uses := spec.get("allowedUses"), list) and "LoadBalancer" in uses:
-            yield "the use LoadBalancer is not emulated; Services get no address from this pool"
-    elif kind == "BGPPeer" and str(spec.get("peerIP") or "").count(":") > 1:
-        yield "IPv6 peers are not emulated; no session is opened"
+    uses = spec.get("allowedUses")
+    if kind == "IPPool" and isinstance(uses, list) and "LoadBalancer" in uses:
+        yield "the use LoadBalancer is not emulated; Services get no address from this pool"
+    elif kind == "BGPPeer" and _peer(spec) == LOOPBACK6:
+        yield "peers on the host are not emulated over IPv6; no session is opened"
+
+
+def _peer(spec: Mapping[str, Any]) -> int | None:
+    try:
+        return split_peer(str(spec.get("peerIP") or ""))[0]
+    except UsageError:
+        return None
+
+
+def _of_family(resource: Resource, version: int) -> Iterator[str]:
+    """Yield what does not happen in a cluster that lacks an IP version."""
+    kind, spec = str(resource.get("kind")), spec_of(resource)
+    for path in _OF_FAMILY.get((kind, version), "").split():
+        parent, _, name = path.rpartition(".")
+        fields = spec.get(parent) if parent else spec
+        if isinstance(fields, dict) and fields.get(name):
+            yield f"spec.{path} has no effect"
+    if kind == "IPPool" and spec.get("cidr") and version_of(str(spec["cidr"])) == version:
+        yield "no address is assigned from this pool"
+    elif kind == "BGPPeer" and (peer := _peer(spec)) and ip_version(peer) == version:
+        yield "no session is opened"
+    elif kind == "BGPConfiguration":
+        for name in _RANGES:
+            for each in items if isinstance(items := spec.get(name), list) else ():
+                cidr = str(each.get("cidr") or "") if isinstance(each, dict) else ""
+                if cidr and version_of(cidr) == version:
+                    yield f"{cidr[:_MAX_NAME]} in spec.{name} has no effect"
 
 
 def _outside(fields: Mapping[Any, Any], effective: frozenset[str], path: Path) -> Iterator[Path]:

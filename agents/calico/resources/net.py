@@ -1,7 +1,4 @@
-"""Parses addresses and networks with the syntax and error messages of Calico's Go code.
-
-The emulated kernel supports IPv4 only; IPAM, resources and policies may contain IPv6, too.
-"""
+"""Parses addresses and networks with the syntax and error messages of Calico's Go code."""
 
 from __future__ import annotations
 
@@ -9,6 +6,16 @@ import functools
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import Addr, Prefix, address_or_none, prefix_or_none, unmapped
+
+
+def version_of(text: str) -> int:
+    """Return the IP version of a valid address or network, without parsing it."""
+    return 6 if ":" in text else 4
+
+
+def bird_name(version: int) -> str:
+    """Return the name of the BIRD daemon for an IP version."""
+    return "bird" if version == 4 else "bird6"
 
 
 def read_ip(text: str) -> Addr:

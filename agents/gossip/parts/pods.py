@@ -95,7 +95,7 @@ class RoutedPods:
         ips = tuple(each.ip for each in leases)
         interface = host_interface(pod.namespace, pod.name)
         try:
-            wiring.connect(self._kernel, netns, IFNAME, interface, *ips, mtu=self._mtu)
+            wiring.connect(self._kernel, netns, IFNAME, interface, ips, mtu=self._mtu)
         except PodwireError:
             self._ipam.delete(container_id, IFNAME)
             raise

@@ -17,7 +17,7 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import Addr, Prefix, format_ip, ip_version
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
+    from collections.abc import Collection, Iterable, Mapping
 
     from podwire.agents.calico.ipam.core.pools import Pool
 
@@ -38,7 +38,7 @@ _CONF: Final = """{{
       "nodename": "{node}",
       "mtu": {mtu},
       "ipam": {{
-          "type": "calico-ipam"
+          "type": "calico-ipam"{assign}
       }},
       "policy": {{
           "type": "k8s"
@@ -73,19 +73,27 @@ class PodLike(Protocol):
     def obj(self) -> Mapping[str, Any]: ...
 
 
-def default_conf(node: str, mtu: int = DEFAULT_MTU) -> str:
+def default_conf(node: str, mtu: int = DEFAULT_MTU, families: Collection[int] = (4,)) -> str:
     """The network configuration that Calico's install-cni writes on a node."""
-    return _CONF.format(node=node, mtu=mtu)
+    assign = "".join(
+        f',\n          "assign_ipv{version}": "{json.dumps(version in families)}"'
+        for version in ((4, 6) if 6 in families else ())
+    )
+    return _CONF.format(node=node, mtu=mtu, assign=assign)
 
 
 @dataclass(frozen=True, slots=True)
 class CalicoConf:
-    """The configuration of the calico plugin, the first in a .conflist."""
+    """The configuration of the calico plugin, the first in a .conflist.
+
+    ``families`` are the IP versions that IPAM assigns, and ``pools`` its pools by IP version.
+    """
 
     network: str
     cni_version: str
     mtu: int
-    ipv4_pools: tuple[str, ...]
+    families: tuple[int, ...]
+    pools: Mapping[int, tuple[str, ...]]
     ip_addrs_no_ipam: bool
     floating_ips: bool
 
@@ -101,7 +109,9 @@ class CalicoConf:
                 str(document["name"]),
                 str(document.get("cniVersion", "0.2.0")),
                 int(plugin.get("mtu") or DEFAULT_MTU),
-                tuple(ipam.get("ipv4_pools") or ()),
+                (4,) * (ipam.get("assign_ipv4") != "false")
+                + (6,) * (ipam.get("assign_ipv6") == "true"),
+                {each: tuple(ipam.get(f"ipv{each}_pools") or ()) for each in (4, 6)},
                 bool(feature.get("ip_addrs_no_ipam")),
                 bool(feature.get("floating_ips")),
             )
@@ -129,25 +139,41 @@ class PodRequest:
     """What the annotations of a pod and its namespace request.
 
     ``addresses`` are specific ones, assigned by IPAM, or with ``without_ipam`` used unassigned.
+    Without them, IPAM assigns one for each IP version in ``pools``, from any pool if it lists none.
     """
 
     addresses: tuple[Addr, ...]
     without_ipam: bool
-    pools: tuple[str, ...]
+    pools: Mapping[int, tuple[str, ...]]
     floating_ips: tuple[Addr, ...]
     mac: bytes | None
 
 
 def read_request(
-    conf: CalicoConf, pod: Mapping[str, str], namespace: Mapping[str, str]
+    conf: CalicoConf,
+    pod: Mapping[str, str],
+    namespace: Mapping[str, str],
+    families: Collection[int] = (4,),
 ) -> PodRequest:
-    """Read the annotations ``cni.projectcalico.org/…``; raises CniError."""
-    families = pod.get(f"{_ANNOTATION}ipFamilies") or namespace.get(f"{_ANNOTATION}ipFamilies")
-    for family in _list(families, "ipFamilies"):
-        if family not in ("IPv4", "IPv6"):
-            raise CniError(f"error parsing ipFamilies: {families}")
-        if family == "IPv6":
-            raise CniError("IPv6 pods are not supported: the node's network is IPv4 only")
+    """Read the annotations ``cni.projectcalico.org/…``; ``families`` are the cluster's.
+
+    Raises CniError.
+    """
+
+    def inherited(name: str) -> list[str]:
+        return _list(pod.get(_ANNOTATION + name) or namespace.get(_ANNOTATION + name), name)
+
+    named = inherited("ipFamilies")
+    if not {*named} <= {"IPv4", "IPv6"}:
+        raise CniError(f"error parsing ipFamilies: {json.dumps(named)}")
+    versions = sorted({int(name[-1]) for name in named}) or conf.families
+    if not versions:
+        raise CniError("IPAM plugin returned missing IP config")
+    for version in (4, 6):
+        if version not in families and (version in versions or inherited(f"ipv{version}pools")):
+            raise CniError(
+                f"IPv{version} pods are not supported: the node's network is IPv{10 - version} only"
+            )
     requested_ips = pod.get(f"{_ANNOTATION}ipAddrs")
     bypass = pod.get(f"{_ANNOTATION}ipAddrsNoIpam")
     if requested_ips and bypass:
@@ -159,13 +185,14 @@ def read_request(
     floating = pod.get(f"{_ANNOTATION}floatingIPs")
     if floating and not conf.floating_ips:
         raise CniError("requested feature is not enabled: floating_ips")
-    pools = pod.get(f"{_ANNOTATION}ipv4pools") or namespace.get(f"{_ANNOTATION}ipv4pools")
     mac = pod.get(f"{_ANNOTATION}hwAddr")
     return PodRequest(
-        _addresses(requested_ips or bypass, "ipAddrs" if requested_ips else "ipAddrsNoIpam"),
+        _addresses(
+            requested_ips or bypass, "ipAddrs" if requested_ips else "ipAddrsNoIpam", families
+        ),
         bool(bypass),
-        tuple(_list(pools, "ipv4pools")) if pools else conf.ipv4_pools,
-        _addresses(floating, "floatingIPs"),
+        {each: tuple(inherited(f"ipv{each}pools")) or conf.pools[each] for each in versions},
+        _addresses(floating, "floatingIPs", families),
         _mac(mac) if mac else None,
     )
 
@@ -182,7 +209,7 @@ def _list(text: str | None, name: str) -> list[str]:
     return found
 
 
-def _addresses(text: str | None, name: str) -> tuple[Addr, ...]:
+def _addresses(text: str | None, name: str, families: Collection[int]) -> tuple[Addr, ...]:
     if not text:
         return ()
     try:
@@ -191,10 +218,17 @@ def _addresses(text: str | None, name: str) -> tuple[Addr, ...]:
         raise CniError(f"invalid IP format in annotation {name}: {text}") from None
     if not found:
         raise CniError(f"annotation '{name}' specified but empty")
-    if name != "floatingIPs" and len(found) > 1:
-        raise CniError(f"can't have more than one IPv4 address for {name} annotation: {text}")
-    if any(ip_version(ip) != 4 for ip in found):
-        raise CniError(f"annotation {name} requests an IPv6 address on an IPv4 network: {text}")
+    versions = [ip_version(ip) for ip in found]
+    for version in (4, 6):
+        if version in versions and version not in families:
+            raise CniError(
+                f"annotation {name} requests an IPv{version} address on an IPv{10 - version} "
+                f"network: {text}"
+            )
+        if name != "floatingIPs" and versions.count(version) > 1:
+            raise CniError(
+                f"can't have more than one IPv{version} address for {name} annotation: {text}"
+            )
     return found
 
 
@@ -208,7 +242,9 @@ def _mac(text: str) -> bytes:
     return found
 
 
-def resolve_pools(wanted: Iterable[str], pools: Iterable[Pool]) -> tuple[Prefix, ...]:
+def resolve_pools(
+    wanted: Iterable[str], pools: Iterable[Pool], version: int = 4
+) -> tuple[Prefix, ...]:
     """The networks of pools that are given by name or CIDR; raises CniError."""
     known = {pool.name: pool.cidr for pool in pools}
     found: list[Prefix] = []
@@ -217,8 +253,8 @@ def resolve_pools(wanted: Iterable[str], pools: Iterable[Pool]) -> tuple[Prefix,
             cidr = known[text] if text in known else read_cidr(text)
         except UsageError as error:
             raise CniError(f'error parsing pool "{text}": {error}') from None
-        if cidr.version != 4:
-            raise CniError(f'"{text}" isn\'t a IPv4 address')
+        if cidr.version != version:
+            raise CniError(f'"{text}" isn\'t a IPv{version} address')
         found.append(cidr)
     return tuple(found)
 
@@ -228,7 +264,7 @@ def workload_endpoint(
     pod: PodLike,
     container_id: str,
     interface: str,
-    addresses: Iterable[Addr],
+    addresses: Collection[Addr],
     mac: str,
     floating_ips: Iterable[Addr] = (),
 ) -> Resource:
@@ -249,9 +285,10 @@ def workload_endpoint(
         "mac": mac,
     }
     nats = [
-        {"internalIP": network.partition("/")[0], "externalIP": format_ip(ip)}
-        for network in networks[:1]
+        {"internalIP": format_ip(own), "externalIP": format_ip(ip)}
         for ip in floating_ips
+        for own in addresses
+        if ip_version(own) == ip_version(ip)
     ]
     if nats:
         spec["ipNATs"] = nats

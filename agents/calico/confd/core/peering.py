@@ -12,11 +12,12 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.calico.confd.core.state import DEFAULT_PORT
+from podwire.agents.calico.resources.net import read_ip
 from podwire.agents.calico.resources.selector import parse_selector
 from podwire.agents.calico.resources.validation.bgp import split_peer
 from podwire.agents.calico.resources.validation.fields import parse_as
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import format_ip, ip_version, parse_ip
+from podwire.emulator.net.addr import format_ip, ip_version
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -69,7 +70,7 @@ class Peer:
     @property
     def name(self) -> str:
         """The name of the session in BIRD, which calicoctl parses."""
-        base = f"{self.kind}_{format_ip(self.ip).replace('.', '_')}"
+        base = f"{self.kind}_{format_ip(self.ip).replace('.', '_').replace(':', '_')}"
         # In the mesh there is one session with each node, so the port is not needed in the name.
         return base if self.port is None or self.kind == MESH else f"{base}_port_{self.port}"
 
@@ -235,8 +236,8 @@ def _to_node(state: State, own: BgpNode, node: BgpNode, spec: Mapping[str, Any],
 
 def _to_address(state: State, own: BgpNode, spec: Mapping[str, Any], kind: str) -> list[Peer]:
     ip, port = split_peer(str(spec.get("peerIP") or ""))
-    if ip_version(ip) != 4:
-        raise UsageError(f"peerIP: {format_ip(ip)} is ignored: nodes support BGP only over IPv4")
+    if ip_version(ip) != ip_version(own.ip):
+        return []  # A peer of the other family's speaker.
     node = next((node for node in state.nodes if node.ip == ip), None)
     as_number = parse_as(spec.get("asNumber"))
     if as_number is None and node is not None:
@@ -256,7 +257,11 @@ def _to_address(state: State, own: BgpNode, spec: Mapping[str, Any], kind: str) 
 
 def _with_options(peer: Peer, spec: Mapping[str, Any]) -> Peer:
     next_hop = spec.get("nextHopMode") or ("Keep" if spec.get("keepOriginalNextHop") else "Auto")
-    reachable = spec.get("reachableBy")
+    reachable = read_ip(spec["reachableBy"]) if spec.get("reachableBy") else None
+    if reachable is not None and ip_version(reachable) != ip_version(peer.ip):
+        if not spec.get("peerSelector"):
+            raise UsageError("reachableBy: must be of the same IP family as peerIP")
+        reachable = None
     return replace(
         peer,
         use_source=spec.get("sourceAddress") != "None",
@@ -268,7 +273,7 @@ def _with_options(peer: Peer, spec: Mapping[str, Any]) -> Peer:
         local_as=parse_as(spec.get("localASNumber")) or None,
         allow_local_as=int(spec.get("numAllowedLocalASNumbers") or 0),
         ttl_hops=int(spec["ttlSecurity"]) if spec.get("ttlSecurity") else None,
-        reachable_by=parse_ip(reachable) if reachable else None,
+        reachable_by=reachable,
     )
 
 

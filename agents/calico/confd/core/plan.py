@@ -55,6 +55,11 @@ class BgpPlan:
     # BFD with every peer that has a source address; None: no BFD.
     bfd: BfdOptions | None = None
 
+    @property
+    def version(self) -> int:
+        """The IP version of the speaker that it configures."""
+        return self.node.network.version
+
     def is_reflector_for(self, peer: Peer) -> bool:
         """True if the peer is this node's route reflector client."""
         return (
@@ -72,10 +77,10 @@ def make_plan(
     router_id: str = "",
     bfd: BfdOptions | None = None,
 ) -> BgpPlan | None:
-    """Compute a node's configuration; None for a node without an IPv4 address.
+    """Compute a node's configuration; None for a node without an address of the state's family.
 
-    ``router_id`` is calico-node's CALICO_ROUTER_ID: an address, "hash", or "" for the node's own.
-    Raises UsageError for any other text.
+    ``router_id`` is calico-node's CALICO_ROUTER_ID: an address, "hash", or "" for the node's own
+    (for IPv6, the hash).  Raises UsageError for any other text.
     """
     own = state.node(node_name)
     if own is None:
@@ -89,7 +94,7 @@ def make_plan(
         for name in peer.filters
         if name not in state.filters
     ]
-    services_out = announced(config, services, node_name, own.labels)
+    services_out = announced(config, services, node_name, own.labels, own.network.version)
     used = dict.fromkeys(name for peer in peers for name in peer.filters if name in state.filters)
     return BgpPlan(
         node=own,
@@ -105,7 +110,7 @@ def make_plan(
         service_routes=services_out.routes,
         service_ranges=services_out.ranges,
         pools=state.pools,
-        communities=_communities(config),
+        communities=_communities(config, own.network.version),
         log_level=str(config.get("logSeverityScreen") or "Info"),
         problems=(*state.problems, *problems, *missing),
         bfd=bfd,
@@ -113,9 +118,9 @@ def make_plan(
 
 
 def _router_id(own: BgpNode, wanted: str) -> int:
-    if not wanted:
+    if not wanted and own.network.version == 4:
         return own.ip
-    if wanted != ROUTER_ID_HASH:
+    if wanted not in ("", ROUTER_ID_HASH):
         try:
             return parse_ip(wanted)
         except UsageError as error:
@@ -127,7 +132,7 @@ def _router_id(own: BgpNode, wanted: str) -> int:
     return int.from_bytes(octets, "big")
 
 
-def _communities(config: Mapping[str, Any]) -> tuple[Communities, ...]:
+def _communities(config: Mapping[str, Any], version: int) -> tuple[Communities, ...]:
     """Parse prefixAdvertisements; a community is a name from ``communities`` or a value."""
     named = {each.get("name"): each.get("value") for each in config.get("communities") or ()}
     found = []
@@ -141,6 +146,6 @@ def _communities(config: Mapping[str, Any]) -> tuple[Communities, ...]:
             parts = str(named.get(value, value)).split(":")
             if len(parts) in (2, 3) and all(part.isdigit() for part in parts):
                 values.append(tuple(int(part) for part in parts))
-        if values and cidr.version == 4:
+        if values and cidr.version == version:
             found.append(Communities(cidr, tuple(values)))
     return tuple(found)

@@ -77,7 +77,7 @@ def aggregation(plan: BgpPlan) -> tuple[Statement, ...]:
     statements: list[Statement] = []
     for block in plan.blocks:
         statements.append(If(exactly(block), (Accept(),)))
-        if block.length < 32:
+        if block.size > 1:
             statements.append(If(inside(block), (Reject(),)))
     return tuple(statements)
 
@@ -102,6 +102,8 @@ def kernel_export(plan: BgpPlan) -> tuple[Statement, ...]:
         body: tuple[Statement, ...]
         if pool.vxlan_mode != NEVER:
             body = (Reject(),)
+        elif plan.version == 6:
+            body = (Accept(),)
         elif pool.ipip_mode == "CrossSubnet":
             near = All((Defined(Attr.NEXT_HOP), NextHopIn((Net.of(plan.node.network),))))
             body = (
@@ -142,14 +144,19 @@ def import_filter(plan: BgpPlan, peer: Peer) -> Filter:
     return Filter((*calls, Accept()), "" if calls else "ACCEPT")
 
 
-def filters_of(plan: BgpPlan, peer: Peer, direction: str) -> tuple[str, ...]:
-    """The names of a peer's BGPFilters that have rules for a direction."""
-    return tuple(name for name in peer.filters if plan.filters.get(name, {}).get(f"{direction}V4"))
+def rules_of(plan: BgpPlan, direction: str) -> str:
+    """The field of a BGPFilter with the rules for a direction."""
+    return f"{direction}V{plan.version}"
+
+
+def filters_of(plan: BgpPlan, peer: Peer, rules: str) -> tuple[str, ...]:
+    """The names of a peer's BGPFilters that have such rules."""
+    return tuple(name for name in peer.filters if plan.filters.get(name, {}).get(rules))
 
 
 def _calls(plan: BgpPlan, peer: Peer, direction: str) -> tuple[Statement, ...]:
-    internal = is_internal(plan, peer)
+    internal, rules = is_internal(plan, peer), rules_of(plan, direction)
     return tuple(
-        Call(function_name(name, direction), filter_rules(plan.filters[name], direction, internal))
-        for name in filters_of(plan, peer, direction)
+        Call(function_name(name, rules), filter_rules(plan.filters[name], rules, internal))
+        for name in filters_of(plan, peer, rules)
     )

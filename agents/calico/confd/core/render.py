@@ -43,8 +43,9 @@ from podwire.agents.calico.confd.core.speaker import (
     direct_interfaces,
     static_blackholes,
 )
+from podwire.agents.calico.resources.net import bird_name
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import format_ip
+from podwire.emulator.net.addr import Prefix, format_ip, unpack_ip
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
@@ -68,10 +69,11 @@ def render(
 
     ``mesh`` has the ``session_text`` of peers of the mesh that are not in the plan.
     """
+    bird = bird_name(plan.version)
     return {
-        "bird.cfg": _bird(plan, passwords or {}, mesh),
-        "bird_aggr.cfg": _aggregation(plan),
-        "bird_ipam.cfg": _ipam(plan),
+        f"{bird}.cfg": _bird(plan, passwords or {}, mesh),
+        f"{bird}_aggr.cfg": _aggregation(plan),
+        f"{bird}_ipam.cfg": _ipam(plan),
     }
 
 
@@ -156,7 +158,7 @@ def _value(value: int | str | bytes) -> str:
     if isinstance(value, str):
         return f'"{value}"'
     if isinstance(value, bytes):
-        return format_ip(int.from_bytes(value, "big"))
+        return format_ip(unpack_ip(value))
     return str(value)
 
 
@@ -174,12 +176,12 @@ def _function(name: str, body: tuple[Statement, ...], argument: str = "") -> str
 
 
 def _bird(plan: BgpPlan, passwords: Mapping[Secret, str], mesh: Sequence[str]) -> str:
-    debug = _debug(plan)
+    debug, bird = _debug(plan), bird_name(plan.version)
     parts = [
         HEADER,
         _function(policy.COMMUNITIES_FUNCTION, policy.communities(plan)),
         *_filter_functions(plan),
-        'include "bird_aggr.cfg";\ninclude "bird_ipam.cfg";\n',
+        f'include "{bird}_aggr.cfg";\ninclude "{bird}_ipam.cfg";\n',
         f"router id {format_ip(plan.router_id)};\n{_listen(plan)}",
         _KERNEL.format(filter=policy.KERNEL_FILTER),
         f"protocol device {{\n{debug}  scan time 2;\n}}\n",
@@ -229,22 +231,23 @@ def _debug(plan: BgpPlan) -> str:
 def _filter_functions(plan: BgpPlan) -> list[str]:
     return [
         _function(
-            function_name(name, direction),
-            filter_rules(spec, direction, Const(True)),
-            "is_same_as" if matches_peer_type(spec, direction) else "",
+            function_name(name, rules),
+            filter_rules(spec, rules, Const(True)),
+            "is_same_as" if matches_peer_type(spec, rules) else "",
         )
         for name, spec in plan.filters.items()
-        for direction in ("import", "export")
-        if spec.get(f"{direction}V4")
+        for rules in (policy.rules_of(plan, "import"), policy.rules_of(plan, "export"))
+        if spec.get(rules)
     ]
 
 
 def _calls(plan: BgpPlan, peer: Peer, direction: str, internal: str) -> str:
     """Calls of the functions of a peer's BGPFilters, with an argument if they have one."""
+    rules = policy.rules_of(plan, direction)
     return "".join(
-        f"    {_symbol(function_name(name, direction))}"
-        f"({internal if matches_peer_type(plan.filters[name], direction) else ''});\n"
-        for name in policy.filters_of(plan, peer, direction)
+        f"    {_symbol(function_name(name, rules))}"
+        f"({internal if matches_peer_type(plan.filters[name], rules) else ''});\n"
+        for name in policy.filters_of(plan, peer, rules)
     )
 
 
@@ -294,7 +297,7 @@ def session_text(plan: BgpPlan, peer: Peer, passwords: Mapping[Secret, str]) -> 
 def _aggregation(plan: BgpPlan) -> str:
     routes = [f"  route {cidr} blackhole;\n" for cidr in static_blackholes(plan)]
     routes += [
-        f"  route {format_ip(peer.ip)}/32 via {format_ip(peer.reachable_by)};\n"
+        f"  route {Prefix.single(peer.ip)} via {format_ip(peer.reachable_by)};\n"
         for peer in plan.peers
         if peer.reachable_by is not None
     ]

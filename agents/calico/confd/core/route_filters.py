@@ -1,5 +1,7 @@
 """Translates BGPFilters into BIRD's filter language (pure).
 
+``rules`` names a list of a BGPFilter's spec, such as ``exportV4``.
+
 A rule's priority is like a route metric, so LOCAL_PREF is its complement.  Source:
 projectcalico/calico api/pkg/apis/projectcalico/v3/bgpfilter.go and the bird.cfg template.
 """
@@ -47,26 +49,26 @@ _MAX_NAME: Final = 64
 _LOCAL_PREF_OF_0: Final = 2**31 - 1
 
 
-def function_name(name: str, direction: str) -> str:
-    """The name of a BGPFilter's function for a direction; a long name is cut and gets a hash."""
+def function_name(name: str, rules: str) -> str:
+    """The name of a BGPFilter's function for a list; a long name is cut and gets a hash."""
     if len(name) > _MAX_NAME:
         digest = hashlib.sha256(name.encode()).hexdigest()[:16].upper()
         name = f"{name[: _MAX_NAME - 17]}_{digest}"
-    return f"bgp_{name}_{direction}FilterV4"
+    return f"bgp_{name}_{rules.replace('V', 'FilterV')}"
 
 
-def matches_peer_type(spec: Mapping[str, Any], direction: str) -> bool:
+def matches_peer_type(spec: Mapping[str, Any], rules: str) -> bool:
     """True if a rule applies to internal or to external peers only."""
-    return any(rule.get("peerType") for rule in spec.get(f"{direction}V4") or ())
+    return any(rule.get("peerType") for rule in spec.get(rules) or ())
 
 
-def filter_rules(spec: Mapping[str, Any], direction: str, internal: Const) -> tuple[Statement, ...]:
+def filter_rules(spec: Mapping[str, Any], rules: str, internal: Const) -> tuple[Statement, ...]:
     """The rules of a BGPFilter in order; invalid ones are left out.
 
     ``internal``: whether the peer is in the node's own AS.
     """
     statements: list[Statement] = []
-    for rule in spec.get(f"{direction}V4") or ():
+    for rule in spec.get(rules) or ():
         try:
             conditions = _conditions(rule, internal)
             body = (*_operations(rule), Accept() if rule.get("action") == "Accept" else Reject())

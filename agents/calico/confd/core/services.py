@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.calico.resources.net import read_cidr, read_ip
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import Addr, Prefix, ip_version
+from podwire.emulator.net.addr import Addr, Prefix
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -46,14 +46,14 @@ def wants_services(config: Mapping[str, Any]) -> bool:
 
 
 def read_services(
-    services: Iterable[Mapping[str, Any]], slices: Iterable[Mapping[str, Any]]
+    services: Iterable[Mapping[str, Any]], slices: Iterable[Mapping[str, Any]], version: int = 4
 ) -> tuple[Service, ...]:
-    """Services with the nodes their ready endpoints are on."""
+    """Services with the nodes their ready endpoints of an IP version are on."""
     ready: dict[tuple[str, str], set[str]] = {}
     for each in slices:
         metadata = each.get("metadata") or {}
         owner = (metadata.get("labels") or {}).get("kubernetes.io/service-name")
-        if not owner or each.get("addressType", "IPv4") != "IPv4":
+        if not owner or each.get("addressType", "IPv4") != f"IPv{version}":
             continue
         nodes = ready.setdefault((str(metadata.get("namespace", "")), str(owner)), set())
         for endpoint in each.get("endpoints") or ():
@@ -83,23 +83,24 @@ def announced(
     services: Iterable[Service],
     node: str,
     labels: Mapping[str, str],
+    version: int = 4,
 ) -> Announced:
     """The service addresses that a node announces, according to a BGPConfiguration.
 
     Every node announces the configured ranges.  The addresses of a service with
     externalTrafficPolicy Local are also announced by each node that has a ready endpoint.
     """
-    cluster, external, balancer = (_cidrs(config.get(field)) for field in _FIELDS)
+    cluster, external, balancer = (_cidrs(config.get(field), version) for field in _FIELDS)
     ranges = tuple(dict.fromkeys((*cluster, *external, *balancer)))
     if labels.get(EXCLUDE_LABEL) == "true":
         return Announced((), ranges)
     # A range of one load balancer address is announced only while the address is in use.
-    routes = dict.fromkeys((*cluster, *external, *(cidr for cidr in balancer if cidr.length < 32)))
+    routes = dict.fromkeys((*cluster, *external, *(cidr for cidr in balancer if cidr.size > 1)))
     for service in services:
         if service.kind not in _TYPES or not any(map(_address, service.cluster_ips)):
             continue
         if not service.local_only:
-            singles = [cidr for cidr in balancer if cidr.length == 32]
+            singles = [cidr for cidr in balancer if cidr.size == 1]
             if service.kind == "LoadBalancer":
                 routes |= dict.fromkeys(_inside(service.ingress_ips, singles))
             continue
@@ -114,27 +115,26 @@ def announced(
     return Announced(tuple(sorted(routes)), ranges)
 
 
-def _cidrs(blocks: Any) -> tuple[Prefix, ...]:
+def _cidrs(blocks: Any, version: int) -> tuple[Prefix, ...]:
     found = []
     for block in blocks or ():
         try:
             cidr = read_cidr(str(block.get("cidr")))
         except UsageError:
             continue
-        if cidr.version == 4:
+        if cidr.version == version:
             found.append(cidr)
     return tuple(found)
 
 
 def _address(text: str) -> Addr | None:
     try:
-        ip = read_ip(text)
+        return read_ip(text)
     except UsageError:
         return None
-    return ip if ip_version(ip) == 4 else None
 
 
 def _inside(addresses: Iterable[str], ranges: Iterable[Prefix]) -> list[Prefix]:
     allowed = tuple(ranges)
     found = [ip for ip in map(_address, addresses) if ip is not None]
-    return [Prefix.of(ip, 32) for ip in found if any(ip in cidr for cidr in allowed)]
+    return [Prefix.single(ip) for ip in found if any(ip in cidr for cidr in allowed)]

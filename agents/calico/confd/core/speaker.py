@@ -22,7 +22,7 @@ from podwire.agents.bird.core.config import (
     StaticConfig,
     StaticRoute,
 )
-from podwire.agents.bird.core.net import Net
+from podwire.agents.bird.core.net import Afi, Net
 from podwire.agents.calico.confd.core.policy import export_filter, import_filter, kernel_filter
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import Prefix, pack_ip, parse_ip
@@ -116,12 +116,13 @@ def _build(plan: BgpPlan, sessions: tuple[BgpConfig, ...], recovery_wait_s: floa
         listen_port=plan.listen_port,
         recovery_wait_s=recovery_wait_s,
         hostname=plan.node.name,
+        afi=Afi.of_version(plan.version),
     )
 
 
 def static_blackholes(plan: BgpPlan) -> tuple[Prefix, ...]:
     """Own blocks and service ranges; not blocks of one address, which would hide their pod."""
-    blocks = tuple(block for block in plan.blocks if block.length < 32)
+    blocks = tuple(block for block in plan.blocks if block.size > 1)
     return tuple(dict.fromkeys((*blocks, *plan.service_routes)))
 
 
@@ -157,6 +158,9 @@ def _session(
         rule = NextHopRule.AUTO
     if peer.keepalive_s is not None:
         timers = replace(timers, keepalive_s=peer.keepalive_s)
+    channel = ChannelConfig(
+        import_filter=filters[0], export_filter=filters[1], add_paths=AddPaths.ON, next_hop=rule
+    )
     return BgpConfig(
         name=peer.name,
         neighbor=peer.ip,
@@ -173,12 +177,8 @@ def _session(
         rr_cluster_id=cluster_id(plan.node.cluster_id) if reflects else None,
         allow_local_as=peer.allow_local_as,
         timers=timers,
-        ipv4=ChannelConfig(
-            import_filter=filters[0],
-            export_filter=filters[1],
-            add_paths=AddPaths.ON,
-            next_hop=rule,
-        ),
+        ipv4=channel if plan.version == 4 else None,
+        ipv6=channel if plan.version == 6 else None,
         graceful_restart=GracefulRestart.ON,
         graceful_restart_time_s=120 if peer.restart_s is None else peer.restart_s,
         disabled=peer.password is not None and peer.password not in passwords,

@@ -23,13 +23,13 @@ from podwire.agents.calico.resources.net import read_cidr, read_ip
 from podwire.agents.calico.resources.validation.fields import parse_as
 from podwire.agents.calico.resources.validation.resource import checked
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import Prefix
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
 
     from podwire.agents.calico.resources.kinds import Resource
     from podwire.agents.calico.store.datastore import KVPair
+    from podwire.emulator.net.addr import Prefix
 
 DEFAULT_AS: Final = 64512
 DEFAULT_PORT: Final = 179
@@ -61,7 +61,7 @@ class BgpPool:
 
 @dataclass(frozen=True, slots=True)
 class State:
-    """The input of ``make_plan``; lists are sorted by name or network."""
+    """The input of ``make_plan`` for one IP version; lists are sorted by name or network."""
 
     nodes: tuple[BgpNode, ...] = ()
     config: Mapping[str, Any] = field(default_factory=dict)
@@ -110,10 +110,12 @@ class _Known(NamedTuple):
 _NOTHING: Final = _Known("", "", None, "")
 
 
-def read_state(items: Iterable[KVPair], owned: Mapping[str, tuple[Prefix, ...]]) -> State:
+def read_state(
+    items: Iterable[KVPair], owned: Mapping[str, tuple[Prefix, ...]], version: int = 4
+) -> State:
     """Parse stored resources into a State; ``owned`` is the result of ``owned_blocks``."""
     found = {kvp.key: kvp for kvp in items}
-    reader = StateReader()
+    reader = StateReader(version)
     reader.note(found, found)
     return reader.read(owned)
 
@@ -121,7 +123,9 @@ def read_state(items: Iterable[KVPair], owned: Mapping[str, tuple[Prefix, ...]])
 class StateReader:
     """Parses a mirror's items incrementally: only those that changed."""
 
-    def __init__(self) -> None:
+    def __init__(self, version: int = 4) -> None:
+        """Nodes and pools are read for this IP version only."""
+        self._version = version
         self._known: dict[str, _Known] = {}
 
     def note(
@@ -138,7 +142,7 @@ class StateReader:
         has_changes = False
         for key in changed:
             kvp = items.get(key)
-            now = _NOTHING if kvp is None else _read_one(kvp)
+            now = _NOTHING if kvp is None else _read_one(kvp, self._version)
             if now == (old := self._known.get(key, _NOTHING)):
                 continue
             has_changes = has_changes or any(
@@ -176,7 +180,7 @@ class StateReader:
         )
 
 
-def _read_one(kvp: KVPair) -> _Known:
+def _read_one(kvp: KVPair, version: int) -> _Known:
     """Parse one item; an error is returned in its record."""
     identity = parse_key(kvp.key)
     if identity is None or identity.kind not in _KINDS:
@@ -189,9 +193,9 @@ def _read_one(kvp: KVPair) -> _Known:
         resource = checked(kvp.value)
         match identity.kind:
             case "Node":
-                record = _node(resource)
+                record = _node(resource, version)
             case "IPPool":
-                record = _pool(resource)
+                record = _pool(resource, version)
             case _:
                 record = spec_of(resource)
     except (UsageError, KeyError, TypeError, ValueError, AttributeError) as error:
@@ -199,26 +203,24 @@ def _read_one(kvp: KVPair) -> _Known:
     return _Known(identity.kind, identity.name, record, problem)
 
 
-def _node(resource: Resource) -> BgpNode | None:
+def _node(resource: Resource, version: int) -> BgpNode | None:
     bgp = spec_of(resource).get("bgp") or {}
-    if not bgp.get("ipv4Address"):
+    if not (address := str(bgp.get(f"ipv{version}Address") or "")):
         return None
-    text, _, length = str(bgp["ipv4Address"]).partition("/")
-    ip = read_ip(text)
     return BgpNode(
         name_of(resource),
-        ip,
-        Prefix.of(ip, int(length or 32)),
+        read_ip(address.partition("/")[0]),
+        read_cidr(address),
         parse_as(bgp.get("asNumber")) or None,
         str(bgp.get("routeReflectorClusterID") or ""),
         labels_of(resource),
     )
 
 
-def _pool(resource: Resource) -> BgpPool | None:
+def _pool(resource: Resource, version: int) -> BgpPool | None:
     spec = spec_of(resource)
     cidr = read_cidr(str(spec["cidr"]))
-    if cidr.version != 4:
+    if cidr.version != version:
         return None
     export = bool(spec.get("disableBGPExport"))
     return BgpPool(cidr, spec["ipipMode"], spec["vxlanMode"], export)
@@ -229,11 +231,7 @@ def confirmed_claims(items: Iterable[KVPair]) -> tuple[Affinity, ...]:
     found = (Affinity.read(kvp) for kvp in items)
     return tuple(
         sorted(
-            (
-                claim
-                for claim in found
-                if claim is not None and claim.state == CONFIRMED and claim.cidr.version == 4
-            ),
+            (claim for claim in found if claim is not None and claim.state == CONFIRMED),
             key=lambda claim: (claim.host, claim.cidr),
         )
     )

@@ -9,10 +9,11 @@ import re
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.calico.ctl.core.tables import box
+from podwire.agents.calico.resources.net import bird_name
 from podwire.emulator.base.errors import PodwireError
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Mapping, Sequence
 
 COMMAND: Final = "show protocols"
 # The last line of BIRD's reply starts with this, including the space.
@@ -23,7 +24,7 @@ _TYPES: Final = {"Global": "global", "Node": "node specific", "Mesh": "node-to-n
 _EXPECTED: Final = ["name", "proto", "table", "state", "since", "info"]
 
 
-def peers_of(lines: Sequence[str]) -> list[tuple[str, ...]]:
+def peers_of(lines: Sequence[str], version: int = 4) -> list[tuple[str, ...]]:
     """The rows of the table, in BIRD's order: address, type, state, since, info.
 
     ``lines`` is the reply to ``COMMAND`` without its last line.  PodwireError for another format.
@@ -43,17 +44,18 @@ def peers_of(lines: Sequence[str]) -> list[tuple[str, ...]]:
         peer = _PEER.fullmatch(words[0])
         if peer is not None:
             kind, address = peer.groups()
-            address = address.partition("_port_")[0].replace("_", ".")
+            address = address.partition("_port_")[0].replace("_", "." if version == 4 else ":")
             rows.append((address, _TYPES[kind], words[3], words[4], " ".join(words[5:])))
     return rows
 
 
-def render(rows: Sequence[Sequence[str]] | None) -> str:
-    """The output of ``node status``; None: BIRD does not run."""
+def render(peers: Mapping[int, Sequence[Sequence[str]] | None]) -> str:
+    """The output of ``node status`` for the rows of each IP version; None: BIRD does not run."""
     out = "Calico process is running.\n"
-    if rows is None:
-        out += "\nINFO: BIRDv4 process: 'bird' is not running.\n"
-    else:
-        out += "\nIPv4 BGP status\n"
-        out += box(_HEADINGS, rows) if rows else "No IPv4 peers found.\n"
-    return out + "\nIPv6 BGP status\nNo IPv6 peers found.\n\n"
+    for version, rows in peers.items():
+        if rows is None:
+            out += f"\nINFO: BIRDv{version} process: '{bird_name(version)}' is not running.\n"
+        else:
+            out += f"\nIPv{version} BGP status\n"
+            out += box(_HEADINGS, rows) if rows else f"No IPv{version} peers found.\n"
+    return out + "\n"

@@ -11,12 +11,17 @@ import contextlib
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.agents.calico.felix.core.elsewhere import Elsewhere
-from podwire.agents.calico.felix.core.model import INTERFACE_PREFIX, IPIP_DEVICE, VXLAN_DEVICE
-from podwire.agents.calico.felix.core.names import SET_PREFIX, set_name
-from podwire.agents.calico.felix.core.network import VXLAN_PROTOCOL
+from podwire.agents.calico.felix.core.model import (
+    INTERFACE_PREFIX,
+    IPIP_DEVICE,
+    VXLAN_DEVICES,
+)
+from podwire.agents.calico.felix.core.names import SET_PREFIXES, set_name
+from podwire.agents.calico.felix.core.network import VXLAN_PROTOCOL, WORKLOAD_SYSCTLS
 from podwire.agents.calico.felix.core.tables import sync_tables
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import format_ip, format_mac
+from podwire.emulator.net.addr import format_ip, format_mac, is_link_local
+from podwire.emulator.net.stack.ip.family import FAMILIES
 from podwire.emulator.net.stack.netfilter.sets.members import format_member
 from podwire.emulator.net.stack.netfilter.sets.sets import MAX_MAXELEM
 
@@ -45,14 +50,19 @@ class Programmed(NamedTuple):
     routes: dict[Prefix, Route]
     # By the addresses of their VTEPs.
     peers: dict[int, Peer]
+    version: int
 
 
 class Dataplane:
-    """Programs one node's kernel."""
+    """Programs one IP version of a node's kernel."""
 
-    def __init__(self, ns: NetNs, *, vxlan_source_ports: tuple[int, int] = (0, 0)) -> None:
+    def __init__(
+        self, ns: NetNs, *, vxlan_source_ports: tuple[int, int] = (0, 0), version: int = 4
+    ) -> None:
         """``vxlan_source_ports`` is the range that the underlay sends from."""
         self._ns = ns
+        self.version = version
+        self._vxlan = VXLAN_DEVICES[version]
         self._source_ports = vxlan_source_ports
         self.rejected: tuple[str, ...] = ()
         self.programmed: Programmed | None = None
@@ -76,7 +86,7 @@ class Dataplane:
         if resync:
             self._sets, self._tables = {}, None
         self._sync_sets(desired.sets)
-        netfilter = self._ns.netfilter
+        netfilter = self._ns.netfilter.of(self.version)
         tables = (desired.tables, insert)
         if tables != self._tables:
             self._tables = None
@@ -89,6 +99,7 @@ class Dataplane:
             desired.network._replace(routes=(), peers=()),
             {route.dst: route for route in desired.network.routes},
             {peer.address: peer for peer in desired.network.peers},
+            self.version,
         )
         self._sync_tunnels(desired.network)
         self._sync_sysctls(desired.network)
@@ -102,7 +113,7 @@ class Dataplane:
         ns, (before, after, hosts) = self._ns, difference
         known, self.rejected = self.rejected, ()
         sets = ns.netfilter.sets
-        for name in map(set_name, HOST_SETS):
+        for name in (set_name(each, self.version) for each in HOST_SETS):
             if hosts and sets.find(name) is not None:
                 self._sets.pop(name, None)
                 for ip, is_there in hosts.items():
@@ -115,9 +126,9 @@ class Dataplane:
                 ns.route_del(route)
         for peer in old_peers - {*after.peers}:
             with contextlib.suppress(UsageError):
-                ns.fdb_del(VXLAN_DEVICE, peer.mac)
+                ns.fdb_del(self._vxlan, peer.mac)
             with contextlib.suppress(UsageError):
-                ns.neigh_del(VXLAN_DEVICE, peer.address)
+                ns.neigh_del(self._vxlan, peer.address)
         for peer in after.peers:
             if peer not in old_peers:
                 self._add_neighbour(peer)
@@ -154,7 +165,10 @@ class Dataplane:
         for name, each in wanted.items():
             known, found = have.get(name), sets.find(name)
             if found is None:
-                known, found = None, sets.create(name, each.kind, maxelem=MAX_SET)
+                known, found = (
+                    None,
+                    sets.create(name, each.kind, maxelem=MAX_SET, version=self.version),
+                )
             if each.selection is not None:
                 # A NetworkSet may spell an endpoint's address in another way.
                 own = self._own_members[name] = (
@@ -184,7 +198,7 @@ class Dataplane:
     def _drop_sets(self, wanted: dict[str, WantedSet]) -> None:
         sets = self._ns.netfilter.sets
         for each in sets:
-            if each.name.startswith(SET_PREFIX) and each.name not in wanted:
+            if each.name.startswith(SET_PREFIXES[self.version]) and each.name not in wanted:
                 sets.destroy(each.name)
 
     # -- devices ---------------------------------------------------------------------------------
@@ -196,11 +210,11 @@ class Dataplane:
             if tunnel.kind == "vxlan" and tunnel.lower not in ns.devices:
                 continue
             self._sync_tunnel(tunnel)
-        if VXLAN_DEVICE in ns.devices and VXLAN_DEVICE not in wanted:
-            ns.link_del(VXLAN_DEVICE)
-        if IPIP_DEVICE in ns.devices and IPIP_DEVICE not in wanted:
+        if self._vxlan in ns.devices and self._vxlan not in wanted:
+            ns.link_del(self._vxlan)
+        if self.version == 4 and IPIP_DEVICE in ns.devices and IPIP_DEVICE not in wanted:
             self._sync_address(IPIP_DEVICE, 0)
-        if VXLAN_DEVICE in ns.devices:
+        if self._vxlan in ns.devices:
             self._sync_peers(network)
 
     def _sync_tunnel(self, tunnel: Tunnel) -> None:
@@ -223,6 +237,8 @@ class Dataplane:
                     learning=False,
                     srcport=self._source_ports,
                 )
+                if self.version == 6:
+                    ns.sysctl[f"net.ipv6.conf.{tunnel.name}.accept_dad"] = 0
         link = ns.link(tunnel.name)
         if link.mtu != tunnel.mtu:
             # Like felix, go on with the old MTU if the lower device cannot carry the new one.
@@ -243,42 +259,48 @@ class Dataplane:
         )
 
     def _sync_address(self, device: str, address: int) -> None:
-        """Give a device one /32 address and no other, or none if 0."""
-        present = [each for each in self._ns.addrs() if each.dev == device]
+        """Give a device one address and no other but its link-local one, or none if 0."""
+        width = FAMILIES[self.version].width
+        present = [
+            each
+            for each in self._ns.addrs(version=self.version)
+            if each.dev == device and not is_link_local(each.ip)
+        ]
         for each in present:
-            if (each.ip, each.length) != (address, 32):
+            if (each.ip, each.length) != (address, width):
                 self._ns.addr_del(device, each.ip, each.length)
-        if address and all((each.ip, each.length) != (address, 32) for each in present):
-            self._ns.addr_add(device, address, 32)
+        if address and all((each.ip, each.length) != (address, width) for each in present):
+            self._ns.addr_add(device, address, width)
 
     def _sync_peers(self, network: Network) -> None:
         ns = self._ns
-        neighbours = {n.ip: n.mac for n in ns.neighs() if n.dev == VXLAN_DEVICE}
-        entries = {e.mac: e.dst for e in ns.fdb() if e.dev == VXLAN_DEVICE}
+        neighbours = {n.ip: n.mac for n in ns.neighs(version=self.version) if n.dev == self._vxlan}
+        entries = {e.mac: e.dst for e in ns.fdb() if e.dev == self._vxlan}
         for peer in network.peers:
             if neighbours.pop(peer.address, None) != peer.mac:
                 self._add_neighbour(peer)
             if entries.pop(peer.mac, None) != peer.node:
                 self._add_entry(peer)
         for address in neighbours:
-            ns.neigh_del(VXLAN_DEVICE, address)
+            ns.neigh_del(self._vxlan, address)
         for mac in entries:
-            ns.fdb_del(VXLAN_DEVICE, mac)
+            ns.fdb_del(self._vxlan, mac)
 
     def _add_neighbour(self, peer: Peer) -> None:
-        what = f"neighbour {format_ip(peer.address)} dev {VXLAN_DEVICE}"
-        self._try(what, self._ns.neigh_replace, VXLAN_DEVICE, peer.address, peer.mac)
+        what = f"neighbour {format_ip(peer.address)} dev {self._vxlan}"
+        self._try(what, self._ns.neigh_replace, self._vxlan, peer.address, peer.mac)
 
     def _add_entry(self, peer: Peer) -> None:
         what = f"fdb {format_mac(peer.mac)} dst {format_ip(peer.node)}"
-        self._try(what, self._ns.fdb_replace, VXLAN_DEVICE, peer.mac, peer.node)
+        self._try(what, self._ns.fdb_replace, self._vxlan, peer.mac, peer.node)
 
     def _sync_sysctls(self, network: Network) -> None:
         ns = self._ns
         for device in network.devices:
             if device not in ns.devices:
                 continue
-            for name, value in network.sysctls_of(device):
+            for pattern, value in WORKLOAD_SYSCTLS[self.version]:
+                name = pattern.format(device)
                 if ns.sysctl.read(name, ns.devices) != value:
                     ns.sysctl[name] = value
 
@@ -287,7 +309,9 @@ class Dataplane:
     def _sync_routes(self, network: Network) -> bool:
         ns = self._ns
         complete = True
-        present = [route for route in ns.routes() if self._is_ours(route, network)]
+        present = [
+            route for route in ns.routes(version=self.version) if self._is_ours(route, network)
+        ]
         keys = {_key(route): route for route in present}
         for route in network.routes:
             there = keys.pop(_key(route), None)
@@ -297,7 +321,11 @@ class Dataplane:
             elif there is None:
                 self._add_route(route)
         # route_replace may have replaced some of them already.
-        for stale in [route for route in ns.routes() if _key(route) in keys] if keys else ():
+        for stale in (
+            [route for route in ns.routes(version=self.version) if _key(route) in keys]
+            if keys
+            else ()
+        ):
             ns.route_del(stale)
         self._delete_connections(network)
         return complete
@@ -314,7 +342,9 @@ class Dataplane:
 
     def _is_ours(self, route: Route, network: Network) -> bool:
         """Whether felix manages a route; those of devices without an endpoint yet are the CNI's."""
-        if route.protocol == VXLAN_PROTOCOL or route.dev == VXLAN_DEVICE:
+        if route.protocol == "kernel" and self.version == 6:
+            return False  # fe80::/64, and a tunnel's own address
+        if route.protocol == VXLAN_PROTOCOL or route.dev == self._vxlan:
             return True
         if not route.dev.startswith(INTERFACE_PREFIX):
             return False

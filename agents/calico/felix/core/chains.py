@@ -10,7 +10,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple
 
 from podwire.agents.calico.felix.core import names
-from podwire.agents.calico.felix.core.model import INTERFACE_PREFIX, IPIP_DEVICE, VXLAN_DEVICE
+from podwire.agents.calico.felix.core.model import (
+    INTERFACE_PREFIX,
+    IPIP_DEVICE,
+    VXLAN_DEVICES,
+)
 from podwire.agents.calico.felix.core.policy_rules import RequiredSets, render_rules
 from podwire.agents.calico.felix.core.rules import (
     ACCEPT,
@@ -29,7 +33,7 @@ from podwire.agents.calico.felix.core.rules import (
     mark_set,
     set_mark,
 )
-from podwire.emulator.net.addr import format_ip
+from podwire.emulator.net.addr import Prefix, format_ip
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -40,6 +44,8 @@ WORKLOADS = f"{INTERFACE_PREFIX}+"
 _ACCEPTED = Rule(mark_set(ACCEPT_MARK), ACCEPT)
 _HOST_POLICY = "Host endpoint policy accepted packet."
 _UNKNOWN = Rule("", DROP, "Unknown interface")
+# The ICMPv6 types of multicast listener and neighbour discovery that a workload may send.
+_DISCOVERY = (130, 131, 132, 133, 135, 136)
 
 
 class TableRules(NamedTuple):
@@ -92,18 +98,18 @@ def _input(state: State) -> Chain:
             Rule("-p 4", DROP, "Drop IPIP packets from non-Calico hosts"),
         ]
     if state.vxlan_enabled:
-        port, hosts = state.settings.vxlan_port, names.set_name("all-vxlan-net")
+        port, hosts = state.settings.vxlan_port, names.set_name("all-vxlan-net", state.version)
         ours = f"-p 17 -m multiport --destination-ports {port}"
         rules += [
             Rule(
                 f"{ours} -m set --match-set {hosts} src -m addrtype --dst-type LOCAL",
                 ACCEPT,
-                "Allow IPv4 VXLAN packets from allowed hosts",
+                f"Allow IPv{state.version} VXLAN packets from allowed hosts",
             ),
             Rule(
                 f"{ours} -m addrtype --dst-type LOCAL",
                 DROP,
-                "Drop IPv4 VXLAN packets from non-allowed hosts",
+                f"Drop IPv{state.version} VXLAN packets from non-allowed hosts",
             ),
         ]
     return Chain(
@@ -135,13 +141,13 @@ def _output(state: State) -> Chain:
             )
         )
     if state.vxlan_enabled:
-        hosts = names.set_name("all-vxlan-net")
+        hosts = names.set_name("all-vxlan-net", state.version)
         rules.append(
             Rule(
                 f"-p 17 -m multiport --destination-ports {state.settings.vxlan_port} "
                 f"-m addrtype --src-type LOCAL -m set --match-set {hosts} dst",
                 ACCEPT,
-                "Allow IPv4 VXLAN packets to other allowed hosts",
+                f"Allow IPv{state.version} VXLAN packets to other allowed hosts",
             )
         )
     return Chain(
@@ -159,9 +165,12 @@ def _output(state: State) -> Chain:
 
 def _workload_to_host(state: State) -> Chain:
     action = f"--jump {state.settings.endpoint_to_host}"
+    # No policy may keep a workload from finding its gateway.
+    types = _DISCOVERY if state.version == 6 else ()
     return Chain(
         names.WORKLOAD_TO_HOST,
         (
+            *(Rule(f"-p 58 -m icmp6 --icmpv6-type {each}", ACCEPT) for each in types),
             Rule(action=jump(names.FROM_WORKLOAD)),
             Rule(action=action, comment="Configured DefaultEndpointToHostAction"),
         ),
@@ -344,13 +353,14 @@ def nat_table(state: State) -> TableRules:
     masquerade = _masquerade(state)
     outgoing: tuple[Rule, ...] = ()
     if any(pool.nat_outgoing for pool in state.pools):
-        ours, every = names.set_name("masq-ipam-pools"), names.set_name("all-ipam-pools")
+        ours = names.set_name("masq-ipam-pools", state.version)
+        every = names.set_name("all-ipam-pools", state.version)
         match = f"-m set --match-set {ours} src -m set ! --match-set {every} dst"
         outgoing = (Rule(match, masquerade),)
     nats = sorted({pair for each in state.local_endpoints() for pair in each.nats})
     dnat = tuple(
         Rule(
-            f"--destination {format_ip(external)}/32",
+            f"--destination {Prefix.single(external)}",
             f"--jump DNAT --to-destination {format_ip(internal)}",
         )
         for external, internal in nats
@@ -358,7 +368,7 @@ def nat_table(state: State) -> TableRules:
     own = {internal: external for external, internal in reversed(nats)}
     snat = tuple(
         Rule(
-            f"--destination {format_ip(internal)}/32 --source {format_ip(internal)}/32",
+            f"--destination {Prefix.single(internal)} --source {Prefix.single(internal)}",
             f"--jump SNAT --to-source {format_ip(own[internal])}"
             + (" --random-fully" if state.settings.random_fully else ""),
         )
@@ -370,7 +380,7 @@ def nat_table(state: State) -> TableRules:
     if state.ipip_enabled and me is not None and me.ipip_address:
         tunnels.append(IPIP_DEVICE)
     if state.vxlan_enabled and me is not None and me.vxlan_address:
-        tunnels.append(VXLAN_DEVICE)
+        tunnels.append(VXLAN_DEVICES[state.version])
     # Packets that leave through a tunnel with another address of this node as source get the
     # tunnel's address, so that replies return through it.  That happens when the destination of a
     # service is translated after the source was chosen.

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.agents.calico.felix.core.chains import (
     TableRules,
@@ -21,6 +21,10 @@ from podwire.emulator.net.addr import format_ip
 if TYPE_CHECKING:
     from podwire.agents.calico.felix.core.model import State
     from podwire.agents.calico.resources.selector import Selector
+
+
+# A hash:net set does not support /0; its two halves have the same effect.
+_HALVES: Final = {4: {"0.0.0.0/1", "128.0.0.0/1"}, 6: {"::/1", "8000::/1"}}
 
 
 class WantedSet(NamedTuple):
@@ -46,7 +50,7 @@ class Desired(NamedTuple):
 
 def compute(state: State) -> Desired:
     """Compute everything; equal states give equal results."""
-    wanted = RequiredSets()
+    wanted = RequiredSets(state.version)
     tables = {
         "raw": raw_table(),
         "mangle": mangle_table(),
@@ -75,7 +79,7 @@ def _sets(state: State, wanted: RequiredSets) -> dict[str, WantedSet]:
         sets["all-hosts-net"] = WantedSet("hash:net", hosts)
     if state.vxlan_enabled:
         sets["all-vxlan-net"] = WantedSet("hash:net", hosts)
-    named = {set_name(name): each for name, each in sets.items()}
+    named = {set_name(name, state.version): each for name, each in sets.items()}
     for name, selector in sorted(wanted.selectors.items()):
         named[name] = WantedSet("hash:net", _selected(state, selector), Selection(selector))
     for name, port in sorted(wanted.ports.items()):
@@ -95,8 +99,7 @@ def _selected(state: State, selector: Selector) -> tuple[str, ...]:
     for each in state.network_sets:
         if selector.matches(each.labels):
             for net in each.nets:
-                # A hash:net set does not support /0; its two halves have the same effect.
-                nets |= {"0.0.0.0/1", "128.0.0.0/1"} if net.endswith("/0") else {net}
+                nets |= _HALVES[state.version] if net.endswith("/0") else {net}
     return (*(format_ip(ip) for ip in sorted(addresses)), *sorted(nets))
 
 

@@ -30,6 +30,8 @@ if TYPE_CHECKING:
 
 
 _NAMESPACE_PREFIX, _ACCOUNT_PREFIX = "pcns.", "pcsa."
+# The IP version that a rule's protocol implies.
+_VERSIONS = {"icmp": 4, "1": 4, "icmpv6": 6, "58": 6}
 
 
 def _prefixed(node: Node, prefix: str) -> Node:
@@ -109,12 +111,16 @@ def entity_selector(entity: Mapping[str, Any], namespace: str) -> Selector | Non
 # Rules ---------------------------------------------------------------------------------------
 
 
-def read_rules(rules: Iterable[Mapping[str, Any]] | None, namespace: str) -> tuple[PolicyRule, ...]:
-    """The rules of one direction that can be enforced on IPv4 packets."""
+def read_rules(
+    rules: Iterable[Mapping[str, Any]] | None, namespace: str, version: int = 4
+) -> tuple[PolicyRule, ...]:
+    """The rules of one direction that can be enforced on the packets of an IP version."""
     return tuple(
         _rule(rule, namespace)
         for rule in rules or ()
-        if rule.get("ipVersion") in (None, 4) and not unsupported_match(rule)
+        if rule.get("ipVersion") in (None, version)
+        and _VERSIONS.get(_protocol(rule.get("protocol")), version) == version
+        and not unsupported_match(rule)
     )
 
 

@@ -10,9 +10,11 @@ if TYPE_CHECKING:
     from podwire.emulator.net.addr import Prefix
 
 INTERFACE_PREFIX: Final = "cali"
-IPIP_DEVICE, VXLAN_DEVICE = "tunl0", "vxlan.calico"
-# Sizes of the outer headers: IPv4; and IPv4, UDP, VXLAN and Ethernet.
-IPIP_OVERHEAD, VXLAN_OVERHEAD = 20, 50
+IPIP_DEVICE: Final = "tunl0"
+VXLAN_DEVICES: Final = {4: "vxlan.calico", 6: "vxlan-v6.calico"}
+# Sizes of the outer headers: IPv4; and IP, UDP, VXLAN and Ethernet, by IP version.
+IPIP_OVERHEAD: Final = 20
+VXLAN_OVERHEADS: Final = {4: 50, 6: 70}
 NAMESPACE_LABEL: Final = "projectcalico.org/namespace"
 ORCHESTRATOR_LABEL: Final = "projectcalico.org/orchestrator"
 
@@ -31,6 +33,8 @@ class Settings:
     vxlan_enabled: bool | None = None
     log_prefix: str = "calico-packet"
     random_fully: bool = True
+    # False for IPv6 with ``ipv6Support: false``.
+    is_enabled: bool = True
 
 
 @dataclass(frozen=True, slots=True)
@@ -164,7 +168,10 @@ class Host:
 
 @dataclass(frozen=True, slots=True)
 class State:
-    """Everything one felix knows.  ``rejected`` are warnings about what it does not enforce."""
+    """Everything that felix knows of one IP version.
+
+    ``rejected`` are warnings about what it does not enforce.
+    """
 
     node: str
     host: Host = field(default_factory=Host)
@@ -177,6 +184,7 @@ class State:
     blocks: tuple[Block, ...] = ()
     network_sets: tuple[NetworkSet, ...] = ()
     rejected: tuple[str, ...] = ()
+    version: int = 4
 
     def local_endpoints(self) -> list[Endpoint]:
         """This node's endpoints that have a device, sorted by its name."""
@@ -189,8 +197,8 @@ class State:
 
     @property
     def ipip_enabled(self) -> bool:
-        """Whether any pool uses IP in IP, unless the settings override it."""
-        if self.settings.ipip_enabled is not None:
+        """Whether any pool uses IP in IP, unless the settings override it; never for IPv6."""
+        if self.settings.ipip_enabled is not None and self.version == 4:
             return self.settings.ipip_enabled
         return any(pool.ipip != "Never" for pool in self.pools)
 

@@ -24,7 +24,7 @@ TO_ENDPOINT, FROM_ENDPOINT = "cali-tw-", "cali-fw-"
 POLICY_IN, POLICY_OUT = "cali-pi-", "cali-po-"
 PROFILE_IN, PROFILE_OUT = "cali-pri-", "cali-pro-"
 OWN_PREFIX: Final = "cali-"
-SET_PREFIX: Final = "cali40"
+SET_PREFIXES: Final = {4: "cali40", 6: "cali60"}
 COMMENT_PREFIX: Final = "cali:"
 
 
@@ -39,9 +39,9 @@ def limited(prefix: str, suffix: str, length: int = MAX_CHAIN_NAME) -> str:
     return f"{prefix}_{digest[: length - 1 - len(prefix)]}"
 
 
-def set_name(identity: str) -> str:
-    """The name of the IPv4 set with an ID such as ``all-hosts-net`` or ``s:…``."""
-    return (SET_PREFIX + identity)[:MAX_SET_NAME]
+def set_name(identity: str, version: int = 4) -> str:
+    """The name of the set with an ID such as ``all-hosts-net`` or ``s:…``."""
+    return (SET_PREFIXES[version] + identity)[:MAX_SET_NAME]
 
 
 def rule_hashes(chain: str, rendered: list[str]) -> list[str]:

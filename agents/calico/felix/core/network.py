@@ -13,25 +13,33 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from podwire.agents.calico.felix.core.model import (
     IPIP_DEVICE,
     IPIP_OVERHEAD,
-    VXLAN_DEVICE,
-    VXLAN_OVERHEAD,
+    VXLAN_DEVICES,
+    VXLAN_OVERHEADS,
 )
-from podwire.emulator.net.addr import Prefix
+from podwire.emulator.net.addr import Prefix, ip_version
+from podwire.emulator.net.stack.ip.family import family_of
 from podwire.emulator.net.stack.ip.fib import Route, RouteType
 
 if TYPE_CHECKING:
-    from podwire.agents.calico.felix.core.model import Endpoint, NodeInfo, Pool, State
+    from podwire.agents.calico.felix.core.model import NodeInfo, Pool, State
 
 # The protocol number of VXLAN routes (felix's default).
 VXLAN_PROTOCOL: Final = "80"
-# Sysctls of a workload's device: answer ARP requests for any gateway without delay, and let node
-# ports be reached over 127.0.0.1.
-WORKLOAD_SYSCTLS: Final = (
-    ("net.ipv4.conf.{}.route_localnet", 1),
-    ("net.ipv4.neigh.{}.proxy_delay", 0),
-    ("net.ipv4.conf.{}.proxy_arp", 1),
-    ("net.ipv4.conf.{}.forwarding", 1),
-)
+# Sysctls of a workload's device, by IP version.  For IPv4: answer ARP requests for any gateway
+# without delay, and let node ports be reached over 127.0.0.1.
+WORKLOAD_SYSCTLS: Final = {
+    4: (
+        ("net.ipv4.conf.{}.route_localnet", 1),
+        ("net.ipv4.neigh.{}.proxy_delay", 0),
+        ("net.ipv4.conf.{}.proxy_arp", 1),
+        ("net.ipv4.conf.{}.forwarding", 1),
+    ),
+    6: (
+        ("net.ipv6.conf.{}.accept_ra", 0),
+        ("net.ipv6.conf.{}.proxy_ndp", 1),
+        ("net.ipv6.conf.{}.forwarding", 1),
+    ),
+}
 
 
 class Tunnel(NamedTuple):
@@ -68,14 +76,18 @@ class Network(NamedTuple):
     peers: tuple[Peer, ...]
     devices: tuple[str, ...]
 
-    def sysctls_of(self, device: str) -> list[tuple[str, int]]:
-        """The sysctls of one workload's device."""
-        return [(name.format(device), value) for name, value in WORKLOAD_SYSCTLS]
+
+def vtep_mac(node: str, version: int = 4) -> bytes:
+    """The MAC address of a node's VXLAN device: 66, then the first 5 bytes of the name's SHA-1."""
+    name = node if version == 4 else f"{node}-v6"
+    return b"\x66" + hashlib.sha1(name.encode(), usedforsecurity=False).digest()[:5]
 
 
-def vtep_mac(node: str) -> bytes:
-    """The MAC address of a node's vxlan.calico: 66, then the first 5 bytes of the name's SHA-1."""
-    return b"\x66" + hashlib.sha1(node.encode(), usedforsecurity=False).digest()[:5]
+def workload_route(ip: int, dev: str) -> Route:
+    """The route to a local workload's address."""
+    if ip_version(ip) == 4:
+        return Route(Prefix.single(ip), dev=dev, scope="link")
+    return Route(Prefix.single(ip), dev=dev, metric=family_of(ip).default_metric)
 
 
 def network_of(state: State) -> Network:
@@ -83,7 +95,7 @@ def network_of(state: State) -> Network:
     locals_ = state.local_endpoints()
     me = state.this_node()
     tunnels: list[Tunnel] = []
-    routes = [route for endpoint in locals_ for route in _routes_of(endpoint)]
+    routes = [workload_route(ip, each.interface) for each in locals_ for ip in each.addresses]
     peers: tuple[Peer, ...] = ()
     if me is not None and state.ipip_enabled:
         mtu = state.host.tunnel_mtu or state.settings.ipip_mtu or state.host.nic_mtu - IPIP_OVERHEAD
@@ -91,7 +103,7 @@ def network_of(state: State) -> Network:
     if me is not None and state.vxlan_enabled:
         tunnels.append(_vxlan_tunnel(state, me))
         peers = tuple(
-            Peer(node.vxlan_address, node.mac or vtep_mac(node.name), node.ip)
+            Peer(node.vxlan_address, node.mac or vtep_mac(node.name, state.version), node.ip)
             for node in state.nodes
             if node.name != me.name and node.vxlan_address
         )
@@ -99,20 +111,14 @@ def network_of(state: State) -> Network:
     return Network(tuple(tunnels), tuple(routes), peers, tuple(each.interface for each in locals_))
 
 
-def _routes_of(endpoint: Endpoint) -> list[Route]:
-    return [
-        Route(Prefix(ip, 32), dev=endpoint.interface, scope="link") for ip in endpoint.addresses
-    ]
-
-
 def _vxlan_tunnel(state: State, me: NodeInfo) -> Tunnel:
-    settings = state.settings
+    settings, overhead = state.settings, VXLAN_OVERHEADS[state.version]
     return Tunnel(
-        VXLAN_DEVICE,
+        VXLAN_DEVICES[state.version],
         "vxlan",
-        state.host.tunnel_mtu or settings.vxlan_mtu or state.host.nic_mtu - VXLAN_OVERHEAD,
+        state.host.tunnel_mtu or settings.vxlan_mtu or state.host.nic_mtu - overhead,
         me.vxlan_address,
-        me.mac or vtep_mac(me.name),
+        me.mac or vtep_mac(me.name, state.version),
         settings.vxlan_vni,
         settings.vxlan_port,
         me.ip,
@@ -129,13 +135,13 @@ def _vxlan_routes(state: State, me: NodeInfo) -> list[Route]:
         if pool is None or pool.vxlan == "Never":
             continue
         if block.node == me.name:
-            routes.append(Route(block.cidr, type=RouteType.BLACKHOLE, protocol=VXLAN_PROTOCOL))
+            routes.append(_vxlan_route(block.cidr))
         elif (owner := nodes.get(block.node)) is not None:
             routes += _to_node(state, pool, me, owner, block.cidr)
         # A borrowed address is on another node than its block.
         for ip, holder in block.borrowed:
             if holder != me.name and (node := nodes.get(holder)) is not None:
-                routes += _to_node(state, pool, me, node, Prefix(ip, 32))
+                routes += _to_node(state, pool, me, node, Prefix.single(ip))
     return routes
 
 
@@ -152,17 +158,20 @@ def _pool_of(state: State, cidr: Prefix) -> Pool | None:
 
 def _to_node(state: State, pool: Pool, me: NodeInfo, node: NodeInfo, cidr: Prefix) -> list[Route]:
     if pool.vxlan == "CrossSubnet" and node.ip in me.network:
-        return [
-            Route(cidr, dev=state.host.nic, gateway=node.ip, protocol=VXLAN_PROTOCOL, onlink=True)
-        ]
+        return [_vxlan_route(cidr, state.host.nic, node.ip)]
     if not node.vxlan_address:
         return []
-    return [
-        Route(
-            cidr,
-            dev=VXLAN_DEVICE,
-            gateway=node.vxlan_address,
-            protocol=VXLAN_PROTOCOL,
-            onlink=True,
-        )
-    ]
+    return [_vxlan_route(cidr, VXLAN_DEVICES[state.version], node.vxlan_address)]
+
+
+def _vxlan_route(cidr: Prefix, dev: str = "", gateway: int | None = None) -> Route:
+    """A route of felix's protocol; without a device, a blackhole."""
+    return Route(
+        cidr,
+        dev=dev,
+        gateway=gateway,
+        type=RouteType.UNICAST if dev else RouteType.BLACKHOLE,
+        metric=family_of(cidr.network).default_metric,
+        protocol=VXLAN_PROTOCOL,
+        onlink=bool(dev),
+    )

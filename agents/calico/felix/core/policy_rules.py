@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import base64
 import hashlib
-from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.calico.felix.core.names import set_name
@@ -26,6 +25,7 @@ from podwire.agents.calico.felix.core.rules import (
     mark_set,
     set_mark,
 )
+from podwire.agents.calico.resources.net import version_of
 from podwire.agents.calico.resources.selector import parse_selector
 
 if TYPE_CHECKING:
@@ -43,13 +43,14 @@ _NAMED_PROTOCOLS: Final = {"tcp": "tcp", "6": "tcp", "udp": "udp", "17": "udp", 
 class RequiredSets:
     """The IP sets that rules use, by name: selectors, and (selector, protocol, port name)."""
 
-    def __init__(self) -> None:
+    def __init__(self, version: int = 4) -> None:
+        self.version = version
         self.selectors: dict[str, Selector] = {}
         self.ports: dict[str, tuple[Selector, str, str]] = {}
 
     def of_selector(self, selector: Selector) -> str:
         """The name of the set with the addresses of selected endpoints."""
-        name = set_name(selector.unique_id)
+        name = set_name(selector.unique_id, self.version)
         self.selectors[name] = selector
         return name
 
@@ -58,7 +59,7 @@ class RequiredSets:
         chosen = selector or _EVERYWHERE
         identity = f"{chosen.unique_id},{protocol},{port}"
         digest = hashlib.sha224(identity.encode()).digest()
-        name = set_name("n:" + base64.urlsafe_b64encode(digest).rstrip(b"=").decode())
+        name = set_name("n:" + base64.urlsafe_b64encode(digest).rstrip(b"=").decode(), self.version)
         self.ports[name] = (chosen, protocol, port)
         return name
 
@@ -70,8 +71,8 @@ def render_rules(
     return tuple(out for rule in rules for out in _render(rule, sets, log_prefix))
 
 
-def _is_v4(nets: tuple[str, ...]) -> tuple[str, ...]:
-    return tuple(net for net in nets if ":" not in net)
+def _of_version(nets: tuple[str, ...], version: int) -> tuple[str, ...]:
+    return tuple(net for net in nets if version_of(net) == version)
 
 
 class _Direction:
@@ -83,8 +84,9 @@ class _Direction:
         self.word = "src" if source else "dst"
         self.net = "--source" if source else "--destination"
         self.port = "--source-ports" if source else "--destination-ports"
-        self.nets, self.not_nets = _is_v4(side.nets), _is_v4(side.not_nets)
-        # Only IPv6 networks are listed: no IPv4 packet can match.
+        self.nets = _of_version(side.nets, sets.version)
+        self.not_nets = _of_version(side.not_nets, sets.version)
+        # Only networks of the other family are listed: the rule is about that family.
         self.impossible = bool(
             (side.nets and not self.nets) or (side.not_nets and not self.not_nets)
         )
@@ -194,20 +196,21 @@ def _render(rule: PolicyRule, sets: RequiredSets, log_prefix: str) -> list[Rule]
             if side.not_nets:
                 blocks.none_of([f"{side.net} {net}" for net in side.not_nets])
             side.not_nets = ()
-    match = _match(rule, proto, src, dst)
+    match = _match(rule, proto, src, dst, sets.version)
     if blocks.used:
         match = _joined(match, mark_set(SCRATCH_0))
     return [*blocks.rules, *_action_rules(rule.action, match, log_prefix)]
 
 
-def _icmp_match(rule: PolicyRule) -> str:
-    if rule.icmp is None:
+def _icmp_match(icmp: tuple[int, int | None] | None, version: int, negation: str = "") -> str:
+    if icmp is None:
         return ""
-    kind, code = rule.icmp
-    return f"-m icmp --icmp-type {kind}" + ("" if code is None else f"/{code}")
+    kind, code = icmp
+    module, option = ("icmp", "--icmp-type") if version == 4 else ("icmp6", "--icmpv6-type")
+    return f"-m {module} {negation}{option} {kind}" + ("" if code is None else f"/{code}")
 
 
-def _match(rule: PolicyRule, proto: str, src: _Direction, dst: _Direction) -> str:
+def _match(rule: PolicyRule, proto: str, src: _Direction, dst: _Direction, version: int) -> str:
     """The matches of one rule in felix's order: positive ones, then negated ones."""
     parts = [proto]
     for side in (src, dst):
@@ -215,7 +218,7 @@ def _match(rule: PolicyRule, proto: str, src: _Direction, dst: _Direction) -> st
         parts += [f"-m set --match-set {name} {side.word}" for name in side.selectors]
         parts += [f"-m multiport {side.port} {ports}" for ports in side.port_groups]
         parts += [f"-m set --match-set {name} {side.word},{side.word}" for name in side.port_sets]
-    parts.append(_icmp_match(rule))
+    parts.append(_icmp_match(rule.icmp, version))
     if rule.not_protocol:
         parts.append(f"! -p {rule.not_protocol}")
     for side in (src, dst):
@@ -225,9 +228,7 @@ def _match(rule: PolicyRule, proto: str, src: _Direction, dst: _Direction) -> st
         parts += [
             f"-m set ! --match-set {name} {side.word},{side.word}" for name in side.not_port_sets
         ]
-    if rule.not_icmp is not None:
-        negated = _icmp_match(replace(rule, icmp=rule.not_icmp))
-        parts.append(negated.replace("--icmp-type", "! --icmp-type"))
+    parts.append(_icmp_match(rule.not_icmp, version, "! "))
     return _joined(*parts)
 
 

@@ -24,6 +24,7 @@ from podwire.agents.calico.felix.core.model import (
     Settings,
     State,
 )
+from podwire.agents.calico.ipam.core.model import BLOCK_PREFIX, block_prefix
 from podwire.agents.calico.resources.kinds import (
     key_of_resource,
     labels_of,
@@ -34,10 +35,11 @@ from podwire.agents.calico.resources.kinds import (
     resource_prefix,
     spec_of,
 )
+from podwire.agents.calico.resources.net import read_cidr, read_ip, version_of
 from podwire.agents.calico.resources.unenforced import applies_to_workloads, unenforced
 from podwire.agents.calico.resources.validation.resource import checked
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import Prefix, parse_ip, parse_mac
+from podwire.emulator.net.addr import Prefix, parse_mac
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -47,7 +49,6 @@ if TYPE_CHECKING:
     from podwire.agents.calico.resources.kinds import Resource
     from podwire.agents.calico.store.datastore import KVPair
 
-BLOCKS: Final = "/calico/ipam/v2/assignment/ipv4/block/"
 PREFIXES: Final = ("/calico/resources/v3/",)
 _KINDS: Final = frozenset(
     (
@@ -78,9 +79,11 @@ class _Parsed(NamedTuple):
 _NOTHING: Final = _Parsed(None, ())
 
 
-def read_state(items: Mapping[str, KVPair], node: str, host: Host | None = None) -> State:
-    """Parse everything under PREFIXES and BLOCKS; invalid items are named in ``rejected``."""
-    reader = StateReader(node)
+def read_state(
+    items: Mapping[str, KVPair], node: str, host: Host | None = None, version: int = 4
+) -> State:
+    """Parse the blocks and everything under PREFIXES; invalid items are named in ``rejected``."""
+    reader = StateReader(node, version=version)
     reader.note(items, items)
     return reader.read(items, host)
 
@@ -98,12 +101,18 @@ class StateReader:
     """
 
     def __init__(
-        self, node: str, elsewhere: Elsewhere | None = None, others: OtherNodes | None = None
+        self,
+        node: str,
+        elsewhere: Elsewhere | None = None,
+        others: OtherNodes | None = None,
+        version: int = 4,
     ) -> None:
         """The endpoints of other nodes go to ``elsewhere``, and not into the State.
 
         Other nodes and blocks go into the State, but their changes are news only for ``others``.
+        Only addresses and rules of the IP ``version`` are read.
         """
+        self._version = version
         self._others = others
         self._node = node
         self._elsewhere = elsewhere
@@ -118,10 +127,10 @@ class StateReader:
         """Parse the keys that changed; True if a record, other than a block, is different now."""
         has_changes = False
         for key in changed:
-            if key.startswith(BLOCKS):
+            if key.startswith(BLOCK_PREFIX):
                 continue
             kvp, known = items.get(key), self._parsed.get(key, _NOTHING)
-            parsed = _NOTHING if kvp is None else _parse(key, kvp)
+            parsed = _NOTHING if kvp is None else _parse(key, kvp, self._version)
             if self._elsewhere is not None:
                 parsed = self._hand_over(self._elsewhere, key, known, parsed)
             if parsed == known:
@@ -158,7 +167,7 @@ class StateReader:
         for key in changed:
             _, known = self._blocks.pop(key, (0, _NOTHING))
             if (kvp := items.get(key)) is not None:
-                self._blocks[key] = (kvp.revision, _parse(key, kvp))
+                self._blocks[key] = (kvp.revision, _parse(key, kvp, self._version))
             _, parsed = self._blocks.get(key, (0, _NOTHING))
             if self._others is None or known.rejected != parsed.rejected:
                 has_changes = has_changes or known != parsed
@@ -188,7 +197,8 @@ class StateReader:
                 {
                     **configurations.get("default", {}),
                     **configurations.get(f"node.{self._node}", {}),
-                }
+                },
+                self._version,
             ),
             self._inherit(of(Endpoint), profiles),
             tuple(sorted(of(Policy), key=lambda each: each.sort_key)),
@@ -198,15 +208,17 @@ class StateReader:
             (),
             of(NetworkSet),
             tuple(text for each in self._parsed.values() for text in each.rejected),
+            self._version,
         )
         return self._with_blocks(state, items) if state.vxlan_enabled else state
 
     def _with_blocks(self, state: State, items: Mapping[str, KVPair]) -> State:
         blocks: dict[str, tuple[int, _Parsed]] = {}
-        for key in sorted(key for key in items if key.startswith(BLOCKS)):
+        prefix = block_prefix(self._version)
+        for key in sorted(key for key in items if key.startswith(prefix)):
             kvp, known = items[key], self._blocks.get(key)
             if known is None or known[0] != kvp.revision:
-                known = (kvp.revision, _parse(key, kvp))
+                known = (kvp.revision, _parse(key, kvp, self._version))
                 if self._others is not None:
                     self._others.put_block(key, known[1].record)
             blocks[key] = known
@@ -243,81 +255,81 @@ def _same(one: tuple[object, ...], other: tuple[object, ...]) -> bool:
     return len(one) == len(other) and all(a is b for a, b in zip(one, other, strict=True))
 
 
-def _parse(key: str, kvp: KVPair) -> _Parsed:
+def _parse(key: str, kvp: KVPair, version: int) -> _Parsed:
     """Parse one item; errors become warnings."""
     if not isinstance(kvp.value, dict):
         return _NOTHING
     rejected: list[str] = []
     record: Any = None
     try:
-        if key.startswith(BLOCKS):
-            record = _block(kvp.value)
+        if key.startswith(BLOCK_PREFIX):
+            record = _block(kvp.value, version)
         elif (identity := parse_key(key)) is not None and identity.kind in _KINDS:
             if key_of_resource(kvp.value) != key:
                 raise UsageError("its contents describe a different resource")
             value = checked(kvp.value)
-            record = _resource(identity.kind, value)
+            record = _resource(identity.kind, value, version)
             rejected += unenforced(value)
     except (UsageError, KeyError, TypeError, ValueError, AttributeError) as error:
         rejected.append(f"cannot parse {key}: {error}")
     return _Parsed(record, tuple(rejected))
 
 
-def _resource(kind: str, value: Resource) -> Any:
+def _resource(kind: str, value: Resource, version: int) -> Any:
     match kind:
         case "WorkloadEndpoint":
-            return _endpoint(value)
+            return _endpoint(value, version)
         case "NetworkPolicy" | "GlobalNetworkPolicy":
-            return _policy(value)
+            return _policy(value, version)
         case "Profile":
-            return _profile(value)
+            return _profile(value, version)
         case "IPPool":
-            return _pool(value)
+            return _pool(value, version)
         case "Node":
-            return _node(value)
+            return _node(value, version)
         case "NetworkSet" | "GlobalNetworkSet":
-            return _network_set(value)
+            return _network_set(value, version)
         case "FelixConfiguration":
             return _Configuration(name_of(value), spec_of(value))
     return None
 
 
-def _pool(value: Resource) -> Pool | None:
-    """An IPv4 pool; disabled ones too, as addresses assigned from them stay reachable."""
+def _pool(value: Resource, version: int) -> Pool | None:
+    """A pool of the version; disabled ones too, as addresses assigned from them stay reachable."""
     spec = spec_of(value)
-    if ":" in spec["cidr"]:
+    if version_of(spec["cidr"]) != version:
         return None
     return Pool(
-        Prefix.parse(spec["cidr"]),
+        Prefix.parse_any(spec["cidr"]),
         spec.get("ipipMode") or "Never",
         spec.get("vxlanMode") or "Never",
         bool(spec.get("natOutgoing")),
     )
 
 
-def _node(value: Resource) -> NodeInfo | None:
+def _node(value: Resource, version: int) -> NodeInfo | None:
     """A node that has an address."""
     spec = spec_of(value)
     bgp = spec.get("bgp") or {}
-    address = str(bgp.get("ipv4Address") or "")
+    address = str(bgp.get(f"ipv{version}Address") or "")
     if not address:
         return None
-    ip_text, _, length = address.partition("/")
-    ip = parse_ip(ip_text)
-    mac = spec.get("vxlanTunnelMACAddr")
+    mac = spec.get("vxlanTunnelMACAddr" if version == 4 else "vxlanTunnelMACAddrV6")
     return NodeInfo(
         name_of(value),
-        ip,
-        Prefix.of(ip, int(length or 32)),
-        _ip(bgp.get("ipv4IPIPTunnelAddr")),
-        _ip(spec.get("ipv4VXLANTunnelAddr")),
+        _ip(address),
+        read_cidr(address),
+        _ip(bgp.get("ipv4IPIPTunnelAddr")) if version == 4 else 0,
+        _ip(spec.get(f"ipv{version}VXLANTunnelAddr")),
         parse_mac(mac) if mac else b"",
     )
 
 
-def _block(value: dict[str, Any]) -> Block:
+def _block(value: dict[str, Any], version: int) -> Block:
     owner = str(value.get("affinity") or "")
-    cidr = Prefix.parse(value["cidr"])
+    cidr = Prefix.parse_any(value["cidr"])
+    if cidr.version != version:
+        raise UsageError(f"{cidr} is not an IPv{version} block")
     node = owner.removeprefix("host:") if owner.startswith("host:") else ""
     borrowed = []
     attributes = value.get("attributes") or []
@@ -330,7 +342,7 @@ def _block(value: dict[str, Any]) -> Block:
     return Block(cidr, node, tuple(borrowed))
 
 
-def _policy(value: Resource) -> Policy | None:
+def _policy(value: Resource, version: int) -> Policy | None:
     spec, namespace = spec_of(value), namespace_of(value)
     name = f"{namespace}/{name_of(value)}" if namespace else name_of(value)
     if not applies_to_workloads(spec):
@@ -340,8 +352,8 @@ def _policy(value: Resource) -> Policy | None:
         policy_selector(spec, namespace),
         spec.get("order"),
         tuple(types_of(spec)),
-        read_rules(spec.get("ingress"), namespace),
-        read_rules(spec.get("egress"), namespace),
+        read_rules(spec.get("ingress"), namespace, version),
+        read_rules(spec.get("egress"), namespace, version),
     )
 
 
@@ -355,17 +367,17 @@ def types_of(spec: Mapping[str, Any]) -> list[str]:
 
 
 def _ip(text: object) -> int:
-    return parse_ip(str(text)) if text else 0
+    return read_ip(str(text).partition("/")[0]) if text else 0
 
 
-def _settings(spec: Mapping[str, Any]) -> Settings:
+def _settings(spec: Mapping[str, Any], version: int) -> Settings:
     default = Settings()
     action = str(spec.get("defaultEndpointToHostAction") or "Accept").capitalize()
     return Settings(
         endpoint_to_host=_ACTIONS.get(action, default.endpoint_to_host),
         insert=str(spec.get("chainInsertMode") or "insert").lower() != "append",
         ipip_mtu=int(spec.get("ipipMTU") or 0),
-        vxlan_mtu=int(spec.get("vxlanMTU") or 0),
+        vxlan_mtu=int(spec.get("vxlanMTU" if version == 4 else "vxlanMTUV6") or 0),
         vxlan_port=int(spec.get("vxlanPort") or default.vxlan_port),
         vxlan_vni=int(spec.get("vxlanVNI") or default.vxlan_vni),
         ipip_enabled=spec.get("ipipEnabled"),
@@ -373,21 +385,18 @@ def _settings(spec: Mapping[str, Any]) -> Settings:
         log_prefix=str(spec.get("logPrefix") or default.log_prefix),
         # felix uses it if iptables and the kernel support it; the emulated ones do.
         random_fully=spec.get("natOutgoingRandomFully", True) is not False,
+        is_enabled=version == 4 or spec.get("ipv6Support") is not False,
     )
 
 
-def _endpoint(value: Resource) -> Endpoint:
+def _endpoint(value: Resource, version: int) -> Endpoint:
     spec = spec_of(value)
     return Endpoint(
         name_of(value),
         namespace_of(value),
         str(spec.get("node") or ""),
         str(spec.get("interfaceName") or ""),
-        tuple(
-            parse_ip(str(network).partition("/")[0])
-            for network in spec.get("ipNetworks") or ()
-            if ":" not in str(network)
-        ),
+        tuple(map(_ip, _of_version(spec.get("ipNetworks"), version))),
         dict(labels_of(value)),
         tuple(spec.get("profiles") or ()),
         tuple(
@@ -396,27 +405,31 @@ def _endpoint(value: Resource) -> Endpoint:
             if port.get("name")
         ),
         tuple(
-            (parse_ip(nat["externalIP"]), parse_ip(nat["internalIP"]))
+            (read_ip(nat["externalIP"]), read_ip(nat["internalIP"]))
             for nat in spec.get("ipNATs") or ()
+            if version_of(nat["externalIP"]) == version_of(nat["internalIP"]) == version
         ),
         str(spec.get("pod") or spec.get("workload") or name_of(value)),
     )
 
 
-def _profile(value: Resource) -> Profile:
+def _profile(value: Resource, version: int) -> Profile:
     spec = spec_of(value)
     return Profile(
         name_of(value),
-        read_rules(spec.get("ingress"), ""),
-        read_rules(spec.get("egress"), ""),
+        read_rules(spec.get("ingress"), "", version),
+        read_rules(spec.get("egress"), "", version),
         dict(spec.get("labelsToApply") or {}),
     )
 
 
-def _network_set(value: Resource) -> NetworkSet:
+def _network_set(value: Resource, version: int) -> NetworkSet:
     labels = dict(labels_of(value))
     namespace = namespace_of(value)
     if namespace:
         labels[NAMESPACE_LABEL] = namespace
-    nets = tuple(str(net) for net in spec_of(value).get("nets") or () if ":" not in str(net))
-    return NetworkSet(name_of(value), labels, nets)
+    return NetworkSet(name_of(value), labels, _of_version(spec_of(value).get("nets"), version))
+
+
+def _of_version(nets: Iterable[object] | None, version: int) -> tuple[str, ...]:
+    return tuple(net for net in map(str, nets or ()) if version_of(net) == version)

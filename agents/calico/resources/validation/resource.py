@@ -118,6 +118,8 @@ def _check_node(resource: Resource, fields: Fields) -> None:
     spec = resource["spec"]
     bgp = spec.get("bgp")
     fields.mac("VXLANTunnelMACAddr", spec.get("vxlanTunnelMACAddr"))
+    fields.mac("VXLANTunnelMACAddrV6", spec.get("vxlanTunnelMACAddrV6"))
+    fields.ip("IPv6VXLANTunnelAddr", spec.get("ipv6VXLANTunnelAddr"), version=6)
     if bgp is None:
         return
     if not bgp or not isinstance(bgp, dict):
