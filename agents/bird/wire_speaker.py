@@ -69,7 +69,7 @@ class WireSpeaker:
 
     def _reconfigure(self) -> None:
         if self._daemon is not None and not self._daemon.gate.holds(self._reconfigure):
-            self._daemon.configure(self.config)
+            self._apply(self._daemon)
 
     def prepare_kill(self) -> None:
         """End the sessions without a NOTIFICATION, as the death of the process would."""
@@ -95,8 +95,7 @@ class WireSpeaker:
 
     async def run(self, env: RoleEnv) -> None:
         """Run until cancelled or shut down; the peers then get a Cease."""
-        now = asyncio.get_running_loop().time()
-        speaker = Speaker(self.config, env.rng, now=now, kernel=self._port)
+        speaker = self._make_speaker(env, asyncio.get_running_loop().time())
         self._exporter = speaker.local.kernel
         notices = SessionNotices(speaker, env.log_event, self._described)
         log = SilenceLog(env.log, "BGP hold timer", "the session closes")
@@ -112,15 +111,9 @@ class WireSpeaker:
 
         try:
             if self.config.bfd is not None:
-                self._start_bfd(env, speaker)
-            self._daemon = BirdDaemon(
-                speaker,
-                env.log,
-                listen=None,
-                on_event=on_event,
-                emulated=self._tcp(env),
-                gate=env.gate,
-            )
+                self._bfd = self._make_bfd(env, speaker)
+                self._bfd.start()
+            self._daemon = self._make_daemon(env, speaker, on_event)
             await self._serve(env, self._daemon)
         finally:
             silence.close()
@@ -129,6 +122,20 @@ class WireSpeaker:
             self._daemon = self._bfd = None
 
     # For subclasses
+
+    def _make_speaker(self, env: RoleEnv, now: float) -> Speaker:
+        return Speaker(self.config, env.rng, now=now, kernel=self._port)
+
+    def _make_daemon(
+        self, env: RoleEnv, speaker: Speaker, on_event: Callable[[Event], None]
+    ) -> BirdDaemon:
+        return BirdDaemon(
+            speaker, env.log, listen=None, on_event=on_event, emulated=self._tcp(env), gate=env.gate
+        )
+
+    def _apply(self, daemon: BirdDaemon) -> None:
+        """Give the running daemon the current configuration."""
+        daemon.configure(self.config)
 
     def _tcp(self, env: RoleEnv) -> EmulatedTcp:
         return EmulatedTcp(
@@ -141,12 +148,10 @@ class WireSpeaker:
     def _event(self, event: Event) -> None:
         """Handle an event of the speaker."""
 
-    # Inside
-
-    def _start_bfd(self, env: RoleEnv, speaker: Speaker) -> None:
+    def _make_bfd(self, env: RoleEnv, speaker: Speaker) -> BfdSessions:
         from podwire.agents.bird.emulated_bfd import EmulatedBfd
 
-        self._bfd = EmulatedBfd(
+        return EmulatedBfd(
             self._network,
             env.rng,
             env.log,
@@ -156,7 +161,8 @@ class WireSpeaker:
             describe=self._short_name,
             version=self.version,
         )
-        self._bfd.start()
+
+    # Inside
 
     def _bfd_down(self, neighbor: int) -> None:
         if (daemon := self._daemon) is not None:

@@ -9,38 +9,34 @@ import asyncio
 import dataclasses
 from typing import TYPE_CHECKING, Final
 
-from podwire.agents.bird.core.config import BGP_PORT, BfdOptions
+from podwire.agents.bird.core.config import BGP_PORT, BfdOptions, SpeakerConfig
 from podwire.agents.bird.core.events import PeerListChanged, SessionUp
+from podwire.agents.bird.core.net import Afi
 from podwire.agents.bird.core.speaker import Speaker
 from podwire.agents.bird.ctl.core.reply import Dialect
 from podwire.agents.bird.ctl.server import BirdControl
 from podwire.agents.bird.daemon import BirdDaemon
 from podwire.agents.bird.emulated_tcp import EmulatedTcp
-from podwire.agents.bird.netlink import NamespacePort
-from podwire.agents.bird.session_notices import SessionNotices, hold_timers
+from podwire.agents.bird.wire_speaker import WireSpeaker
 from podwire.agents.calico.network import bird_ctl
 from podwire.agents.calico.parts.readiness import until_established
 from podwire.agents.calico.resources.net import bird_name
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.base.silence import SilenceLog, SilenceWatch
 from podwire.emulator.host.sockets.listener import listen_tcp
 from podwire.emulator.net.addr import format_ip, parse_address
 
 if TYPE_CHECKING:
     import socket
-    from collections.abc import Sequence
+    from collections.abc import Callable
 
     from podwire.agents.bird.bfd_sessions import BfdSessions
-    from podwire.agents.bird.core.config import BgpConfig, SpeakerConfig
+    from podwire.agents.bird.core.config import BgpConfig
     from podwire.agents.bird.core.events import Event
-    from podwire.agents.bird.core.machine.kernel import KernelProtocol
     from podwire.agents.bird.core.states import State
-    from podwire.agents.bird.ctl.core.show_daemon import BfdRow
     from podwire.agents.bird.observers import BmpClient, MrtLog, Taps
     from podwire.agents.calico.network import Calico
     from podwire.agents.node.underlay_map import UnderlayEntry
     from podwire.agents.pod_network import Machine
-    from podwire.emulator.host.control.wants import Wants
     from podwire.emulator.host.role import RoleEnv
 
 _LOOPBACK: Final = 127
@@ -61,16 +57,22 @@ def bfd_options(settings: Calico) -> BfdOptions | None:
     return BfdOptions(interval_s, interval_s, multiplier=bfd.multiplier, graceful=bfd.graceful)
 
 
-class NodeBird:
-    """Keeps bird or bird6 running; neighbours are identified by their emulated addresses."""
+class NodeBird(WireSpeaker):
+    """Keeps bird or bird6 running; neighbours are identified by their emulated addresses.
+
+    Unlike its base class, it uses the host's sockets for sessions between nodes where it can.
+    """
 
     def __init__(self, settings: Calico, machine: Machine, version: int = 4) -> None:
-        self._version = version
+        super().__init__(
+            machine.sockets,
+            SpeakerConfig(machine.config.ip, afi=Afi.of_version(version)),
+            namespace=machine.kernel.root,
+            name_of=lambda ip: self._names.get(ip, ""),
+        )
         self._name = bird_name(version)
-        self._config = machine.config
+        self._node = machine.config
         self._settings = settings
-        self._kernel = machine.kernel
-        self._sockets = machine.sockets
         # All sessions with other machines then cross the emulated links.
         self._is_routed = machine.config.topology.is_routed
         self._links = machine.links
@@ -79,7 +81,6 @@ class NodeBird:
         self._has_warned = False
         if machine.links is not None:
             machine.links.on_change.append(self._links_changed)
-        self._speaker_config: SpeakerConfig | None = None
         self.configured = asyncio.Event()
         # Set with every configuration, as the port to listen on may have changed.
         self._reconfigured = asyncio.Event()
@@ -95,16 +96,10 @@ class NodeBird:
         if self._is_routed:
             self._names = {ip: each.name for ip, each in machine.config.topology.by_address.items()}
         self._has_run = False
-        # Of the last run that has ended; its routes stay in the kernel.
-        self._last_exporter: KernelProtocol | None = None
         # Of the current run; None between runs.
-        self._daemon: BirdDaemon | None = None
         self._control: BirdControl | None = None
-        self._bfd: BfdSessions | None = None
         self._bmp: BmpClient | None = None
         self._mrt: MrtLog | None = None
-        self._notices: SessionNotices | None = None
-        self._silence: SilenceWatch | None = None
 
     def close(self) -> None:
         """Close the listening socket if bird never ran."""
@@ -114,11 +109,11 @@ class NodeBird:
 
     def _host_port(self, port: int) -> int:
         """The host's sockets are IPv4, so bird6 uses the port after bird's."""
-        return port if self._version == 4 else port % 65535 + 1
+        return port if self.version == 4 else port % 65535 + 1
 
     def _listen(self) -> socket.socket:
         """Open BGP's socket: from now on the neighbours' connections wait in its backlog."""
-        host, port = self._config.host, self._host_port(self._settings.bgp_port)
+        host, port = self._node.host, self._host_port(self._settings.bgp_port)
         try:
             return listen_tcp(host, port, guard=self._guard, what="BGP")
         except OSError as error:
@@ -129,10 +124,9 @@ class NodeBird:
         if self._is_routed:
             config = dataclasses.replace(config, bgp=tuple(map(self._with_source, config.bgp)))
             self._warn_of_host_sessions(config)
-        self._speaker_config = config
         self.configured.set()
         self._reconfigured.set()
-        self._reconfigure()
+        super().configure(config)
 
     def _warn_of_host_sessions(self, config: SpeakerConfig) -> None:
         protected = (each for each in config.bgp if each.password or each.ttl_security)
@@ -145,26 +139,28 @@ class NodeBird:
 
     def _with_source(self, session: BgpConfig) -> BgpConfig:
         """For ``sourceAddress: None``, use the node's address on the neighbor's link."""
-        for nic in () if session.source_address else self._config.machine.interfaces:
+        for nic in () if session.source_address else self._node.machine.interfaces:
             for address in nic.addresses:
                 if session.neighbor in address.subnet:
                     bfd = bfd_options(self._settings)
                     return dataclasses.replace(session, source_address=address.ip, bfd=bfd)
         return session
 
-    def _reconfigure(self) -> None:
-        daemon, control, config = self._daemon, self._control, self._speaker_config
-        if daemon is None or control is None or config is None:
-            return
-        if not daemon.gate.holds(self._reconfigure):
-            control.configure(config)
+    def _apply(self, daemon: BirdDaemon) -> None:
+        assert self._control is not None
+        self._control.configure(self.config)
 
     async def run(self, env: RoleEnv) -> None:
         """Run until cancelled, from the first configuration on."""
         await self.configured.wait()
         while True:
-            recover, self._has_run = self._has_run, True
-            await self._run_once(env, recover=recover)
+            try:
+                self._start_observers(env)
+                await super().run(env)
+            finally:
+                if self._mrt is not None:
+                    self._mrt.close()
+                self._control = self._bmp = self._mrt = None
             await asyncio.sleep(RESPAWN_S)
 
     def sessions(self) -> dict[str, State] | None:
@@ -174,84 +170,54 @@ class NodeBird:
         peers = (each for each in self._daemon.speaker.peers.values() if not each.config.disabled)
         return {format_ip(peer.config.neighbor): peer.state for peer in peers}
 
-    def wants(self) -> Wants:
-        """Return bird's routes and sessions."""
-        from podwire.agents.bird.wants import bird_sessions, bird_wants
-
-        if self._daemon is None:
-            return bird_wants(self._last_exporter, [])
-        speaker, now = self._daemon.speaker, self._daemon.loop.time()
-        sessions = bird_sessions(speaker.peers.values(), self._bfd_rows(), now)
-        return bird_wants(speaker.local.kernel, sessions)
-
-    def prepare_kill(self) -> None:
-        """End the sessions without a NOTIFICATION, as the death of the process would."""
-        if self._daemon is not None:
-            self._daemon.leave_for_restart()
-
-    async def _run_once(self, env: RoleEnv, *, recover: bool) -> None:
-        """Run bird until it is stopped; raises UsageError if the port is in use."""
-        assert self._speaker_config is not None
-        try:
-            self._start_observers(env)
-            await self._run_speaker(env, recover=recover)
-        finally:
-            self._stop()
-
-    async def _run_speaker(self, env: RoleEnv, *, recover: bool) -> None:
-        assert self._speaker_config is not None
-        now = asyncio.get_running_loop().time()
-        speaker = Speaker(
-            self._speaker_config,
-            env.rng,
-            now=now,
-            kernel=NamespacePort(self._kernel.root, self._version),
-            tap=self._tap(),
-            recover=recover,
+    def _make_speaker(self, env: RoleEnv, now: float) -> Speaker:
+        recover, self._has_run = self._has_run, True
+        return Speaker(
+            self.config, env.rng, now=now, kernel=self._port, tap=self._tap(), recover=recover
         )
+
+    def _make_daemon(
+        self, env: RoleEnv, speaker: Speaker, on_event: Callable[[Event], None]
+    ) -> BirdDaemon:
+        """Raises UsageError if the port is in use."""
         listener, self._listener = self._listener or self._listen(), None
-        daemon = self._daemon = BirdDaemon(
+        return BirdDaemon(
             speaker,
             env.log,
             listen=listener,
             resolve=self._resolve,
-            name_of=self._name_of,
-            local_host=self._config.host,
-            on_event=self._event,
+            name_of=self._neighbor_at,
+            local_host=self._node.host,
+            on_event=on_event,
             patience_s=UNKNOWN_PEER_TIMEOUT_S,
             # A node whose underlay entry is not read yet, or has expired while it was starved.
-            is_expected=lambda host: host not in self._by_host and self._config.is_node(host),
+            is_expected=lambda host: host not in self._by_host and self._node.is_node(host),
             emulated=self._emulated,
             host_port=self._host_port,
             gate=env.gate,
         )
-        if self._config.port_lists is not None and self._version == 4:
+
+    async def _serve(self, env: RoleEnv, daemon: BirdDaemon) -> None:
+        if self._node.port_lists is not None and self.version == 4:
             from podwire.agents.node.gateway.port_list import KEYS, PortList
 
-            keys = PortList(self._config.port_lists, self._config.host + KEYS, env.log)
+            keys = PortList(self._node.port_lists, self._node.host + KEYS, env.log)
             daemon.on_keys = lambda by_host: keys.write([*by_host.items()])
             keys.write([])
-        self._notices = SessionNotices(speaker, env.log_event, self._described)
-        self._silence = SilenceWatch(
-            SilenceLog(env.log, "BGP hold timer", "the session closes"),
-            lambda: hold_timers(speaker, self._short_name),
-            env.gate,
-        )
         control = self._control = BirdControl(
             daemon,
-            path=bird_ctl(self._config.control_socket, self._version),
+            path=bird_ctl(self._node.control_socket, self.version),
             config_name=f"/etc/calico/confd/config/{self._name}.cfg",
-            read_config=lambda: self._speaker_config,
+            read_config=lambda: self.config,
             clock=env.clock,
             log=env.log,
-            root=self._config.root,
+            root=self._node.root,
             dialect=Dialect(self._settings.bird_dialect),
-            bfd_rows=self._bfd_rows,
+            bfd_rows=self.bfd_rows,
             guard=self._guard,
         )
-        self._last_exporter = None
         if self._mrt is not None:
-            self._mrt.attach(speaker)
+            self._mrt.attach(daemon.speaker)
         async with asyncio.TaskGroup() as group:
             tasks = [
                 group.create_task(self._wait_for_peers(env, daemon), name="calico.bgp.ready"),
@@ -259,7 +225,7 @@ class NodeBird:
                 group.create_task(control.run(), name="bird.ctl"),
             ]
             if self._bmp is not None:
-                self._bmp.attach(speaker, daemon.ports)
+                self._bmp.attach(daemon.speaker, daemon.ports)
                 tasks.append(group.create_task(self._bmp.run(), name="bird.bmp"))
             await daemon.run()
             for task in tasks:
@@ -270,11 +236,10 @@ class NodeBird:
         known = (BGP_PORT, self._settings.bgp_port)
         port = BGP_PORT
         while True:
-            assert self._speaker_config is not None
-            wanted = self._speaker_config.listen_port
+            wanted = self.config.listen_port
             if wanted != port:
                 port = wanted
-                host, real, listener = self._config.host, self._host_port(port), None
+                host, real, listener = self._node.host, self._host_port(port), None
                 try:
                     if port not in known:
                         listener = listen_tcp(host, real, guard=self._guard, what="BGP")
@@ -285,39 +250,28 @@ class NodeBird:
             self._reconfigured.clear()
             await self._reconfigured.wait()
 
+    def _make_bfd(self, env: RoleEnv, speaker: Speaker) -> BfdSessions:
+        # The host has BFD's ports only once for each node.
+        if self._is_routed or self.version == 6:
+            return super()._make_bfd(env, speaker)
+        from podwire.agents.bird.bfd_daemon import BfdDaemon
+
+        return BfdDaemon(
+            self._node.host,
+            env.rng,
+            env.log,
+            resolve=self._bfd_host_of,
+            name_of=self._neighbor_at,
+            on_down=self._bfd_down,
+            guard=env.guard,
+            is_node=self._node.is_node,
+            gate=env.gate,
+            describe=self._short_name,
+        )
+
     def _start_observers(self, env: RoleEnv) -> None:
-        """Start BFD, BMP and MRT if configured; their modules are imported only then."""
+        """Start BMP and MRT if configured; their module is imported only then."""
         settings = self._settings
-        if settings.bfd is not None and (self._is_routed or self._version == 6):
-            from podwire.agents.bird.emulated_bfd import EmulatedBfd
-
-            self._bfd = EmulatedBfd(
-                self._sockets,
-                env.rng,
-                env.log,
-                on_down=self._bfd_down,
-                interface_to=self._interface_to,
-                version=self._version,
-                gate=env.gate,
-                describe=self._short_name,
-            )
-            self._bfd.start()
-        elif settings.bfd is not None:
-            from podwire.agents.bird.bfd_daemon import BfdDaemon
-
-            self._bfd = BfdDaemon(
-                self._config.host,
-                env.rng,
-                env.log,
-                resolve=self._bfd_host_of,
-                name_of=self._name_of,
-                on_down=self._bfd_down,
-                guard=env.guard,
-                is_node=self._config.is_node,
-                gate=env.gate,
-                describe=self._short_name,
-            )
-            self._bfd.start()
         if settings.bmp is not None or settings.mrt_messages:
             from podwire.agents.bird.observers import BmpClient, MrtLog
 
@@ -326,7 +280,7 @@ class NodeBird:
             if settings.mrt_messages:
                 try:
                     self._mrt = MrtLog(
-                        self._config.root / MRT_FILE.format(self._name), env.clock, env.log
+                        self._node.root / MRT_FILE.format(self._name), env.clock, env.log
                     )
                 except OSError as error:
                     env.log.warning("mrt: %s: %s", error.filename, error.strerror)
@@ -339,42 +293,14 @@ class NodeBird:
 
         return taps[0] if len(taps) == 1 else Taps(taps)
 
-    def _stop(self) -> None:
-        if self._daemon is not None:
-            self._last_exporter = self._daemon.speaker.local.kernel
-        if self._bfd is not None:
-            self._bfd.close()
-        if self._mrt is not None:
-            self._mrt.close()
-        self._daemon = self._control = self._bfd = self._bmp = self._mrt = None
-        if self._silence is not None:
-            self._silence.close()
-        self._notices = self._silence = None
-
     # -- events ------------------------------------------------------------------------------------
 
     def _event(self, event: Event) -> None:
-        if isinstance(event, SessionUp):
+        if isinstance(event, SessionUp | PeerListChanged):
             self._established.set()
-            if self._silence is not None:
-                self._silence.peer_added()
-        elif isinstance(event, PeerListChanged):
-            self._established.set()
-        for watcher in (self._notices, self._control, self._bfd, self._bmp, self._mrt):
+        for watcher in (self._control, self._bmp, self._mrt):
             if watcher is not None:
                 watcher.event(event)
-
-    def _bfd_down(self, neighbor: int) -> None:
-        daemon = self._daemon
-        if daemon is not None:
-            daemon.speaker.bfd_down(neighbor, now=daemon.loop.time())
-            daemon.after_input()
-
-    def _interface_to(self, neighbor: int) -> str:
-        return "" if self._daemon is None else self._daemon.speaker.local.interface_to(neighbor)
-
-    def _bfd_rows(self) -> Sequence[BfdRow]:
-        return () if self._bfd is None else self._bfd.rows()
 
     async def _wait_for_peers(self, env: RoleEnv, daemon: BirdDaemon) -> None:
         if pending := await until_established(daemon.speaker, self._established):
@@ -394,7 +320,7 @@ class NodeBird:
             return ip >> 24 != _LOOPBACK
         links = self._links
         is_broken = links is not None and links.are_impaired(self._ipv4_of.get(ip, ip))
-        return ip in self._by_ip and (self._config.emulates_control or is_broken)
+        return ip in self._by_ip and (self._node.emulates_control or is_broken)
 
     def _links_changed(self) -> None:
         """Let sessions over the host's network fall silent whose links were cut."""
@@ -412,20 +338,13 @@ class NodeBird:
             return None
         return found[0]
 
-    def _name_of(self, host: str) -> int | None:
+    def _neighbor_at(self, host: str) -> int | None:
         known = self._by_host.get(host)
         return parse_address(host) if known is None else known
 
-    def _short_name(self, ip: int) -> str:
-        return self._names.get(ip) or format_ip(ip)
-
-    def _described(self, ip: int) -> str:
-        name, address = self._names.get(ip), format_ip(ip)
-        return address if name is None else f"{name} ({address})"
-
     def _address_of(self, entry: UnderlayEntry) -> int:
         """A node's emulated address of this speaker's family; 0 if it has none."""
-        if self._version == 4:
+        if self.version == 4:
             return entry.ip_number
         return parse_address(entry.ip6) if entry.ip6 else 0
 
@@ -438,7 +357,7 @@ class NodeBird:
         for entry in up:
             if not (ip := self._address_of(entry)):
                 continue
-            if self._version == 6:
+            if self.version == 6:
                 self._ipv4_of[ip] = entry.ip_number
             port = self._host_port(entry.bgp_port or self._settings.bgp_port)
             self._by_ip[ip] = (entry.underlay, port)

@@ -13,7 +13,7 @@ import contextlib
 import dataclasses
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.agents.bird.core.config import CALICO_TIMERS, SpeakerConfig
+from podwire.agents.bird.core.config import CALICO_TIMERS
 from podwire.agents.bird.ctl.client import SOCKETS, SOCKETS6, client_command
 from podwire.agents.calico.cni.core.conf import DEFAULT_MTU
 from podwire.agents.calico.cni.plugin import CalicoCni
@@ -138,7 +138,7 @@ class CalicoNetwork(NodeNetwork):
         self._birds = {each: NodeBird(network, machine, each) for each in sorted({4, *families})}
         if 4 not in families:
             # As upstream, bird runs without IPv4 too, and has no peers.
-            self._birds[4].configure(SpeakerConfig(config.ip))
+            self._birds[4].configured.set()
         self.connected = self._has_peers = asyncio.Event()
         self.peers_with_routers = network.as_per_rack
         calicoctl = calicoctl_command(
@@ -418,7 +418,7 @@ class CalicoNetwork(NodeNetwork):
         """Those of felix and bird."""
         from podwire.agents.calico.parts.wants import felix_wants, merged, name_peers
 
-        bird = merged([each.wants() for each in self._birds.values()])
+        bird = merged([each.wants(BIRD) for each in self._birds.values()])
         name_peers(bird.sessions, self._config, self._mirror.items)
         felix = [
             felix_wants(each.programmed, self._machine.kernel.root.devices)
