@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import os
 import shutil
 from pathlib import Path
@@ -12,21 +13,22 @@ import pytest
 
 from podwire.agents.bird.core.config import BfdOptions
 from podwire.agents.calico.confd.core.peering import Secret
-from podwire.agents.calico.confd.core.plan import make_plan
+from podwire.agents.calico.confd.core.plan import BgpPlan, make_plan
 from podwire.agents.calico.confd.core.render import render
 from podwire.agents.calico.confd.core.state import read_state
 from podwire.agents.calico.resources.kinds import key_of_resource, new_resource
 from podwire.agents.calico.resources.net import read_cidr
 from podwire.agents.calico.store.datastore import KVPair
+from tests.support.networks.calico_policy_world import in_family
 
 NODES = (("kube-0", "10.10.68.222/20"), ("kube-1", "10.10.95.205/20"))
 
 
-def bird() -> str:
+def bird(name: str) -> str:
     """Path of BIRD 1.6; skips the test where there is none."""
     given = os.environ.get("PODWIRE_TEST_BGP")
     root = Path(given) if given else Path.home() / ".cache/podwire-test-peers"
-    for found in (str(root / "bird/usr/sbin/bird"), shutil.which("bird") or ""):
+    for found in (str(root / "bird/usr/sbin" / name), shutil.which(name) or ""):
         if found and os.access(found, os.X_OK):
             return found
     pytest.skip("no BIRD 1.6: set PODWIRE_TEST_BGP to unpacked packages")
@@ -120,7 +122,6 @@ RICH = (
 async def test_bird_accepts_every_file(
     pool: str, more: tuple[KVPair, ...], bfd: BfdOptions | None, tmp_path: Path
 ) -> None:
-    program = bird()
     state = read_state(
         [
             *(stored("Node", name, {"bgp": {"ipv4Address": address}}) for name, address in NODES),
@@ -130,6 +131,25 @@ async def test_bird_accepts_every_file(
         {"kube-0": (read_cidr("192.168.145.64/26"),)},
     )
     plan = make_plan(state, "kube-0", bfd=bfd)
+    await check_files(plan, "bird", tmp_path)
+
+
+async def test_bird6_accepts_every_file(tmp_path: Path) -> None:
+    def for_ipv6(item: KVPair) -> KVPair:
+        text = json.dumps(item.value["spec"]).replace("10.10.64.11:179", "[10.10.64.11]:179")
+        text = in_family(text, 6).replace("V4", "V6").replace("ipv4", "ipv6")
+        text = text.replace('"min": 16, "max": 24', '"min": 112, "max": 120')
+        return stored(item.value["kind"], item.value["metadata"]["name"], json.loads(text))
+
+    nodes = (stored("Node", name, {"bgp": {"ipv4Address": address}}) for name, address in NODES)
+    items = map(for_ipv6, (*nodes, stored("IPPool", "pool", POOLS["plain"]), *RICH))
+    state = read_state(items, {"kube-0": (read_cidr("fd00::c0a8:9140/122"),)}, 6)
+    await check_files(make_plan(state, "kube-0", bfd=BfdOptions()), "bird6", tmp_path)
+    assert "bgp_no-default_exportFilterV6" in (tmp_path / "bird6.cfg").read_text()
+
+
+async def check_files(plan: BgpPlan | None, daemon: str, tmp_path: Path) -> None:
+    program = bird(daemon)
     assert plan is not None
     assert plan.problems == ()
     for name, text in render(plan, {Secret("bgp", "mesh"): "hush"}).items():
@@ -137,7 +157,7 @@ async def test_bird_accepts_every_file(
         kept = [line for line in text.splitlines(True) if "krt_tunnel" not in line]
         (tmp_path / name).write_text("".join(kept))
     process = await asyncio.create_subprocess_exec(
-        program, "-p", "-c", str(tmp_path / "bird.cfg"),
+        program, "-p", "-c", str(tmp_path / f"{daemon}.cfg"),
         cwd=tmp_path, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.STDOUT,
     )  # fmt: skip
     out, _ = await process.communicate()

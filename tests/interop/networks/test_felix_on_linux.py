@@ -19,7 +19,7 @@ from podwire.agents.calico.resources.kinds import new_resource
 from podwire.agents.calico.resources.validation.resource import prepare
 from podwire.emulator.net.stack.netfilter.iptables.programs import run_iptables_save
 from podwire.emulator.net.stack.netfilter.rules import Table
-from tests.support.networks.calico_policy_world import NODE, PODS, World, address_of
+from tests.support.networks.calico_policy_world import PODS, World, address_of, in_family
 
 pytestmark = [
     pytest.mark.root,
@@ -98,21 +98,27 @@ libc = ctypes.CDLL(None, use_errno=True)
 def sh(text, **more):
     return subprocess.run(text, shell=True, check=True, capture_output=True, text=True, **more).stdout
 sh("mount -t tmpfs tmpfs /run && mkdir -p /run/netns /var/run/netns")
-sh("ip link set lo up; ip link add u0 type veth peer name u1; ip link set u1 up; ip link set u0 up;"
-   "ip addr add %s/24 dev u0; ip route add default via 172.17.4.1;"
-   "sysctl -qw net.ipv4.ip_forward=1 net.ipv4.conf.all.rp_filter=0" % job["node"])
+six = job["version"] == 6
+family, iptables = (socket.AF_INET6, "ip6tables") if six else (socket.AF_INET, "iptables")
+no_dad = "sysctl -qw net.ipv6.conf.default.accept_dad=0" if six else "true"
+sh(f"{no_dad}; ip link set lo up; ip link add u0 type veth peer name u1; ip link set u1 up;"
+   f"ip link set u0 up; ip addr add {job['node']}/24 dev u0; ip route add default via {job['gateway']};"
+   "sysctl -qw net.ipv4.ip_forward=1 net.ipv4.conf.all.rp_filter=0" + " net.ipv6.conf.all.forwarding=1" * six)
 for name, (address, cali) in job["pods"].items():
-    sh(f"ip netns add {name}; ip link add {cali} type veth peer name eth0 netns {name};"
+    sh(f"ip netns add {name}; ip netns exec {name} {no_dad}; ip link add {cali} type veth peer name eth0 netns {name};"
        f"ip link set {cali} address ee:ee:ee:ee:ee:ee up; sysctl -qw net.ipv4.conf.{cali}.proxy_arp=1"
        f" net.ipv4.neigh.{cali}.proxy_delay=0 net.ipv4.conf.{cali}.rp_filter=0;"
        f"ip route add {address} dev {cali} scope link;"
        f"ip -n {name} link set lo up; ip -n {name} link set eth0 up;"
-       f"ip -n {name} addr add {address}/32 dev eth0; ip -n {name} route add 169.254.1.1 dev eth0;"
-       f"ip -n {name} route add default via 169.254.1.1")
+       f"ip -n {name} addr add {address} dev eth0; ip -n {name} route add 169.254.1.1 dev eth0;"
+       f"ip -n {name} route add default dev eth0 via " + ("fe80::ecee:eeff:feee:eeee" if six else "169.254.1.1"))
+    # The kernel adds link-local addresses some time after the carrier.
+    while six and "fe80" not in sh(f"ip addr show dev {cali} -tentative") or six and "fe80" not in sh(f"ip -n {name} addr show -tentative"):
+        pass
 sh("ipset restore", input=job["sets"])
 for text in job["rules"]:
-    sh("iptables-restore --noflush", input=text)
-saved = sh("iptables-save")
+    sh(f"{iptables}-restore --noflush", input=text)
+saved = sh(f"{iptables}-save")
 own = os.open("/proc/self/ns/net", os.O_RDONLY)
 def inside(name):
     fd = own if name == "host" else os.open(f"/run/netns/{name}", os.O_RDONLY)
@@ -122,13 +128,13 @@ listening = {}
 for name in [*job["pods"], "host"]:
     inside(name)
     for port in job["ports"]:
-        sock = listening[name, port] = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
-        sock.bind(("0.0.0.0", port))
+        sock = listening[name, port] = socket.socket(family, socket.SOCK_DGRAM)
+        sock.bind(("", port))
         sock.setblocking(False)
 senders = []
 for number, (src, dst, port) in enumerate(job["flows"]):
     inside(src)
-    sock = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+    sock = socket.socket(family, socket.SOCK_DGRAM)
     address = job["node"] if dst == "host" else job["pods"][dst][0]
     try:
         sock.sendto(b"%d" % number, (address, port))
@@ -152,20 +158,28 @@ def comparable(text: str) -> str:
     return re.sub(r"^(:\S+ \S+) \[\d+:\d+\]$", r"\1", text, flags=re.M)
 
 
-def test_a_real_kernel_takes_prints_and_obeys_felixs_rules_as_ours_does() -> None:
-    ours = World()
-    policies = [prepare(policy) for policy in POLICIES]
+@pytest.mark.parametrize("version", [4, 6])
+def test_a_real_kernel_takes_prints_and_obeys_felixs_rules_as_ours_does(version: int) -> None:
+    ours = World(version)
+    text = in_family(json.dumps(POLICIES), version)
+    if version == 6:
+        text = text.replace('"ICMP"', '"ICMPv6"')
+    policies = [prepare(policy) for policy in json.loads(text)]
     ours.install(policies)
-    netfilter = ours.root.netfilter
-    state = read_state(ours.items(policies), "kube-0")
+    netfilter = ours.root.netfilter.of(version)
+    state = read_state(ours.items(policies), "kube-0", version=version)
     desired = compute(state)
+    family = "inet6" if version == 6 else "inet"
     job = {
-        "node": NODE,
-        "pods": {name: (address_of(name), f"cali{PODS[name][2]:011d}") for name in PODS},
+        "version": version,
+        "node": address_of("host", version),
+        "gateway": in_family("172.17.4.1", version),
+        "pods": {name: (address_of(name, version), f"cali{PODS[name][2]:011d}") for name in PODS},
         "ports": [53, 80, 443, 8080],
         "flows": FLOWS,
         "sets": "".join(
-            f"create {name} {each.kind}\n" + "".join(f"add {name} {m}\n" for m in each.members)
+            f"create {name} {each.kind} family {family}\n"
+            + "".join(f"add {name} {m}\n" for m in each.members)
             for name, each in desired.sets.items()
         ),
         "rules": [

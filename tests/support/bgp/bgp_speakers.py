@@ -30,6 +30,7 @@ from podwire.agents.bird.core.messages.message import (
 from podwire.agents.bird.core.net import Afi, Net, format_address
 from podwire.agents.bird.core.speaker import Speaker
 from podwire.emulator.net.addr import format_ip, parse_ip
+from podwire.emulator.net.addr import parse_address as parse_any
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -57,7 +58,7 @@ def bgp(name: str, neighbor: str, **changes: object) -> BgpConfig:
         "ipv4": channel(),
         **changes,
     }
-    return BgpConfig(name=name, neighbor=parse_ip(neighbor), **settings)  # type: ignore[arg-type]
+    return BgpConfig(name=name, neighbor=parse_any(neighbor), **settings)  # type: ignore[arg-type]
 
 
 def speaker_config(
@@ -340,7 +341,7 @@ class HandPeer:
         self.closed = False
         self._framer = Framer()
         self._framer.limit = MAX_EXTENDED_MESSAGE
-        number = self.speaker.accepted(parse_ip(self.neighbor), now=self.now)
+        number = self.speaker.accepted(parse_any(self.neighbor), now=self.now)
         assert number is not None, "the speaker refused the connection"
         self.number = number
         self.pump()

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import re
 from typing import TYPE_CHECKING, Any
 
+from podwire.agents.calico.cni.core.wiring import GATEWAY6
 from podwire.agents.calico.felix.core.apply import Dataplane
 from podwire.agents.calico.felix.core.compute import compute
 from podwire.agents.calico.felix.core.reading import read_state
@@ -11,8 +13,9 @@ from podwire.agents.calico.kubecontrollers.core.conversion import endpoint_label
 from podwire.agents.calico.resources.kinds import endpoint_name, new_resource, resource_key
 from podwire.agents.calico.resources.validation.resource import prepare
 from podwire.agents.calico.store.datastore import KVPair
-from podwire.emulator.net.addr import format_ip, parse_ip
-from podwire.emulator.net.wire import icmpv4, ipv4, tcp, udp
+from podwire.emulator.net.addr import V6, Prefix, format_ip, parse_address
+from podwire.emulator.net.stack.ip.fib import Route
+from podwire.emulator.net.wire import icmpv4, ip, tcp, udp
 from tests.support.networks.calico_kernels import CalicoSegment
 
 if TYPE_CHECKING:
@@ -34,8 +37,18 @@ def labels_of(pod: str) -> dict[str, str]:
     return PODS[pod][1]
 
 
-def address_of(pod: str) -> str:
-    return f"192.168.0.{PODS[pod][2]}"
+def address_of(pod: str, version: int = 4) -> str:
+    return in_family(NODE if pod == "host" else f"192.168.0.{PODS[pod][2]}", version)
+
+
+def in_family(text: str, version: int) -> str:
+    """For IPv6, move the IPv4 addresses and networks in a text to fd00::/96."""
+
+    def moved(match: re.Match[str]) -> str:
+        address = format_ip(parse_address(f"fd00::{match[1]}"))
+        return f"{address}/{96 + int(match[2])}" if match[2] else address
+
+    return text if version == 4 else re.sub(r"(\d+\.\d+\.\d+\.\d+)(?:/(\d+))?", moved, text)
 
 
 class Sink:
@@ -58,7 +71,8 @@ class Sink:
 class World:
     """One node with three pods in two namespaces; made once, its policies change."""
 
-    def __init__(self) -> None:
+    def __init__(self, version: int = 4) -> None:
+        self.version = version
         self.net = CalicoSegment(1, tunnel=False)
         self.kernel = self.net.kernels[0]
         self.root = self.kernel.root
@@ -66,23 +80,36 @@ class World:
         for pod in self.pods.values():
             self.net.ping(pod, NODE)
             self.net.ping(self.root, format_ip(pod.addrs()[1].ip))
+        if version == 6:
+            self._add_ipv6()
         self.sinks: dict[str, Sink] = {}
         for name, pod in (*self.pods.items(), ("host", self.root)):
             self.sinks[name] = pod.delivery = Sink()
-        self.plane = Dataplane(self.root)
+        self.plane = Dataplane(self.root, version=version)
         self.port = 10000
         base = [namespace_profile({"metadata": {"name": n, "labels": NAMESPACES[n]}})
                 for n in NAMESPACES]  # fmt: skip
         base += [self._endpoint(name) for name in PODS]
-        base.append(new_resource("Node", "kube-0", {"bgp": {"ipv4Address": f"{NODE}/24"}}))
-        self.base = base
+        bgp = {f"ipv{version}Address": in_family(f"{NODE}/24", version)}
+        self.base = [*base, new_resource("Node", "kube-0", {"bgp": bgp})]
+
+    def _add_ipv6(self) -> None:
+        for name, ns in (("host", self.root), *self.pods.items()):
+            for dev in ns.devices:
+                ns.sysctl[f"net.ipv6.conf.{dev}.accept_dad"] = 0
+                ns.sysctl[f"net.ipv6.conf.{dev}.disable_ipv6"] = 0
+            ns.addr_add("eth0", parse_address(address_of(name, 6)), 128)
+        for pod in self.pods.values():
+            pod.route_add(Route(Prefix(V6, 0), "eth0", GATEWAY6))
+        self.root.sysctl["net.ipv6.conf.all.forwarding"] = 1
 
     def _endpoint(self, name: str) -> Object:
         namespace, labels, host, ports = PODS[name]
         pod = {"metadata": {"name": name, "namespace": namespace, "labels": labels}, "spec": {}}
+        networks = [in_family(f"192.168.0.{host}/32", self.version)]
         spec = {
             "orchestrator": "k8s", "node": "kube-0", "pod": name, "endpoint": "eth0",
-            "interfaceName": f"cali{host:011d}", "ipNetworks": [f"192.168.0.{host}/32"],
+            "interfaceName": f"cali{host:011d}", "ipNetworks": networks,
             "profiles": [f"kns.{namespace}"],
             "ports": [{"name": n, "protocol": p, "port": v} for (n, p), v in ports.items()],
         }  # fmt: skip
@@ -101,15 +128,14 @@ class World:
         return items
 
     def install(self, policies: list[Object]) -> None:
-        state = read_state(self.items(policies), "kube-0")
+        state = read_state(self.items(policies), "kube-0", version=self.version)
         assert state.rejected == ()
         assert self.plane.apply(compute(state))
 
     def passes(self, src: str, dst: str, proto: str, port: int) -> bool:
         """Send one first packet; True if it arrives."""
         self.port = self.port + 1 if self.port < 60000 else 10000
-        a = parse_ip(NODE if src == "host" else address_of(src))
-        b = parse_ip(NODE if dst == "host" else address_of(dst))
+        a, b = (parse_address(address_of(each, self.version)) for each in (src, dst))
         if proto == "UDP":
             number, body = 17, udp.Udp(self.port, port, b"x").emit(a, b)
         elif proto == "TCP":
@@ -123,6 +149,6 @@ class World:
         # Without the connections of earlier packets, policies decide on this one.
         for connection in list(self.root.netfilter.conntrack):
             self.root.netfilter.conntrack.delete(connection)
-        sender.output(ipv4.build(a, b, number, body))
+        sender.output(ip.build(a, b, number, body))
         self.net.settle()
         return bool(sink.got)

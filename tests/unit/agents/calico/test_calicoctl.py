@@ -198,7 +198,7 @@ def test_a_long_reason_is_broken_between_words() -> None:
     row = " Mesh_10_10_95_205 BGP      master   start  14:40:03    Active        Socket: "
     (peer,) = peers_of([MESH[0], row + "Connection refused"])
     assert peer[-1] == "Active Socket: Connection refused"
-    lines = render([peer]).splitlines()
+    lines = render({4: [peer], 6: []}).splitlines()
     assert lines[6:8] == [
         "| 10.10.95.205 | node-to-node mesh | start | 14:40:03 | Active Socket: Connection |",
         "|              |                   |       |          | refused                   |",

@@ -267,9 +267,8 @@ def test_a_broken_peer_costs_only_itself() -> None:
         "BGPPeer broken: asNumber: the AS number of 10.192.0.100 is unknown; set it",
     )
     assert len(made.peers) == 2
-    beyond = stored("BGPPeer", "six", {"peerIP": "fd00::1", "asNumber": 65000})
-    (problem,) = plan(MASTER, beyond).problems
-    assert problem.startswith("BGPPeer six: peerIP: fd00::1 is ignored")
+    for_bird6 = plan(MASTER, stored("BGPPeer", "six", {"peerIP": "fd00::1", "asNumber": 65000}))
+    assert (for_bird6.problems, len(for_bird6.peers)) == ((), 2)
 
 
 def test_bfd_is_in_the_files_and_for_peers_with_a_source_address() -> None:

@@ -25,9 +25,8 @@ from podwire.agents.calico.resources.kinds import new_resource
         ("FelixConfiguration", {"xdpEnabled": True}, "xdpEnabled"),
         ("FelixConfiguration", {"bpfEnabled": False, "logSeverityScreen": "Info", "a": None}, ""),
         ("BGPConfiguration", {"bindMode": "NodeIP", "asNumber": 65000}, "bindMode"),
-        ("BGPFilter", {"exportV6": [{"action": "Accept"}]}, "exportV6"),
         ("IPPool", {"cidr": "10.0.0.0/16", "ipip": {"enabled": True}}, "ipip"),
-        ("Node", {"bgp": {"asNumber": 1, "ipv6Address": "fd00::1/64"}}, "bgp.ipv6Address"),
+        ("Node", {"bgp": {"asNumber": 1}, "wireguard": {"a": 1}}, "wireguard"),
         ("KubeControllersConfiguration", {"controllers": {"node": {}}}, "controllers"),
         ("Tier", {"defaultAction": "Pass"}, "defaultAction"),
     ],
@@ -43,9 +42,7 @@ def test_fields_without_effect_are_named(kind: str, spec: dict[str, Any], fields
     ("kind", "name", "spec", "text"),
     [
         ("FelixConfiguration", "mine", {"ipipMTU": 1400}, "only the names 'default' and"),
-        ("IPPool", "six", {"cidr": "fd00::/64"}, "IPv6 pools are not emulated"),
         ("IPPool", "lb", {"allowedUses": ["LoadBalancer"]}, "LoadBalancer is not emulated"),
-        ("BGPPeer", "six", {"peerIP": "fd00::1"}, "IPv6 peers are not emulated"),
         ("IPAMConfiguration", "default", {"strictAffinity": True}, "calicoctl ipam configure"),
     ],
 )
@@ -54,6 +51,26 @@ def test_names_and_values_without_effect(
 ) -> None:
     (warning,) = warnings_about(new_resource(kind, name, spec))
     assert text in warning
+
+
+@pytest.mark.parametrize(
+    ("kind", "spec", "version"),
+    [
+        ("IPPool", {"cidr": "fd00::/64"}, 6),
+        ("IPPool", {"cidr": "10.0.0.0/16"}, 4),
+        ("BGPPeer", {"peerIP": "[fd00::1]:179"}, 6),
+        ("BGPPeer", {"peerIP": "10.0.0.1:179"}, 4),
+        ("BGPFilter", {"exportV6": [{"action": "Accept"}]}, 6),
+        ("BGPConfiguration", {"serviceClusterIPs": [{"cidr": "fd00::/112"}]}, 6),
+        ("FelixConfiguration", {"ipv6Support": True}, 6),
+        ("Node", {"bgp": {"ipv6Address": "fd00::1/64"}}, 6),
+    ],
+)
+def test_a_family_that_the_cluster_lacks(kind: str, spec: dict[str, Any], version: int) -> None:
+    resource = new_resource(kind, "default", spec)
+    (warning,) = warnings_about(resource, (10 - version,))
+    assert f"the cluster has no IPv{version}" in warning
+    assert warnings_about(resource, (4, 6)) == ()
 
 
 def test_each_effective_field_is_used_by_more_than_validation() -> None:
