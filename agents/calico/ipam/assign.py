@@ -29,7 +29,7 @@ from podwire.agents.calico.ipam.core.model import (
     block_prefix,
     handle_key,
 )
-from podwire.agents.calico.ipam.core.order import block_of, block_order
+from podwire.agents.calico.ipam.core.order import block_of, block_order, sorted_blocks
 from podwire.agents.calico.ipam.core.pools import (
     Pool,
     Reservations,
@@ -286,11 +286,20 @@ class Assigner:
         snapshot = await self._datastore.read(*(Query(block_key(cidr)) for cidr in cidrs))
         return _by_cidr(kvp for found in snapshot.results for kvp in found)
 
-    def order(self, pools: Iterable[Pool], host: str) -> Iterator[Prefix]:
-        """All blocks of some pools, in the order in which the host tries them."""
+    def order(
+        self, pools: Iterable[Pool], host: str, reserved: Iterable[Prefix]
+    ) -> Iterator[Prefix]:
+        """The unreserved blocks of some pools, in the order in which the host tries them."""
         now_ns = self._affinities.now_ns()
         for pool in pools:
-            yield from block_order(pool.cidr, pool.block_size, host, now_ns=now_ns)
+            yield from block_order(
+                pool.cidr, pool.block_size, host, now_ns=now_ns, without=reserved
+            )
+
+    def sorted_blocks(self, blocks: Iterable[Prefix], pool: Pool, host: str) -> list[Prefix]:
+        """Those of ``blocks`` that belong to a pool, in the same order."""
+        now_ns = self._affinities.now_ns()
+        return sorted_blocks(blocks, pool.cidr, pool.block_size, host, now_ns=now_ns)
 
     def age_s(self, claim_time: str | None) -> float:
         """Seconds since a block was claimed; infinite if the time is not stored."""
@@ -438,14 +447,15 @@ class _AutoAssign:
         """Claim another block and assign from it; returns False if there is none."""
         assigner, host = self._assigner, self._request.host
         first: list[Prefix] = []
-        for cidr in assigner.order(pools, host):
+        for cidr in assigner.order(pools, host, view.reserved):
             first.append(cidr)
             if len(first) == FIRST_BLOCKS:
                 break
         found = find_unclaimed(first, await assigner.some_blocks(first), view.reserved, host)
         if found.cidr is None:
             existing = await assigner.existing_blocks(self._request.version)
-            found = find_unclaimed(assigner.order(pools, host), existing, view.reserved, host)
+            order = assigner.order(pools, host, view.reserved)
+            found = find_unclaimed(order, existing, view.reserved, host)
         if found.cidr is not None:
             await self._claim_one(found.cidr, view)
             return True
@@ -470,7 +480,7 @@ class _AutoAssign:
         existing = await self._assigner.existing_blocks(self._request.version)
         exhausted: list[str] = []
         for pool in pools:
-            order = self._assigner.order([pool], self._request.host)
+            order = self._assigner.sorted_blocks(existing, pool, self._request.host)
             candidate = find_to_borrow(order, existing, view.reserved)
             if candidate is not None:
                 await self._assign_from(candidate, view)

@@ -7,12 +7,13 @@ from typing import TYPE_CHECKING, Any
 
 from podwire.agents.calico.confd.core.state import DEFAULT_AS
 from podwire.agents.calico.resources.kinds import labels_of, resource_key, resource_prefix
+from podwire.agents.calico.resources.net import version_of
 from podwire.agents.calico.resources.selector import parse_selector
 from podwire.agents.calico.resources.validation.fields import parse_as
 from podwire.agents.node.core.attachment import nodes_off_link, wrong_interface
 from podwire.agents.pod_network import Misconfiguration
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import format_ip
+from podwire.emulator.net.addr import format_ip, ip_version
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
@@ -26,27 +27,38 @@ def misconfigurations(
     config: NodeConfig,
     items: Mapping[str, KVPair],
     missing_passwords: Sequence[str],
-    detected: Address,
+    detected: Sequence[Address],
 ) -> Iterator[Misconfiguration]:
-    """Yield the problems of a node; ``items`` is its copy of the datastore."""
-    name, address = config.kubernetes_name, format_ip(detected.ip)
+    """Yield the problems of a node; ``items`` is its copy of the datastore.
+
+    ``detected`` has its address of each of the cluster's families.
+    """
+    name = config.kubernetes_name
     bgp = _spec(items.get(resource_key("Node", name))).get("bgp") or {}
-    stated = str(bgp.get("ipv4Address") or address).partition("/")[0]
-    own = {format_ip(ip): ip for ip in (*config.machine.addresses, detected.ip)}
-    if stated in own:
-        address = stated
-        yield from _wrong_interface(config, own[stated])
-    else:
-        patch = f'{{"spec":{{"bgp":{{"ipv4Address":"{detected}"}}}}}}'
-        yield Misconfiguration(
-            "wrong-bgp-address",
-            f"Calico has the BGP address {stated} for {name}, whose address is {address}, so other "
-            "nodes cannot peer with it or route to its pods.",
-            f"Correct the detected address: podwire calicoctl patch node {name} -p '{patch}'",
-        )
+    own = {format_ip(ip): ip for ip in (*config.machine.addresses, *(a.ip for a in detected))}
+    # The node's BGP address of each IP version.
+    addresses: dict[int, str] = {}
+    for each in detected:
+        version, address = ip_version(each.ip), format_ip(each.ip)
+        stated = str(bgp.get(f"ipv{version}Address") or address).partition("/")[0]
+        addresses[version] = stated if stated in own else address
+        if stated not in own:
+            patch = f'{{"spec":{{"bgp":{{"ipv{version}Address":"{each}"}}}}}}'
+            yield Misconfiguration(
+                "wrong-bgp-address",
+                f"Calico has the BGP address {stated} for {name}, whose address is {address}, so "
+                "other nodes cannot peer with it or route to its pods.",
+                f"Correct the detected address: podwire calicoctl patch node {name} -p '{patch}'",
+            )
+        elif version == 4:
+            yield from _wrong_interface(config, own[stated])
     settings = _spec(items.get(resource_key("BGPConfiguration", "default")))
     peers = _all(items, "BGPPeer")
-    pools = {key: spec for key, spec in _all(items, "IPPool").items() if not spec.get("disabled")}
+    pools = {
+        key: spec
+        for key, spec in _all(items, "IPPool").items()
+        if not spec.get("disabled") and version_of(str(spec.get("cidr"))) in config.families
+    }
     # With VXLAN, felix writes the routes.
     routed = {key: spec for key, spec in pools.items() if spec.get("vxlanMode", "Never") == "Never"}
     has_others = len(config.topology.of_kind("node")) > 1 or config.joins_later
@@ -84,7 +96,8 @@ def misconfigurations(
         )
     for peer, spec in peers.items():
         wanted = parse_as(spec.get("asNumber"))
-        if spec.get("peerIP") == address and wanted and wanted != own_as:
+        address = str(spec.get("peerIP"))
+        if address in addresses.values() and wanted and wanted != own_as:
             yield Misconfiguration(
                 "wrong-as-number",
                 f"BGPPeer {peer} expects AS {wanted} at {address}, but {name} is in AS {own_as}, "
@@ -95,6 +108,8 @@ def misconfigurations(
             )
     only_routers = peers and all(_is_router(config, spec) for spec in peers.values())
     for pool, spec in routed.items():
+        version = version_of(str(spec.get("cidr")))
+        address, tunnel = addresses[version], "ipipMode" if version == 4 else "vxlanMode"
         is_tunneled = spec.get("ipipMode") == "Always" and only_routers and not has_mesh
         if is_tunneled and (far := nodes_off_link(config.topology, config.name, own[address])):
             yield Misconfiguration(
@@ -112,10 +127,10 @@ def misconfigurations(
             if far:
                 yield Misconfiguration(
                     "no-tunnel-across-router",
-                    f"IPPool {pool} has ipipMode Never, but the nodes are in different subnets: "
+                    f"IPPool {pool} has {tunnel} Never, but the nodes are in different subnets: "
                     "without a tunnel, the router between them gets pods' packets and drops them.",
                     f"Use a tunnel between subnets: podwire calicoctl patch ippool {pool} "
-                    '-p \'{"spec":{"ipipMode":"CrossSubnet"}}\'',
+                    f'-p \'{{"spec":{{"{tunnel}":"CrossSubnet"}}}}\'',
                     far,
                     is_local=False,
                 )

@@ -166,17 +166,10 @@ class CalicoNetwork(NodeNetwork):
             return self._mtus({})[0]
         return min(DEFAULT_MTU, self._mtus({})[0]) if 6 in self._families else DEFAULT_MTU
 
-    def _address6(self) -> str:
-        """The IPv6 address of the interface that has the detected IPv4 address."""
-        ns = self._machine.kernel.root
-        dev = next((each.dev for each in ns.addrs() if each.ip == self._address.ip), self._nic)
-        found = [each for each in ns.addrs(version=6) if each.scope == "global"]
-        for each in sorted(found, key=lambda each: each.dev != dev):
-            return str(Address(each.ip, each.length))
-        raise UsageError(
-            "Unable to auto-detect an IPv6 address: no valid IPv6 addresses found on the host "
-            "interfaces"
-        )
+    def _address6(self) -> Address:
+        """The node's own IPv6 address; IP6_AUTODETECTION_METHOD is not emulated."""
+        assert self._config.network6 is not None
+        return Address(self._config.ip6, self._config.network6.length)
 
     def _detect_address(self, method: str) -> None:
         """Select the node's address; raises UsageError."""
@@ -251,7 +244,7 @@ class CalicoNetwork(NodeNetwork):
             ipip=settings.ipip_mode,
             vxlan=settings.vxlan_mode,
             nat_outgoing=settings.nat_outgoing,
-            ipv6=self._address6() if 6 in self._families else "",
+            ipv6=str(self._address6()) if 6 in self._families else "",
             pool6=settings.pools[-1] if 6 in self._families else None,
             as_number=config.machine.asn if settings.as_per_rack else None,
             initial=self._rack_resources if settings.as_per_rack else tuple,
@@ -409,7 +402,8 @@ class CalicoNetwork(NodeNetwork):
 
         items = self._mirror.items
         missing = sorted({why for each in self._missing_passwords.values() for why in each})
-        return list(misconfigurations(self._config, items, missing, self._address))
+        detected = [self._address if each == 4 else self._address6() for each in self._families]
+        return list(misconfigurations(self._config, items, missing, detected))
 
     def _set_dataplane(self, dataplane: Dataplane) -> None:
         self._dataplanes[dataplane.version] = dataplane

@@ -36,12 +36,15 @@ async def _add(node: ComponentStatus) -> None:
 
 
 def bgp_lines(nodes: Iterable[ComponentStatus]) -> list[str]:
-    """A summary, then the sessions that are down; one between two nodes counts once."""
+    """A summary, then the sessions that are down; one between two nodes counts once per family."""
     # The end that is not established, if there is one.
-    ends: dict[frozenset[str], tuple[str, Session]] = {}
+    ends: dict[tuple[frozenset[str], bool], tuple[str, Session]] = {}
     for node in nodes:
         for each in node.get("bgp_sessions", ()):
-            pair = frozenset((node["name"], each["peer"] or each["address"]))
+            pair = (
+                frozenset((node["name"], each["peer"] or each["address"])),
+                ":" in each["address"],
+            )
             known = ends.get(pair)
             if known is None or (not each["up"] and (known[1]["up"] or not known[1]["error"])):
                 ends[pair] = (node["name"], each)

@@ -12,7 +12,7 @@ from podwire.agents.calico.ipam.core.gorand import GoSource
 from podwire.emulator.net.addr import Addr, Prefix
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterable, Iterator
 
 _FNV_OFFSET: Final = 0x811C9DC5
 _FNV_PRIME: Final = 0x01000193
@@ -42,14 +42,33 @@ def first_block(pool: Prefix, block_size: int, host: str, *, now_ns: int) -> int
     return _start(fnv1_32(host), count)
 
 
-def block_order(pool: Prefix, block_size: int, host: str, *, now_ns: int) -> Iterator[Prefix]:
-    """Every block of a pool, starting with the host's first one and wrapping at the end."""
+def block_order(
+    pool: Prefix, block_size: int, host: str, *, now_ns: int, without: Iterable[Prefix] = ()
+) -> Iterator[Prefix]:
+    """The blocks of a pool, starting with the host's first one and wrapping at the end.
+
+    Each network of ``without`` is skipped in one step: in IPv6 it may have 2**64 blocks.
+    """
     count = 1 << (block_size - pool.length)
     shift = pool.width - block_size
     start = first_block(pool, block_size, host, now_ns=now_ns)
-    for step in range(count):
-        index = (start + step) % count
-        yield Prefix(pool.network + (index << shift), block_size)
+    skipped, step = [each for each in without if each.overlaps(pool)], 0
+    while step < count:
+        block = Prefix(pool.network + ((start + step) % count << shift), block_size)
+        covering = next((each for each in skipped if each.covers(block)), None)
+        if covering is None:
+            yield block
+        last = block.broadcast if covering is None else min(covering.broadcast, pool.broadcast)
+        step += (last + 1 - block.network) >> shift
+
+
+def sorted_blocks(
+    blocks: Iterable[Prefix], pool: Prefix, block_size: int, host: str, *, now_ns: int
+) -> list[Prefix]:
+    """Those of ``blocks`` that belong to a pool, in the order of ``block_order``."""
+    first = next(block_order(pool, block_size, host, now_ns=now_ns))
+    ours = (each for each in blocks if each.length == block_size and pool.covers(each))
+    return sorted(ours, key=lambda each: (each.network < first.network, each.network))
 
 
 def block_of(ip: Addr, block_size: int) -> Prefix:

@@ -15,7 +15,7 @@ from podwire.agents.calico.resources.validation.pool import default_pool_spec
 from podwire.emulator.base.errors import UsageError
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence
+    from collections.abc import Iterable, Iterator, Mapping, Sequence
 
     from podwire.agents.calico.store.datastore import KVPair
     from podwire.emulator.net.addr import Addr, Prefix
@@ -155,6 +155,9 @@ class Reservations:
                 except UsageError:
                     continue
         return cls(cidrs)
+
+    def __iter__(self) -> Iterator[Prefix]:
+        return iter(self._cidrs)
 
     def contains(self, ip: Addr) -> bool:
         """True for a reserved address."""

@@ -7,8 +7,9 @@ import itertools
 import pytest
 
 from podwire.agents.calico.ipam.core.gorand import USUAL_CONSTANTS, GoSource, compute_constant
-from podwire.agents.calico.ipam.core.order import block_order, fnv1_32
+from podwire.agents.calico.ipam.core.order import block_order, fnv1_32, sorted_blocks
 from podwire.agents.calico.resources.net import read_cidr
+from podwire.emulator.net.addr import Prefix
 
 
 def test_the_source_gives_the_numbers_go_programs_print() -> None:
@@ -98,3 +99,20 @@ def test_blocks_of_one_address_have_a_new_order_each_time() -> None:
     pool = read_cidr("10.0.0.0/24")
     firsts = {next(block_order(pool, 32, "host", now_ns=now)) for now in range(20)}
     assert len(firsts) > 1
+
+
+def test_large_reservations_are_skipped_in_one_step() -> None:
+    pool, free = read_cidr("fd00::/56"), read_cidr("fd00::/121")
+    without = [read_cidr("fd00::/8")]
+    assert list(block_order(pool, 122, "kube-0", now_ns=0, without=without)) == []
+    # The upper half of each network around the first two blocks.
+    without = [Prefix(pool.network | 1 << (128 - length), length) for length in range(57, 122)]
+    found = list(block_order(pool, 122, "kube-0", now_ns=0, without=without))
+    assert found == [Prefix(free.network, 122), Prefix(free.network + 64, 122)]
+
+
+def test_existing_blocks_are_sorted_without_enumerating_the_pool() -> None:
+    pool = read_cidr("192.168.0.0/22")
+    order = list(block_order(pool, 26, "kube-0", now_ns=0))
+    blocks = sorted([*order[::3], read_cidr("10.0.0.0/26")])
+    assert sorted_blocks(blocks, pool, 26, "kube-0", now_ns=0) == order[::3]
