@@ -40,7 +40,7 @@ if TYPE_CHECKING:
     from podwire.agents.node.system_pods.pods import SystemPods
     from podwire.agents.node.uplink import Uplink
     from podwire.agents.pod_network import DaemonEnv, NodeNetwork
-    from podwire.agents.router.daemon import RouterBird
+    from podwire.agents.router.speakers import RouterSpeakers
     from podwire.emulator.host.linux.host_namespaces import HostNamespaces
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.kube.apimachinery.objects import Object
@@ -89,11 +89,11 @@ class Services:
         self.bgp_speaker: BgpSpeaker | None = None
         # Set when a Service is to be announced by BGP.
         self._needs_bgp = asyncio.Event()
-        self.router: RouterBird | None = None
+        self.router: RouterSpeakers | None = None
         if config.machine.speaks_bgp:
-            from podwire.agents.router.daemon import RouterBird
+            from podwire.agents.router.speakers import RouterSpeakers
 
-            self.router = RouterBird(config, kernel, uplink.network, uplink.links.name_of)
+            self.router = RouterSpeakers(config, kernel, uplink.network, uplink.links.name_of)
             names = (BIRD,)
         self.units = {name: self.faults.programs.unit(name) for name in names}
         uplink.links.on_change.append(self._report_annotations)
@@ -148,7 +148,7 @@ class Services:
                 daemons.cancel()
                 await asyncio.wait([daemons])
 
-    async def _run_router(self, router: RouterBird) -> None:
+    async def _run_router(self, router: RouterSpeakers) -> None:
         def before_kill() -> None:
             # Unless it crashes, bird notifies its neighbors and removes its routes.
             if (fault := self.units[BIRD].fault) is not None and fault.kind == CRASH:

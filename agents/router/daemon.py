@@ -1,4 +1,4 @@
-"""The unit ``bird`` of a router: its BGP speaker and control socket."""
+"""A router's BGP speaker for one IP version, and its control socket."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ from podwire.agents.bird.screened_tcp import ScreenedTcp
 from podwire.agents.bird.wire_speaker import WireSpeaker
 from podwire.agents.router.core.config import RouterConfigs
 from podwire.agents.router.core.convergence import has_exchanged, updates_received
-from podwire.emulator.host.control.wants import FORWARDING
-from podwire.emulator.net.addr import parse_ip
+from podwire.emulator.host.control.wants import FORWARDING_OF
+from podwire.emulator.net.addr import parse_address
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.kernel import Kernel
 
 # Where Debian's bird2 has its control socket.
-SOCKETS: Final = ("/run/bird/bird.ctl", "/var/run/bird/bird.ctl")
+SOCKETS: Final = ("/run/bird/bird{}.ctl", "/var/run/bird/bird{}.ctl")
 # The delay before bird starts again after `birdc down`, as with systemd's Restart=always.
 RESPAWN_S: Final = 1.0
 # Sessions with machines that are not routers; a /24 has fewer addresses.
@@ -52,18 +52,20 @@ class RouterBird(WireSpeaker):
         kernel: Kernel,
         network: StackNetwork,
         name_of: Callable[[int], str],
+        version: int = 4,
     ) -> None:
         bfd = None
         if (settings := node.pod_network.bfd_settings()) is not None:
             interval_s, multiplier = settings
             bfd = BfdOptions(interval_s, interval_s, multiplier=multiplier)
-        self._configs = RouterConfigs(node.topology, node.name, bfd)
+        self._configs = RouterConfigs(node.topology, node.name, bfd, version)
         super().__init__(network, self._configs.speaker(), namespace=kernel.root, name_of=name_of)
         self._node = node
         self._kernel = kernel
-        self._socket = node.control_socket.with_suffix(".bird.ctl")
-        birdc = client_command(self._socket, SOCKETS)
-        self.commands = {"birdc": birdc, "birdcl": birdc}
+        self._suffix = suffix = "" if version == 4 else "6"
+        self._socket = node.control_socket.with_suffix(f".bird{suffix}.ctl")
+        birdc = client_command(self._socket, tuple(each.format(suffix) for each in SOCKETS))
+        self.commands = {f"birdc{suffix}": birdc, f"birdcl{suffix}": birdc}
         self._accepted: dict[int, BgpConfig] = {}
         self._control: BirdControl | None = None
         self._is_link_check_due = False
@@ -87,9 +89,9 @@ class RouterBird(WireSpeaker):
             for each in wants.sessions
             if each["protocol"] == "BGP"
             or each["up"]
-            or self._is_speaker(parse_ip(each["address"]))
+            or self._is_speaker(parse_address(each["address"]))
         ]
-        return wants._replace(sessions=sessions, sysctls=[FORWARDING])
+        return wants._replace(sessions=sessions, sysctls=[FORWARDING_OF[self.version]])
 
     def _is_speaker(self, address: int) -> bool:
         """Whether Podwire's speaker runs on a router at this address."""
@@ -119,7 +121,7 @@ class RouterBird(WireSpeaker):
         )
 
     def _tcp(self, env: RoleEnv) -> EmulatedTcp:
-        return ScreenedTcp(self._network, env.gate, self._admit)
+        return ScreenedTcp(self._network, env.gate, self._admit, self.version)
 
     async def _serve(self, env: RoleEnv, daemon: BirdDaemon) -> None:
         self._control = control = BirdControl(
@@ -130,7 +132,7 @@ class RouterBird(WireSpeaker):
             log=env.log,
             root=self._node.root,
             dialect=Dialect.BIRD2,
-            config_name="/etc/bird/bird.conf",
+            config_name=f"/etc/bird/bird{self._suffix}.conf",
             bfd_rows=self.bfd_rows,
             guard=env.guard,
         )

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.bird.core.config import CALICO_TIMERS
 from podwire.agents.bird.ctl.client import SOCKETS, SOCKETS6, client_command
+from podwire.agents.bird.families import merged, run_each
 from podwire.agents.calico.cni.core.conf import DEFAULT_MTU
 from podwire.agents.calico.cni.plugin import CalicoCni
 from podwire.agents.calico.confd.core.state import DEFAULT_AS
@@ -30,7 +31,6 @@ from podwire.agents.calico.network import bird_ctl
 from podwire.agents.calico.node.startup import NodeFacts, start_node
 from podwire.agents.calico.node.tunnel import TunnelAddresses
 from podwire.agents.calico.parts.bird import NodeBird, bfd_options
-from podwire.agents.calico.parts.families import run_each
 from podwire.agents.calico.parts.node_calicoctl import calicoctl_command
 from podwire.agents.calico.resources.annotations import reported_annotations
 from podwire.agents.calico.resources.errors import AlreadyExistsError, DatastoreError
@@ -267,9 +267,11 @@ class CalicoNetwork(NodeNetwork):
 
         config = self._config
         spec: dict[str, Any] = {"nodeToNodeMeshEnabled": self._settings.mesh}
-        if config.balancer_mode == "bgp" and config.balancer_pool is not None:
-            spec["serviceLoadBalancerIPs"] = [{"cidr": str(config.balancer_pool)}]
-        return [new_resource("BGPConfiguration", "default", spec), *rack_resources(config.topology)]
+        pools = [each for each in (config.balancer_pool, config.balancer_pool6) if each is not None]
+        if config.balancer_mode == "bgp" and pools:
+            spec["serviceLoadBalancerIPs"] = [{"cidr": str(each)} for each in pools]
+        peers = rack_resources(config.topology, self._families)
+        return [new_resource("BGPConfiguration", "default", spec), *peers]
 
     async def _ensure_bgp_configuration(self) -> None:
         """Create the default BGPConfiguration if the settings need one and none exists."""
@@ -410,7 +412,7 @@ class CalicoNetwork(NodeNetwork):
 
     def wants(self) -> Sequence[Wants]:
         """Those of felix and bird."""
-        from podwire.agents.calico.parts.wants import felix_wants, merged, name_peers
+        from podwire.agents.calico.parts.wants import felix_wants, name_peers
 
         bird = merged([each.wants(BIRD) for each in self._birds.values()])
         name_peers(bird.sessions, self._config, self._mirror.items)

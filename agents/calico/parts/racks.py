@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.calico.resources.kinds import new_resource
@@ -18,19 +19,19 @@ NODE_ADDRESSES: Final = "node-addresses"
 LOOPBACKS: Final = Prefix.parse("172.22.0.0/16")
 
 
-def rack_resources(topology: Topology) -> Iterator[Resource]:
-    """Yield a BGPPeer for each top-of-rack router, and the BGPFilter that dual ToR needs."""
+def rack_resources(topology: Topology, families: tuple[int, ...] = (4,)) -> Iterator[Resource]:
+    """Yield a BGPPeer for each top-of-rack router and family, and dual ToR's BGPFilter."""
     routers = [each for each in topology.of_kind("router") if each.role == "tor"]
     racks = [each.rack for each in routers]
     if len(set(racks)) < len(racks):
         rule = {"action": "Accept", "matchOperator": "In", "cidr": str(LOOPBACKS)}
         yield new_resource("BGPFilter", NODE_ADDRESSES, {"exportV4": [rule]})
-    for router in routers:
+    for router, version in itertools.product(routers, families):
         spec: dict[str, Any] = {
-            "peerIP": format_ip(router.ip),
+            "peerIP": format_ip(router.ip if version == 4 else router.ip6),
             "asNumber": router.asn,
             "nodeSelector": f"rack == '{router.rack}'",
         }
         if racks.count(router.rack) > 1:
             spec |= {"sourceAddress": "None", "filters": [NODE_ADDRESSES]}
-        yield new_resource("BGPPeer", router.name, spec)
+        yield new_resource("BGPPeer", router.name if version == 4 else f"{router.name}-v6", spec)

@@ -19,23 +19,12 @@ from podwire.emulator.net.faults import FELIX
 from podwire.emulator.net.stack.ip.family import FAMILIES
 
 if TYPE_CHECKING:
-    from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
+    from collections.abc import Container, Iterable, Iterator, Mapping
 
     from podwire.agents.calico.felix.core.apply import Programmed
     from podwire.agents.calico.felix.core.chains import TableRules
     from podwire.agents.node.config import NodeConfig
     from podwire.emulator.host.control.node_state import Session
-
-
-def merged(parts: Sequence[Wants]) -> Wants:
-    """Combine what one daemon wants for each IP version."""
-    if len(parts) == 1:
-        return parts[0]
-    names = ("devices", "routes", "vteps", "sysctls", "chains", "sessions")
-    lists: dict[str, Any] = {
-        name: [item for each in parts for item in getattr(each, name)] for name in names
-    }
-    return parts[0]._replace(**lists)
 
 
 def felix_wants(programmed: Programmed, present: Container[str]) -> Wants:

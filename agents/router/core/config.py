@@ -38,15 +38,15 @@ from podwire.agents.bird.core.filters.language import (
     Set,
 )
 from podwire.agents.bird.core.messages.attributes import DEFAULT_LOCAL_PREF
-from podwire.agents.bird.core.net import Net
-from podwire.emulator.net.addr import format_ip, pack_ip
+from podwire.agents.bird.core.net import Afi, Net
+from podwire.emulator.net.addr import format_ip, ip_version, pack_ip
 from podwire.emulator.net.topology import MANAGEMENT
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
     from podwire.agents.bird.core.config import BfdOptions
-    from podwire.emulator.net.topology import Address, Port, Topology
+    from podwire.emulator.net.topology import Address, Interface, Port, Topology
 
 # A data center's timers: a silent neighbor is dropped after 9 s, and retried within seconds.
 TIMERS: Final = Timers(
@@ -66,9 +66,12 @@ DETOUR_PREFERENCE: Final = 90
 
 
 class RouterConfigs:
-    """The configurations of the router ``name``."""
+    """The configurations of the router ``name`` for one IP version."""
 
-    def __init__(self, topology: Topology, name: str, bfd: BfdOptions | None) -> None:
+    def __init__(
+        self, topology: Topology, name: str, bfd: BfdOptions | None, version: int = 4
+    ) -> None:
+        self._version = version
         self._topology = topology
         self._router = router = topology.by_name[name]
         self._bfd = bfd
@@ -80,8 +83,11 @@ class RouterConfigs:
         names = [port.machine.name for _, port in routers]
         # The sessions with routers, by the neighbor's address.
         self.routers = {
-            port.ip: self._router_session(own, port, is_one=names.count(port.machine.name) == 1)
+            theirs.ip: self._router_session(
+                own, port, theirs.ip, is_one=names.count(port.machine.name) == 1
+            )
             for own, port in routers
+            for theirs in self._addresses(port.interface)
         }
 
     def speaker(self, others: Iterable[BgpConfig] = ()) -> SpeakerConfig:
@@ -96,6 +102,7 @@ class RouterConfigs:
             device=DeviceConfig(scan_s=SCAN_S),
             bfd=None if self._bfd is None else BfdConfig(),
             hostname=self._router.name,
+            afi=Afi.of_version(self._version),
         )
 
     def accepted(self, address: int, asn: int, name: str) -> BgpConfig | None:
@@ -110,6 +117,7 @@ class RouterConfigs:
         from_outside = Not(NextHopIn((Net.of(own.subnet),)))
         next_hop = If(from_outside, (Set(Attr.NEXT_HOP, pack_ip(own.ip)),))
         export = Filter((self._hide_management, next_hop, Accept()), "to_nodes")
+        channel = ChannelConfig(export_filter=export)
         return BgpConfig(
             f"Node_{_symbol(format_ip(address))}",
             address,
@@ -121,7 +129,8 @@ class RouterConfigs:
             multihop=0,
             rr_client=asn == self._router.asn,
             timers=PASSIVE_TIMERS,
-            ipv4=ChannelConfig(export_filter=export),
+            ipv4=channel if self._version == 4 else None,
+            ipv6=channel if self._version == 6 else None,
             bfd=None if self._bfd is None else replace(self._bfd, passive=True),
             check_link=True,
         )
@@ -131,9 +140,15 @@ class RouterConfigs:
         for nic in self._router.interfaces:
             for port in self._topology.ports[nic.segment]:
                 if port.machine.name != self._router.name:
-                    yield nic.addresses[0], port
+                    yield from ((own, port) for own in self._addresses(nic))
 
-    def _router_session(self, own: Address, port: Port, *, is_one: bool) -> BgpConfig:
+    def _addresses(self, nic: Interface) -> list[Address]:
+        """Return an interface's first address of the IP version, if it has one."""
+        return [each for each in nic.addresses if ip_version(each.ip) == self._version][:1]
+
+    def _router_session(
+        self, own: Address, port: Port, neighbor: int, *, is_one: bool
+    ) -> BgpConfig:
         router, other = self._router, port.machine
         is_internal = other.asn == router.asn
         # The two ToRs of a rack reach each other's links through the spines (allowas-in).
@@ -148,7 +163,7 @@ class RouterConfigs:
             channel = replace(channel, import_filter=Filter((detour, Accept()), "from_spines"))
         return BgpConfig(
             _symbol(other.name if is_one else f"{other.name}-{port.interface.name}"),
-            port.ip,
+            neighbor,
             other.asn,
             router.asn,
             own.ip,
@@ -157,7 +172,8 @@ class RouterConfigs:
             rr_client=is_internal,
             allow_local_as=int(has_twin),
             timers=TIMERS,
-            ipv4=channel,
+            ipv4=channel if self._version == 4 else None,
+            ipv6=channel if self._version == 6 else None,
             bfd=self._bfd,
             check_link=True,
         )
@@ -177,6 +193,6 @@ class RouterConfigs:
 
 def _symbol(name: str) -> str:
     """Return a name that ``birdc`` takes without quotes, and that no other protocol has."""
-    symbol = re.sub(r"[-.]", "_", name)
+    symbol = re.sub(r"[-.:]", "_", name)
     is_taken = re.fullmatch(r"(kernel|direct|device|static|bfd)1", symbol)
     return f"{symbol}_" if is_taken else symbol

@@ -7,8 +7,9 @@ import dataclasses
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Coroutine
+    from collections.abc import Callable, Collection, Coroutine, Sequence
 
+    from podwire.emulator.host.control.wants import Wants
     from podwire.emulator.host.role import RoleEnv
 
 
@@ -33,4 +34,15 @@ async def run_each(
 
     async with asyncio.TaskGroup() as group:
         for version in versions:
-            group.create_task(run(version, env_of(version)), name=f"calico.ipv{version}")
+            group.create_task(run(version, env_of(version)), name=f"ipv{version}")
+
+
+def merged(parts: Sequence[Wants]) -> Wants:
+    """Combine what one daemon wants for each IP version."""
+    if len(parts) == 1:
+        return parts[0]
+    names = ("devices", "routes", "vteps", "sysctls", "chains", "sessions")
+    lists: dict[str, Any] = {
+        name: [item for each in parts for item in getattr(each, name)] for name in names
+    }
+    return parts[0]._replace(**lists)
