@@ -44,7 +44,7 @@ class EmulatedBfd(BfdSessions):
     ) -> None:
         super().__init__(rng, log, on_down, gate, describe, interface_to)
         self._bind = network.sockets.udp_bind
-        self._any = 0 if version == 4 else V6
+        self._version = version
         self._listeners: dict[bool, UdpSocket] = {}
         # Our address for each neighbor, and the socket that sends from each such address.
         self._sources: dict[int, int] = {}
@@ -55,11 +55,14 @@ class EmulatedBfd(BfdSessions):
         """Open the sockets; UsageError if a port is taken."""
         for multihop, port in _PORTS.items():
             try:
-                listener = self._listeners[multihop] = self._bind(self._any, port, v6only=True)
+                listener = self._listeners[multihop] = self._listen(port)
             except OSError as error:
                 self.close()
                 raise UsageError(f"BFD cannot listen on port {port}: {error.strerror}") from None
             listener.notify = self._read_soon
+
+    def _listen(self, port: int) -> UdpSocket:
+        return self._bind(0, port) if self._version == 4 else self._bind(V6, port, v6only=True)
 
     def close(self) -> None:
         """Close the sockets."""

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from podwire.agents.bird.core.config import BGP_PORT
 from podwire.emulator.host.sockets.listener import BACKLOG
-from podwire.emulator.net.addr import format_ip
+from podwire.emulator.net.addr import V6, format_ip
 
 if TYPE_CHECKING:
     import asyncio
@@ -43,7 +43,9 @@ class EmulatedTcp:
         self._server: StackServer | None = None
 
     def _listen(self) -> TcpListener:
-        return self._network.listen(self._port, BACKLOG, self._version)
+        if self._version == 4:
+            return self._network.listen(self._port, BACKLOG)
+        return self._network.listen(self._port, BACKLOG, ip=V6, v6only=True)
 
     def start(self, factory: Callable[[], asyncio.BaseProtocol], port: int) -> None:
         """Accept connections at ``port``; ``factory`` makes the protocol of each."""

@@ -26,7 +26,7 @@ from podwire.emulator.kube.client.rest import RestClient
 from podwire.emulator.kube.metallb import kinds
 from podwire.emulator.kube.metallb.advertising import peers_of, routes_of, serving_nodes
 from podwire.emulator.kube.metallb.objects import read_config
-from podwire.emulator.net.addr import format_ip
+from podwire.emulator.net.addr import format_ip, needs_scope
 from podwire.emulator.net.faults import SPEAKER
 from podwire.emulator.net.topology import Address
 
@@ -267,7 +267,8 @@ class _Run:
         self._unreported.set()
         if self.bgp is None and not peers:
             return
-        addresses = [Address(each.ip, each.length) for each in node.namespace.addrs()]
+        found = (*node.namespace.addrs(), *node.namespace.addrs(6))
+        addresses = [Address(each.ip, each.length) for each in found if not needs_scope(each.ip)]
         speaker, rejected = speaker_config(node.ip, addresses, peers, routes)
         for each in rejected:
             if each not in self.rejected:

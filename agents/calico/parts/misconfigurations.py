@@ -6,6 +6,7 @@ import contextlib
 from typing import TYPE_CHECKING, Any
 
 from podwire.agents.calico.confd.core.state import DEFAULT_AS
+from podwire.agents.calico.parts.racks import peer_address
 from podwire.agents.calico.resources.kinds import labels_of, resource_key, resource_prefix
 from podwire.agents.calico.resources.net import version_of
 from podwire.agents.calico.resources.selector import parse_selector
@@ -138,8 +139,7 @@ def misconfigurations(
 
 def _is_router(config: NodeConfig, peer: Mapping[str, Any]) -> bool:
     routers = config.topology.of_kind("router")
-    address = str(peer.get("peerIP")).partition(":")[0]
-    return any(format_ip(ip) == address for each in routers for ip in each.addresses)
+    return any(peer_address(peer) in each.addresses for each in routers)
 
 
 def _without_peer(
@@ -150,10 +150,9 @@ def _without_peer(
     node = items.get(resource_key("Node", name))
     if not machine.rack or node is None or not isinstance(node.value, dict):
         return
-    own = {format_ip(ip) for ip in machine.addresses}
     for spec in peers.values():
         # Reverse peerings may apply too.
-        if spec.get("peerSelector") or str(spec.get("peerIP")).partition(":")[0] in own:
+        if spec.get("peerSelector") or peer_address(spec) in machine.addresses:
             return
         with contextlib.suppress(UsageError):
             selector = parse_selector(str(spec.get("nodeSelector") or "all()"))

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from podwire.agents.calico.parts.racks import peer_address, peer_name
 from podwire.agents.calico.resources.selector import parse_selector
 from podwire.agents.calico.resources.validation.fields import parse_as
 from podwire.agents.pod_network import Misconfiguration
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import format_ip
+from podwire.emulator.net.addr import format_ip, ip_version
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -38,11 +39,14 @@ def rack_misconfigurations(
         for port in config.topology.ports[nic.segment]:
             if port.machine.kind != "router" or not port.machine.speaks_bgp:
                 continue
-            matching = {key: spec for key, spec in own.items() if _leads_to(spec, port)}
-            if matching:
-                yield from _wrong_numbers(config, port, own_as, matching)
-            elif needs_routers:
-                yield _no_peer(config, port, own, peers)
+            for ip in (each.ip for each in port.interface.addresses):
+                if ip_version(ip) not in config.families:
+                    continue
+                matching = {key: spec for key, spec in own.items() if peer_address(spec) == ip}
+                if matching:
+                    yield from _wrong_numbers(config, port, ip, own_as, matching)
+                elif needs_routers:
+                    yield _no_peer(config, port, ip, own, peers)
 
 
 def _selects(spec: Spec, config: NodeConfig, labels: Mapping[str, str]) -> bool:
@@ -54,16 +58,12 @@ def _selects(spec: Spec, config: NodeConfig, labels: Mapping[str, str]) -> bool:
         return False
 
 
-def _leads_to(spec: Spec, port: Port) -> bool:
-    return str(spec.get("peerIP")).partition(":")[0] == format_ip(port.ip)
-
-
 def _patch(kind: str, name: str, spec: str) -> str:
     return f"podwire calicoctl patch {kind} {name} -p '{{\"spec\":{spec}}}'"
 
 
 def _wrong_numbers(
-    config: NodeConfig, port: Port, own_as: int, matching: Mapping[str, Spec]
+    config: NodeConfig, port: Port, ip: int, own_as: int, matching: Mapping[str, Spec]
 ) -> Iterator[Misconfiguration]:
     router, name = port.machine, config.kubernetes_name
     key, spec = min(matching.items())
@@ -71,7 +71,7 @@ def _wrong_numbers(
     if wanted != router.asn:
         yield Misconfiguration(
             "wrong-as-number",
-            f"BGPPeer {key} expects AS {wanted} at {format_ip(port.ip)}, but {router.name} is in "
+            f"BGPPeer {key} expects AS {wanted} at {format_ip(ip)}, but {router.name} is in "
             f"AS {router.asn}, so its nodes exchange no routes with it.",
             "Correct the number: " + _patch("bgppeer", key, f'{{"asNumber":{router.asn}}}'),
             (router.name,),
@@ -90,9 +90,9 @@ def _wrong_numbers(
 
 
 def _no_peer(
-    config: NodeConfig, port: Port, own: Mapping[str, Spec], peers: Mapping[str, Spec]
+    config: NodeConfig, port: Port, ip: int, own: Mapping[str, Spec], peers: Mapping[str, Spec]
 ) -> Misconfiguration:
-    router, address = port.machine, format_ip(port.ip)
+    router, address = port.machine, format_ip(ip)
     effect = "no routes to pods are exchanged with that router"
     kind, is_local, ends = "no-bgp-peers", False, [router.name]
     cause = f"There is no BGPPeer for {router.name} ({address}), so {effect}."
@@ -100,16 +100,16 @@ def _no_peer(
         f"Create a BGPPeer with peerIP {address}, asNumber {router.asn} and nodeSelector "
         f"rack == '{config.machine.rack}'."
     )
-    if router.name in own:
+    if (name := peer_name(router.name, ip_version(ip))) in own:
         kind = "wrong-bgp-peer"
         # It also explains the session that fails, whose peer may be no machine.
-        ends.append(str(own[router.name].get("peerIP")))
+        ends.append(str(own[name].get("peerIP")))
         cause = (
-            f"BGPPeer {router.name} has the peerIP {own[router.name].get('peerIP')}, but "
+            f"BGPPeer {name} has the peerIP {own[name].get('peerIP')}, but "
             f"{router.name} has {address}, so {effect}."
         )
-        remedy = "Correct it: " + _patch("bgppeer", router.name, f'{{"peerIP":"{address}"}}')
-    elif key := next((key for key, spec in sorted(peers.items()) if _leads_to(spec, port)), ""):
+        remedy = "Correct it: " + _patch("bgppeer", name, f'{{"peerIP":"{address}"}}')
+    elif key := next((key for key in sorted(peers) if peer_address(peers[key]) == ip), ""):
         kind, is_local = "wrong-bgp-peer", True
         selector = peers[key].get("node") or peers[key].get("nodeSelector")
         cause = (

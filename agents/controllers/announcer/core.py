@@ -19,7 +19,6 @@ from podwire.emulator.kube.client.announcements import (
     BY_BGP,
     NO_COMMUNITY,
     NO_SESSION,
-    addresses_of,
     announcement,
     announcing_node,
     established_peers,
@@ -160,11 +159,8 @@ def _decide(service: Object, serving: Set[str], cluster: Cluster) -> list[_Verdi
         verdicts.append(_Verdict(text, reason="NoCommunity"))
         if all(advertising.missing_aliases(config, each) for each in bgp):
             return verdicts
-    is_ipv6 = [":" in each for each in addresses_of(service)]
-    if bgp and not all(is_ipv6):
+    if bgp:
         verdicts.append(_by_bgp(service, serving, nodes, cluster))
-    if bgp and any(is_ipv6):
-        verdicts.append(_Verdict("announcing IPv6 addresses by BGP is not emulated", "NotEmulated"))
     return verdicts
 
 

@@ -29,7 +29,7 @@ from podwire.agents.bird.core.filters.language import (
 from podwire.agents.bird.core.net import Net
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.kube.client.announcements import OFF_LINK
-from podwire.emulator.net.addr import format_ip
+from podwire.emulator.net.addr import LOOPBACK6, format_ip, ip_version
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -98,6 +98,10 @@ def _source(peer: Peer, ip: int, addresses: Sequence[Address]) -> _Source:
         raise UsageError("peerAddress is an address of this node")
     if peer.source is not None and peer.source not in own:
         raise UsageError(f"sourceAddress {format_ip(peer.source)} is not an address of this node")
+    if ip_version(peer.address or 0) == 6:
+        ip = next((x.ip for x in addresses if ip_version(x.ip) == 6 and x.ip != LOOPBACK6), 0)
+        if not ip:
+            raise UsageError("this node has no IPv6 address")
     near = next((each.ip for each in addresses if (peer.address or 0) in each.subnet), None)
     if near is None and peer.my_asn != peer.peer_asn and not peer.is_multihop:
         raise UsageError(OFF_LINK)
@@ -105,6 +109,8 @@ def _source(peer: Peer, ip: int, addresses: Sequence[Address]) -> _Source:
 
 
 def _session(peer: Peer, source: _Source, routes: Iterable[Route]) -> BgpConfig:
+    channel = ChannelConfig(import_filter=REJECT_ALL, export_filter=_export_filter(routes))
+    version = ip_version(source.ip)
     return BgpConfig(
         name=protocol_name(peer),
         neighbor=peer.address or 0,
@@ -114,7 +120,8 @@ def _session(peer: Peer, source: _Source, routes: Iterable[Route]) -> BgpConfig:
         neighbor_port=peer.port,
         multihop=0 if source.is_on_link else _MULTIHOP,
         timers=_timers(peer),
-        ipv4=ChannelConfig(import_filter=REJECT_ALL, export_filter=_export_filter(routes)),
+        ipv4=channel if version == 4 else None,
+        ipv6=channel if version == 6 else None,
         graceful_restart=GracefulRestart.OFF,
         long_lived=GracefulRestart.OFF,
     )

@@ -33,7 +33,7 @@ def create_speaker(
     """
     if any(machine.kind == "client" for machine in config.topology.machines):
         is_needed.set()
-    routers = routers_of(config.topology, config.name)
+    routers = routers_of(config.topology, config.name, config.families)
     return BgpSpeaker(
         SpeakerNode(
             config.kubernetes_name,

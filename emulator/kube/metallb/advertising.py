@@ -8,7 +8,7 @@ from podwire.emulator.kube.client.announcements import addresses_of
 from podwire.emulator.kube.client.meta import ip_of_version, labels_of
 from podwire.emulator.kube.metallb.model import BgpAdvertisement, L2Advertisement, selects
 from podwire.emulator.kube.metallb.objects import parse_community
-from podwire.emulator.net.addr import Prefix, address_or_none
+from podwire.emulator.net.addr import Prefix, address_or_none, ip_version
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Set
@@ -33,8 +33,9 @@ class Route(NamedTuple):
     pool: str
 
     def is_for(self, peer: Peer) -> bool:
-        """Return whether a peer receives the route."""
-        return not self.peers or peer.name in self.peers
+        """Return whether a peer receives the route; a session carries only its own family."""
+        is_selected = not self.peers or peer.name in self.peers
+        return is_selected and self.prefix.version == ip_version(peer.address or 0)
 
 
 def pool_address(config: Config, service: Object) -> tuple[Pool, int] | None:
@@ -102,17 +103,17 @@ def routes_of(
     found = pool_address(config, service)
     if found is None or EXCLUDED in labels or not is_served_at(service, serving, node):
         return []
-    pool, ip = found[0], ip_of_version(addresses_of(service), 4)
-    if ip is None:
-        return []
+    pool = found[0]
     return [
         Route(
-            Prefix.of(ip, each.aggregation_length),
+            Prefix.of(ip, each.length_for(version)),
             each.local_pref,
             tuple(sorted({_community(config, text) for text in each.communities})),
             each.peers,
             pool.name,
         )
+        for version in (4, 6)
+        if (ip := ip_of_version(addresses_of(service), version)) is not None
         for each in applying(config.bgp, pool, service)
         if each.scope.has_node(labels) and not missing_aliases(config, each)
     ]

@@ -97,6 +97,11 @@ class BgpAdvertisement(NamedTuple):
     local_pref: int = 0
     communities: tuple[str, ...] = ()
     peers: tuple[str, ...] = ()
+    aggregation_length_v6: int = 128
+
+    def length_for(self, version: int) -> int:
+        """Return the prefix length of the routes of an IP version."""
+        return self.aggregation_length if version == 4 else self.aggregation_length_v6
 
 
 class BfdProfile(NamedTuple):

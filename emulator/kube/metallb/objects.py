@@ -134,7 +134,7 @@ def read_bgp_advertisement(obj: Object) -> BgpAdvertisement:
         raise ConfigError(f"invalid aggregation length {length} for IPv4")
     if (length_v6 := spec.get("aggregationLengthV6", 128)) > 128:
         raise ConfigError(f"invalid aggregation length {length_v6} for IPv6")
-    if scope.service_selectors and length != 32:
+    if scope.service_selectors and (length, length_v6) != (32, 128):
         raise ConfigError(
             f"serviceSelectors and aggregationLength are mutually exclusive in {name}"
         )
@@ -143,7 +143,9 @@ def read_bgp_advertisement(obj: Object) -> BgpAdvertisement:
         if ":" in text:
             parse_community(text)
     local_pref = spec.get("localPref") or 0
-    return BgpAdvertisement(name, scope, length, local_pref, communities, _unique(spec, "peers"))
+    return BgpAdvertisement(
+        name, scope, length, local_pref, communities, _unique(spec, "peers"), length_v6
+    )
 
 
 def parse_community(text: str) -> tuple[int, ...]:
@@ -215,6 +217,8 @@ def read_peer(obj: Object) -> Peer:
 def _check_peer(spec: Object) -> None:
     if not spec.get("myASN"):
         raise ConfigError("missing local ASN")
+    if ":" in spec.get("routerID", ""):
+        raise ConfigError(f'invalid routerID "{spec["routerID"]}"')
     for one, other in (("peerASN", "dynamicASN"), ("peerAddress", "interface")):
         if bool(spec.get(one)) == bool(spec.get(other)):
             raise ConfigError(f"exactly one of {one} and {other} must be set")

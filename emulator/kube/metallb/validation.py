@@ -9,7 +9,7 @@ from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.metallb import objects
 from podwire.emulator.kube.metallb.model import Defaults
 from podwire.emulator.kube.metallb.objects import ConfigError
-from podwire.emulator.net.addr import ip_version
+from podwire.emulator.net.addr import Prefix, ip_version
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -76,10 +76,10 @@ def _check_overlaps(config: Config, name: str) -> None:
 def _check_advertisements(config: Config, pool: Pool, nodes: Sequence[Object]) -> None:
     found = [each for each in config.bgp if each.scope.has_pool(pool)]
     for each, addresses in itertools.product(found, pool.ranges):
-        length = _shortest_prefix(addresses)
-        if ip_version(addresses.first) == 4 and each.aggregation_length < length:
+        length, wanted = _shortest_prefix(addresses), each.length_for(ip_version(addresses.first))
+        if wanted < length:
             raise ConfigError(
-                f"invalid aggregation length {each.aggregation_length}: prefix {length} in this "
+                f"invalid aggregation length {wanted}: prefix {length} in this "
                 f"pool is more specific than the aggregation length for addresses {addresses.text}"
             )
     for one, other in itertools.combinations(found, 2):
@@ -91,12 +91,13 @@ def _check_advertisements(config: Config, pool: Pool, nodes: Sequence[Object]) -
 
 
 def _shortest_prefix(addresses: Range) -> int:
-    """Return the length of the largest prefix inside an IPv4 range."""
-    for bits in range(32, 0, -1):
+    """Return the length of the largest prefix inside a range."""
+    width = Prefix.single(addresses.first).length
+    for bits in range(width, 0, -1):
         start = -(-addresses.first >> bits) << bits
         if start + (1 << bits) - 1 <= addresses.last:
-            return 32 - bits
-    return 32
+            return width - bits
+    return width
 
 
 def _share_updates(one: BgpAdvertisement, other: BgpAdvertisement, nodes: Sequence[Object]) -> bool:
@@ -119,14 +120,12 @@ def warnings(kind: str, obj: Object, *, has_routers: bool, has_ipv6: bool = Fals
             yield f"spec.{field} is not emulated, and has no effect"
     if kind == "BFDProfile":
         yield "BFD is not emulated for MetalLB's sessions: this BFDProfile has no effect"
-    if kind == "BGPPeer" and ":" in spec.get("peerAddress", ""):
-        yield "MetalLB's sessions over IPv6 are not emulated: none is established with this peer"
+    if kind == "BGPPeer" and not has_ipv6 and ":" in spec.get("peerAddress", ""):
+        yield "this cluster has no IPv6: no session is established with this peer"
     if kind == "BGPPeer" and not has_routers:
         yield (
             "this cluster has no router or client to peer with, and sessions with routers outside "
             "it are not emulated; add racks, routers or clients to the cluster file"
         )
-    if kind == "BGPAdvertisement" and has_ipv6:
-        yield "announcing IPv6 addresses by BGP is not emulated: this applies to IPv4 only"
     if kind == "IPAddressPool" and not has_ipv6 and ":" in "".join(spec.get("addresses") or ()):
         yield "this cluster has no IPv6: Services get only the pool's IPv4 addresses"

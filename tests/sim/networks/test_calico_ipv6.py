@@ -170,8 +170,6 @@ def test_ipv6_alone_with_a_reflector_filters_and_bfd(tmp_path: Path) -> None:
         ("bgpPort: 65535", "bird6 uses the next port"),
     ],
 )
-def test_settings_that_ipv6_cannot_have(fields: str, text: str, tmp_path: Path) -> None:
-    file = tmp_path / "cluster.yaml"
-    file.write_text(f"nodes: 2\nipFamily: ipv6\nnetwork: {{type: calico, {fields}}}\n")
+def test_settings_that_ipv6_cannot_have(fields: str, text: str) -> None:
     with pytest.raises(UsageError, match=text):
-        load_spec(file)
+        load_spec(f"nodes: 2\nipFamily: ipv6\nnetwork: {{type: calico, {fields}}}\n")
