@@ -286,7 +286,7 @@ COMMANDS_OF_ONE_VERSION = r"""
 -A INPUT -s 1.2.3.4/8
 -A INPUT -s 0/0
 -A INPUT -s fd00::1/64 -d ::/0
--A INPUT -s ::ffff:1.2.3.4
+-A INPUT -s ::ffff:1.2.3.4/128
 -A INPUT ! -d fd00:1111:2222:3333::/64
 -A INPUT -s fd00::1:2/ffff::ffff
 -A INPUT -s fd00::g
