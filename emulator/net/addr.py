@@ -89,6 +89,11 @@ def mapped(ip: int) -> int:
     return ip if ip > IP_MAX else _V4_MAPPED | ip
 
 
+def unmapped_host(host: str) -> str:
+    """Like ``unmapped``, for the text that a socket gives; other text is returned unchanged."""
+    return host[7:] if host.startswith("::ffff:") and "." in host else host
+
+
 def any_address(ip: int) -> int:
     """Return the wildcard of the family of ``ip``: 0.0.0.0 or ``::``."""
     return V6 if ip > IP_MAX else 0
@@ -124,6 +129,22 @@ def unpack_ip(packed: bytes) -> Addr:
     """Return the address of 4 or 16 bytes in network order."""
     value = int.from_bytes(packed, "big")
     return Addr(V6 | value if len(packed) == 16 else value)
+
+
+def bracketed(host: str) -> str:
+    """Return a host as in a URL, where an IPv6 address is in brackets."""
+    return f"[{host}]" if ":" in host else host
+
+
+def unbracketed(host: str) -> str:
+    """Remove the brackets around an IPv6 address; other hosts are returned unchanged."""
+    return host[1:-1] if host[:1] == "[" and host[-1:] == "]" and ":" in host else host
+
+
+def without_port(authority: str) -> str:
+    """Return the host of ``host[:port]``, such as a Host header; it keeps its brackets."""
+    host, bracket, _ = authority.partition("]" if authority[:1] == "[" else ":")
+    return host + bracket.strip(":")
 
 
 def join_host_port(host: str, port: int | str) -> str:

@@ -6,7 +6,6 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Protocol
 
 from podwire.agents.kubelet.core.sysctls import apply_sysctls
-from podwire.emulator.net.addr import format_ip
 from podwire.emulator.net.aio.stack import StackNetwork
 
 if TYPE_CHECKING:
@@ -77,9 +76,8 @@ class Sandbox:
         return self.ips[0]
 
     def addresses(self) -> tuple[str, ...]:
-        """The namespace's IPv4 addresses, loopback first, and then the pod's IPv6 address."""
-        ipv6 = (ip for ip in self.ips if ":" in ip)
-        return (*(format_ip(each.ip) for each in self.ns.addrs()), *ipv6)
+        """All addresses of the namespace, loopback first."""
+        return self.network.addresses()
 
 
 async def create_sandbox(

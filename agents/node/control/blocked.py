@@ -84,9 +84,9 @@ def _pod_ports(kernel: Kernel) -> list[tuple[int, str, int]]:
         for ip in ips[:1]:
             found.append((ip, "tcp", 0))
             found += [
-                (ip, proto, info.local.port)
-                for proto, info, _ in ns.sockets.sockets()
-                if proto == "tcp" and info.state is State.LISTEN and info.local.ip in (0, ip)
+                (ip, each.proto, each.local.port)
+                for each in ns.sockets.sockets()
+                if each.tcp.state is State.LISTEN and each.accepts(ip)
             ]
     return found[:MAX_PORTS]
 

@@ -29,12 +29,17 @@ BODY_TIMEOUT_S: Final = 0.5
 _STATUS_LINE: Final = re.compile(rb"HTTP/\d(?:\.\d)? (\d{3})([ -~]{0,64})")
 
 
+def _ipv4(addresses: list[str]) -> list[str]:
+    """Prefer the addresses that a trace can follow."""
+    return [each for each in addresses if ":" not in each] or addresses
+
+
 async def look_up(resolver: Resolver, name: str, timeout_s: float) -> LookupOutcome:
     """Resolve a name; a query that no server answers ends the search."""
     config = parse_resolv_conf(resolver.resolv_conf())
     outcome: LookupOutcome = {
         "source": "hosts",
-        "addresses": resolver.from_hosts(name),
+        "addresses": _ipv4(resolver.from_hosts(name)),
         "aliases": [],
         "error": "",
         "servers": list(config.nameservers),
@@ -64,7 +69,7 @@ async def look_up(resolver: Resolver, name: str, timeout_s: float) -> LookupOutc
                     _note(outcome, reply)
                 step = resolution.send(replies)
     except StopIteration as done:
-        outcome["addresses"], outcome["error"] = done.value.addresses, ""
+        outcome["addresses"], outcome["error"] = _ipv4(done.value.addresses), ""
         outcome["question"] = f"{done.value.name}."
     except TimeoutError:
         outcome["error"] = "timeout"

@@ -51,9 +51,9 @@ def _flows(ns: NetNs, ip: int, device: str) -> Iterator[tuple[str, int, Flow]]:
             yield "icmp", 0, Flow(OUTGOING, ICMP, ip, peer, 0, 0, "", device, True)
         return
     ports = {
-        info.local.port
-        for proto, info, _ in ns.sockets.sockets()
-        if proto == "tcp" and info.state is State.LISTEN and info.local.ip in (0, ip)
+        each.local.port
+        for each in ns.sockets.sockets()
+        if each.tcp.state is State.LISTEN and each.accepts(ip)
     }
     for port in sorted(ports)[:MAX_PORTS]:
         yield "incoming", port, Flow(INCOMING, TCP, peer, ip, _EPHEMERAL, port, device)

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.agents.node.control.anomalies import anomalies
 from podwire.agents.node.control.filtered import filtered
-from podwire.emulator.net.addr import format_ip, format_mac
+from podwire.emulator.net.addr import V6, format_ip, format_mac
 from podwire.emulator.net.stack.sock.tcp_state import State
 
 if TYPE_CHECKING:
@@ -142,7 +142,8 @@ def _routes(ns: NetNs) -> list[Route]:
 
 def _listeners(ns: NetNs) -> list[Listener]:
     return [
-        {"protocol": proto, "address": format_ip(info.local.ip), "port": info.local.port}
-        for proto, info, _ in ns.sockets.sockets()
-        if info.state is (State.LISTEN if proto == "tcp" else State.CLOSED)
+        {"protocol": each.proto, "address": format_ip(each.tcp.local.ip), "port": each.local.port}
+        for each in ns.sockets.sockets()
+        if each.tcp.state is (State.LISTEN if each.proto == "tcp" else State.CLOSED)
+        and not (each.v6only and each.local.ip == V6)  # diagnoses take :: for both families
     ]

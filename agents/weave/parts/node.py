@@ -424,7 +424,7 @@ class WeaveNode(NodeNetwork):
         runner = web.AppRunner(app, handler_cancellation=True, access_log=None)
         await runner.setup()
         assert runner.server is not None
-        server = await self._machine.sockets.create_server(runner.server, None, API_PORT)
+        server = await self._machine.sockets.create_server(runner.server, "0.0.0.0", API_PORT)
         try:
             yield
         finally:

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import socket
 from abc import ABC, abstractmethod
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 if TYPE_CHECKING:
     import ssl
-    from collections.abc import Awaitable, Callable
+    from collections.abc import Awaitable, Callable, Iterable
 
 P = TypeVar("P", bound=asyncio.BaseProtocol)
 D = TypeVar("D", bound=asyncio.DatagramProtocol)
@@ -24,8 +25,11 @@ class AsyncioNetwork(ABC):
     def loop(self) -> asyncio.AbstractEventLoop: ...
 
     @abstractmethod
-    async def getaddrinfo(self, host: str) -> list[str]:
-        """The addresses of a name or literal; socket.gaierror if it has none."""
+    async def getaddrinfo(self, host: str, *, family: int = 0) -> list[str]:
+        """The addresses of a name or literal, best first; socket.gaierror if it has none.
+
+        Here and below, ``family`` is ``socket.AF_INET``, ``socket.AF_INET6``, or 0 for both.
+        """
 
     @abstractmethod
     async def create_connection(
@@ -34,6 +38,7 @@ class AsyncioNetwork(ABC):
         host: str,
         port: int,
         *,
+        family: int = 0,
         local_addr: tuple[str, int] | None = None,
         ssl: ssl.SSLContext | None = None,
         server_hostname: str | None = None,
@@ -47,9 +52,13 @@ class AsyncioNetwork(ABC):
         host: str | None,
         port: int,
         *,
+        family: int = 0,
         backlog: int = 100,
     ) -> Any:
-        """Like ``loop.create_server``; the server has its ``address``."""
+        """Like ``loop.create_server``; the server has its ``address``.
+
+        The host None is every address of both families.  So is ``::``, but with one IPv6 socket.
+        """
 
     @abstractmethod
     async def create_datagram_endpoint(
@@ -57,6 +66,8 @@ class AsyncioNetwork(ABC):
         factory: Callable[[], D],
         local_addr: tuple[str, int] | None = None,
         remote_addr: tuple[str, int] | None = None,
+        *,
+        family: int = 0,
     ) -> tuple[asyncio.DatagramTransport, D]:
         """Like ``loop.create_datagram_endpoint``."""
 
@@ -65,6 +76,7 @@ class AsyncioNetwork(ABC):
         host: str,
         port: int,
         *,
+        family: int = 0,
         limit: int = DEFAULT_STREAM_LIMIT,
         local_addr: tuple[str, int] | None = None,
         ssl: ssl.SSLContext | None = None,
@@ -76,6 +88,7 @@ class AsyncioNetwork(ABC):
         transport, _ = await self.create_connection(
             lambda: protocol,
             *(host, port),
+            family=family,
             local_addr=local_addr,
             ssl=ssl,
             server_hostname=server_hostname,
@@ -90,6 +103,7 @@ class AsyncioNetwork(ABC):
         host: str | None,
         port: int,
         *,
+        family: int = 0,
         limit: int = DEFAULT_STREAM_LIMIT,
         backlog: int = 100,
     ) -> Any:
@@ -99,7 +113,15 @@ class AsyncioNetwork(ABC):
             reader = asyncio.StreamReader(limit=limit, loop=self.loop)
             return asyncio.StreamReaderProtocol(reader, client_connected, loop=self.loop)
 
-        return await self.create_server(factory, host, port, backlog=backlog)
+        return await self.create_server(factory, host, port, family=family, backlog=backlog)
+
+
+def of_family(addresses: Iterable[str], family: int) -> list[str]:
+    """Return the literal addresses of ``socket.AF_INET`` or ``AF_INET6``, or all for 0."""
+    if family not in (0, socket.AF_INET, socket.AF_INET6):
+        raise socket.gaierror(socket.EAI_FAMILY, "ai_family not supported")
+    is_ipv6 = family == socket.AF_INET6
+    return [each for each in addresses if not family or (":" in each) == is_ipv6]
 
 
 async def start_tls(

@@ -23,8 +23,8 @@ class HostNetwork(AsyncioNetwork):
     def loop(self) -> asyncio.AbstractEventLoop:
         return asyncio.get_running_loop()
 
-    async def getaddrinfo(self, host: str) -> list[str]:
-        found = await self.loop.getaddrinfo(host, None, type=socket.SOCK_STREAM)
+    async def getaddrinfo(self, host: str, *, family: int = 0) -> list[str]:
+        found = await self.loop.getaddrinfo(host, None, family=family, type=socket.SOCK_STREAM)
         return [str(address[0]) for *_, address in found]
 
     async def create_connection(
@@ -33,13 +33,14 @@ class HostNetwork(AsyncioNetwork):
         host: str,
         port: int,
         *,
+        family: int = 0,
         local_addr: tuple[str, int] | None = None,
         ssl: ssl.SSLContext | None = None,
         server_hostname: str | None = None,
     ) -> tuple[asyncio.Transport, P]:
         name = None if ssl is None else server_hostname
         return await self.loop.create_connection(
-            factory, host, port, local_addr=local_addr, ssl=ssl, server_hostname=name
+            factory, host, port, family=family, local_addr=local_addr, ssl=ssl, server_hostname=name
         )
 
     async def create_server(
@@ -48,10 +49,13 @@ class HostNetwork(AsyncioNetwork):
         host: str | None,
         port: int,
         *,
+        family: int = 0,
         backlog: int = 100,
     ) -> Any:
         try:
-            server: Any = await self.loop.create_server(factory, host, port, backlog=backlog)
+            server: Any = await self.loop.create_server(
+                factory, host, port, family=socket.AddressFamily(family), backlog=backlog
+            )
         except OverflowError:
             raise OSError(errno.EINVAL, f"invalid port {port}") from None
         server.address = server.sockets[0].getsockname()[:2]
@@ -62,5 +66,9 @@ class HostNetwork(AsyncioNetwork):
         factory: Callable[[], D],
         local_addr: tuple[str, int] | None = None,
         remote_addr: tuple[str, int] | None = None,
+        *,
+        family: int = 0,
     ) -> tuple[asyncio.DatagramTransport, D]:
-        return await self.loop.create_datagram_endpoint(factory, local_addr, remote_addr)
+        return await self.loop.create_datagram_endpoint(
+            factory, local_addr, remote_addr, family=family
+        )

@@ -303,8 +303,8 @@ class RemoteDatagramTransport(_Socket, asyncio.DatagramTransport):
         if self.is_closing():
             return
         if received.kind is Kind.DATAGRAM:
-            host, port, data = received.value()
-            self._protocol.datagram_received(data, (host, port))
+            *address, data = received.value()
+            self._protocol.datagram_received(data, tuple(address))
         elif received.kind is Kind.RESET:
             self._protocol.error_received(OSError(*received.value()))
 
@@ -314,8 +314,7 @@ class RemoteDatagramTransport(_Socket, asyncio.DatagramTransport):
 
     def sendto(self, data: Bytes, addr: Address | None = None) -> None:  # type: ignore[override]
         """Send one datagram; as in asyncio an error goes to ``error_received``."""
-        host, port = addr or (None, 0)
-        self._link.transport.write(frame(Kind.DATAGRAM, [host, port, bytes(data)]))
+        self._link.transport.write(frame(Kind.DATAGRAM, [*(addr or (None, 0)), bytes(data)]))
 
     def is_closing(self) -> bool:
         return self._link.transport.is_closing()
@@ -441,9 +440,9 @@ class RemoteNetwork(AsyncioNetwork):
             raise
         return link, response
 
-    async def getaddrinfo(self, host: str) -> list[str]:
+    async def getaddrinfo(self, host: str, *, family: int = 0) -> list[str]:
         """The addresses of a name; socket.gaierror if it has none."""
-        link, response = await self.request(resolve=host)
+        link, response = await self.request(resolve=host, family=family)
         link.transport.close()
         found: list[str] = response["addresses"]
         return found
@@ -454,12 +453,13 @@ class RemoteNetwork(AsyncioNetwork):
         host: str,
         port: int,
         *,
+        family: int = 0,
         local_addr: Address | None = None,
         ssl: ssl.SSLContext | None = None,
         server_hostname: str | None = None,
     ) -> tuple[asyncio.Transport, P]:
         """As loop.create_connection, from inside the pod."""
-        link, response = await self.request(connect=[host, port], local=local_addr)
+        link, response = await self.request(connect=[host, port], local=local_addr, family=family)
         protocol = factory()
         if ssl is None:
             return RemoteTransport(link, protocol, response), protocol
@@ -472,10 +472,13 @@ class RemoteNetwork(AsyncioNetwork):
         host: str | None,
         port: int,
         *,
+        family: int = 0,
         backlog: int = 100,
     ) -> RemoteServer:
         """As loop.create_server, in the pod."""
-        link, response = await self.request(listen=[host or "0.0.0.0", port], backlog=backlog)
+        link, response = await self.request(
+            listen=[host or "", port], backlog=backlog, family=family
+        )
         return RemoteServer(self, link, factory, tuple(response["local"]))
 
     async def create_datagram_endpoint(
@@ -483,8 +486,10 @@ class RemoteNetwork(AsyncioNetwork):
         factory: Callable[[], D],
         local_addr: Address | None = None,
         remote_addr: Address | None = None,
+        *,
+        family: int = 0,
     ) -> tuple[RemoteDatagramTransport, D]:
         """As loop.create_datagram_endpoint, in the pod."""
-        link, response = await self.request(bind=local_addr, remote=remote_addr)
+        link, response = await self.request(bind=local_addr, remote=remote_addr, family=family)
         protocol = factory()
         return RemoteDatagramTransport(link, protocol, response), protocol

@@ -32,7 +32,7 @@ class Kind(IntEnum):
     END = 2
     # The connection failed: an error number and its text.
     RESET = 3
-    # Address, port and bytes of one datagram.
+    # The two or, in IPv6, four fields of a socket address, and the bytes of one datagram.
     DATAGRAM = 4
     # A listening socket has a new connection: its number, and the addresses of both ends.
     ACCEPTED = 5

@@ -10,6 +10,8 @@ side.  The request's parameters are one of:
 - ``{"bind": [host, port] or None, "remote": [host, port] or None}`` for UDP
 - ``{"resolve": name}``
 
+Each may have ``family``, which is ``socket.AF_INET`` or ``AF_INET6``.
+
 The response is a map with the addresses, or with ``errno`` or ``gai`` and ``text``.  When the
 program closes its connection, or exits, its socket is closed; when the socket's namespace loses its
 programs, the serving task is cancelled and the program sees a reset.
@@ -71,19 +73,22 @@ class SocketServer:
         writer: asyncio.StreamWriter,
     ) -> None:
         """Serve one request until one of both ends has closed."""
+        family = request.get("family", 0)
         try:
             match request:
                 case {"connect": [str(host), int(port)]}:
                     local = _address(request.get("local"))
-                    await self._connect(network, (host, port), local, reader, writer)
+                    await self._connect(network, (host, port), local, family, reader, writer)
                 case {"accept": int(number)}:
                     await self._take(number, reader, writer)
                 case {"listen": [str(host), int(port)], "backlog": int(backlog)}:
-                    await self._listen(network, host, port, backlog, reader, writer)
+                    await self._listen(network, host, port, family, backlog, reader, writer)
                 case {"bind": bound, "remote": remote}:
-                    await _datagrams(network, _address(bound), _address(remote), reader, writer)
+                    await _datagrams(
+                        network, _address(bound), _address(remote), family, reader, writer
+                    )
                 case {"resolve": str(name)}:
-                    _respond(writer, addresses=await network.getaddrinfo(name))
+                    _respond(writer, addresses=await network.getaddrinfo(name, family=family))
                 case _:
                     raise PeerError(f"invalid socket request: {request!r:.200}")
         except socket.gaierror as error:
@@ -98,10 +103,13 @@ class SocketServer:
         network: StackNetwork,
         remote: tuple[str, int],
         local: tuple[str, int] | None,
+        family: int,
         reader: asyncio.StreamReader,
         writer: asyncio.StreamWriter,
     ) -> None:
-        dialled = await _unless_closed(reader, network.open_connection(*remote, local_addr=local))
+        dialled = await _unless_closed(
+            reader, network.open_connection(*remote, family=family, local_addr=local)
+        )
         if dialled is not None:
             await _join(reader, writer, *dialled)
 
@@ -118,6 +126,7 @@ class SocketServer:
         network: StackNetwork,
         host: str,
         port: int,
+        family: int,
         backlog: int,
         reader: asyncio.StreamReader,
         writer: asyncio.StreamWriter,
@@ -140,7 +149,7 @@ class SocketServer:
             writer.write(frame(Kind.ACCEPTED, [number, *_ends(pod_writer)]))
             network.loop.call_later(ACCEPT_TIMEOUT_S, drop, number)
 
-        server = await network.start_server(accepted, host, port, backlog=backlog)
+        server = await network.start_server(accepted, host, port, family=family, backlog=backlog)
         try:
             _respond(writer, local=server.address)
             await read_frame(reader)
@@ -156,6 +165,8 @@ def _address(value: object) -> tuple[str, int] | None:
             return None
         case [str(host), int(port)]:
             return host, port
+        case [str(host), int(port), int(), int(scope_id)]:
+            return f"{host}%{scope_id}" if scope_id and "%" not in host else host, port
     raise PeerError(f"invalid address and port: {value!r:.100}")
 
 
@@ -241,7 +252,7 @@ class _Datagrams(asyncio.DatagramProtocol):
 
     def datagram_received(self, data: bytes, addr: tuple[str | Any, int]) -> None:
         if self._writer.transport.get_write_buffer_size() < MAX_DATAGRAMS * 1024:
-            self._writer.write(frame(Kind.DATAGRAM, [*addr[:2], data]))
+            self._writer.write(frame(Kind.DATAGRAM, [*addr, data]))
 
     def error_received(self, exc: Exception) -> None:
         if isinstance(exc, OSError):
@@ -252,10 +263,13 @@ async def _datagrams(
     network: StackNetwork,
     bound: tuple[str, int] | None,
     remote: tuple[str, int] | None,
+    family: int,
     reader: asyncio.StreamReader,
     writer: asyncio.StreamWriter,
 ) -> None:
-    transport, _ = await network.create_datagram_endpoint(lambda: _Datagrams(writer), bound, remote)
+    transport, _ = await network.create_datagram_endpoint(
+        lambda: _Datagrams(writer), bound, remote, family=family
+    )
     try:
         _respond(
             writer,
@@ -263,7 +277,7 @@ async def _datagrams(
             local=transport.get_extra_info("sockname"),
         )
         while (received := await read_frame(reader)) is not None:
-            host, port, data = received.value()
-            transport.sendto(data, None if host is None else (host, port))
+            *address, data = received.value()
+            transport.sendto(data, None if address[0] is None else tuple(address))
     finally:
         transport.close()

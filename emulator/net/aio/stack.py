@@ -8,33 +8,29 @@ and Linux's OSErrors.  ``stack_http.py`` puts aiohttp on it.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import contextvars
 import copy
 import errno
 import socket
 from collections import deque
-from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol, TypeVar
 
-from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.owner import CURRENT_OWNER
-from podwire.emulator.base.usage import current_usage
-from podwire.emulator.net.addr import IP_MAX, LOOPBACK6, V6, format_ip, parse_address
-from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork, start_tls
+from podwire.emulator.net.addr import V6, address_or_none, format_ip
+from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork, of_family, start_tls
+from podwire.emulator.net.aio.stack_listener import StackServer as StackServer
 from podwire.emulator.net.aio.stack_transport import (
     Pumps,
     StackDatagramTransport,
     StackTransport,
     address_of,
-    endpoint_of,
     error_of,
-    ip_of,
+    scoped_endpoint_of,
+    scoped_ip_of,
 )
 from podwire.emulator.net.stack.sock.credentials import ROOT_CREDENTIALS, check_bind, check_ping
-from podwire.emulator.net.stack.sock.tcp import Endpoint
 from podwire.emulator.net.stack.sock.tcp_output import nothing
 from podwire.emulator.net.stack.sock.tcp_state import State
-from podwire.emulator.net.wire.icmpv4 import ECHO_REPLY
 
 if TYPE_CHECKING:
     import ssl
@@ -43,13 +39,14 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.sock.listener import TcpListener
     from podwire.emulator.net.stack.sock.ping import EchoResponse, PingSocket
     from podwire.emulator.net.stack.sock.table import SocketTable
-    from podwire.emulator.net.stack.sock.tcp import TcpConnection
+    from podwire.emulator.net.stack.sock.tcp import Endpoint, TcpConnection
 
     Resolver = Callable[[str], Awaitable[Sequence[str]]]
 
 P = TypeVar("P", bound=asyncio.BaseProtocol)
 D = TypeVar("D", bound=asyncio.DatagramProtocol)
 
+EAI_ADDRFAMILY: Final = -9  # Linux's number; the socket module lacks it on some systems
 PING_PAYLOAD: Final = bytes(range(8, 64))  # 56 bytes, as ping(8) fills them
 
 
@@ -69,102 +66,7 @@ class PingResult(NamedTuple):
     @property
     def ok(self) -> bool:
         """True for an echo reply, False for an ICMP error."""
-        return self.answer.icmp_type == ECHO_REPLY
-
-
-class StackServer(asyncio.AbstractServer):
-    """A listening socket that makes a transport and a protocol of each connection."""
-
-    def __init__(
-        self,
-        pumps: Pumps,
-        listener: TcpListener,
-        factory: Callable[[], asyncio.BaseProtocol],
-    ) -> None:
-        self._loop = pumps.loop
-        self._pumps = pumps
-        self._listener: TcpListener | None = listener
-        self._factory = factory
-        self._scheduled = False
-        self._transports: dict[StackTransport, None] = {}
-        self._closed = pumps.loop.create_future()
-        # Connections belong to the program that listens, and not to who sends it packets.
-        self._context = contextvars.copy_context()
-        self.address = address_of(listener.local)
-        # asyncio's servers have their sockets here; there are none, see ``address``.
-        self.sockets: tuple[socket.socket, ...] = ()
-        listener.notify = self._wake
-        listener.owner = self._owner = CURRENT_OWNER.get()
-        if listener.accept_queue:
-            self._wake()
-
-    def _wake(self) -> None:
-        if not self._scheduled:
-            self._scheduled = True
-            self._loop.call_soon(self._accept, context=self._context)
-
-    def _accept(self) -> None:
-        self._scheduled = False
-        if (usage := current_usage()) is not None and usage.is_frozen:
-            self._scheduled = True
-            usage.hold(lambda: self._loop.call_soon(self._accept, context=self._context))
-            return
-        # At most ``backlog`` connections in one iteration of the loop, as asyncio's server does.
-        for _ in range(self._listener.backlog if self._listener is not None else 0):
-            connection = self._listener.accept() if self._listener is not None else None
-            if connection is None:
-                return
-            connection.owner = self._owner
-            transport = StackTransport(self._pumps, connection, self._factory(), self)
-            self._transports[transport] = None
-            transport.start()
-        if self._listener is not None and self._listener.accept_queue:
-            self._wake()
-
-    def _detach(self, transport: StackTransport) -> None:
-        self._transports.pop(transport, None)
-        self._check_closed()
-
-    def _check_closed(self) -> None:
-        if self._listener is None and not self._transports and not self._closed.done():
-            self._closed.set_result(None)
-
-    def accept_ipv6(self, accepts: bool) -> None:
-        """Decide whether a server on all addresses can be reached at ::1."""
-        if self._listener is not None:
-            self._listener.dual_stack = accepts
-
-    def get_loop(self) -> asyncio.AbstractEventLoop:
-        return self._loop
-
-    def is_serving(self) -> bool:
-        return self._listener is not None
-
-    def close(self) -> None:
-        """Stop listening; connections already accepted stay open."""
-        if self._listener is not None:
-            self._listener.close()
-            self._listener = None
-            self._check_closed()
-
-    def abort_clients(self) -> None:
-        """Reset the connections that were accepted."""
-        for transport in [*self._transports]:
-            transport.abort()
-
-    async def start_serving(self) -> None:
-        """A server listens from its creation on: nothing is left to do."""
-
-    async def serve_forever(self) -> None:
-        """Serve until cancelled, then close."""
-        try:
-            await self._loop.create_future()
-        finally:
-            self.close()
-
-    async def wait_closed(self) -> None:
-        """Wait until the server and every connection it accepted are closed."""
-        await asyncio.shield(self._closed)
+        return self.answer.is_reply
 
 
 def _connect_error(connection: TcpConnection) -> OSError:
@@ -175,7 +77,8 @@ def _connect_error(connection: TcpConnection) -> OSError:
 class StackPing:
     """An ICMP echo socket with an awaitable ``receive``; several requests may be in flight."""
 
-    def __init__(self, sock: PingSocket) -> None:
+    def __init__(self, sock: PingSocket, sockets: SocketTable) -> None:
+        self._sockets = sockets
         self._socket = sock
         self.ident = sock.ident
         self._arrived = asyncio.Event()
@@ -208,7 +111,10 @@ class StackPing:
         split: bool = True,
     ) -> None:
         """Send an echo request to a literal address; raises OSError as sendto(2) would."""
-        self._socket.send(ip_of(dst), seq, data, ttl=ttl, dont_fragment=dont_fragment, split=split)
+        ip, device = scoped_ip_of(dst, self._sockets)
+        self._socket.send(
+            ip, seq, data, ttl=ttl, dont_fragment=dont_fragment, split=split, device=device
+        )
 
     async def receive(self) -> EchoResponse:
         """Wait for the next reply or ICMP error."""
@@ -227,7 +133,7 @@ class StackNetwork(AsyncioNetwork):
     """The sockets of one namespace, with the interface that asyncio has for those of the host.
 
     ``hosts`` is its /etc/hosts (name → addresses); ``resolver`` is asked for other names and gives
-    their addresses, or raises OSError.
+    their addresses, or raises OSError.  A link-local address has its device after ``%``.
     """
 
     def __init__(
@@ -241,8 +147,8 @@ class StackNetwork(AsyncioNetwork):
         self._table = ns.sockets
         self.credentials = ROOT_CREDENTIALS
         self._loop = loop or asyncio.get_running_loop()
-        self._pumps = Pumps(self._loop)
-        self.hosts = {"localhost": ["127.0.0.1"], **(hosts or {})}
+        self._pumps = Pumps(self._loop, self._table)
+        self.hosts = {"localhost": ["127.0.0.1", "::1"], **(hosts or {})}
         self.resolver = resolver
 
     def with_resolver(self, make: Callable[[StackNetwork], Resolver]) -> StackNetwork:
@@ -260,22 +166,57 @@ class StackNetwork(AsyncioNetwork):
     def loop(self) -> asyncio.AbstractEventLoop:
         return self._loop
 
-    async def getaddrinfo(self, host: str) -> list[str]:
-        """Return the addresses of a name or literal; socket.gaierror if it has none."""
-        with contextlib.suppress(UsageError):
-            if (ip := parse_address(host)) <= IP_MAX or ip in (V6, LOOPBACK6):
-                return [format_ip(ip)]
-        known = self.hosts.get(host)
-        if known:
-            return list(known)
-        if self.resolver is not None:
-            found = await self.resolver(host)
+    async def getaddrinfo(self, host: str, *, family: int = 0) -> list[str]:
+        """Return the addresses of a name or literal, best first; socket.gaierror if it has none."""
+        text, percent, zone = host.partition("%") if ":" in host else (host, "", "")
+        if (ip := address_or_none(text)) is not None:
+            if family not in (0, socket.AF_INET6 if ":" in text else socket.AF_INET):
+                raise socket.gaierror(EAI_ADDRFAMILY, "Address family for hostname not supported")
+            if not percent or self._table.device_of_zone(zone):
+                return [f"{format_ip(ip)}{percent}{zone}"]
+        else:
+            found = of_family(self.hosts.get(host, ()), family)
+            if not found and self.resolver is not None:
+                found = of_family(await self.resolver(host), family)
             if found:
-                return list(found)
+                return self.sort_addresses(found, getattr(self.resolver, "libc", "go"))
         raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
 
-    async def _endpoint(self, host: str, port: int) -> Endpoint:
-        return endpoint_of(((await self.getaddrinfo(host))[0], port))
+    def addresses(self) -> tuple[str, ...]:
+        """Return the addresses by device, loopback first; ::1 only if the namespace has IPv6."""
+        return tuple(map(format_ip, self._table.addresses()))
+
+    def sort_addresses(self, addresses: Sequence[str], libc: str) -> list[str]:
+        """Order addresses as ``glibc``, ``musl`` or ``go`` does.
+
+        A namespace without IPv6 prefers IPv4 addresses and omits the others (AI_ADDRCONFIG).
+        """
+        ipv4 = of_family(addresses, socket.AF_INET)
+        if ipv4 and (len(ipv4) == len(addresses) or not self._table.has_ipv6()):
+            return ipv4
+        from podwire.emulator.net.aio.address_order import sort_addresses
+
+        return sort_addresses(addresses, self._table.source_address, libc)
+
+    async def _endpoints(self, address: tuple[Any, ...], family: int) -> list[tuple[Endpoint, str]]:
+        """Resolve a socket address into endpoints, each with its scope."""
+        host, *rest = address
+        host = host or ("::" if family == socket.AF_INET6 else "0.0.0.0")
+        found = await self.getaddrinfo(host, family=family)
+        return [scoped_endpoint_of((each, *rest), self._table) for each in found]
+
+    async def _pairs(
+        self, local: tuple[Any, ...] | None, remote: tuple[Any, ...], family: int
+    ) -> list[tuple[Endpoint, Endpoint, str]]:
+        """Return each remote endpoint after a local one of its family, and the scope."""
+        bound = await self._endpoints(local, family) if local and local[0] else []
+        unbound = [scoped_endpoint_of(("", local[1] if local else 0), self._table)]
+        pairs = []
+        for far, device in await self._endpoints(remote, family):
+            same = [each for each in bound if (each[0].ip >= V6) == (far.ip >= V6)]
+            near, own_device = (same or bound or unbound)[0]
+            pairs.append((near, far, device or own_device))
+        return pairs
 
     # -- TCP -----------------------------------------------------------------------------------
 
@@ -289,6 +230,7 @@ class StackNetwork(AsyncioNetwork):
         host: str,
         port: int,
         *,
+        family: int = 0,
         local_addr: tuple[str, int] | None = None,
         ssl: ssl.SSLContext | None = None,
         server_hostname: str | None = None,
@@ -298,16 +240,11 @@ class StackNetwork(AsyncioNetwork):
         Tries each address of the name in turn.  Raises the OSError of Linux: refused, timed out,
         no route to host, network unreachable; socket.gaierror for an unknown name.
         """
-        local = Endpoint(0, 0)
-        if local_addr is not None:
-            local = await self._endpoint(local_addr[0] or "0.0.0.0", local_addr[1])
         failure: OSError | None = None
-        for address in await self.getaddrinfo(host):
+        for local, remote, device in await self._pairs(local_addr, (host, port), family):
             try:
                 transport, protocol = await self._connect(
-                    factory if ssl is None else asyncio.Protocol,
-                    endpoint_of((address, port)),
-                    local,
+                    factory if ssl is None else asyncio.Protocol, remote, local, device
                 )
                 break
             except OSError as error:
@@ -320,9 +257,13 @@ class StackNetwork(AsyncioNetwork):
         return await start_tls(transport, factory(), ssl, server_hostname or host)
 
     async def _connect(
-        self, factory: Callable[[], asyncio.BaseProtocol], remote: Endpoint, local: Endpoint
+        self,
+        factory: Callable[[], asyncio.BaseProtocol],
+        remote: Endpoint,
+        local: Endpoint,
+        device: str,
     ) -> tuple[StackTransport, asyncio.BaseProtocol]:
-        connection = self._table.tcp_connect(remote, local)
+        connection = self._table.tcp_connect(remote, local, device=device)
         changed = self._loop.create_future()
 
         def notify() -> None:
@@ -381,32 +322,48 @@ class StackNetwork(AsyncioNetwork):
         host: str | None,
         port: int,
         *,
+        family: int = 0,
         backlog: int = 100,
+        v6only: bool | None = None,
     ) -> StackServer:
-        """Listen at ``host`` (None or "" is any, "::" includes ::1) and ``port`` (0 is a free one).
+        """Listen at ``port`` (0 is a free one) of each address of ``host``.
 
+        None or "" is 0.0.0.0 and ``::``, with a socket for each.  ``::`` also accepts IPv4, from
+        peers such as ``::ffff:10.2.1.3``, unless ``v6only`` (default: net.ipv6.bindv6only).
         Raises OSError EADDRINUSE or EADDRNOTAVAIL with asyncio's text.
         """
-        local = await self._endpoint(host or "0.0.0.0", port)
-        try:
-            check_bind(self._table.settings, self.credentials, local.port)
-            listener = self._table.tcp_listen(local.ip, local.port, backlog)
-        except OSError as error:
-            text = f"error while attempting to bind on address {address_of(local)}: "
-            raise OSError(error.errno, text + str(error.strerror).lower()) from None
-        listener.dual_stack = host == "::"
-        return StackServer(self._pumps, listener, factory)
+        if host:
+            endpoints = await self._endpoints((host, port), family)
+        else:
+            wildcards, v6only = of_family(("0.0.0.0", "::"), family), True
+            endpoints = [scoped_endpoint_of((each, port), self._table) for each in wildcards]
+        listeners: list[TcpListener] = []
+        for local, device in dict.fromkeys(endpoints):
+            try:
+                check_bind(self._table.settings, self.credentials, port)
+                listeners.append(
+                    self._table.tcp_listen(local.ip, port, backlog, v6only=v6only, device=device)
+                )
+            except OSError as error:
+                for listener in listeners:
+                    listener.close()
+                text = f"error while attempting to bind on address {address_of(local)}: "
+                raise OSError(error.errno, text + str(error.strerror).lower()) from None
+            port = listeners[0].local.port
+        return StackServer(self._pumps, listeners, factory)
 
-    def listen(self, port: int, backlog: int) -> TcpListener:
-        """Listen at a port of all addresses: connections wait until ``serve`` is called."""
+    def listen(
+        self, port: int, backlog: int, ip: int = 0, *, v6only: bool | None = None
+    ) -> TcpListener:
+        """Listen at an address (0 is any of IPv4); connections wait until ``serve`` is called."""
         check_bind(self._table.settings, self.credentials, port)
-        return self._table.tcp_listen(0, port, backlog)
+        return self._table.tcp_listen(ip, port, backlog, v6only=v6only)
 
     def serve(
         self, listener: TcpListener, factory: Callable[[], asyncio.BaseProtocol], port: int
     ) -> StackServer:
         """Serve the connections of a listener, which has this port."""
-        return StackServer(self._pumps, listener, factory)
+        return StackServer(self._pumps, [listener], factory)
 
     # -- UDP -----------------------------------------------------------------------------------
 
@@ -416,20 +373,23 @@ class StackNetwork(AsyncioNetwork):
         local_addr: tuple[str, int] | None = None,
         remote_addr: tuple[str, int] | None = None,
         *,
+        family: int = 0,
         reuse_address: bool = False,
+        v6only: bool | None = None,
     ) -> tuple[StackDatagramTransport, D]:
-        """As loop.create_datagram_endpoint."""
-        local, remote = Endpoint(0, 0), None
-        if local_addr is not None:
-            local = await self._endpoint(local_addr[0] or "0.0.0.0", local_addr[1])
-        if remote_addr is not None:
-            remote = await self._endpoint(*remote_addr)
+        """As loop.create_datagram_endpoint; ``v6only`` is that of ``create_server``."""
+        remote = None
+        if remote_addr is None:
+            local, device = (await self._endpoints(local_addr or ("", 0), family))[0]
+        else:
+            local, remote, device = (await self._pairs(local_addr, remote_addr, family))[0]
         check_bind(self._table.settings, self.credentials, local.port)
-        sock = self._table.udp_bind(*local, remote, reuse_address=reuse_address)
+        sock = self._table.udp_bind(
+            *local, remote, reuse_address=reuse_address, v6only=v6only, device=device
+        )
         sock.owner = CURRENT_OWNER.get()
-        sock.dual_stack = local_addr is not None and local_addr[0] == "::"
         protocol = factory()
-        transport = StackDatagramTransport(self._loop, sock, protocol)
+        transport = StackDatagramTransport(self._loop, self._table, sock, protocol)
         await asyncio.sleep(0)
         return transport, protocol
 
@@ -438,7 +398,7 @@ class StackNetwork(AsyncioNetwork):
     def open_ping(self, source: str = "") -> StackPing:
         """Open an ICMP echo socket; a context manager."""
         check_ping(self._table.settings, self.credentials)
-        return StackPing(self._table.ping_open(ip_of(source)))
+        return StackPing(self._table.ping_open(*scoped_ip_of(source, self._table)), self._table)
 
     async def ping(
         self,

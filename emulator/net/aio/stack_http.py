@@ -21,6 +21,7 @@ from aiohttp.helpers import ceil_timeout
 
 from podwire.emulator.base.tls.webhooks import trusting
 from podwire.emulator.base.usage import current_usage
+from podwire.emulator.net.addr import join_host_port
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable
@@ -141,7 +142,7 @@ class StackSite(web.BaseSite):
 
     @property
     def name(self) -> str:
-        return f"http://{self._host or '0.0.0.0'}:{self._port}"
+        return f"http://{join_host_port(self._host or '0.0.0.0', self._port)}"
 
     @property
     def port(self) -> int:

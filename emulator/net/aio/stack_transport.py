@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.usage import current_usage
-from podwire.emulator.net.addr import LOOPBACK6, format_ip, parse_ip
+from podwire.emulator.net.addr import IP_MAX, format_ip, mapped, needs_scope, parse_address
 from podwire.emulator.net.aio.asyncio_network import feed
 from podwire.emulator.net.stack.sock.tcp import Endpoint
 from podwire.emulator.net.stack.sock.tcp_state import CLOSED, ESTABLISHED
@@ -26,6 +26,7 @@ from podwire.emulator.net.stack.sock.tcp_state import CLOSED, ESTABLISHED
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
+    from podwire.emulator.net.stack.sock.table import SocketTable
     from podwire.emulator.net.stack.sock.tcp import TcpConnection
     from podwire.emulator.net.stack.sock.udp import UdpSocket
 
@@ -34,6 +35,7 @@ if TYPE_CHECKING:
 HIGH_WATER: Final = 64 * 1024  # asyncio's default for stock transports
 MAX_DATAGRAMS_PER_TURN: Final = 64  # one socket may not keep the loop busy
 _format_ip: Final = functools.lru_cache(maxsize=64)(format_ip)
+_parse_address: Final = functools.lru_cache(maxsize=64)(parse_address)
 _NO_PROTOCOL: Final = asyncio.Protocol()
 _USAGE: Final = operator.attrgetter("usage")
 
@@ -43,23 +45,46 @@ def error_of(number: int, text: str = "") -> OSError:
     return OSError(number, text or os.strerror(number))
 
 
-def address_of(endpoint: Endpoint) -> tuple[str, int]:
-    """``(host, port)`` as asyncio shows addresses."""
-    return _format_ip(endpoint.ip), endpoint.port
+def address_of(endpoint: Endpoint, version: int = 4, scope_id: int = 0) -> tuple[Any, ...]:
+    """Return ``(host, port)``, or for an IPv6 socket ``(host, port, flowinfo, scope_id)``."""
+    ip, port = endpoint
+    if version == 4 and ip <= IP_MAX:
+        return _format_ip(ip), port
+    return _format_ip(mapped(ip)), port, 0, scope_id if needs_scope(ip) else 0
 
 
 MAX_PORT = 65535
 
 
 def ip_of(host: str) -> int:
-    """The address of an IPv4 literal or ``::1``, 0 for any; raises UsageError."""
-    if host in ("", "::"):
-        return 0
-    return LOOPBACK6 if host == "::1" else parse_ip(host)
+    """The address of a literal of either family without its zone, 0 for ""; raises UsageError."""
+    return _parse_address(host.partition("%")[0] if ":" in host else host) if host else 0
 
 
-def endpoint_of(address: tuple[str, int]) -> Endpoint:
-    """The endpoint of a literal ``(host, port)``; OSError EINVAL if it is none."""
+def scoped_ip_of(host: str, sockets: SocketTable) -> tuple[int, str]:
+    """The address and the device of a literal such as ``fe80::1%eth0``.
+
+    Raises UsageError for other text, and OSError ENODEV for an unknown device.
+    """
+    zone = host.partition("%")[2]
+    ip, device = ip_of(host), sockets.device_of_zone(zone) if zone else ""
+    if zone and not device:
+        raise error_of(errno.ENODEV)
+    return ip, device
+
+
+def scoped_endpoint_of(address: tuple[Any, ...], sockets: SocketTable) -> tuple[Endpoint, str]:
+    """The endpoint and the device of a socket address; raises OSError EINVAL or ENODEV."""
+    endpoint, host = endpoint_of(address), address[0]
+    if endpoint.ip <= IP_MAX:
+        return endpoint, ""
+    if len(address) > 3 and address[3] and "%" not in host:
+        host = f"{host}%{address[3]}"
+    return endpoint, scoped_ip_of(host, sockets)[1]
+
+
+def endpoint_of(address: tuple[Any, ...]) -> Endpoint:
+    """The endpoint of a literal ``(host, port, …)``; OSError EINVAL if it is none."""
     if not 0 <= address[1] <= MAX_PORT:
         raise OSError(errno.EINVAL, f"port must be 0-{MAX_PORT}")
     try:
@@ -74,10 +99,11 @@ class Pumps:
     One callback of the loop serves them all, and reads the CPU clock once for each program.
     """
 
-    __slots__ = ("_context", "_due", "loop")
+    __slots__ = ("_context", "_due", "loop", "sockets")
 
-    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
+    def __init__(self, loop: asyncio.AbstractEventLoop, sockets: SocketTable) -> None:
         self.loop = loop
+        self.sockets = sockets
         self._due: list[StackTransport] = []
         # The callback does not belong to the program that causes it, which may be stopped.
         self._context = contextvars.copy_context()
@@ -142,10 +168,13 @@ class StackTransport(asyncio.Transport):
         return f"<StackTransport {self._connection!r}>"
 
     def get_extra_info(self, name: str, default: Any = None) -> Any:
-        if name == "peername":
-            return address_of(self._connection.remote)
-        if name == "sockname":
-            return address_of(self._connection.local)
+        if name in ("peername", "sockname"):
+            connection = self._connection
+            end = connection.remote if name == "peername" else connection.local
+            scope_id = (
+                self._pumps.sockets.device_index(connection.device) if connection.device else 0
+            )
+            return address_of(end, connection.version, scope_id)
         return super().get_extra_info(name, default)
 
     def start(self) -> None:
@@ -326,12 +355,15 @@ class StackDatagramTransport(asyncio.DatagramTransport):
     def __init__(
         self,
         loop: asyncio.AbstractEventLoop,
+        sockets: SocketTable,
         sock: UdpSocket,
         protocol: asyncio.DatagramProtocol,
     ) -> None:
-        extra: dict[str, Any] = {"sockname": address_of(sock.local), "socket": None}
+        self._sockets = sockets
+        self._version, device = sock.binding.version, sock.binding.device
+        extra: dict[str, Any] = {"sockname": self._name(sock.local, device), "socket": None}
         if sock.remote is not None:
-            extra["peername"] = address_of(sock.remote)
+            extra["peername"] = self._name(sock.remote, device)
         super().__init__(extra)
         self._loop = loop
         self._socket = sock
@@ -341,6 +373,10 @@ class StackDatagramTransport(asyncio.DatagramTransport):
         self._usage = current_usage()
         sock.notify = self._wake
         loop.call_soon(self._made)
+
+    def _name(self, endpoint: Endpoint, device: str) -> tuple[Any, ...]:
+        scope_id = self._sockets.device_index(device) if device else 0
+        return address_of(endpoint, self._version, scope_id)
 
     def _made(self) -> None:
         self._protocol.connection_made(self)
@@ -365,18 +401,25 @@ class StackDatagramTransport(asyncio.DatagramTransport):
             datagram = None if self.is_closing() else self._socket.receive()
             if datagram is None:
                 return
-            self._protocol.datagram_received(datagram.data, address_of(datagram.source))
+            self._protocol.datagram_received(
+                datagram.data, self._name(datagram.source, datagram.device)
+            )
         self._wake()
 
-    def sendto(self, data: Bytes, addr: tuple[str, int] | None = None) -> None:  # type: ignore[override]
+    def sendto(self, data: Bytes, addr: Any = None) -> None:
         """Send one datagram; as in asyncio an error goes to ``error_received``."""
         if self._closing:
             return
-        target = None if addr is None else endpoint_of(addr)
-        if target is not None and self._socket.remote not in (None, target):
+        target, device = (None, "") if addr is None else scoped_endpoint_of(addr, self._sockets)
+        remote = self._socket.remote
+        if (
+            target
+            and remote
+            and (mapped(target.ip), target.port) != (mapped(remote.ip), remote.port)
+        ):
             raise ValueError(f"Invalid address: must be None or {self.get_extra_info('peername')}")
         try:
-            self._socket.send(bytes(data), target)
+            self._socket.send(bytes(data), target, device=device)
         except OSError as error:
             self._protocol.error_received(error)
 

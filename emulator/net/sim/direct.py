@@ -64,7 +64,7 @@ class DirectNetwork(StackNetwork):
             return await super().create_server(factory, host, port, **options)
         return await self._direct.create_server(factory, host, port)
 
-    def listen(self, port: int, backlog: int) -> Any:
+    def listen(self, port: int, backlog: int, ip: int = 0, *, v6only: bool | None = None) -> Any:
         """See ``StackNetwork``; connections are refused until ``serve`` is called."""
         return _Unserved()
 

@@ -192,9 +192,9 @@ class _ContainerNetwork(AsyncioNetwork):
     def loop(self) -> asyncio.AbstractEventLoop:
         return asyncio.get_running_loop()
 
-    async def getaddrinfo(self, host: str) -> list[str]:
+    async def getaddrinfo(self, host: str, *, family: int = 0) -> list[str]:
         """See ``AsyncioNetwork``."""
-        found: list[str] = await (await self._find()).network.getaddrinfo(host)
+        found: list[str] = await (await self._find()).network.getaddrinfo(host, family=family)
         return found
 
     async def create_connection(
@@ -223,11 +223,12 @@ class _ContainerNetwork(AsyncioNetwork):
         factory: Callable[[], D],
         local_addr: tuple[str, int] | None = None,
         remote_addr: tuple[str, int] | None = None,
+        **options: Any,
     ) -> tuple[asyncio.DatagramTransport, D]:
         """See ``AsyncioNetwork``."""
         network = (await self._find()).network
         made: tuple[asyncio.DatagramTransport, D]
-        made = await network.create_datagram_endpoint(factory, local_addr, remote_addr)
+        made = await network.create_datagram_endpoint(factory, local_addr, remote_addr, **options)
         return made
 
 

@@ -22,9 +22,9 @@ class ChosenNetwork(AsyncioNetwork):
         """See ``AsyncioNetwork``."""
         return asyncio.get_running_loop()
 
-    async def getaddrinfo(self, host: str) -> list[str]:
+    async def getaddrinfo(self, host: str, *, family: int = 0) -> list[str]:
         """See ``AsyncioNetwork``."""
-        return await (await self._choose()).getaddrinfo(host)
+        return await (await self._choose()).getaddrinfo(host, family=family)
 
     async def create_connection(self, *arguments: Any, **options: Any) -> Any:
         """See ``AsyncioNetwork``."""

@@ -227,7 +227,7 @@ class Replica:
         while True:
             try:
                 server: asyncio.AbstractServer
-                server = await self._network.create_server(accept, None, self._port)
+                server = await self._network.create_server(accept, "0.0.0.0", self._port)
             except (ConnectionError, PodwireError):
                 if not self._first_start.done():
                     raise

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 import dns.rcode
 
+from podwire.emulator.net.addr import join_host_port, unmapped_host
 from podwire.emulator.userland.dns.core.codec import Codec, Lasting
 from podwire.emulator.userland.dns.core.message import (
     Client,
@@ -66,7 +67,7 @@ class DnsListener:
             except OSError as error:
                 reason = os.strerror(error.errno or 0).lower()
                 host = port.address if port.suffix else ""
-                text = f"listen tcp {host}:{port.number}: bind: {reason}"
+                text = f"listen tcp {join_host_port(host, port.number)}: bind: {reason}"
                 raise OSError(error.errno, text) from None
 
     async def _bind(self, port: Port) -> None:
@@ -113,20 +114,21 @@ class DnsListener:
             task.cancel()
 
     def receive(
-        self, port: Port, data: bytes, client: Client, udp: asyncio.DatagramTransport
+        self, port: Port, data: bytes, peer: tuple[str, int], udp: asyncio.DatagramTransport
     ) -> None:
         """Respond to a datagram immediately, unless it must be forwarded."""
+        client = Client(unmapped_host(peer[0]), peer[1], "udp")
         revision = self._server.names.revision
         if known := self._codec.known(port.key, data, revision):
             self._count(client, known.type, known.rcode)
-            udp.sendto(data[:2] + known.answer[2:], (client.ip, client.port))
+            udp.sendto(data[:2] + known.answer[2:], peer)
             return
         try:
             request = self._codec.parse(data, client, self._clock.time())
         except NoReplyError:
             return
         if isinstance(request, bytes):
-            udp.sendto(request, (client.ip, client.port))
+            udp.sendto(request, peer)
             return
         handling = port.answer(request)
         try:
@@ -137,10 +139,10 @@ class DnsListener:
             if reply.lasting:
                 lasting = Lasting(revision, answer, request.type, reply.rcode)
                 self._codec.keep(port.key, data, lasting)
-            udp.sendto(answer, (client.ip, client.port))
+            udp.sendto(answer, peer)
             return
         except Exception as error:  # One question must not end the server.
-            udp.sendto(self._failed(request, error), (client.ip, client.port))
+            udp.sendto(self._failed(request, error), peer)
             return
         if len(self._waiting) >= MAX_WAITING:
             handling.close()
@@ -149,7 +151,7 @@ class DnsListener:
         async def later() -> None:
             answer = await self._reply(request, handling, exchange)
             if not udp.is_closing():
-                udp.sendto(answer, (client.ip, client.port))
+                udp.sendto(answer, peer)
 
         task = asyncio.get_running_loop().create_task(later(), name="dns.request")
         self._waiting.add(task)
@@ -217,7 +219,7 @@ class DnsListener:
     ) -> None:
         """One TCP connection: messages with their length before them."""
         peer = writer.get_extra_info("peername")
-        client = Client(peer[0], peer[1], "tcp")
+        client = Client(unmapped_host(peer[0]), peer[1], "tcp")
         with contextlib.suppress(OSError, asyncio.IncompleteReadError):
             while True:
                 async with asyncio.timeout(IDLE_S):
@@ -246,5 +248,4 @@ class _Datagrams(asyncio.DatagramProtocol):
         self._transport = transport
 
     def datagram_received(self, data: bytes, addr: tuple[str, int]) -> None:
-        client = Client(addr[0], addr[1], "udp")
-        self._listener.receive(self._port, data, client, self._transport)
+        self._listener.receive(self._port, data, addr, self._transport)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import socket
 from typing import TYPE_CHECKING
 
+import dns.reversename
 from dns.rcode import NOERROR, NXDOMAIN
 from dns.rdatatype import PTR
 
@@ -30,10 +31,10 @@ async def look_up(
     libc: str,
     rng: random.Random,
     *,
-    ipv4_only: bool = False,
+    version: int = 0,
 ) -> list[str]:
-    """The IPv4 addresses of a name; raises socket.gaierror."""
-    return (await find(network, name, resolv_conf, libc, rng, ipv4_only=ipv4_only)).addresses
+    """The addresses of a name; raises socket.gaierror."""
+    return (await find(network, name, resolv_conf, libc, rng, version=version)).addresses
 
 
 async def find(
@@ -43,10 +44,10 @@ async def find(
     libc: str,
     rng: random.Random,
     *,
-    ipv4_only: bool = False,
+    version: int = 0,
 ) -> Found:
     """The complete name and its addresses; raises socket.gaierror."""
-    resolution = addresses(name, parse_resolv_conf(resolv_conf), libc, rng, ipv4_only=ipv4_only)
+    resolution = addresses(name, parse_resolv_conf(resolv_conf), libc, rng, version=version)
     replies: list[Reply | None] | None = None
     client = StubClient(network)
     try:
@@ -81,7 +82,7 @@ async def query(client: StubClient, step: Round) -> list[Reply | None]:
 async def name_of(network: StackNetwork, address: str, resolv_conf: str, rng: random.Random) -> str:
     """The name of an address, by its PTR record; raises socket.gaierror."""
     config = parse_resolv_conf(resolv_conf)
-    name = ".".join(reversed(address.split("."))) + ".in-addr.arpa."
+    name = dns.reversename.from_address(address).to_text()
     question = Request(name, name, int(PTR), 1, NO_CLIENT, 0.0, id=rng.getrandbits(16))
     for server in config.nameservers * config.attempts:
         step = Round(server, (question,), config.use_tcp, config.timeout_s)

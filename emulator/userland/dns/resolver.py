@@ -5,6 +5,8 @@ from __future__ import annotations
 import copy
 from typing import TYPE_CHECKING
 
+from podwire.emulator.net.addr import address_or_none, format_ip
+
 if TYPE_CHECKING:
     import random
     from collections.abc import Callable, Mapping
@@ -32,23 +34,23 @@ class Resolver:
         self.libc = libc
         self.rng = rng
         self._env = env or {}
-        self._ipv4_only = False
+        self._version = 0
 
-    def for_process(self, env: Mapping[str, str], *, ipv4_only: bool) -> Resolver:
-        """The resolver of a process with this environment; ``ipv4_only`` omits AAAA queries."""
+    def for_process(self, env: Mapping[str, str], *, version: int) -> Resolver:
+        """The resolver of a process with this environment; ``version`` 0 is both families."""
         resolver = copy.copy(self)
-        resolver._env, resolver._ipv4_only = env, ipv4_only
+        resolver._env, resolver._version = env, version
         return resolver
 
     async def __call__(self, name: str) -> list[str]:
-        """The IPv4 addresses of a name; raises socket.gaierror."""
+        """The addresses of a name; raises socket.gaierror."""
         if found := self.from_hosts(name):
             return found
         # Many nodes never ask, and it takes 3 MB.
         from podwire.emulator.userland.dns.queries import look_up
 
         return await look_up(
-            self.network, name, self.resolv_conf(), self.libc, self.rng, ipv4_only=self._ipv4_only
+            self.network, name, self.resolv_conf(), self.libc, self.rng, version=self._version
         )
 
     def resolv_conf(self) -> str:
@@ -66,10 +68,26 @@ class Resolver:
 
     def from_hosts(self, name: str) -> list[str]:
         """The addresses that /etc/hosts has for a name."""
-        wanted = name.lower().rstrip(".")
-        found = []
-        for line in self._text("/etc/hosts").splitlines():
-            address, *names = line.partition("#")[0].split() or [""]
-            if "." in address and wanted in (each.lower() for each in names):
-                found.append(address)
-        return found
+        return addresses_in(self._text("/etc/hosts"), name, self._version)
+
+
+def host_entries(text: str) -> list[tuple[str, list[str]]]:
+    """Parse /etc/hosts into addresses in canonical form, each with its names."""
+    entries = []
+    for line in text.splitlines():
+        address, *names = line.partition("#")[0].split() or [""]
+        if names and (ip := address_or_none(address)) is not None:
+            entries.append((format_ip(ip), names))
+    return entries
+
+
+def addresses_in(hosts: str, name: str, version: int = 0) -> list[str]:
+    """Return the addresses of a name in the text of /etc/hosts; ``version`` 0 is both families."""
+    wanted = name.lower().rstrip(".")
+    if wanted not in hosts.lower():
+        return []
+    return [
+        address
+        for address, names in host_entries(hosts)
+        if version in (0, 6 if ":" in address else 4) and wanted in map(str.lower, names)
+    ]

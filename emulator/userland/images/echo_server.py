@@ -8,7 +8,12 @@ from aiohttp import WSMsgType, web
 
 from podwire.emulator.userland.workloads.entry_point import checked
 from podwire.emulator.userland.workloads.go_program import listen_and_serve
-from podwire.emulator.userland.workloads.httpd import MAX_BODY_BYTES, Response, body_of, peer_of
+from podwire.emulator.userland.workloads.httpd import (
+    MAX_BODY_BYTES,
+    Response,
+    body_of,
+    client_of,
+)
 from podwire.emulator.userland.workloads.image import Image
 
 if TYPE_CHECKING:
@@ -67,7 +72,7 @@ async def echo_server(ctx: ContainerContext) -> int:
         return socket
 
     async def handle(request: web.BaseRequest) -> web.StreamResponse:
-        client = "{}:{}".format(*peer_of(request))
+        client = client_of(request)
         summary = f"{client} | {request.method} {request.raw_path}"
         body = b""
         if ctx.env.get("LOG_HTTP_BODY"):

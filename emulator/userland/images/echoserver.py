@@ -9,6 +9,7 @@ from urllib.parse import urlsplit
 
 from aiohttp import web
 
+from podwire.emulator.net.addr import without_port
 from podwire.emulator.userland.workloads.entry_point import checked
 from podwire.emulator.userland.workloads.go_program import listen_and_serve
 from podwire.emulator.userland.workloads.httpd import body_of, peer_of
@@ -44,7 +45,7 @@ def _numbers(tag: str) -> tuple[int, ...]:
 def _request_lines(request: web.BaseRequest) -> dict[str, str]:
     """What both forms show of a request."""
     version = request.version
-    host = request.headers.get("Host", "").partition(":")[0]
+    host = without_port(request.headers.get("Host", ""))
     return {
         "client_address": peer_of(request)[0],
         "method": request.method,
@@ -126,7 +127,7 @@ def _program(tag: str) -> Program:
             headers = {"Content-Type": "text/plain", "Server": "echoserver"}
             return web.Response(body=text.encode(), headers=headers)
 
-        return await listen_and_serve(ctx, handle, PORT)
+        return await listen_and_serve(ctx, handle, PORT, is_dual=False)
 
     return run
 

@@ -19,6 +19,7 @@ from http.server import SimpleHTTPRequestHandler
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from urllib.parse import quote, unquote, urlsplit, urlunsplit
 
+from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.userland.shell.context import whole_number
 from podwire.emulator.userland.workloads.image import DEFAULT_ENV, ETC_FILES, Image, version_of
 from podwire.emulator.userland.workloads.web_site import PART_BYTES
@@ -217,7 +218,8 @@ async def _serve(ctx: ContainerContext, options: _Options, version: str) -> int:
     except OSError as error:
         ctx.print_error(f"OSError: [Errno {error.errno}] {error.strerror or error}")
         return 1
-    place = f"{options.host} port {options.port} (http://{options.host}:{options.port}/)"
+    url = f"http://{join_host_port(options.host, options.port)}/"
+    place = f"{options.host} port {options.port} ({url})"
     # Python keeps this line in its buffer if the output is no terminal.
     if ctx.env.get("PYTHONUNBUFFERED") or "-u" in ctx.argv:
         ctx.print(f"Serving HTTP on {place} ...")

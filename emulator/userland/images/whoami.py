@@ -11,7 +11,7 @@ from podwire.emulator.userland.workloads.go_program import (
     listen_and_serve,
     text_response,
 )
-from podwire.emulator.userland.workloads.httpd import Response, peer_of
+from podwire.emulator.userland.workloads.httpd import Response, client_of
 from podwire.emulator.userland.workloads.image import Image
 
 if TYPE_CHECKING:
@@ -41,7 +41,6 @@ async def whoami(ctx: ContainerContext) -> int:
 
 
 def _document(ctx: ContainerContext, request: web.BaseRequest, name: str) -> dict[str, object]:
-    peer, peer_port = peer_of(request)
     return {
         "hostname": ctx.hostname,
         "ip": list(ctx.addresses),
@@ -49,18 +48,17 @@ def _document(ctx: ContainerContext, request: web.BaseRequest, name: str) -> dic
         "url": request.raw_path,
         "host": request.headers.get("Host", ""),
         "method": request.method,
-        "remoteAddr": f"{peer}:{peer_port}",
+        "remoteAddr": client_of(request),
         **({"name": name} if name else {}),
     }
 
 
 def _text(ctx: ContainerContext, request: web.BaseRequest, name: str) -> str:
-    peer, peer_port = peer_of(request)
     version = request.version
     lines = [f"Name: {name}"] if name else []
     lines.append(f"Hostname: {ctx.hostname}")
     lines += [f"IP: {address}" for address in ctx.addresses]
-    lines.append(f"RemoteAddr: {peer}:{peer_port}")
+    lines.append(f"RemoteAddr: {client_of(request)}")
     lines.append(f"{request.method} {request.raw_path} HTTP/{version.major}.{version.minor}")
     lines.append(f"Host: {request.headers.get('Host', '')}")
     lines += [

@@ -87,7 +87,7 @@ class ConfiguredSite:
         self._table = Connections(site.config)
         self._bodies = Bodies()
         self.addresses = [(each.host, each.port) for each in site.config.sockets]
-        self.ipv6_ports = site.config.ipv6_ports
+        self.ipv6_only = {*self.addresses} - site.config.dual_stack
         secure = {each.port for each in site.config.secure}
         self.secure = [each for each in self.addresses if each[1] in secure]
 

@@ -150,10 +150,11 @@ server {
 }
 """
 
+DEFAULT_SERVER: Final = "/etc/nginx/conf.d/default.conf"
 DEFAULT_FILES: Final = {
     "/etc/nginx/nginx.conf": File(_NGINX_CONF.encode()),
     "/etc/nginx/mime.types": File(_MIME_TYPES.encode()),
-    "/etc/nginx/conf.d/default.conf": File(_DEFAULT_CONF.encode()),
+    DEFAULT_SERVER: File(_DEFAULT_CONF.encode()),
 }
 # The image's users, one of whom the directive ``user`` must name.
 USERS: Final = {
@@ -166,3 +167,13 @@ USERS: Final = {
     ),
     "/etc/group": File(b"root:x:0:\ndaemon:x:1:\nwww-data:x:33:\nnogroup:x:65534:\nnginx:x:101:\n"),
 }
+
+
+def with_ipv6(default_server: bytes) -> bytes:
+    """Return default.conf as the entrypoint changes it; only the packaged file gets a listen."""
+    for port in (80, 8080):  # nginx-unprivileged has the second
+        line = f"listen       {port};"
+        packaged = _DEFAULT_CONF.replace("listen       80;", line)
+        if default_server == packaged.encode():
+            return packaged.replace(line, f"{line}\n    listen  [::]:{port};").encode()
+    return default_server

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.patterns import Pattern
-from podwire.emulator.net.addr import format_ip, parse_ip
+from podwire.emulator.net.addr import format_ip, parse_address, unbracketed
 from podwire.emulator.userland.nginx.configured import ConfiguredSite, write_line
 from podwire.emulator.userland.nginx.core.build import load
 from podwire.emulator.userland.nginx.core.site import ACCESS_LOG, Site
@@ -42,7 +42,7 @@ async def _load(
         if name.host in addresses:
             continue
         try:
-            addresses[name.host] = [format_ip(parse_ip(name.host))]
+            addresses[name.host] = [format_ip(parse_address(unbracketed(name.host)))]
         except UsageError:
             try:
                 addresses[name.host] = await ctx.network.getaddrinfo(name.host)

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.userland.nginx.connections import ClientConnections
 from podwire.emulator.userland.nginx.default_site import DefaultSite
-from podwire.emulator.userland.nginx.image_files import DEFAULT_FILES
+from podwire.emulator.userland.nginx.image_files import DEFAULT_FILES, DEFAULT_SERVER, with_ipv6
 from podwire.emulator.userland.nginx.pages import error_time, numbers_of
 from podwire.emulator.userland.workloads.httpd import HttpService
 
@@ -41,6 +41,10 @@ ENTRYPOINT: Final = "docker-entrypoint.sh"
 ENTRYPOINT_SINCE: Final = (1, 19)
 # The first version whose default configuration logs startup in the error log.
 NOTICES_SINCE: Final = (1, 19, 10)
+# The image's files, before and after the entrypoint.
+_DEFAULT_FORMS: Final = {
+    path: (file.data, with_ipv6(file.data)) for path, file in DEFAULT_FILES.items()
+}
 # Containers in which the entrypoint has done its work.
 _prepared: Final[weakref.WeakSet[Files]] = weakref.WeakSet()
 
@@ -85,18 +89,19 @@ class Master:
         tls: dict[tuple[str, int], ssl.SSLContext] = {}
         if self._config == CONFIG and not self._extra and _is_default(ctx.files):
             site = DefaultSite(ctx, self._version)
-            addresses: Sequence[tuple[str, int]] = (("0.0.0.0", 80),)
-            ipv6_ports = {80}
+            has_entrypoint = numbers_of(self._version) >= ENTRYPOINT_SINCE
+            ipv6_only = {("::", 80)} if has_entrypoint else set()
+            addresses: Sequence[tuple[str, int]] = (("0.0.0.0", 80), *ipv6_only)
         else:
             from podwire.emulator.userland.nginx.loading import load_site
 
             found = await load_site(ctx, self._version, self._config, self._extra)
             if found is None:
                 return False
-            site, addresses, ipv6_ports = found, found.addresses, found.ipv6_ports
+            site, addresses, ipv6_only = found, found.addresses, found.ipv6_only
             tls = {each: self._tls_at(each) for each in found.secure}
         try:
-            await self._service.listen(addresses, tls, ipv6_ports)
+            await self._service.listen(addresses, tls, ipv6_only)
         except OSError as error:
             reason = os.strerror(error.errno or 0)
             what = f"bind() to {error.filename} failed ({error.errno}: {reason})"
@@ -174,7 +179,7 @@ def _is_default(files: Files) -> bool:
     try:
         return (
             files.listdir("/etc/nginx/conf.d") == ["default.conf"]
-            and all(files.read(path) == file.data for path, file in DEFAULT_FILES.items())
+            and all(files.read(path) in forms for path, forms in _DEFAULT_FORMS.items())
             and not files.is_dir(LOGS)
         )
     except OSError:
@@ -201,6 +206,8 @@ def container_program(version: str) -> Program:
             for name in _UNUSED_VARIABLES:
                 if ctx.env.get(name):
                     ctx.print_error(f"/{ENTRYPOINT}: ${name} is not emulated and has no effect")
+            if any(":" in each for each in ctx.addresses):
+                _listen_on_ipv6(ctx)
             if _has_work(ctx.files):
                 from podwire.emulator.userland.nginx.entrypoint import prepare
 
@@ -215,6 +222,23 @@ def container_program(version: str) -> Program:
         return await run_command_line(ctx, argv, version)
 
     return nginx
+
+
+def _listen_on_ipv6(ctx: ContainerContext) -> None:
+    """Do the work of the entrypoint's 10-listen-on-ipv6-by-default.sh."""
+    try:
+        text = ctx.files.read(DEFAULT_SERVER)
+        if with_ipv6(text) == text:
+            outcome = f"{DEFAULT_SERVER} differs from the packaged version"
+        else:
+            ctx.files.write(DEFAULT_SERVER, with_ipv6(text))
+            outcome = f"Enabled listen on IPv6 in {DEFAULT_SERVER}"
+    except FileNotFoundError:
+        outcome = f"{DEFAULT_SERVER} is not a file or does not exist"
+    except OSError:
+        outcome = f"can not modify {DEFAULT_SERVER} (read-only file system?)"
+    if not ctx.env.get("NGINX_ENTRYPOINT_QUIET_LOGS"):
+        ctx.print(f"10-listen-on-ipv6-by-default.sh: info: {outcome}")
 
 
 def _has_work(files: Files) -> bool:

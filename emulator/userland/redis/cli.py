@@ -8,6 +8,7 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import PeerError
+from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.userland.redis.core.cli_format import bare, csv, json, shown
 from podwire.emulator.userland.redis.core.resp import (
     Failure,
@@ -163,7 +164,8 @@ class _Session:
         if self._streams is None:
             return "not connected> "
         db = f"[{self._db}]" if self._db != "0" else ""
-        return f"{self._options.host}:{self._options.port}{db}{'(TX)' if self._queueing else ''}> "
+        place = join_host_port(self._options.host, self._options.port)
+        return f"{place}{db}{'(TX)' if self._queueing else ''}> "
 
     async def connect(self) -> bool:
         """Connect; False, with a message, if that fails."""

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import errno
 import posixpath
+import socket
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
 from podwire.emulator.base.errors import PeerError
-from podwire.emulator.net.aio.stack import StackServer
+from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.userland.redis.core.config import (
     Config,
     ConfigError,
@@ -122,20 +124,8 @@ class _Daemon:
         with contextlib.suppress(OSError):
             if not server.load_file(around.files.read(self._file)):
                 return 1
-        local_only = server.config.get("bind") in ("127.0.0.1", "localhost", "127.0.0.1 ::1")
-        host = "127.0.0.1" if local_only else "0.0.0.0"
-        try:
-            listener = await around.network.create_server(
-                lambda: _Connection(self), host, server.port
-            )
-            if isinstance(listener, StackServer):
-                listener.accept_ipv6(server.config.get("bind") != "0.0.0.0")
-        except OSError as error:
-            server.log(
-                "Warning: Could not create server TCP listening socket "
-                f"*:{server.port}: bind: {os_error_text(error)}",
-                WARNING,
-            )
+        listeners = await self._listen()
+        if not listeners:
             server.log(f"Failed listening on port {server.port} (TCP), aborting.", WARNING)
             return 1
         server.log(ready(server.version, server.port))
@@ -148,13 +138,41 @@ class _Daemon:
                     self._replicating.cancel()
         finally:
             self._is_over = True
-            listener.close()
+            for listener in listeners:
+                listener.close()
             if self._timer is not None:
                 self._timer.cancel()
             for connection in list(self._connections.values()):
                 if connection.transport is not None:
                     connection.transport.close()
         return 0
+
+    async def _listen(self) -> list[asyncio.AbstractServer]:
+        """Listen on each address of ``bind``; none if one without the prefix "-" fails."""
+        server = self.server
+        listeners: list[asyncio.AbstractServer] = []
+        for word in server.config.get("bind").split():
+            name = word.removeprefix("-")
+            host = None if name in ("*", "::*", "::") else name
+            # Without a host, the IPv6 socket has IPV6_V6ONLY, which Redis sets.
+            family = socket.AF_INET6 if ":" in name else socket.AF_INET
+            try:
+                listeners.append(
+                    await self._around.network.create_server(
+                        lambda: _Connection(self), host, server.port, family=family
+                    )
+                )
+            except OSError as error:
+                server.log(
+                    "Warning: Could not create server TCP listening socket "
+                    f"{name}:{server.port}: bind: {os_error_text(error)}",
+                    WARNING,
+                )
+                if name == word or error.errno != errno.EADDRNOTAVAIL:
+                    for listener in listeners:
+                        listener.close()
+                    return []
+        return listeners
 
     async def _wait(self) -> None:
         """Until the end, with its messages."""
@@ -181,7 +199,7 @@ class _Daemon:
     def connect(self, connection: _Connection, transport: asyncio.Transport) -> Client:
         """Register a connection."""
         ends = [transport.get_extra_info(name) or ("?", 0) for name in ("peername", "sockname")]
-        address, local = (f"{host}:{port}" for host, port in (each[:2] for each in ends))
+        address, local = (join_host_port(*each[:2]) for each in ends)
         client = self.server.connect(address, local, self.clock.time())
         self._connections[client] = connection
         self.flush()

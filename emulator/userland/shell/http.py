@@ -9,12 +9,14 @@ import re
 from typing import TYPE_CHECKING, NamedTuple
 from urllib.parse import quote, urlsplit
 
+from podwire.emulator.net.addr import bracketed
+from podwire.emulator.net.aio.happy_eyeballs import connect_first
 from podwire.emulator.userland.shell.context import whole_number
 
 if TYPE_CHECKING:
     import asyncio
     import ssl
-    from collections.abc import AsyncIterator, Sequence
+    from collections.abc import AsyncIterator, Callable, Sequence
 
     from podwire.emulator.net.aio.stack import StackNetwork
 
@@ -23,6 +25,8 @@ if TYPE_CHECKING:
 MAX_LINE_BYTES = 16 * 1024
 MAX_HEAD_BYTES = 256 * 1024
 CHUNK_BYTES = 64 * 1024
+# How long curl waits for the first family before it also tries the second.
+FALLBACK_S = 0.2
 
 
 class EmptyReplyError(Exception):
@@ -60,13 +64,13 @@ class Url(NamedTuple):
         port = parts.port or (443 if parts.scheme == "https" else 80)
         path = quote(parts.path or "/", safe="/%:@!$&'()*+,;=-._~")
         target = f"{path}?{parts.query}" if parts.query else path
-        return cls(parts.scheme.lower(), parts.hostname, port, target)
+        return cls(parts.scheme.lower(), parts.hostname.replace("%25", "%", 1), port, target)
 
     @property
     def authority(self) -> str:
         """The value of the Host header: the port is omitted if it is the scheme's default."""
         usual = 443 if self.scheme == "https" else 80
-        host = f"[{self.host}]" if ":" in self.host else self.host
+        host = bracketed(self.host.partition("%")[0] if ":" in self.host else self.host)
         return host if self.port == usual else f"{host}:{self.port}"
 
 
@@ -90,23 +94,29 @@ class Exchange:
     def __init__(
         self,
         network: StackNetwork,
-        address: str,
+        address: str | Sequence[str],
         port: int,
         *,
-        source: str = "",
+        sources: Sequence[str] = (),
         tls: ssl.SSLContext | None = None,
         server_name: str = "",
     ) -> None:
-        """For https, ``tls`` is the context, and ``server_name`` the name in the certificate."""
+        """For https, ``tls`` is the context, and ``server_name`` the name in the certificate.
+
+        Of several addresses the first that connects is used, from the source of its family.
+        """
         self._tls = tls
         self._server_name = server_name
         self._network = network
-        self._address = address
+        self._addresses = [address] if isinstance(address, str) else address
         self._port = port
-        self._source = source
+        self._sources = sources
         self._reader: asyncio.StreamReader | None = None
         self._writer: asyncio.StreamWriter | None = None
         self.local: tuple[str, int] = ("", 0)
+        self.address = self._addresses[0]
+        # Called before each attempt to connect, and again with the error if it fails.
+        self.on_attempt: Callable[[str, OSError | None], None] = lambda address, error: None
 
     async def __aenter__(self) -> Exchange:
         return self
@@ -117,16 +127,29 @@ class Exchange:
 
     async def connect(self) -> None:
         """Connect; raises the errors of connect(2), and ssl.SSLError if the handshake fails."""
-        local = (self._source, 0) if self._source else None
-        self._reader, self._writer = await self._network.open_connection(
-            self._address,
-            self._port,
-            limit=MAX_LINE_BYTES,
-            local_addr=local,
-            ssl=self._tls,
-            server_hostname=self._server_name or None,
-        )
-        self.local = self._writer.get_extra_info("sockname") or ("", 0)
+        self._reader, self._writer = await connect_first(self._addresses, self._dial, FALLBACK_S)
+        self.local = (self._writer.get_extra_info("sockname") or ("", 0))[:2]
+        if self._tls is not None:
+            name = self._server_name or self.address
+            try:
+                await self._writer.start_tls(self._tls, server_hostname=name)
+            except BaseException:
+                self._writer.transport.abort()
+                raise
+
+    async def _dial(self, address: str) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+        sources = [each for each in self._sources if (":" in each) == (":" in address)]
+        local = next(((each, 0) for each in sources or self._sources), None)
+        self.on_attempt(address, None)
+        try:
+            streams = await self._network.open_connection(
+                address, self._port, limit=MAX_LINE_BYTES, local_addr=local
+            )
+        except OSError as error:
+            self.on_attempt(address, error)
+            raise
+        self.address = address
+        return streams
 
     async def send(
         self,

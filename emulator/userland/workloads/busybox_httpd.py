@@ -7,6 +7,7 @@ import email.utils
 import posixpath
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.net.addr import unbracketed
 from podwire.emulator.userland.workloads.httpd import Response, serve_until_stopped
 from podwire.emulator.userland.workloads.web_site import path_of, type_of
 
@@ -77,7 +78,7 @@ async def httpd(ctx: ContainerContext) -> int:
         return response
 
     try:
-        await serve_until_stopped(ctx, handle, int(text), host=host or "0.0.0.0")
+        await serve_until_stopped(ctx, handle, int(text), host=unbracketed(host) or "::")
     except OSError as error:
         ctx.print_error(f"httpd: bind: {error.strerror or error}")
         return 1

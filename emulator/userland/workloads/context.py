@@ -110,6 +110,13 @@ class ContainerContext:
     cwd: str = "/"
     watches: ClusterWatches | None = None
 
+    @property
+    def address(self) -> str:
+        """The pod's own address: IPv4 if it has one, and never a link-local one."""
+        others = [each for each in self.addresses if each not in ("127.0.0.1", "::1")]
+        usable = [each for each in others if not each.startswith("fe80:")] or ["127.0.0.1"]
+        return min(usable, key=lambda each: ":" in each)
+
     def print(self, line: str) -> None:
         """Write one line to standard output."""
         self.stdout.write(line.encode() + b"\n")

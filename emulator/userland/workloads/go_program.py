@@ -6,6 +6,7 @@ import datetime
 import re
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.net.addr import unbracketed
 from podwire.emulator.userland.workloads.httpd import Response, serve_until_stopped
 
 if TYPE_CHECKING:
@@ -50,6 +51,11 @@ def log(ctx: ContainerContext, text: str) -> None:
     ctx.print_error(f"{moment:%Y/%m/%d %H:%M:%S} {text}")
 
 
+def listen_host(host: str) -> str:
+    """The address on which Go listens for a host: for any wildcard, both families."""
+    return {"": "::", "0.0.0.0": "::", "localhost": "127.0.0.1"}.get(host, unbracketed(host))
+
+
 async def listen_and_serve(
     ctx: ContainerContext,
     handler: Handler,
@@ -57,11 +63,16 @@ async def listen_and_serve(
     *,
     host: str = "",
     tls: ssl.SSLContext | None = None,
+    is_dual: bool = True,
 ) -> int:
-    """Serve until SIGTERM and return the exit code; 1, with a message, if the port is in use."""
+    """Serve until SIGTERM and return the exit code; 1, with a message, if the port is in use.
+
+    Programs in other languages that listen on 0.0.0.0 get only IPv4: they pass ``is_dual=False``.
+    """
     try:
-        address = {"": "0.0.0.0", "[::]": "0.0.0.0", "localhost": "127.0.0.1"}.get(host, host)
-        await serve_until_stopped(ctx, handler, port, host=address, tls=tls)
+        await serve_until_stopped(
+            ctx, handler, port, host=listen_host(host) if is_dual else "0.0.0.0", tls=tls
+        )
     except OSError as error:
         reason = (error.strerror or str(error)).lower()
         ctx.print_error(f"listen tcp {host}:{port}: bind: {reason}")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING
 
-from podwire.emulator.net.aio.stack import StackServer
+from podwire.emulator.net.addr import join_host_port, unmapped_host
 from podwire.emulator.net.aio.stack_http import PodServer
 from podwire.emulator.net.aio.stack_http import Response as Response
 from podwire.emulator.net.aio.stack_tls import TlsAccepting
@@ -63,12 +63,12 @@ class HttpService:
         self,
         addresses: Iterable[tuple[str, int]],
         tls: Mapping[tuple[str, int], ssl.SSLContext] | None = None,
-        ipv6_ports: Container[int] | None = None,
+        ipv6_only: Container[tuple[str, int]] = (),
     ) -> None:
         """Listen on these addresses and no others; if one fails with an OSError, all stays.
 
         ``tls`` has the contexts of those that speak TLS, without it all have that of the service.
-        A wildcard address includes ::1 on ``ipv6_ports``; by default on all, as in Go and Node.
+        ``::`` also accepts IPv4, as in Go and Node.js, except at the addresses in ``ipv6_only``.
         """
         wanted = dict.fromkeys(addresses)
         for each in [
@@ -82,18 +82,17 @@ class HttpService:
             for each in wanted:
                 if each not in self._listeners:
                     factory = self._factory((tls or {}).get(each, self._tls))
-                    opened[each] = await self._network.create_server(factory, *each)
+                    opened[each] = await self._network.create_server(
+                        factory, *each, v6only=each in ipv6_only
+                    )
         except OSError as error:
             for listener in opened.values():
                 listener.close()
-            error.filename = error.filename or "{}:{}".format(*each)
+            error.filename = error.filename or join_host_port(*each)
             raise
         for each in [each for each in self._listeners if each not in wanted]:
             self._listeners.pop(each).close()
         self._listeners |= opened
-        for (_, port), listener in self._listeners.items():
-            if isinstance(listener, StackServer):
-                listener.accept_ipv6(ipv6_ports is None or port in ipv6_ports)
         self._secure = dict.fromkeys(tls or ())
 
     def _factory(self, tls: ssl.SSLContext | None) -> Factory:
@@ -114,7 +113,7 @@ async def serve_until_stopped(
     port: int,
     *,
     error_page: ErrorPage = plain_error,
-    host: str = "0.0.0.0",
+    host: str = "::",
     extra_ports: tuple[int, ...] = (),
     tls: ssl.SSLContext | None = None,
 ) -> None:
@@ -140,6 +139,11 @@ async def body_of(request: web.BaseRequest) -> bytes:
 
 
 def peer_of(request: web.BaseRequest) -> tuple[str, int]:
-    """The client's address and port, as the pod sees them."""
+    """The client's address and port as Go reports them: an IPv4 address is not mapped."""
     peer = request.transport.get_extra_info("peername") if request.transport else None
-    return (str(peer[0]), int(peer[1])) if peer else ("", 0)
+    return (unmapped_host(peer[0]), int(peer[1])) if peer else ("", 0)
+
+
+def client_of(request: web.BaseRequest) -> str:
+    """The client as ``host:port``, like Go's ``RemoteAddr``."""
+    return join_host_port(*peer_of(request))

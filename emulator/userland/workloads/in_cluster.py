@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.rest import RestClient
+from podwire.emulator.net.addr import join_host_port
 
 if TYPE_CHECKING:
     from podwire.emulator.userland.workloads.context import ContainerContext
@@ -34,5 +35,7 @@ def in_cluster_client(ctx: ContainerContext, user_agent: str) -> RestClient:
             raise NotInClusterError(f"open {ACCOUNT}/{name}: no such file or directory") from None
     # A simulated cluster has no certificate authority.
     scheme = "https" if texts[1].strip() else "http"
-    config = KubeConfig(f"{scheme}://{host}:{port}", token=texts[0].strip(), ca_pem=texts[1])
+    config = KubeConfig(
+        f"{scheme}://{join_host_port(host, port)}", token=texts[0].strip(), ca_pem=texts[1]
+    )
     return RestClient(config, rng=ctx.rng, network=ctx.network, user_agent=user_agent)

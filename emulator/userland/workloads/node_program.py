@@ -39,4 +39,5 @@ def node_response(
 
 def client_address(request: web.BaseRequest) -> str:
     """The client's address: Node listens on IPv6, where IPv4 addresses are written so."""
-    return f"::ffff:{peer_of(request)[0]}"
+    host = peer_of(request)[0]
+    return host if ":" in host else f"::ffff:{host}"

@@ -24,13 +24,13 @@ class Namespace:
     def output(self, data, *, oif="", mark=0, gso_size=0) -> None:
         assert len(data) == int.from_bytes(data[2:4], "big")
 
-    def source_address(self, dst: int) -> int:
+    def source_address(self, dst: int, oif: str = "") -> int:
         return US
 
-    def route_rejection(self, dst: int, src: int = 0) -> None:
+    def route_rejection(self, dst: int, src: int = 0, oif: str = "") -> None:
         return None
 
-    def route_mtu(self, dst: int, src: int = 0) -> int:
+    def route_mtu(self, dst: int, src: int = 0, oif: str = "") -> int:
         return 1450
 
     def is_local(self, ip: int) -> bool:

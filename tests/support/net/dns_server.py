@@ -101,7 +101,7 @@ class NameServer:
         asked = name if name.endswith(".") else f"{name}."
         number = int(dns.rdatatype.from_text(kind))
         request = Request(asked.lower(), asked, number, 1, CLIENT, self.now, id=7)
-        handling = self.server.ports["0.0.0.0", port].answer(request)
+        handling = self.server.ports["::", port].answer(request)
         reply: Reply | None = None
         exchange = None
         try:

@@ -17,7 +17,6 @@ from podwire.emulator.net.wire.ethernet import HEADER_LEN
 
 if TYPE_CHECKING:
     import random
-    from collections.abc import Callable
 
     from podwire.emulator.net.faults import Impairment
     from podwire.emulator.net.stack.devices.base import Device
@@ -26,7 +25,6 @@ TSO: Final = "tx-tcp-segmentation"
 TX_CHECKSUM: Final = "tx-checksum-ip-generic"
 # Packets in one qdisc, whatever its configured limit.
 MAX_BACKLOG: Final = 100_000
-_IPV6_HEADER_LEN: Final = 40
 
 
 class TokenBucket(ImpairedLink):
@@ -127,26 +125,6 @@ class TransmitQueue:
             device.ns.count_drop(Drop(DropReason.QDISC_DROP, detail), skb, device.name)
 
 
-def _queue_ipv6(device: Device, qdisc: Qdisc, size: int, deliver: Callable[[], None]) -> None:
-    """Pass a packet for ::1 through the qdisc of lo; such packets exist only as their size."""
-    kernel, frame = device.ns.kernel, bytes(HEADER_LEN + _IPV6_HEADER_LEN + size)
-
-    def dequeue(is_intact: bool) -> None:
-        qdisc.backlog.add(-1, -len(frame))
-        if qdisc_of(device) is qdisc:
-            qdisc.sent.add(1, len(frame))
-            if is_intact:
-                deliver()
-
-    is_full = qdisc.backlog.packets >= MAX_BACKLOG
-    departures = [] if is_full else qdisc.link.carry(frame, kernel.clock())
-    if not departures:
-        qdisc.dropped += 1
-    for at, data in departures:
-        qdisc.backlog.add(1, len(frame))
-        kernel.timers.at(at, partial(dequeue, data == frame))
-
-
 def qdisc_of(device: Device) -> Qdisc | None:
     """Return the qdisc that ``tc`` has added."""
     return None if device.queue is None else device.queue.qdisc
@@ -162,9 +140,6 @@ def configure(device: Device, qdisc: Qdisc | None, features_off: frozenset[str])
     device.features_off = features_off
     is_needed = qdisc is not None or not is_on(device, TSO)
     device.queue = TransmitQueue(device, qdisc) if is_needed else None
-    if device.kind == "lo":
-        settings = device.ns.sockets.settings
-        settings.loopback_qdisc = None if qdisc is None else partial(_queue_ipv6, device, qdisc)
     device.ns.kernel.invalidate_flows()
 
 

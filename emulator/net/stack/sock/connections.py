@@ -9,12 +9,11 @@ each other.
 from __future__ import annotations
 
 import heapq
-from abc import ABC, abstractmethod
 from collections import OrderedDict, defaultdict, deque
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.net.addr import LOOPBACK6
-from podwire.emulator.net.stack.ip.family import IPV4
+from podwire.emulator.net.addr import IP_MAX
+from podwire.emulator.net.stack.ip.family import family_of
 from podwire.emulator.net.stack.packet import Drop, IcmpError
 from podwire.emulator.net.stack.sock.settings import SocketSettings
 from podwire.emulator.net.stack.sock.syn_cookies import (
@@ -22,6 +21,7 @@ from podwire.emulator.net.stack.sock.syn_cookies import (
 )
 from podwire.emulator.net.stack.sock.tcp import MIN_MSS, Endpoint, TcpConnection
 from podwire.emulator.net.stack.sock.tcp_state import CLOSED, TIME_WAIT
+from podwire.emulator.net.wire import tcp
 from podwire.emulator.net.wire.tcp_segment import SEQ_MASK, Segment, emit_packet
 
 if TYPE_CHECKING:
@@ -38,12 +38,12 @@ MAX_TIME_WAIT: Final = 4096
 MAX_CONNECTIONS: Final = 65536
 # Stateless replies (RST, SYN cookies) waiting for output; beyond it they are not sent.
 MAX_REPLIES: Final = 1024
-MAX_PACKET: Final = 65535  # an IPv4 packet's total length; lo's MTU is one more
+MAX_PACKET: Final = 65535  # the limit of a packet's length field; lo's MTU is one more
 
 Key = tuple[int, int, int, int]
 
 
-class ConnectionTable(ABC):
+class ConnectionTable:
     """The lowest layer of ``SocketTable``."""
 
     def __init__(
@@ -70,36 +70,33 @@ class ConnectionTable(ABC):
         self._segments_out = 0
         self.log: Callable[[str], None] | None = None  # writes to the kernel log
         self._ready: deque[TcpConnection] = deque()
-        self._replies: deque[bytes] = deque()
+        self._replies: deque[tuple[bytes, str]] = deque()  # packets and their scopes
         self._heap: list[tuple[float, int, TcpConnection]] = []
         self._heap_count = 0
         self._ident = rng.getrandbits(16)
         self._flushing = False
 
-    @abstractmethod
-    def _loop_back(self, key: Key, segment: Segment) -> None:
-        """Deliver a segment that was sent to ::1; ``key`` is that of its sender."""
-
-    def _new_connection(self, key: Key, iss: int | None = None) -> TcpConnection:
+    def _new_connection(self, key: Key, iss: int | None, device: str) -> TcpConnection:
         local, remote = Endpoint(key[0], key[1]), Endpoint(key[2], key[3])
         connection = TcpConnection(
             local,
             remote,
             iss=self._iss(key) if iss is None else iss,
-            mss=self._mss(key),
+            mss=self._mss(key, device),
             settings=self.settings,
         )
         if floors := self.min_rto_s:
             connection.snd.rtt.raise_floor(floors.get(key[1]) or floors.get(key[3], 0.0))
         connection.schedule = self._touch
         connection.mib = self.mib
+        connection.device = device
         connection.opened_at = self._clock()
         self._connections[key] = connection
         return connection
 
-    def _mss(self, key: Key) -> int:
-        mtu = MAX_PACKET if key[2] == LOOPBACK6 else self._ns.route_mtu(key[2], key[0])
-        return max(MIN_MSS, min(mtu, MAX_PACKET) - 40)
+    def _mss(self, key: Key, device: str) -> int:
+        mtu = min(self._ns.route_mtu(key[2], key[0], device), MAX_PACKET)
+        return max(MIN_MSS, mtu - family_of(key[2]).header_len - tcp.HEADER_LEN)
 
     def _iss(self, key: Key) -> int:
         """RFC 6528: a clock of 4 µs plus a keyed hash of the four-tuple."""
@@ -109,17 +106,16 @@ class ConnectionTable(ABC):
         del self._syn_queue[key]
         listener.half_open -= 1
 
-    def _reply(self, key: Key, segment: Segment) -> None:
+    def _reply(self, key: Key, segment: Segment, device: str) -> None:
         """Send a segment that belongs to no connection."""
         if len(self._replies) >= MAX_REPLIES:
             return
         self._ident = (self._ident + 1) & 0xFFFF
         self._segments_out += 1
-        if key[0] == LOOPBACK6:
-            self._loop_back(key, segment)
-            return
-        ttl = self.settings.default_ttl
-        self._replies.append(emit_packet(key[0], key[2], key[1], key[3], self._ident, segment, ttl))
+        src, sport, dst, dport = key
+        ttl = self.settings.default_ttl if dst <= IP_MAX else self._ns.hop_limit(dst, device)
+        packet = emit_packet(src, dst, sport, dport, self._ident, segment, ttl)
+        self._replies.append((packet, device))
         self._poke()
 
     # -- timers and output ---------------------------------------------------------------------
@@ -168,7 +164,8 @@ class ConnectionTable(ABC):
         try:
             if self._replies:
                 for _ in range(len(self._replies)):
-                    self._ns.output(self._replies.popleft())
+                    packet, device = self._replies.popleft()
+                    self._ns.output(packet, oif=device)
             for _ in range(len(self._ready)):
                 self._flush(self._ready.popleft(), now)
         finally:
@@ -179,17 +176,14 @@ class ConnectionTable(ABC):
     def _flush(self, connection: TcpConnection, now: float) -> None:
         connection.queued_for_output = False
         (src, sport), (dst, dport) = connection.local, connection.remote
+        device = connection.device
+        ttl = self.settings.default_ttl if dst <= IP_MAX else self._ns.hop_limit(dst, device)
         for segment in connection.segments_to_send(now=now):
             self._ident = (self._ident + 1) & 0xFFFF
             size = segment.gso_size
             self._segments_out += -(-len(segment.payload) // size) if size else 1
-            if dst == LOOPBACK6:
-                self._loop_back((src, sport, dst, dport), segment)
-                continue
-            packet = emit_packet(
-                src, dst, sport, dport, self._ident, segment, self.settings.default_ttl
-            )
-            drop = self._ns.output(packet, gso_size=size)
+            packet = emit_packet(src, dst, sport, dport, self._ident, segment, ttl)
+            drop = self._ns.output(packet, gso_size=size, oif=device)
             if drop is not None and (drop.icmp is not None or drop.mtu):
                 self._dropped(connection, segment, drop)
         state = connection.state
@@ -202,7 +196,8 @@ class ConnectionTable(ABC):
 
     def _dropped(self, connection: TcpConnection, segment: Segment, drop: Drop) -> None:
         """Handle a segment that this host dropped like an ICMP error from a router."""
-        icmp_type, code = IPV4.icmp_errors[drop.icmp or IcmpError.TOO_BIG]
+        family = family_of(connection.remote.ip)
+        icmp_type, code = family.icmp_errors[drop.icmp or IcmpError.TOO_BIG]
         connection.receive_icmp(icmp_type, code, drop.mtu, segment.seq)
 
     def _arm(self, connection: TcpConnection) -> None:

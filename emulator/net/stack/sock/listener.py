@@ -4,12 +4,15 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from podwire.emulator.net.stack.sock.tcp import Endpoint
+
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from podwire.emulator.base.owner import Owner
+    from podwire.emulator.net.stack.sock.ports import Binding
     from podwire.emulator.net.stack.sock.table import SocketTable
-    from podwire.emulator.net.stack.sock.tcp import Endpoint, TcpConnection
+    from podwire.emulator.net.stack.sock.tcp import TcpConnection
 
 
 def _nothing() -> None:
@@ -23,8 +26,8 @@ class TcpListener:
         "_table",
         "accept_queue",
         "backlog",
+        "binding",
         "cookie_at",
-        "dual_stack",
         "half_open",
         "local",
         "notify",
@@ -32,12 +35,12 @@ class TcpListener:
         "owner",
     )
 
-    def __init__(self, table: SocketTable, local: Endpoint, backlog: int) -> None:
+    def __init__(self, table: SocketTable, binding: Binding, port: int, backlog: int) -> None:
         self._table = table
-        self.local = local
+        self.binding = binding
+        self.local = Endpoint(binding.ip, port)
         self.backlog = max(min(backlog, table.settings.somaxconn), 1)
         self.accept_queue: list[TcpConnection] = []
-        self.dual_stack = False  # on all addresses: whether that includes ::1
         self.half_open = 0
         self.cookie_at: float | None = None  # when it last sent a SYN cookie
         self.owner: Owner | None = None

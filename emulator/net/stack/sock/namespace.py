@@ -5,23 +5,40 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Protocol
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from podwire.emulator.net.stack.devices.base import Device
     from podwire.emulator.net.stack.packet import Drop, DropReason
+    from podwire.emulator.net.stack.records import AddrInfo
 
 
 class SocketNamespace(Protocol):
-    """The part of a network namespace below its sockets."""
+    """The part of a network namespace below its sockets.
 
-    def output(self, data: bytes, *, gso_size: int = 0) -> Drop | None:
-        """Send a locally generated IPv4 packet; a Drop explains why it was not sent."""
+    ``oif`` is the device that is the scope of a link-local address.
+    """
 
-    def source_address(self, dst: int) -> int | None:
+    @property
+    def devices(self) -> Mapping[str, Device]:
+        """The devices by name."""
+
+    def addrs(self, version: int = 4) -> tuple[AddrInfo, ...]:
+        """The addresses of one family."""
+
+    def output(self, data: bytes, *, gso_size: int = 0, oif: str = "") -> Drop | None:
+        """Send a locally generated IP packet; a Drop explains why it was not sent."""
+
+    def source_address(self, dst: int, oif: str = "") -> int | None:
         """The source address of a packet to ``dst``; None if there is no route."""
 
-    def route_rejection(self, dst: int, src: int = 0) -> DropReason | None:
+    def route_rejection(self, dst: int, src: int = 0, oif: str = "") -> DropReason | None:
         """Why packets to ``dst`` cannot be sent from here; None if they can."""
 
-    def route_mtu(self, dst: int, src: int = 0) -> int:
+    def route_mtu(self, dst: int, src: int = 0, oif: str = "") -> int:
         """The MTU of the route to ``dst``, in bytes."""
+
+    def hop_limit(self, dst: int, oif: str = "") -> int:
+        """The default hop limit of IPv6 packets to ``dst``."""
 
     def is_local(self, ip: int) -> bool:
         """True for an address of this namespace (127/8 included)."""

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.net.addr import LOOPBACK6, format_ip
+from podwire.emulator.net.addr import IP_MAX, V6, format_ip, ip_version, join_host_port
 from podwire.emulator.net.stack.packet import Drop, DropReason
 from podwire.emulator.net.stack.sock.connections import (
     MAX_CONNECTIONS,
@@ -19,7 +18,7 @@ from podwire.emulator.net.stack.sock.syn_cookies import (
     make_cookie,
     recover_syn,
 )
-from podwire.emulator.net.stack.sock.tcp_state import CLOSED, SYN_RECEIVED, TIME_WAIT
+from podwire.emulator.net.stack.sock.tcp_state import CLOSED, SYN_RECEIVED
 from podwire.emulator.net.wire import tcp
 from podwire.emulator.net.wire.tcp import ACK, FIN, RST, SYN
 from podwire.emulator.net.wire.tcp_segment import SEQ_MASK, Segment
@@ -28,7 +27,6 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.sock.listener import TcpListener
     from podwire.emulator.net.stack.sock.tcp import TcpConnection
 
-_LOOPBACK_HEADER_LEN: Final = 32  # TCP with timestamps
 # Half-open connections a listener keeps; Linux takes the smaller of tcp_max_syn_backlog (which
 # grows with memory) and the backlog.  More SYNs get a cookie, or are dropped.
 MAX_SYN_BACKLOG: Final = 1024
@@ -40,48 +38,33 @@ class PassiveOpen(ConnectionTable):
     def _listener_of(self, key: Key) -> TcpListener | None:
         listeners = self._listeners
         found = listeners.get((key[0], key[1]))
-        if found is None:
+        if found is None and key[0] <= IP_MAX:
             found = listeners.get((0, key[1]))
-            if key[0] == LOOPBACK6 and found is not None and not found.dual_stack:
+        if found is None:
+            found = listeners.get((V6, key[1]))
+            if found is not None and key[0] <= IP_MAX and found.binding.v6only:
                 return None
         return found
 
-    def _loop_back(self, key: Key, segment: Segment) -> None:
-        """Send a segment to ::1; ``key`` is that of its sender."""
-        deliver = partial(self._deliver_loopback, key, segment)
-        self.settings.loop_back(_LOOPBACK_HEADER_LEN + len(segment.payload), deliver)
-
-    def _deliver_loopback(self, key: Key, segment: Segment) -> None:
-        key = (key[2], key[3], key[0], key[1])
-        self._segments_in += 1
-        connection = self._connections.get(key)
-        if connection is not None and connection.state is TIME_WAIT and segment.flags == SYN:
-            self._forget(connection)
-            connection = None
-        if connection is None:
-            self._deliver_to_listener(key, segment, None)
-        elif connection.state is SYN_RECEIVED:
-            self._deliver_to_half_open(key, connection, segment)
-        else:
-            connection.receive_segment(segment, now=self._clock())
-            self._touch(connection)
-
-    def _deliver_to_listener(self, key: Key, segment: Segment, iss: int | None) -> Drop | None:
+    def _deliver_to_listener(
+        self, key: Key, segment: Segment, iss: int | None, device: str
+    ) -> Drop | None:
+        """Handle a segment without a connection; ``device`` is its scope."""
         listener = self._listener_of(key)
         flags = segment.flags
         if flags & RST:
             return Drop(DropReason.NO_SOCKET, f"tcp port {key[1]}: RST for an unknown connection")
         if listener is not None and (syn := self._syn_of_cookie(key, listener, segment)):
-            return self._accept_cookie(key, listener, syn, segment)
+            return self._accept_cookie(key, listener, syn, segment, device)
         if listener is None or flags & ACK:
-            self._reset(key, segment)
+            self._reset(key, segment, device)
             return Drop(DropReason.NO_SOCKET, f"tcp port {key[1]}")
         if not flags & SYN or flags & FIN:
             return Drop(DropReason.BAD_HEADER, "neither SYN nor ACK for a listening port")
         is_flooded = listener.half_open >= min(listener.backlog, MAX_SYN_BACKLOG)
         cookies = self.settings.syncookies
         if not listener.full and (cookies == 2 or (cookies and is_flooded)):
-            self._send_cookie(key, listener, segment)
+            self._send_cookie(key, listener, segment, device)
             return None
         if listener.full or is_flooded:
             listener.overflows += 1
@@ -89,24 +72,25 @@ class PassiveOpen(ConnectionTable):
             return Drop(DropReason.QUEUE_FULL, f"tcp port {key[1]}: backlog is full")
         if len(self._connections) >= MAX_CONNECTIONS:
             return Drop(DropReason.QUEUE_FULL, "too many connections")
-        self._open_passively(key, listener, segment, iss)
+        self._open_passively(key, listener, segment, iss, device)
         return None
 
-    def _send_cookie(self, key: Key, listener: TcpListener, syn: Segment) -> None:
+    def _send_cookie(self, key: Key, listener: TcpListener, syn: Segment, device: str) -> None:
         """Reply to a SYN without keeping a connection."""
         settings, now = self.settings, self._clock()
         if listener.cookie_at is None and settings.syncookies != 2 and self.log is not None:
-            ip = "[::1]" if listener.local.ip == LOOPBACK6 else format_ip(listener.local.ip)
-            text = f"Possible SYN flooding on port {ip}:{key[1]}. Sending cookies."
-            self.log(f"TCP: request_sock_TCP: {text}")
+            where = join_host_port(format_ip(listener.local.ip), key[1])
+            name = "TCP" if key[0] <= IP_MAX else "TCPv6"
+            text = f"Possible SYN flooding on port {where}. Sending cookies."
+            self.log(f"TCP: request_sock_{name}: {text}")
         listener.cookie_at = now
         self.mib["TcpExtTCPReqQFullDoCookies"] += 1
         self.mib["TcpExtSyncookiesSent"] += 1
         scale = None if syn.options.wscale is None else settings.window_scale
-        options = tcp.Options(mss=self._mss(key), wscale=scale, sack_ok=syn.options.sack_ok)
-        cookie = make_cookie(keyed_hash(self._secret, key), syn, now)
+        options = tcp.Options(mss=self._mss(key, device), wscale=scale, sack_ok=syn.options.sack_ok)
+        cookie = make_cookie(keyed_hash(self._secret, key), syn, now, ip_version(key[0]))
         ack, window = (syn.seq + 1) & SEQ_MASK, min(settings.receive_buffer, 0xFFFF)
-        self._reply(key, Segment(cookie, ack, SYN | ACK, window, b"", options))
+        self._reply(key, Segment(cookie, ack, SYN | ACK, window, b"", options), device)
 
     def _syn_of_cookie(self, key: Key, listener: TcpListener, segment: Segment) -> Segment | None:
         if listener.cookie_at is None or segment.flags & (SYN | ACK | RST) != ACK:
@@ -114,10 +98,10 @@ class PassiveOpen(ConnectionTable):
         now = self._clock()
         if now > listener.cookie_at + 2 * PERIOD_S or not self.settings.syncookies:
             return None
-        return recover_syn(keyed_hash(self._secret, key), segment, now)
+        return recover_syn(keyed_hash(self._secret, key), segment, now, ip_version(key[0]))
 
     def _accept_cookie(
-        self, key: Key, listener: TcpListener, syn: Segment, ack: Segment
+        self, key: Key, listener: TcpListener, syn: Segment, ack: Segment, device: str
     ) -> Drop | None:
         """Create the connection as if it had replied to the SYN, and complete the handshake.
 
@@ -127,14 +111,15 @@ class PassiveOpen(ConnectionTable):
         self.mib["TcpExtSyncookiesRecv"] += 1
         if listener.half_open > MAX_SYN_BACKLOG or len(self._connections) >= MAX_CONNECTIONS:
             return self._overflow(key, listener)
-        connection = self._open_passively(key, listener, syn, (ack.ack - 1) & SEQ_MASK)
+        connection = self._open_passively(key, listener, syn, (ack.ack - 1) & SEQ_MASK, device)
         connection.segments_to_send(now=self._clock())
         return self._deliver_to_half_open(key, connection, ack)
 
     def _open_passively(
-        self, key: Key, listener: TcpListener, syn: Segment, iss: int | None
+        self, key: Key, listener: TcpListener, syn: Segment, iss: int | None, device: str
     ) -> TcpConnection:
-        connection = self._new_connection(key, iss)
+        connection = self._new_connection(key, iss, device)
+        connection.version = listener.binding.version
         self._syn_queue[key] = listener
         listener.half_open += 1
         connection.accept(syn)
@@ -162,7 +147,7 @@ class PassiveOpen(ConnectionTable):
                 listener.notify()
         return None
 
-    def _reset(self, key: Key, segment: Segment) -> None:
+    def _reset(self, key: Key, segment: Segment, device: str) -> None:
         """Reset the sender of a segment without a connection (RFC 9293 section 3.10.7.1)."""
         if len(self._replies) >= MAX_REPLIES:
             return
@@ -171,4 +156,4 @@ class PassiveOpen(ConnectionTable):
         else:
             reset = Segment(0, (segment.seq + segment.length) & SEQ_MASK, RST | ACK, 0)
         self.mib["TcpOutRsts"] += 1
-        self._reply(key, reset)
+        self._reply(key, reset, device)

@@ -1,17 +1,18 @@
-"""ICMP echo sockets, as Linux's unprivileged ping sockets: one identifier each (RFC 792)."""
+"""ICMP echo sockets, like Linux's ping sockets: one identifier each (RFC 792, 4443)."""
 
 from __future__ import annotations
 
 import errno
 from collections import deque
-from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.emulator.net.addr import LOOPBACK6
-from podwire.emulator.net.stack.sock.errors import PacketTooLongError
-from podwire.emulator.net.stack.sock.ports import check_local, source_for_ipv6
-from podwire.emulator.net.stack.sock.udp import raise_drop, unreachable_error
+from podwire.emulator.net.addr import IP_MAX, any_address
+from podwire.emulator.net.stack.ip.family import family_of
+from podwire.emulator.net.stack.sock.errors import PacketTooLongError, raise_drop, source_for
+from podwire.emulator.net.stack.sock.ports import Binding, scope_of
+from podwire.emulator.net.stack.sock.udp import MAX_PAYLOAD, MAX_PAYLOAD6
 from podwire.emulator.net.wire import icmpv4, ipv4
+from podwire.emulator.net.wire import ip as ip_header
 from podwire.emulator.net.wire.checksum import checksum
 
 if TYPE_CHECKING:
@@ -24,14 +25,14 @@ if TYPE_CHECKING:
 
 # Unread replies; ping reads immediately, so only a stuck program gets this far.
 MAX_QUEUED: Final = 1024
-MAX_PAYLOAD: Final = 65535 - 20 - 8
 
 
 class EchoResponse(NamedTuple):
-    """What came back for an echo request: a reply (type 0) or an ICMP error.
+    """What came back for an echo request: a reply or an error, in ICMP or ICMPv6.
 
     ``source`` is who sent it, ``ttl`` its TTL on arrival, ``seq`` the request's sequence number,
-    ``size`` the ICMP bytes (header included), ``mtu`` set for fragmentation needed.
+    ``size`` the ICMP bytes (header included), ``mtu`` set if the request was too big, and
+    ``device`` is the scope of a link-local source.
     """
 
     icmp_type: int
@@ -42,6 +43,12 @@ class EchoResponse(NamedTuple):
     size: int
     data: bytes
     mtu: int = 0
+    device: str = ""
+
+    @property
+    def is_reply(self) -> bool:
+        """True for an echo reply, False for an error."""
+        return self.icmp_type == family_of(self.source).echo_reply
 
 
 def _nothing() -> None:
@@ -51,13 +58,14 @@ def _nothing() -> None:
 class PingSocket:
     """An echo identifier; ``notify`` is called when ``receive`` has something."""
 
-    __slots__ = ("_queue", "_sockets", "ident", "notify", "source")
+    __slots__ = ("_queue", "_sockets", "device", "ident", "notify", "source")
 
-    def __init__(self, sockets: PingSockets, ident: int, source: int) -> None:
+    def __init__(self, sockets: PingSockets, ident: int, binding: Binding) -> None:
         self._sockets = sockets
         self._queue: deque[EchoResponse] = deque()
         self.ident = ident
-        self.source = source
+        self.source = binding.ip
+        self.device = binding.device
         self.notify: Callable[[], None] = _nothing
 
     def send(
@@ -69,14 +77,17 @@ class PingSocket:
         ttl: int = 0,
         dont_fragment: bool = True,
         split: bool = True,
+        device: str = "",
     ) -> None:
         """Send one echo request; raises OSError (ENETUNREACH, EMSGSIZE, EPERM …).
 
         With ``dont_fragment`` routers may not fragment it.  This node still does where it is larger
         than the route's MTU, unless ``split`` is false: then that is a PacketTooLongError.
-        A ``ttl`` of 0 is ip_default_ttl.
+        A ``ttl`` of 0 is the default of the family.  ``device`` is the outgoing device.
         """
-        self._sockets.transmit(self, dst, seq, data, ttl, dont_fragment, split)
+        self._sockets.transmit(
+            self, dst, seq, data, ttl, dont_fragment, split, device or self.device
+        )
 
     def put(self, response: EchoResponse) -> None:
         """Queue what came back."""
@@ -97,7 +108,10 @@ class PingSocket:
 class PingSockets:
     """All echo sockets of a namespace, found by identifier."""
 
-    def __init__(self, ns: SocketNamespace, rng: random.Random, settings: SocketSettings) -> None:
+    def __init__(
+        self, ns: SocketNamespace, rng: random.Random, mib: dict[str, int], settings: SocketSettings
+    ) -> None:
+        self._mib = mib
         self._settings = settings
         self._ns = ns
         self._rng = rng
@@ -105,17 +119,16 @@ class PingSockets:
         self._sockets: dict[int, PingSocket] = {}
         self._packet_ident = 0
 
-    def open(self, source: int = 0) -> PingSocket:
-        """Open a socket with a free identifier; ``source`` 0 takes the route's address.
+    def open(self, binding: Binding) -> PingSocket:
+        """Open a socket with a free identifier; an unbound one serves both families.
 
-        Raises OSError: EADDRNOTAVAIL, EAGAIN (all 65,535 identifiers are in use).
+        Raises OSError EAGAIN (all 65,535 identifiers are in use).
         """
-        check_local(self._ns, source)
         start = self._rng.randrange(1, 65536)
         for step in range(65535):
             ident = 1 + (start + step) % 65535
             if ident not in self._sockets:
-                sock = PingSocket(self, ident, source)
+                sock = PingSocket(self, ident, binding)
                 self._sockets[ident] = sock
                 return sock
         raise OSError(errno.EAGAIN, "Resource temporarily unavailable")
@@ -134,47 +147,50 @@ class PingSockets:
         ttl: int,
         dont_fragment: bool,
         split: bool,
+        device: str,
     ) -> None:
         """Build and send one echo request."""
-        if len(data) > MAX_PAYLOAD:
+        ns, family, is_ipv4 = self._ns, family_of(dst), dst <= IP_MAX
+        if len(data) > (MAX_PAYLOAD if is_ipv4 else MAX_PAYLOAD6):
             raise OSError(errno.EMSGSIZE, "Message too long")
-        if LOOPBACK6 in (sock.source, dst):
-            source_for_ipv6(self._ns, sock.source, dst)
-            size = icmpv4.HEADER_LEN + len(data)
-            ttl = ipv4.DEFAULT_TTL
-            reply = EchoResponse(icmpv4.ECHO_REPLY, 0, dst, ttl, seq & 0xFFFF, size, data)
-            loop_back = self._settings.loop_back
-            loop_back(size, partial(loop_back, size, partial(sock.put, reply)))
-            return
-        source = sock.source or self._ns.source_address(dst)
-        if source is None:
-            raise unreachable_error(self._ns, dst)
-        message = icmpv4.echo_request(sock.ident, seq & 0xFFFF, data).emit()
-        total = ipv4.HEADER_LEN + len(message)
-        mtu = self._ns.route_mtu(dst, source)
-        fits = total <= mtu
+        if sock.source and any_address(sock.source) != any_address(dst):
+            raise OSError(errno.EAFNOSUPPORT, "Address family not supported by protocol")
+        source = source_for(ns, sock.source, dst, device)
+        mtu = ns.route_mtu(dst, source, device)
+        fits = family.header_len + icmpv4.HEADER_LEN + len(data) <= mtu
         if not fits and not split:
             raise PacketTooLongError(mtu)
         self._packet_ident = (self._packet_ident + 1) & 0xFFFF
-        frag = ipv4.DF if dont_fragment and fits else 0
-        ttl = ttl or self._settings.default_ttl
-        packet = ipv4.build(
-            source, dst, ipv4.ICMP, message, ttl=ttl, ident=self._packet_ident, frag=frag
+        packet = ip_header.build_icmp(
+            source,
+            dst,
+            icmpv4.Icmp(family.echo_request, 0, sock.ident << 16 | seq & 0xFFFF, data),
+            ttl=ttl or (self._settings.default_ttl if is_ipv4 else ns.hop_limit(dst, device)),
+            ident=self._packet_ident,
+            frag=ipv4.DF if dont_fragment and fits else 0,
         )
-        self.sent += 1
-        raise_drop(self._ns.output(packet))
+        if is_ipv4:
+            self.sent += 1
+        else:
+            self._mib["Icmp6OutEchos"] += 1
+        raise_drop(ns.output(packet, oif=device))
 
     def echo_reply(self, packet: Packet) -> None:
         """Deliver an echo reply to the socket with its identifier."""
         data, at = packet.data, packet.header_len
         size = len(data) - at
-        if size < icmpv4.HEADER_LEN or checksum(data[at:]):
+        pseudo_header = ip_header.icmp_sum(packet.src, packet.dst, size)
+        if size < icmpv4.HEADER_LEN or checksum(data[at:], pseudo_header):
             return
         kind, code = icmpv4.type_and_code(data, at)
         sock = self._sockets.get(icmpv4.ident_of(data, at))
-        if sock is not None and kind == icmpv4.ECHO_REPLY:
+        if sock is not None and kind == family_of(packet.src).echo_reply:
             seq, body = icmpv4.seq_of(data, at), data[at + icmpv4.HEADER_LEN :]
-            sock.put(EchoResponse(kind, code, packet.src, packet.ttl, seq, size, body))
+            sock.put(
+                EchoResponse(
+                    kind, code, packet.src, packet.ttl, seq, size, body, 0, scope_of(packet)
+                )
+            )
 
     def icmp_error(
         self, packet: Packet, icmp_type: int, code: int, mtu: int, quoted: Packet
@@ -182,6 +198,10 @@ class PingSockets:
         """Deliver an ICMP error to the socket whose echo request it quotes."""
         data, at = quoted.data, quoted.header_len
         sock = self._sockets.get(icmpv4.ident_of(data, at))
-        if sock is not None and data[at] == icmpv4.ECHO_REQUEST:
+        if sock is not None and data[at] == family_of(quoted.src).echo_request:
             seq, size = icmpv4.seq_of(data, at), packet.payload_len
-            sock.put(EchoResponse(icmp_type, code, packet.src, packet.ttl, seq, size, b"", mtu))
+            sock.put(
+                EchoResponse(
+                    icmp_type, code, packet.src, packet.ttl, seq, size, b"", mtu, scope_of(packet)
+                )
+            )

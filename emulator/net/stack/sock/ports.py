@@ -3,32 +3,83 @@
 from __future__ import annotations
 
 import errno
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.emulator.net.addr import LOOPBACK6
+from podwire.emulator.net.addr import (
+    IP_MAX,
+    LOOPBACK6,
+    V6,
+    Addr,
+    is_multicast,
+    needs_scope,
+    unmapped,
+)
 
 if TYPE_CHECKING:
     import random
     from collections.abc import Callable
 
+    from podwire.emulator.net.stack.packet import Packet
     from podwire.emulator.net.stack.sock.namespace import SocketNamespace
     from podwire.emulator.net.stack.sock.settings import SocketSettings
 
-_LOOPBACK: Final = 0x7F000001
+
+class Binding(NamedTuple):
+    """The local address of a socket, which is an IPv4 address also if it was given as mapped.
+
+    ``version`` is the family of the socket, and ``device`` the scope of a link-local address.
+    """
+
+    ip: int
+    version: int = 4
+    v6only: bool = False
+    device: str = ""
+
+    def accepts(self, ip: int) -> bool:
+        """Return True if the socket receives packets for the local address ``ip``."""
+        if self.ip == V6:
+            return ip > IP_MAX or not self.v6only
+        return self.ip == ip or (not self.ip and ip <= IP_MAX)
+
+    def conflicts(self, other: Binding) -> bool:
+        """Return True if the two sockets cannot share a port (inet_rcv_saddr_equal)."""
+        return self.accepts(other.ip) or other.accepts(self.ip)
 
 
-def check_local(ns: SocketNamespace, ip: int) -> None:
-    """Raise EADDRNOTAVAIL unless ``ip`` is 0 or local; ::1 exists together with 127.0.0.1."""
-    if ip and not ns.is_local(_LOOPBACK if ip == LOOPBACK6 else ip):
+_UNBOUND: Final = Binding(0)
+
+
+def bind(ns: SocketNamespace, ip: int, v6only: bool, device: str = "") -> Binding:
+    """Validate the address for bind(2); raises OSError: EADDRNOTAVAIL, EINVAL."""
+    if ip <= IP_MAX:
+        binding = Binding(ip) if ip else _UNBOUND
+    else:
+        ip = unmapped(Addr(ip))
+        if (v6only and ip <= IP_MAX) or (needs_scope(ip) and not device):
+            raise OSError(errno.EINVAL, "Invalid argument")
+        # Binding a specific IPv6 address sets IPV6_V6ONLY.
+        binding = Binding(ip, 6, v6only or ip > V6, device if needs_scope(ip) else "")
+    if ip not in (0, V6) and not ns.is_local(ip) and not (ip > IP_MAX and is_multicast(ip)):
         raise OSError(errno.EADDRNOTAVAIL, "Cannot assign requested address")
+    return binding
 
 
-def source_for_ipv6(ns: SocketNamespace, src: int, dst: int) -> int:
-    """The source address where one end is ::1, which can only reach itself; raises OSError."""
-    if dst != LOOPBACK6 or src not in (0, LOOPBACK6):
-        raise OSError(errno.EAFNOSUPPORT, "Address family not supported by protocol")
-    check_local(ns, dst)
-    return dst
+def destination(local: Binding, ip: int) -> int:
+    """Return the address on the wire for a peer; raises OSError if the socket cannot reach it."""
+    if local.version == 4:
+        if ip > IP_MAX:
+            raise OSError(errno.EAFNOSUPPORT, "Address family not supported by protocol")
+        return ip
+    ip = LOOPBACK6 if ip == V6 else unmapped(Addr(ip))
+    if not (local.accepts(ip) if local.ip == V6 else (local.ip > IP_MAX) == (ip > IP_MAX)):
+        raise OSError(errno.ENETUNREACH, "Network is unreachable")
+    return ip
+
+
+def scope_of(packet: Packet) -> str:
+    """Return the device of a received packet if one of its addresses is link-local."""
+    is_scoped = packet.src > IP_MAX and (needs_scope(packet.src) or needs_scope(packet.dst))
+    return packet.in_dev if is_scoped else ""
 
 
 def pick_port(

@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
+from typing import Final
 
 # Linux's buffers begin at the default of tcp_rmem or tcp_wmem and grow up to the maximum.  Here
 # they begin at this size if the maximum allows it: at 1 Gbit/s it is 4 ms of data, some round trips
@@ -20,12 +17,12 @@ class SocketSettings:
     """Linux's defaults, until ``Sysctl`` changes them; times in seconds, sizes in bytes."""
 
     __slots__ = (
+        "bindv6only",
         "default_ttl",
         "fin_timeout_s",
         "keepalive_interval_s",
         "keepalive_probes",
         "keepalive_time_s",
-        "loopback_qdisc",
         "max_receive_buffer",
         "max_send_buffer",
         "mtu_probing",
@@ -45,8 +42,7 @@ class SocketSettings:
     )
 
     def __init__(self) -> None:
-        # With a qdisc on lo: takes the payload size of a packet for ::1, and what delivers it.
-        self.loopback_qdisc: Callable[[int, Callable[[], None]], None] | None = None
+        self.bindv6only = 0
         self.port_range = (32768, 60999)
         self.reserved_ports: frozenset[int] = frozenset()
         self.unprivileged_port_start = 1024
@@ -80,10 +76,3 @@ class SocketSettings:
         """Apply tcp_wmem."""
         self.send_buffer = max(default, min(INITIAL_BUFFER, maximum))
         self.max_send_buffer = max(default, maximum)
-
-    def loop_back(self, size: int, deliver: Callable[[], None]) -> None:
-        """Deliver a packet for ::1 immediately, or when the qdisc of lo releases it."""
-        if self.loopback_qdisc is None:
-            deliver()
-        else:
-            self.loopback_qdisc(size, deliver)

@@ -1,6 +1,7 @@
 """All sockets of one network namespace: opening, demultiplexing, closing and listing.
 
-The only IPv6 address is ::1.  Its segments pass from socket to socket without becoming packets.
+One table serves both families.  It is keyed by the addresses on the wire, so an IPv4 connection of
+an IPv6 socket has IPv4 addresses here; only the names that programs see are IPv4-mapped.
 """
 
 from __future__ import annotations
@@ -10,17 +11,19 @@ from collections import defaultdict
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.owner import CURRENT_OWNER
-from podwire.emulator.net.addr import LOOPBACK6
+from podwire.emulator.net.addr import IP_MAX, V6, any_address, ip_version, mapped, needs_scope
 from podwire.emulator.net.stack.hooks import LocalDelivery
-from podwire.emulator.net.stack.packet import ICMP, UDP, Drop, DropReason
+from podwire.emulator.net.stack.ip.family import family_of
+from podwire.emulator.net.stack.packet import UDP, Drop, DropReason
 from podwire.emulator.net.stack.sock.connections import (
     MAX_CONNECTIONS,
     Key,
 )
+from podwire.emulator.net.stack.sock.errors import connected_source
 from podwire.emulator.net.stack.sock.listener import TcpListener
 from podwire.emulator.net.stack.sock.passive_open import PassiveOpen
 from podwire.emulator.net.stack.sock.ping import PingSocket, PingSockets
-from podwire.emulator.net.stack.sock.ports import check_local, pick_port, source_for_ipv6
+from podwire.emulator.net.stack.sock.ports import Binding, bind, destination, pick_port, scope_of
 from podwire.emulator.net.stack.sock.tcp import Endpoint, TcpConnection, TcpInfo
 from podwire.emulator.net.stack.sock.tcp_state import (
     CLOSED,
@@ -30,7 +33,7 @@ from podwire.emulator.net.stack.sock.tcp_state import (
     SYN_SENT,
     TIME_WAIT,
 )
-from podwire.emulator.net.stack.sock.udp import IcmpReport, UdpSocket, UdpSockets, unreachable_error
+from podwire.emulator.net.stack.sock.udp import IcmpReport, UdpSocket, UdpSockets
 from podwire.emulator.net.wire import icmpv4, tcp
 from podwire.emulator.net.wire.tcp import ACK, RST, SYN
 from podwire.emulator.net.wire.tcp_segment import SEQ_MASK, parse_segment
@@ -57,6 +60,48 @@ class SocketInfo(NamedTuple):
     tcp: TcpInfo
     socket: TcpConnection | TcpListener | UdpSocket | None = None
 
+    @property
+    def binding(self) -> Binding:
+        """The local address and the options that depend on the family."""
+        sock, ip = self.socket, self.tcp.local.ip
+        if sock is None:
+            return Binding(ip, ip_version(ip), ip > IP_MAX)
+        if isinstance(sock, TcpConnection):
+            return Binding(ip, sock.version, False, sock.device)
+        return sock.binding
+
+    @property
+    def version(self) -> int:
+        """The family of the socket: 6 also for an IPv4 connection of a listener on ``::``."""
+        return self.binding.version
+
+    @property
+    def v6only(self) -> bool:
+        """Whether the socket has IPV6_V6ONLY."""
+        return self.binding.v6only
+
+    @property
+    def device(self) -> str:
+        """The scope of a link-local address, or ""."""
+        return self.binding.device
+
+    @property
+    def local(self) -> Endpoint:
+        """The local end as the socket names it: IPv4-mapped in an IPv6 socket."""
+        return self._named(self.tcp.local)
+
+    @property
+    def remote(self) -> Endpoint:
+        """The remote end as the socket names it; the wildcard address if there is none."""
+        return self._named(self.tcp.remote)
+
+    def _named(self, end: Endpoint) -> Endpoint:
+        return end if self.version == 4 else Endpoint(mapped(end.ip) if end.ip else V6, end.port)
+
+    def accepts(self, ip: int) -> bool:
+        """Return True if the socket's binding includes the local address ``ip``."""
+        return self.binding.accepts(ip)
+
 
 class SocketTable(PassiveOpen, LocalDelivery):
     """The transport layer of one namespace."""
@@ -69,46 +114,63 @@ class SocketTable(PassiveOpen, LocalDelivery):
         self._udp = UdpSockets(ns, rng, self.mib, self.settings)
         # Like raw sockets, they see ICMP errors and the segments that belong to no connection.
         self.raw_listeners: tuple[Callable[[Packet], None], ...] = ()
-        self._ping = PingSockets(ns, rng, self.settings)
+        self._ping = PingSockets(ns, rng, self.mib, self.settings)
 
     # -- opening sockets -----------------------------------------------------------------------
 
-    def tcp_listen(self, ip: int, port: int, backlog: int = 128) -> TcpListener:
-        """Listen at ``ip`` (0 is any) and ``port`` (0 is ephemeral), as with SO_REUSEADDR.
+    def _bind(self, ip: int, v6only: bool | None, device: str) -> Binding:
+        is_only = bool(self.settings.bindv6only) if v6only is None else v6only
+        return bind(self._ns, ip, is_only, device)
 
-        Raises OSError: EADDRINUSE, EADDRNOTAVAIL.
+    def tcp_listen(
+        self,
+        ip: int,
+        port: int,
+        backlog: int = 128,
+        *,
+        v6only: bool | None = None,
+        device: str = "",
+    ) -> TcpListener:
+        """Listen at ``ip`` and ``port`` (0 is ephemeral), as with SO_REUSEADDR.
+
+        0 is any IPv4 address.  ``V6`` is any address of both families, unless ``v6only``, whose
+        default is net.ipv6.bindv6only.  Raises OSError: EADDRINUSE, EADDRNOTAVAIL, EINVAL.
         """
-        check_local(self._ns, ip)
+        binding = self._bind(ip, v6only, device)
         if not port:
             free = pick_port(
-                self._rng, self.settings, lambda candidate: self._listening(ip, candidate)
+                self._rng, self.settings, lambda candidate: self._listening(binding, candidate)
             )
             if free is None:
                 raise OSError(errno.EADDRINUSE, "Address already in use")
             port = free
-        elif self._listening(ip, port):
+        elif self._listening(binding, port):
             raise OSError(errno.EADDRINUSE, "Address already in use")
-        listener = TcpListener(self, Endpoint(ip, port), backlog)
+        listener = TcpListener(self, binding, port, backlog)
         self._listeners[listener.local] = listener
         return listener
 
-    def _listening(self, ip: int, port: int) -> bool:
-        if ip:
-            return self._listener_of((ip, port, 0, 0)) is not None
-        return any(bound == port and ip != LOOPBACK6 for ip, bound in self._listeners)
+    def _listening(self, binding: Binding, port: int) -> bool:
+        return any(
+            key[1] == port and each.binding.conflicts(binding)
+            for key, each in self._listeners.items()
+        )
 
     def tcp_connect(
-        self, remote: Endpoint, local: Endpoint = ANY, *, iss: int | None = None
+        self, remote: Endpoint, local: Endpoint = ANY, *, iss: int | None = None, device: str = ""
     ) -> TcpConnection:
         """Start connecting; the SYN goes out with the next ``handle_timer``.
 
         ``iss`` chooses the first sequence number, by which a trace recognizes its probe.
+        ``device`` is the scope of a link-local address.
 
         Raises OSError: ENETUNREACH or the error of a rejecting route, EADDRNOTAVAIL (address not
         ours, no port left), EADDRINUSE, ENOBUFS.
         """
-        check_local(self._ns, local.ip)
-        source = self._source_for(local.ip, remote.ip)
+        binding = self._bind(local.ip or any_address(remote.ip), None, device)
+        dst, dport = destination(binding, remote.ip), remote.port
+        device = device if device and needs_scope(dst) else binding.device
+        source = connected_source(self._ns, binding.ip, dst, device)
         if len(self._connections) >= MAX_CONNECTIONS:
             raise OSError(errno.ENOBUFS, "No buffer space available")
         port = local.port
@@ -117,14 +179,14 @@ class SocketTable(PassiveOpen, LocalDelivery):
                 self._rng,
                 self.settings,
                 lambda candidate: (
-                    self._is_in_use((source, candidate, *remote))
-                    or self._listening(source, candidate)
+                    self._is_in_use((source, candidate, dst, dport))
+                    or self._listener_of((source, candidate, 0, 0)) is not None
                 ),
             )
             if free is None:
                 raise OSError(errno.EADDRNOTAVAIL, "Cannot assign requested address")
             port = free
-        key = (source, port, *remote)
+        key = (source, port, dst, dport)
         old = self._connections.get(key)
         if old is not None:
             if old.state is not TIME_WAIT:
@@ -132,18 +194,11 @@ class SocketTable(PassiveOpen, LocalDelivery):
             if iss is None:
                 iss = (old.snd.nxt + TIME_WAIT_REUSE_GAP) & SEQ_MASK
             self._forget(old)
-        connection = self._new_connection(key, iss)
+        connection = self._new_connection(key, iss, device)
+        connection.version = binding.version
         self.mib["TcpActiveOpens"] += 1
         connection.connect()
         return connection
-
-    def _source_for(self, bound: int, dst: int) -> int:
-        if LOOPBACK6 in (bound, dst):
-            return source_for_ipv6(self._ns, bound, dst)
-        source = bound or self._ns.source_address(dst)
-        if source is None or (bound and self._ns.route_rejection(dst, bound) is not None):
-            raise unreachable_error(self._ns, dst, bound)
-        return source
 
     def _is_in_use(self, key: Key) -> bool:
         """True if a connection has this key, unless tcp_tw_reuse frees it (tcp_twsk_unique)."""
@@ -151,7 +206,7 @@ class SocketTable(PassiveOpen, LocalDelivery):
         if old is None:
             return False
         mode = self.settings.tw_reuse
-        if not mode or (mode == 2 and key[2] != LOOPBACK6 and not self._ns.is_local(key[2])):
+        if not mode or (mode == 2 and not self._ns.is_local(key[2])):
             return True
         return old.time_wait_age(self._clock()) < TIME_WAIT_REUSE_DELAY_S
 
@@ -162,13 +217,43 @@ class SocketTable(PassiveOpen, LocalDelivery):
         remote: Endpoint | None = None,
         *,
         reuse_address: bool = False,
+        v6only: bool | None = None,
+        device: str = "",
     ) -> UdpSocket:
-        """Open a UDP socket; see ``UdpSockets.bind``."""
-        return self._udp.bind(ip, port, remote, reuse_address=reuse_address)
+        """Open a UDP socket, with addresses as in ``tcp_listen``; see ``UdpSockets.bind``."""
+        binding = self._bind(ip or any_address(remote.ip if remote else 0), v6only, device)
+        return self._udp.bind(binding, port, remote, device, reuse_address=reuse_address)
 
-    def ping_open(self, source: int = 0) -> PingSocket:
+    def ping_open(self, source: int = 0, device: str = "") -> PingSocket:
         """Open an ICMP echo socket; see ``PingSockets.open``."""
-        return self._ping.open(source)
+        return self._ping.open(self._bind(source, False, device))
+
+    # -- what the C library asks -----------------------------------------------------------------
+
+    def device_index(self, name: str) -> int:
+        """Return the index of a device; 0 if it does not exist (if_nametoindex)."""
+        device = self._ns.devices.get(name)
+        return 0 if device is None else device.index
+
+    def device_of_zone(self, zone: str) -> str:
+        """Return the device that a name or a decimal index denotes; "" if there is none."""
+        devices = self._ns.devices
+        if zone in devices:
+            return zone
+        return next((name for name, each in devices.items() if str(each.index) == zone), "")
+
+    def has_ipv6(self) -> bool:
+        """Return True if a device other than lo has an IPv6 address (AI_ADDRCONFIG)."""
+        return any(each.dev != "lo" for each in self._ns.addrs(6))
+
+    def addresses(self) -> list[int]:
+        """Return the addresses in the order of devices (getifaddrs); see ``has_ipv6``."""
+        found = [*self._ns.addrs(), *(self._ns.addrs(6) if self.has_ipv6() else ())]
+        return [each.ip for each in sorted(found, key=lambda each: self.device_index(each.dev))]
+
+    def source_address(self, dst: int) -> int | None:
+        """Return the address from which a socket would send to ``dst``; None without a route."""
+        return self._ns.source_address(dst)
 
     # -- what arrives --------------------------------------------------------------------------
 
@@ -188,20 +273,20 @@ class SocketTable(PassiveOpen, LocalDelivery):
         if connection is None:
             for listener in self.raw_listeners:
                 listener(packet)
-            return self._deliver_to_listener(key, segment, None)
+            return self._deliver_to_listener(key, segment, None, scope_of(packet))
         state = connection.state
         if state is SYN_RECEIVED:
             return self._deliver_to_half_open(key, connection, segment)
         if state is CLOSED and segment.flags & ACK:
             # It has just ended, and stays in the table until its last segments are sent.
-            return self._deliver_to_listener(key, segment, None)
+            return self._deliver_to_listener(key, segment, None, scope_of(packet))
         if state is TIME_WAIT and segment.flags & (SYN | ACK | RST) == SYN:
             # RFC 9293 section 3.10.7.4: a new connection may begin if its number is beyond the old.
             ahead = (segment.seq - connection.rcv.next) & SEQ_MASK
             if ahead < 0x80000000 and self._listener_of(key) is not None:
                 iss = (connection.snd.nxt + TIME_WAIT_REUSE_GAP) & SEQ_MASK
                 self._forget(connection)
-                return self._deliver_to_listener(key, segment, iss)
+                return self._deliver_to_listener(key, segment, iss, scope_of(packet))
         if packet.src in self.progress_at:
             before, now = (connection.snd.una, connection.rcv.next), self._clock()
             connection.receive_segment(segment, now=now)
@@ -239,7 +324,8 @@ class SocketTable(PassiveOpen, LocalDelivery):
         for listener in self.raw_listeners:
             listener(packet)
         icmp_type, code = icmpv4.type_and_code(packet.data, packet.header_len)
-        mtu = icmpv4.next_hop_mtu(packet.data, packet.header_len) or 0
+        family = family_of(packet.src)
+        mtu = family.next_hop_mtu(packet.data, packet.header_len) or 0
         src, dst, sport, dport = quoted.src, quoted.dst, quoted.sport, quoted.dport
         match quoted.proto:
             case 6:
@@ -251,7 +337,7 @@ class SocketTable(PassiveOpen, LocalDelivery):
             case 17:
                 local, remote = Endpoint(src, sport), Endpoint(dst, dport)
                 self._udp.icmp_error(IcmpReport(icmp_type, code, packet.src, local, remote, mtu))
-            case 1:
+            case proto if proto == family.icmp_proto:
                 self._ping.icmp_error(packet, icmp_type, code, mtu, quoted)
 
     def icmp_echo_reply(self, packet: Packet) -> None:
@@ -331,7 +417,7 @@ class SocketTable(PassiveOpen, LocalDelivery):
             # Until it is accepted, a connection belongs to its listener.
             listener = self._listener_of(key)
             owner = connection.owner or (listener.owner if listener is not None else None)
-        elif proto == ICMP and dport >> 8 == icmpv4.ECHO_REQUEST:
+        elif (proto, dport >> 8) == (family_of(dst).icmp_proto, family_of(dst).echo_request):
             owner = CURRENT_OWNER.get()
         elif proto == UDP and (sock := self._udp.find(Endpoint(src, sport), Endpoint(dst, dport))):
             owner = sock.owner or CURRENT_OWNER.get()
@@ -358,7 +444,7 @@ class SocketTable(PassiveOpen, LocalDelivery):
                 "udp",
                 TcpInfo(
                     ESTABLISHED if sock.remote else CLOSED,
-                    *(sock.receive_queue, 0, sock.local, sock.remote or Endpoint(0, 0)),
+                    *(sock.receive_queue, 0, sock.local, sock.remote or _no_peer(sock.local)),
                     *(0, 0.0, 0),
                 ),
                 sock,
@@ -367,7 +453,7 @@ class SocketTable(PassiveOpen, LocalDelivery):
         ]
         for listener in self._listeners.values():
             queue, local = len(listener.accept_queue), listener.local
-            info = TcpInfo(LISTEN, queue, listener.backlog, local, Endpoint(0, 0), 0, 0.0, 0)
+            info = TcpInfo(LISTEN, queue, listener.backlog, local, _no_peer(local), 0, 0.0, 0)
             rows.append(SocketInfo("tcp", info, listener))
         rows += [
             SocketInfo("tcp", connection.info(), connection)
@@ -375,3 +461,7 @@ class SocketTable(PassiveOpen, LocalDelivery):
             if connection.state is not CLOSED  # ended, about to be forgotten
         ]
         return tuple(rows)
+
+
+def _no_peer(local: Endpoint) -> Endpoint:
+    return Endpoint(any_address(local.ip), 0)

@@ -7,8 +7,8 @@ never runs inside input.  Sequence numbers are unwrapped into Python integers on
 to 32 bits on exit.
 
 Further: RFC 5961 (challenge ACKs), RFC 7323 (window scale), RFC 2018/6675 (SACK), RFC 5681/6582
-(congestion), RFC 6298 (retransmission timer), RFC 8985 (tail loss probe), RFC 1191 (PMTU), RFC 5927
-(ICMP).  Not supported: timestamps, urgent data, Fast Open, ECN.
+(congestion), RFC 6298 (retransmission timer), RFC 8985 (tail loss probe), RFC 1191 and 8201 (PMTU),
+RFC 5927 (ICMP).  Not supported: timestamps, urgent data, Fast Open, ECN.
 
 This module has the application's calls and the timers.  The base classes in ``tcp_input.py`` and
 ``tcp_output.py`` handle what arrives and what goes out.
@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.net.stack.sock.keepalive import Keepalive
 from podwire.emulator.net.stack.sock.mtu_search import BLACK_HOLE_TIMEOUTS
-from podwire.emulator.net.stack.sock.tcp_input import MIN_MSS, TIME_WAIT_S, TcpInput, icmp_errno
+from podwire.emulator.net.stack.sock.tcp_input import MIN_MSS, TIME_WAIT_S, TcpInput
 from podwire.emulator.net.stack.sock.tcp_output import Endpoint, nothing
 from podwire.emulator.net.stack.sock.tcp_state import (
     CLOSE_WAIT,
@@ -40,7 +40,7 @@ from podwire.emulator.net.stack.sock.tcp_state import (
 if TYPE_CHECKING:
     from podwire.emulator.net.wire.tcp_segment import Segment
 
-__all__ = ["MIN_MSS", "TIME_WAIT_S", "Endpoint", "TcpConnection", "TcpInfo", "icmp_errno"]
+__all__ = ["MIN_MSS", "TIME_WAIT_S", "Endpoint", "TcpConnection", "TcpInfo"]
 
 ORPHAN_RETRIES: Final = 8  # net.ipv4.tcp_orphan_retries 0 means 8
 

@@ -5,6 +5,8 @@ from __future__ import annotations
 import errno
 from typing import Final
 
+from podwire.emulator.net.stack.ip.family import family_of
+from podwire.emulator.net.stack.sock.errors import icmp_errno
 from podwire.emulator.net.stack.sock.tcp_output import DEFAULT_MSS, TcpOutput
 from podwire.emulator.net.stack.sock.tcp_receive import Receiver
 from podwire.emulator.net.stack.sock.tcp_send import ACK_DELAYS_PER_FLOOR, DELAYED_ACK_S
@@ -21,42 +23,12 @@ from podwire.emulator.net.stack.sock.tcp_state import (
     Input,
     State,
 )
+from podwire.emulator.net.wire import ipv6, tcp
 from podwire.emulator.net.wire.tcp import ACK, FIN, RST, SYN
 from podwire.emulator.net.wire.tcp_segment import SEQ_MASK, Segment
 
 MIN_MSS: Final = 48  # TCP_MIN_SND_MSS: so no peer can make us send tiny segments
 TIME_WAIT_S: Final = 60.0  # TCP_TIMEWAIT_LEN
-
-# icmp_err_convert of Linux: (errno, fatal for an established connection's socket if it asks).
-ICMP_UNREACHABLE_ERRNO: Final[dict[int, int]] = {
-    0: errno.ENETUNREACH,
-    1: errno.EHOSTUNREACH,
-    2: errno.ENOPROTOOPT,
-    3: errno.ECONNREFUSED,
-    4: errno.EMSGSIZE,
-    5: errno.EOPNOTSUPP,
-    6: errno.ENETUNREACH,
-    7: errno.EHOSTDOWN,
-    8: errno.ENONET,
-    9: errno.ENETUNREACH,
-    10: errno.EHOSTUNREACH,
-    11: errno.ENETUNREACH,
-    12: errno.EHOSTUNREACH,
-    13: errno.EHOSTUNREACH,
-    14: errno.EHOSTUNREACH,
-    15: errno.EHOSTUNREACH,
-}
-
-
-def icmp_errno(icmp_type: int, code: int) -> int:
-    """The errno Linux gives for an ICMP error; 0 for types that are none."""
-    if icmp_type == 3:
-        return ICMP_UNREACHABLE_ERRNO.get(code, errno.EHOSTUNREACH)
-    if icmp_type == 11:
-        return errno.EHOSTUNREACH
-    if icmp_type == 12:
-        return errno.EPROTO
-    return 0
 
 
 class TcpInput(TcpOutput):
@@ -271,14 +243,15 @@ class TcpInput(TcpOutput):
         quoted = snd.una + ((seq - snd.una + 0x80000000) & SEQ_MASK) - 0x80000000
         if self.state is CLOSED or not snd.una <= quoted <= snd.nxt:
             return
-        if icmp_type == 3 and code == 4:
-            mss = max(MIN_MSS, (mtu or 576) - 40)
-            if mss < snd.mss:
+        family = family_of(self.remote.ip)
+        error = icmp_errno(icmp_type, code, family.version)
+        if error == errno.EMSGSIZE:
+            mss = max(MIN_MSS, (mtu or 576) - family.header_len - tcp.HEADER_LEN)
+            if mss < snd.mss and (family.version == 4 or mtu >= ipv6.MIN_MTU):
                 self.mss = min(self.mss, mss)
                 snd.on_mtu(mss)
                 self.schedule(self)
             return
-        error = icmp_errno(icmp_type, code)
         if not error:
             return
         if self.state in (SYN_SENT, SYN_RECEIVED):

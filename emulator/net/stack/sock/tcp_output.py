@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from podwire.emulator.net.addr import IP_MAX
 from podwire.emulator.net.stack.sock.settings import SocketSettings
 from podwire.emulator.net.stack.sock.tcp_receive import Receiver
 from podwire.emulator.net.stack.sock.tcp_send import Sender
@@ -68,6 +69,7 @@ class TcpOutput:
         "_syn_due",
         "_wants_probe",
         "_window_scale",
+        "device",
         "error",
         "local",
         "mib",
@@ -85,6 +87,7 @@ class TcpOutput:
         "soft_error",
         "state",
         "timer_at",
+        "version",
         "wants_write_space",
     )
 
@@ -97,11 +100,14 @@ class TcpOutput:
         mss: int,
         settings: SocketSettings | None = None,
     ) -> None:
-        """``mss`` is what the path allows (its MTU less 40), ``iss`` our first number."""
+        """``mss`` is what the path allows (its MTU less the headers), ``iss`` our first number."""
         self.settings = settings = settings or SocketSettings()
         self._window_scale = settings.window_scale
         self.local = local
         self.remote = remote
+        # The family of the socket, which is 6 also if the peer is an IPv4-mapped address.
+        self.version = 6 if remote.ip > IP_MAX else 4
+        self.device = ""  # the scope of link-local addresses
         self.mss = mss
         self.state = CLOSED
         self.error = 0
@@ -115,7 +121,7 @@ class TcpOutput:
         self.queued_for_output = False  # the socket table's: already in its output queue
         self.timer_at: float | None = None  # the socket table's: the time of our entry in its heap
         self.opened_at = 0.0  # the socket table's, by its clock
-        self.snd = Sender(iss, min(mss, DEFAULT_MSS), settings.max_send_buffer)
+        self.snd = Sender(iss, min(mss, DEFAULT_MSS), settings.max_send_buffer, self.version)
         self.rcv = Receiver(0, mss, settings.receive_buffer)
         self._iss = iss
         self._syn_due = False

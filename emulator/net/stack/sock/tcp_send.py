@@ -41,6 +41,8 @@ PROBE_SLACK_S: Final = 0.01
 GSO_MAX_SEGMENTS: Final = 64
 GSO_MAX_BYTES: Final = 65507
 GSO_SEGMENT_HEADERS: Final = 100
+# IPv6 has a longer header, and its VXLAN datagrams include their outer IPv6 and UDP headers.
+GSO_SEGMENT_HEADERS6: Final = GSO_SEGMENT_HEADERS + 20 + 48
 
 
 class Recovery(enum.Enum):
@@ -67,6 +69,7 @@ class Sender:
         "_probe_end",
         "_rtt_at",
         "_rtt_seq",
+        "_segment_headers",
         "_sent_at",
         "base",
         "buffer",
@@ -96,7 +99,8 @@ class Sender:
         "wl2",
     )
 
-    def __init__(self, iss: int, mss: int, max_flight: int) -> None:
+    def __init__(self, iss: int, mss: int, max_flight: int, version: int = 4) -> None:
+        self._segment_headers = GSO_SEGMENT_HEADERS if version == 4 else GSO_SEGMENT_HEADERS6
         self.max_flight = max(max_flight, MIN_SEND_BUFFER)  # the largest send buffer
         self.una = self.nxt = iss
         self.base = iss + 1  # sequence number of the buffer's first byte
@@ -136,7 +140,7 @@ class Sender:
         """The largest payload of one packet changed (SYN options, PMTU)."""
         self.mss = mss
         self.cc.set_mss(mss)
-        chunks = min(GSO_MAX_SEGMENTS, GSO_MAX_BYTES // (mss + GSO_SEGMENT_HEADERS))
+        chunks = min(GSO_MAX_SEGMENTS, GSO_MAX_BYTES // (mss + self._segment_headers))
         self.gso_bytes = max(1, chunks) * mss
 
     @property

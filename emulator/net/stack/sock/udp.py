@@ -4,13 +4,19 @@ from __future__ import annotations
 
 import errno
 from collections import deque
-from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.emulator.net.addr import LOOPBACK6
+from podwire.emulator.net.addr import IP_MAX, V6, ip_version, needs_scope
 from podwire.emulator.net.stack.packet import Drop, DropReason, IcmpError
-from podwire.emulator.net.stack.sock.ports import check_local, pick_port, source_for_ipv6
-from podwire.emulator.net.stack.sock.tcp import Endpoint, icmp_errno
+from podwire.emulator.net.stack.sock.errors import (
+    connected_source,
+    icmp_errno,
+    raise_drop,
+    source_for,
+)
+from podwire.emulator.net.stack.sock.ports import Binding, destination, pick_port, scope_of
+from podwire.emulator.net.stack.sock.tcp import Endpoint
+from podwire.emulator.net.wire import ip as ip_header
 from podwire.emulator.net.wire import ipv4, udp
 
 if TYPE_CHECKING:
@@ -23,29 +29,21 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.sock.settings import SocketSettings
 
 MAX_PAYLOAD: Final = 65535 - 20 - 8
+MAX_PAYLOAD6: Final = 65535 - 8  # IPv6's length field excludes its header
 # net.core.rmem_default; Linux counts each datagram's overhead too, here it is a constant.
 RECEIVE_BUFFER: Final = 212992
 DATAGRAM_OVERHEAD: Final = 512
 # Reports waiting for a socket that asked for them (IP_RECVERR); older ones are dropped.
 MAX_REPORTS: Final = 64
-# What sendto(2) and connect(2) make of a drop (net/ipv4/fib_semantics.c fib_props for routes).
-_SEND_ERRORS: Final = {
-    DropReason.NO_ROUTE: (errno.ENETUNREACH, "Network is unreachable"),
-    DropReason.BLACKHOLE: (errno.EINVAL, "Invalid argument"),
-    DropReason.UNREACHABLE: (errno.EHOSTUNREACH, "No route to host"),
-    DropReason.PROHIBITED: (errno.EACCES, "Permission denied"),
-    DropReason.TOO_BIG: (errno.EMSGSIZE, "Message too long"),
-    DropReason.NETFILTER_DROP: (errno.EPERM, "Operation not permitted"),
-    DropReason.NETFILTER_REJECT: (errno.EPERM, "Operation not permitted"),
-}
 
 
 class Datagram(NamedTuple):
-    """One received datagram; ``ttl`` as it arrived (IP_RECVTTL)."""
+    """One received datagram; ``ttl`` as it arrived (IP_RECVTTL), ``device`` is its scope."""
 
     data: bytes
     source: Endpoint
     ttl: int
+    device: str = ""
 
 
 class IcmpReport(NamedTuple):
@@ -73,8 +71,8 @@ class UdpSocket:
         "_queue",
         "_queued_bytes",
         "_sockets",
+        "binding",
         "drops",
-        "dual_stack",
         "error",
         "local",
         "notify",
@@ -84,12 +82,14 @@ class UdpSocket:
         "want_reports",
     )
 
-    def __init__(self, sockets: UdpSockets, local: Endpoint, remote: Endpoint | None) -> None:
+    def __init__(
+        self, sockets: UdpSockets, binding: Binding, port: int, remote: Endpoint | None
+    ) -> None:
         self._sockets = sockets
-        self.local = local
+        self.binding = binding
+        self.local = Endpoint(binding.ip, port)
         self.remote = remote
         self.notify: Callable[[], None] = _nothing
-        self.dual_stack = False  # on all addresses: whether that includes ::1
         self.error = 0
         self.drops = 0
         self.owner: Owner | None = None
@@ -127,18 +127,19 @@ class UdpSocket:
         error, self.error = self.error, 0
         return error
 
-    def send(self, data: bytes, to: Endpoint | None = None, *, ttl: int = 0) -> None:
+    def send(
+        self, data: bytes, to: Endpoint | None = None, *, ttl: int = 0, device: str = ""
+    ) -> None:
         """Send one datagram; raises OSError (EMSGSIZE, ENETUNREACH, EPERM, EDESTADDRREQ).
 
-        A ``ttl`` of 0 is ip_default_ttl.
+        A ``ttl`` of 0 is the default of the family.  ``device`` is the scope of ``to``.
         """
         target = to or self.remote
         if target is None:
             raise OSError(errno.EDESTADDRREQ, "Destination address required")
-        if target.ip == LOOPBACK6 or self.local.ip == LOOPBACK6:
-            self._sockets.loop_back(self, target, data, ttl)
-        else:
-            self._sockets.transmit(self.local, target, data, ttl)
+        dst = destination(self.binding, target.ip)
+        device = device if device and needs_scope(dst) else self.binding.device
+        self._sockets.transmit(self.local, dst, target.port, data, ttl, device)
 
     def close(self) -> None:
         """Free the port; queued datagrams are lost."""
@@ -164,40 +165,38 @@ class UdpSockets:
         self._ident = 0
 
     def bind(
-        self, ip: int, port: int, remote: Endpoint | None = None, *, reuse_address: bool = False
+        self,
+        binding: Binding,
+        port: int,
+        remote: Endpoint | None,
+        device: str,
+        *,
+        reuse_address: bool,
     ) -> UdpSocket:
-        """Open a socket at ``ip`` (0: any) and ``port`` (0: ephemeral), connected if ``remote``.
+        """Open a socket at ``port`` (0: ephemeral), connected if ``remote``, which has the scope.
 
         Raises OSError: EADDRINUSE, EADDRNOTAVAIL, ENETUNREACH, EAGAIN (no ephemeral port left).
         """
-        check_local(self._ns, ip)
-        if remote is not None and LOOPBACK6 in (ip, remote.ip):
-            ip = source_for_ipv6(self._ns, ip, remote.ip)
-        elif remote is not None and not ip:
-            source = self._ns.source_address(remote.ip)
-            if source is None:
-                raise unreachable_error(self._ns, remote.ip)
-            ip = source
+        if remote is not None:
+            remote = Endpoint(destination(binding, remote.ip), remote.port)
+            device = device if device and needs_scope(remote.ip) else binding.device
+            source = connected_source(self._ns, binding.ip, remote.ip, device)
+            binding = Binding(source, binding.version, binding.v6only, device)
         if not port:
             free = pick_port(
-                self._rng, self._settings, lambda candidate: self._taken(ip, candidate)
+                self._rng, self._settings, lambda candidate: self._taken(binding, candidate)
             )
             if free is None:
                 raise OSError(errno.EAGAIN, "Resource temporarily unavailable")
             port = free
-        elif not reuse_address and self._taken(ip, port):
+        elif not reuse_address and self._taken(binding, port):
             raise OSError(errno.EADDRINUSE, "Address already in use")
-        sock = UdpSocket(self, Endpoint(ip, port), remote)
+        sock = UdpSocket(self, binding, port, remote)
         self._by_port.setdefault(port, []).append(sock)
         return sock
 
-    def _taken(self, ip: int, port: int) -> bool:
-        return any(
-            other.local.ip == ip
-            or (not ip and other.local.ip != LOOPBACK6)
-            or (not other.local.ip and (ip != LOOPBACK6 or other.dual_stack))
-            for other in self._by_port.get(port, ())
-        )
+    def _taken(self, binding: Binding, port: int) -> bool:
+        return any(other.binding.conflicts(binding) for other in self._by_port.get(port, ()))
 
     def remove(self, sock: UdpSocket) -> None:
         """Forget a closed socket."""
@@ -212,15 +211,16 @@ class UdpSockets:
         return [sock for port in sorted(self._by_port) for sock in self._by_port[port]]
 
     def find(self, local: Endpoint, remote: Endpoint) -> UdpSocket | None:
-        """The best match as Linux scores it: connected, then bound address, then newest."""
+        """The best match as Linux scores it: connected, then bound address, IPv4, then newest."""
         best: UdpSocket | None = None
         best_score = -1
         for sock in self._by_port.get(local.port, ()):
-            if sock.local.ip and sock.local.ip != local.ip:
+            bound = sock.local.ip
+            if bound != local.ip and not sock.binding.accepts(local.ip):
                 continue
             if sock.remote is not None and sock.remote != remote:
                 continue
-            score = 2 * (sock.remote is not None) + (sock.local.ip != 0)
+            score = 4 * (sock.remote is not None) + 2 * (bound == local.ip) + (bound != V6)
             if score >= best_score:
                 best, best_score = sock, score
         return best
@@ -235,27 +235,31 @@ class UdpSockets:
     def deliver(self, packet: Packet) -> Drop | None:
         """Take a UDP packet for this namespace."""
         data, offset = packet.data, packet.header_len
+        is_ipv4 = packet.dst <= IP_MAX
+        group = "Udp" if is_ipv4 else "Udp6"
         length = udp.length_of(data, offset)
         if not length:
-            self._mib["UdpInErrors"] += 1
+            self._mib[f"{group}InErrors"] += 1
             is_short = packet.payload_len < udp.HEADER_LEN
             return Drop(DropReason.BAD_HEADER, "short UDP header" if is_short else "bad UDP length")
         if udp.is_corrupt(data, offset, length, packet.src, packet.dst):
-            self._mib["UdpInCsumErrors"] += 1
+            self._mib[f"{group}InCsumErrors"] += 1
             return Drop(DropReason.BAD_CHECKSUM, "UDP")
         source = Endpoint(packet.src, packet.sport)
         sock = self.find(Endpoint(packet.dst, packet.dport), source)
         if sock is None:
-            self._mib["UdpNoPorts"] += 1
+            self._mib[f"{group}NoPorts"] += 1
             return Drop(
                 DropReason.NO_SOCKET, f"udp port {packet.dport}", icmp=IcmpError.PORT_UNREACHABLE
             )
-        if not sock.put(
-            Datagram(data[offset + udp.HEADER_LEN : offset + length], source, packet.ttl)
-        ):
-            self._mib["UdpRcvbufErrors"] += 1
+        payload = data[offset + udp.HEADER_LEN : offset + length]
+        if not sock.put(Datagram(payload, source, packet.ttl, "" if is_ipv4 else scope_of(packet))):
+            self._mib[f"{group}RcvbufErrors"] += 1
             return Drop(DropReason.SOCKET_BUFFER_FULL, f"udp port {packet.dport}")
-        self.received += 1
+        if is_ipv4:
+            self.received += 1
+        else:
+            self._mib["Udp6InDatagrams"] += 1
         return None
 
     def icmp_error(self, report: IcmpReport) -> None:
@@ -267,57 +271,29 @@ class UdpSockets:
             sock.reports.append(report)
             sock.notify()
         if sock.remote is not None:
-            error = icmp_errno(report.icmp_type, report.code)
-            if error and not (report.icmp_type == 3 and report.code == 4):
+            error = icmp_errno(report.icmp_type, report.code, ip_version(report.reporter))
+            if error and error != errno.EMSGSIZE:
                 sock.error = error
                 sock.notify()
 
-    def loop_back(self, sender: UdpSocket, remote: Endpoint, data: bytes, ttl: int) -> None:
-        """Pass a datagram for ::1 to its socket."""
-        if len(data) > MAX_PAYLOAD:
-            raise OSError(errno.EMSGSIZE, "Message too long")
-        source = Endpoint(source_for_ipv6(self._ns, sender.local.ip, remote.ip), sender.local.port)
-        sender.dual_stack = True
-        datagram = Datagram(data, source, ttl or ipv4.DEFAULT_TTL)
-        deliver = partial(self._deliver_loopback, sender, remote, datagram)
-        self._settings.loop_back(udp.HEADER_LEN + len(data), deliver)
-
-    def _deliver_loopback(self, sender: UdpSocket, remote: Endpoint, datagram: Datagram) -> None:
-        for sock in reversed(self._by_port.get(remote.port, [])):
-            is_bound = sock.local.ip == LOOPBACK6 or (not sock.local.ip and sock.dual_stack)
-            if is_bound and sock.remote in (None, datagram.source):
-                sock.put(datagram)
-                return
-        if sender.remote is not None:
-            sender.error = errno.ECONNREFUSED
-            sender.notify()
-
-    def transmit(self, local: Endpoint, remote: Endpoint, data: bytes, ttl: int) -> None:
+    def transmit(
+        self, local: Endpoint, dst: int, dport: int, data: bytes, ttl: int, device: str
+    ) -> None:
         """Build and send one datagram, fragmented by the namespace if it is too big."""
-        if len(data) > MAX_PAYLOAD:
+        ns, is_ipv4 = self._ns, dst <= IP_MAX
+        if len(data) > (MAX_PAYLOAD if is_ipv4 else MAX_PAYLOAD6):
             raise OSError(errno.EMSGSIZE, "Message too long")
-        src = local.ip or self._ns.source_address(remote.ip)
-        if src is None:
-            raise unreachable_error(self._ns, remote.ip)
-        datagram = udp.build(src, remote.ip, local.port, remote.port, data)
-        total = ipv4.HEADER_LEN + len(datagram)
+        src = source_for(ns, local.ip, dst, device)
+        datagram = udp.build(src, dst, local.port, dport, data)
         # DF as with IP_PMTUDISC_WANT: set where the datagram fits, else it is fragmented here.
-        frag = ipv4.DF if total <= self._ns.route_mtu(remote.ip, src) else 0
+        fits = is_ipv4 and ipv4.HEADER_LEN + len(datagram) <= ns.route_mtu(dst, src)
         self._ident = (self._ident + 1) & 0xFFFF
-        ttl = ttl or self._settings.default_ttl
-        packet = ipv4.build(
-            src, remote.ip, udp.PROTO, datagram, ttl=ttl, ident=self._ident, frag=frag
+        ttl = ttl or (self._settings.default_ttl if is_ipv4 else ns.hop_limit(dst, device))
+        packet = ip_header.build(
+            src, dst, udp.PROTO, datagram, ttl=ttl, ident=self._ident, frag=ipv4.DF if fits else 0
         )
-        raise_drop(self._ns.output(packet))
-        self.sent += 1
-
-
-def raise_drop(drop: Drop | None) -> None:
-    """Raise the OSError that sendto(2) gives for a dropped packet; most drops give none."""
-    if drop is not None and drop.reason in _SEND_ERRORS:
-        raise OSError(*_SEND_ERRORS[drop.reason])
-
-
-def unreachable_error(ns: SocketNamespace, dst: int, src: int = 0) -> OSError:
-    """The OSError of connect(2) for an address without a usable route."""
-    return OSError(*_SEND_ERRORS[ns.route_rejection(dst, src) or DropReason.NO_ROUTE])
+        raise_drop(ns.output(packet, oif=device))
+        if is_ipv4:
+            self.sent += 1
+        else:
+            self._mib["Udp6OutDatagrams"] += 1

@@ -8,7 +8,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple
 
-from podwire.emulator.net.addr import address_or_none
+from podwire.emulator.net.addr import address_or_none, format_ip
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -76,7 +76,7 @@ class ClusterNames:
     by_address: dict[str, tuple[str, str]] = field(default_factory=dict)
     # The slices that have an endpoint with a hostname at an address.
     named_at: dict[str, set[tuple[str, str]]] = field(default_factory=dict)
-    pods: dict[tuple[str, str], str] = field(default_factory=dict)
+    pods: dict[tuple[str, str], tuple[str, ...]] = field(default_factory=dict)
     # Grows with each change; the SOA's serial is the time of the last one.
     revision: int = 0
 
@@ -128,7 +128,9 @@ class ClusterNames:
         if old is not None:
             self.pods.pop(_key(old), None)
         if new is not None:
-            self.pods[_key(new)] = (new.get("status") or {}).get("podIP") or ""
+            status = new.get("status") or {}
+            listed = (each["ip"] for each in status.get("podIPs") or ())
+            self.pods[_key(new)] = (status.get("podIP") or "", *listed)
 
     # Questions
 
@@ -159,6 +161,12 @@ def is_address(text: str) -> bool:
     return address_or_none(text.partition("%")[0] if ":" in text else text) is not None
 
 
+def canonical(text: str) -> str:
+    """Return an IPv6 address in the form of RFC 5952, and other text unchanged."""
+    ip = address_or_none(text) if ":" in text else None
+    return text if ip is None else format_ip(ip)
+
+
 def _key(obj: Object) -> tuple[str, str]:
     meta = obj["metadata"]
     return meta.get("namespace", ""), meta["name"]
@@ -177,7 +185,7 @@ def _service(obj: Object) -> Service:
     return Service(
         meta.get("namespace", ""),
         meta["name"],
-        tuple(each for each in addresses if each and each != HEADLESS),
+        tuple(canonical(each) for each in addresses if each and each != HEADLESS),
         external,
         tuple(_port(port) for port in spec.get("ports") or ()),
         tuple(sorted((meta.get("labels") or {}).items())),
@@ -200,6 +208,6 @@ def _endpoints(obj: Object) -> Iterator[Endpoint]:
             continue
         reference = endpoint.get("targetRef") or {}
         pod = reference.get("name", "") if reference.get("kind") == "Pod" else ""
-        for address in endpoint.get("addresses") or ():
+        for address in map(canonical, endpoint.get("addresses") or ()):
             for port in ports:
                 yield Endpoint(service, address, endpoint.get("hostname") or "", pod, port)

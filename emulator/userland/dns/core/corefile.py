@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.go_duration import parse_duration_s
+from podwire.emulator.net.addr import pack_ip, prefix_or_none
 from podwire.emulator.userland.dns.core.import_paths import absolute, is_pattern, matching_paths
 from podwire.emulator.userland.dns.core.message import fqdn
 
@@ -316,14 +317,16 @@ def zones_of(text: str, line: Line) -> tuple[str, ...]:
     """A zone as written in a Corefile; a network in CIDR form is its reverse zones."""
     if "/" not in text:
         return (fqdn(text),)
-    address, _, bits = text.partition("/")
-    parts = address.split(".")
-    if len(parts) != 4 or not bits.isdigit() or int(bits) > 32:
+    prefix = prefix_or_none(text, strict=False)
+    if prefix is None:
         raise line.error(f"{text}: invalid network")
-    whole, rest = divmod(int(bits), 8)
-    tail = ".".join(reversed(parts[:whole]))
-    tail = f"{tail}.in-addr.arpa." if tail else "in-addr.arpa."
+    # A label is an octet of IPv4 in decimal, or four bits of IPv6 in hexadecimal.
+    bits, form, tree = (8, "d", "in-addr") if prefix.version == 4 else (4, "x", "ip6")
+    packed = pack_ip(prefix.network)
+    digits = [*packed] if prefix.version == 4 else [int(each, 16) for each in packed.hex()]
+    whole, rest = divmod(prefix.length, bits)
+    tail = "".join(f"{each:{form}}." for each in reversed(digits[:whole])) + f"{tree}.arpa."
     if not rest:
         return (tail,)
-    first = int(parts[whole]) & (0xFF00 >> rest) & 0xFF
-    return tuple(f"{each}.{tail}" for each in range(first, first + (1 << (8 - rest))))
+    first = digits[whole]
+    return tuple(f"{each:{form}}.{tail}" for each in range(first, first + (1 << (bits - rest))))

@@ -83,11 +83,11 @@ class LookupFailedError(PodwireError):
 
 
 def addresses(
-    name: str, config: ResolvConf, libc: str, rng: random.Random, *, ipv4_only: bool = False
+    name: str, config: ResolvConf, libc: str, rng: random.Random, *, version: int = 0
 ) -> Lookup:
-    """Find the IPv4 addresses of a name; raises LookupFailedError.
+    """Find the addresses of a name, IPv4 first; raises LookupFailedError.
 
-    ``ipv4_only`` is getaddrinfo's AF_INET, which sends no AAAA query.
+    A ``version`` of 4 or 6 is getaddrinfo's family, which sends only one query.
     """
     try:
         dns.name.from_text(name)
@@ -96,9 +96,15 @@ def addresses(
     if not config.nameservers:
         raise LookupFailedError(EAI_AGAIN, libc)
     error = EAI_NONAME
-    kinds = (A,) if ipv4_only or (config.no_aaaa and libc != "musl") else (A, AAAA)
+    kinds = {4: (A,), 6: (AAAA,)}.get(version, (A, AAAA))
+    # With no-aaaa, an A query only tells whether the name exists.
+    omits_ipv6 = config.no_aaaa and libc != "musl"
     for candidate in candidates(name, config, libc):
-        found, number = yield from _query(candidate, kinds, config, libc, rng)
+        found, number = yield from _query(
+            candidate, (A,) if omits_ipv6 else kinds, config, libc, rng
+        )
+        if found and omits_ipv6 and version == 6:
+            found, number = [], EAI_NODATA
         if found:
             return Found(candidate.rstrip("."), found)
         if number == EAI_NONAME:
@@ -157,7 +163,8 @@ def _query(
             if any(reply is None or reply.rcode not in _FOUND_OUT for reply in replies):
                 continue
             found = [reply for reply in replies if reply is not None]
-            if addresses := _addresses(found[0], name):
+            pairs = zip(found, kinds, strict=False)
+            if addresses := [ip for reply, kind in pairs for ip in _addresses(reply, name, kind)]:
                 return addresses, 0
             if any(reply.rcode == dns.rcode.NXDOMAIN for reply in found):
                 return [], EAI_NONAME
@@ -165,8 +172,8 @@ def _query(
     return [], EAI_AGAIN
 
 
-def _addresses(reply: Reply, name: str) -> list[str]:
-    """The A records of the name, or of what its aliases lead to."""
+def _addresses(reply: Reply, name: str, kind: int) -> list[str]:
+    """The A or AAAA records of the name, or of what its aliases lead to."""
     wanted = {name.lower()}
     for record in reply.answer:
         if record.type == CNAME and record.name.lower() in wanted:
@@ -174,5 +181,5 @@ def _addresses(reply: Reply, name: str) -> list[str]:
     return [
         record.data.to_text()
         for record in reply.answer
-        if record.type == A and record.name.lower() in wanted
+        if record.type == kind and record.name.lower() in wanted
     ]

@@ -19,6 +19,7 @@ import dns.rdatatype
 import dns.rrset
 
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.net.addr import address_or_none, format_ip
 
 # Without EDNS0 (RFC 1035), and the most that is sent by UDP with it: miekg/dns's limits.
 MIN_UDP_BYTES: Final = 512
@@ -253,3 +254,17 @@ def under(name: str, zone: str) -> bool:
 def fqdn(name: str) -> str:
     """A name in lower case with its last dot."""
     return name.lower() if name.endswith(".") else name.lower() + "."
+
+
+def address_of_reverse(name: str) -> str:
+    """Return the address that a name below in-addr.arpa. or ip6.arpa. denotes, else ""."""
+    *labels, tree, _, _ = f"..{name}".split(".")
+    digits = labels[:1:-1]
+    if name.endswith(".in-addr.arpa."):
+        text = ".".join(digits)
+    elif tree == "ip6" and name.endswith(".arpa.") and [*map(len, digits)] == [1] * 32:
+        text = ":".join("".join(digits[at : at + 4]) for at in range(0, 32, 4))
+    else:
+        return ""
+    ip = address_or_none(text)
+    return "" if ip is None or (":" in text) != (tree == "ip6") else format_ip(ip)

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import dns.rcode
 
 from podwire.emulator.base.go_duration import parse_duration_s
+from podwire.emulator.net.addr import unbracketed
 from podwire.emulator.userland.dns.core.cluster import ClusterNames, is_address
 from podwire.emulator.userland.dns.core.corefile import CorefileError, duration_of
 from podwire.emulator.userland.dns.core.message import Reply
@@ -216,7 +217,8 @@ def _add_endpoint(server: DnsServer, directive: Directive) -> None:
     host, colon, port = address.rpartition(":")
     if not colon or not port.isdecimal() or len(port) > 5 or int(port) > 65535:
         raise directive.error(f"address {address}: missing or invalid port")
-    host = {"": ANY_ADDRESS, "[::]": ANY_ADDRESS, "localhost": "127.0.0.1"}.get(host, host)
+    host = {"": ANY_ADDRESS, "0.0.0.0": ANY_ADDRESS, "localhost": "127.0.0.1"}.get(host, host)
+    host = unbracketed(host)
     if not is_address(host):
         raise directive.error(f"listening on the name {host} is not emulated")
     server.endpoints[host, int(port)] = name

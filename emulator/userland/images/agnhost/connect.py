@@ -6,13 +6,14 @@ import asyncio
 import errno
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.net.addr import split_host_port
+from podwire.emulator.net.addr import join_host_port, split_host_port
+from podwire.emulator.net.aio.happy_eyeballs import connect_first
 from podwire.emulator.userland.images.agnhost.core.command_line import Flag
 from podwire.emulator.userland.images.agnhost.core.go_text import parse_port
 from podwire.emulator.userland.images.agnhost.datagrams import exchange_datagram
 from podwire.emulator.userland.images.agnhost.http_client import (
     RequestError,
-    address_of_name,
+    addresses_of_name,
     connect_reason,
     os_reason,
 )
@@ -21,6 +22,7 @@ if TYPE_CHECKING:
     from podwire.emulator.userland.images.agnhost.core.command_line import Options
     from podwire.emulator.userland.workloads.context import ContainerContext
 
+FALLBACK_S: Final = 0.3  # net.Dialer's FallbackDelay
 FLAGS: Final = (
     Flag("timeout", 0.0, "Maximum time before returning an error"),
     Flag("protocol", "tcp", "The protocol to use to perform the connection: tcp, udp or sctp"),
@@ -46,27 +48,31 @@ async def _failure(ctx: ContainerContext, options: Options) -> str:
         return f"{'UNKNOWN' if protocol == 'tcp' else 'DNS'}: {error}"
     try:
         port = parse_port(port_text, protocol)
-        address = await address_of_name(ctx, host) or "127.0.0.1"
+        addresses = await addresses_of_name(ctx, host or "127.0.0.1")
     except (ValueError, RequestError) as error:
         return f"DNS: {error}"
     if protocol == "sctp":
         return "OTHER: protocol not supported"
     timeout_s = options.seconds("timeout") or None
     if protocol == "udp":
-        return await _udp(ctx, address, port, f"{options.text('udp-data')}\n", timeout_s)
-    return await _tcp(ctx, address, port, timeout_s)
+        return await _udp(ctx, addresses[0], port, f"{options.text('udp-data')}\n", timeout_s)
+    return await _tcp(ctx, addresses, port, timeout_s)
 
 
-async def _tcp(ctx: ContainerContext, address: str, port: int, timeout_s: float | None) -> str:
+async def _tcp(
+    ctx: ContainerContext, addresses: list[str], port: int, timeout_s: float | None
+) -> str:
     try:
         async with asyncio.timeout(timeout_s):
-            _, writer = await ctx.network.open_connection(address, port)
+            _, writer = await connect_first(
+                addresses, lambda address: ctx.network.open_connection(address, port), FALLBACK_S
+            )
     except OSError as error:
         if isinstance(error, TimeoutError):
             return "TIMEOUT"
         if error.errno == errno.ECONNREFUSED:
             return "REFUSED"
-        return f"OTHER: dial tcp {address}:{port}: {connect_reason(error)}"
+        return f"OTHER: dial tcp {join_host_port(addresses[0], port)}: {connect_reason(error)}"
     writer.close()
     return ""
 
@@ -78,7 +84,7 @@ async def _udp(
         await exchange_datagram(ctx, address, port, data.encode(), timeout_s)
     except OSError as error:
         if isinstance(error, TimeoutError):
-            return f"TIMEOUT: read udp {address}:{port}: i/o timeout"
+            return f"TIMEOUT: read udp {join_host_port(address, port)}: i/o timeout"
         kind = "REFUSED" if error.errno == errno.ECONNREFUSED else "UNKNOWN"
-        return f"{kind}: read udp {address}:{port}: read: {os_reason(error)}"
+        return f"{kind}: read udp {join_host_port(address, port)}: read: {os_reason(error)}"
     return ""

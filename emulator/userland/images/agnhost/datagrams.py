@@ -5,7 +5,9 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.userland.images.agnhost.http_client import RequestError, os_reason
+from podwire.emulator.userland.images.agnhost.serving import go_address
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -31,7 +33,7 @@ class DatagramResponder(asyncio.DatagramProtocol):
 
     def datagram_received(self, data: bytes, addr: tuple[str, int]) -> None:
         """Answer one datagram."""
-        response = self._respond(data[:READ_BYTES], f"{addr[0]}:{addr[1]}")
+        response = self._respond(data[:READ_BYTES], go_address(addr))
         if response and self._transport is not None:
             self._transport.sendto(response, addr)
 
@@ -54,10 +56,10 @@ async def exchange(ctx: ContainerContext, address: str, port: int, data: bytes) 
     try:
         response = await exchange_datagram(ctx, address, port, data, TIMEOUT_S)
     except TimeoutError:
-        reason = f"read udp {address}:{port}: i/o timeout"
+        reason = f"read udp {join_host_port(address, port)}: i/o timeout"
         raise RequestError(f"reading from udp connection failed. err:'{reason}'") from None
     except OSError as error:
-        reason = f"read udp {address}:{port}: read: {os_reason(error)}"
+        reason = f"read udp {join_host_port(address, port)}: read: {os_reason(error)}"
         raise RequestError(f"reading from udp connection failed. err:'{reason}'") from None
     return response[:READ_BYTES].decode("utf-8", "replace")
 

@@ -74,7 +74,7 @@ class _Guestbook:
         if not primary:
             return True
         where = join_host_port(primary, self._port)
-        own = next((each for each in self._ctx.addresses if not each.startswith("127.")), "")
+        own = self._ctx.address
         until = self._ctx.clock.monotonic() + REGISTER_S
         while self._ctx.clock.monotonic() < until:
             failed = f"unable to get IP {where}"
@@ -142,7 +142,9 @@ class _Guestbook:
             return error_response(f"host and/or port param are invalid. {error}", 400)
         request = f"{command}?key={quote(key)}&value={quote(value)}"
         try:
-            response = await send_request(self._ctx, f"http://{host}:{self._port}/{request}")
+            response = await send_request(
+                self._ctx, f"http://{join_host_port(host, self._port)}/{request}"
+            )
         except RequestError as error:
             return error_response(f"encountered error: {error}", 417)
         return text_response(response.text)

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import aiohttp
 from yarl import URL
 
+from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.net.aio.stack_http import StackConnector
 from podwire.emulator.userland.images.agnhost.core.go_text import lookup_failed
 
@@ -41,14 +42,17 @@ class Response(NamedTuple):
         return self.body.decode("utf-8", "replace")
 
 
-async def address_of_name(ctx: ContainerContext, name: str) -> str:
-    """The address of a name, none for an empty one; raises RequestError as Go's resolver does."""
-    if not name:
-        return ""
+async def addresses_of_name(ctx: ContainerContext, name: str) -> list[str]:
+    """The addresses of a name in the order of Go's resolver; raises RequestError as it does."""
     try:
-        return (await ctx.network.getaddrinfo(name))[0]
+        return await ctx.network.getaddrinfo(name)
     except socket.gaierror as error:
         raise RequestError(_lookup_failed(ctx, name, error)) from None
+
+
+async def address_of_name(ctx: ContainerContext, name: str) -> str:
+    """The address of a name, none for an empty one; ``ResolveTCPAddr`` prefers IPv4."""
+    return min(await addresses_of_name(ctx, name), key=lambda each: ":" in each) if name else ""
 
 
 async def send_request(
@@ -93,7 +97,8 @@ def _reason(ctx: ContainerContext, error: Exception) -> str:
             failure = error.os_error
             return f"dial tcp: {_lookup_failed(ctx, name, failure)}"
         case aiohttp.ClientConnectorError():
-            return f"dial tcp {error.host}:{error.port}: {connect_reason(error.os_error)}"
+            where = join_host_port(error.host, error.port or 80)
+            return f"dial tcp {where}: {connect_reason(error.os_error)}"
         case TimeoutError():
             return "context deadline exceeded (Client.Timeout exceeded while awaiting headers)"
         case aiohttp.ServerDisconnectedError():

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.net.addr import split_host_port
+from podwire.emulator.net.addr import join_host_port, split_host_port
 from podwire.emulator.userland.images.agnhost.core.close_wait import (
     CLIENT,
     SERVER,
@@ -30,7 +30,7 @@ from podwire.emulator.userland.images.agnhost.serving import (
     serve,
     until_stopped,
 )
-from podwire.emulator.userland.workloads.go_program import text_response
+from podwire.emulator.userland.workloads.go_program import listen_host, text_response
 from podwire.emulator.userland.workloads.httpd import body_of
 
 if TYPE_CHECKING:
@@ -97,7 +97,7 @@ async def _listen(ctx: ContainerContext, runners: _Runners, address: str) -> int
     except ValueError as error:
         return fatal(ctx, f"listen tcp: {error}")
     log(ctx, f"Running server on {address}")
-    return await serve(ctx, handle, number, host=host or "0.0.0.0")
+    return await serve(ctx, handle, number, host=host)
 
 
 class _Runners:
@@ -142,7 +142,7 @@ class _Runners:
             else:
                 accepted.set_result(writer)
 
-        server = await self._ctx.network.start_server(connected, host or "::", port)
+        server = await self._ctx.network.start_server(connected, listen_host(host), port)
         try:
             note(f"# closewait.go:100: Server listening on {options.LocalAddr}")
             writer = await accepted
@@ -166,7 +166,7 @@ class _Runners:
             reader, writer = await self._ctx.network.open_connection(host or "127.0.0.1", port)
         except OSError as error:
             reason = connect_reason(error)
-            raise RunnerError(f"dial tcp {host}:{port}: {reason}") from None
+            raise RunnerError(f"dial tcp {join_host_port(host, port)}: {reason}") from None
         try:
             note("# closewait.go:181: Connected to server")
             async with asyncio.timeout(options.TimeoutSeconds or None):

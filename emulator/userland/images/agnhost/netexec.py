@@ -30,7 +30,7 @@ from podwire.emulator.userland.images.agnhost.serving import (
     stopping_later,
 )
 from podwire.emulator.userland.shell.context import Buffer
-from podwire.emulator.userland.workloads.go_program import text_response
+from podwire.emulator.userland.workloads.go_program import listen_host, text_response
 from podwire.emulator.userland.workloads.httpd import MAX_BODY_BYTES, Response
 
 if TYPE_CHECKING:
@@ -103,7 +103,7 @@ class _NetExec:
         for address in addresses:
             try:
                 transport, _ = await self._ctx.network.create_datagram_endpoint(
-                    lambda: DatagramResponder(self._answer), local_addr=(address, port)
+                    lambda: DatagramResponder(self._answer), local_addr=(listen_host(address), port)
                 )
             except OSError as error:
                 where = join_host_port(address, str(port))

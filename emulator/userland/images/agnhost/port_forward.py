@@ -15,10 +15,12 @@ from podwire.emulator.userland.images.agnhost.http_client import (
 )
 from podwire.emulator.userland.images.agnhost.serving import (
     fatal,
+    go_address,
     listen_failed,
     log,
     until_stopped,
 )
+from podwire.emulator.userland.workloads.go_program import listen_host
 
 if TYPE_CHECKING:
     from podwire.emulator.userland.images.agnhost.core.command_line import Options
@@ -54,7 +56,7 @@ async def _serve_one(ctx: ContainerContext) -> int:
             accepted.set_result((reader, writer))
 
     try:
-        server = await ctx.network.start_server(connected, host, port)
+        server = await ctx.network.start_server(connected, listen_host(host), port)
     except OSError as error:
         ctx.print(f"Error listening: {listen_failed('tcp', port, error)}")
         return 1
@@ -130,7 +132,7 @@ class _Resetting(asyncio.Protocol):
         else:
             self._transport.close()
         self._transport = None
-        log(self._ctx, f"TCP request from {peer[0]}:{peer[1]}")
+        log(self._ctx, f"TCP request from {go_address(peer)}")
 
 
 async def tcp_reset(ctx: ContainerContext, options: Options) -> int:

@@ -6,7 +6,6 @@ import asyncio
 from importlib import import_module
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.emulator.net.addr import format_ip
 from podwire.emulator.userland.images.agnhost.core.command_line import (
     CommandLineError,
     flags_help,
@@ -188,7 +187,7 @@ async def _in_shell(ctx: ShellContext, argv: list[str]) -> int:
             argv=tuple(argv),
             env=ctx.env,
             hostname=ctx.hostname,
-            addresses=tuple(format_ip(each.ip) for each in ctx.ns.addrs()),
+            addresses=ctx.network.addresses(),
             network=ctx.network,
             files=ctx.files,
             stdout=ctx.stdout,

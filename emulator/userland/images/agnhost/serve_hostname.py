@@ -9,6 +9,7 @@ from podwire.emulator.userland.images.agnhost.datagrams import DatagramResponder
 from podwire.emulator.userland.images.agnhost.serving import (
     client_of,
     fatal,
+    go_address,
     listen_failed,
     log,
     serve,
@@ -62,7 +63,7 @@ async def _serve_http(ctx: ContainerContext, options: Options, port: int) -> int
 async def _serve_raw(ctx: ContainerContext, options: Options, port: int) -> int:
     def over_tcp(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         client = writer.get_extra_info("peername")
-        log(ctx, f"TCP request from {client[0]}:{client[1]}")
+        log(ctx, f"TCP request from {go_address(client)}")
         writer.write(ctx.hostname.encode())
         writer.close()
 

@@ -8,14 +8,15 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 from urllib.parse import parse_qs, parse_qsl, urlsplit
 
+from podwire.emulator.net.addr import join_host_port, unmapped_host
 from podwire.emulator.userland.images.agnhost.core.go_text import log_line
-from podwire.emulator.userland.workloads.go_program import text_response
+from podwire.emulator.userland.workloads.go_program import listen_host, text_response
 from podwire.emulator.userland.workloads.httpd import (
     Response,
     body_of,
-    peer_of,
     serve_until_stopped,
 )
+from podwire.emulator.userland.workloads.httpd import client_of as client_of
 
 if TYPE_CHECKING:
     import ssl
@@ -59,10 +60,9 @@ async def form_of(request: web.BaseRequest) -> dict[str, str]:
     return found
 
 
-def client_of(request: web.BaseRequest) -> str:
-    """The client's address and port."""
-    peer, port = peer_of(request)
-    return f"{peer}:{port}"
+def go_address(name: tuple[Any, ...]) -> str:
+    """A socket's address as Go prints it."""
+    return join_host_port(unmapped_host(name[0]), name[1])
 
 
 def error_response(text: str, status: int) -> web.Response:
@@ -89,12 +89,12 @@ async def serve(
     handler: Handler,
     port: int,
     *,
-    host: str = "0.0.0.0",
+    host: str = "",
     tls: ssl.SSLContext | None = None,
 ) -> int:
     """Serve HTTP until the container is stopped; 1, with a line in the log, if it cannot listen."""
     try:
-        await serve_until_stopped(ctx, handler, port, host=host, tls=tls)
+        await serve_until_stopped(ctx, handler, port, host=listen_host(host), tls=tls)
     except OSError as error:
         return fatal(ctx, listen_failed("tcp", port, error))
     return 0

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.userland.workloads.entry_point import checked
 from podwire.emulator.userland.workloads.go_program import listen_and_serve
-from podwire.emulator.userland.workloads.httpd import Response, peer_of
+from podwire.emulator.userland.workloads.httpd import Response, client_of
 from podwire.emulator.userland.workloads.image import Image
 
 if TYPE_CHECKING:
@@ -42,7 +42,7 @@ async def color(ctx: ContainerContext) -> int:
     """Answer on $PORT (80)."""
 
     async def handle(request: web.BaseRequest) -> web.StreamResponse:
-        namespace, client = _namespace(ctx), "{}:{}".format(*peer_of(request))
+        namespace, client = _namespace(ctx), client_of(request)
         own = ctx.hostname.partition("-")[0]
         name = f"pod {namespace}/{ctx.hostname}" if namespace else ctx.hostname
         message = (

@@ -59,7 +59,7 @@ async def hasher(ctx: ContainerContext) -> int:
         "Listening on 0.0.0.0:80, CTRL+C to stop",
     ):
         ctx.print_error(line)
-    return await listen_and_serve(ctx, handle, 80)
+    return await listen_and_serve(ctx, handle, 80, is_dual=False)
 
 
 IMAGE: Final = Image(

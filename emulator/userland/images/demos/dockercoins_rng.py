@@ -46,7 +46,7 @@ async def rng(ctx: ContainerContext) -> int:
             return flask_response(ctx, request, 200, ctx.rng.randbytes(count), kind)
 
     flask_starts(ctx, "rng", 80, debug=wants_debug(ctx))
-    return await listen_and_serve(ctx, handle, 80)
+    return await listen_and_serve(ctx, handle, 80, is_dual=False)
 
 
 IMAGE: Final = Image(

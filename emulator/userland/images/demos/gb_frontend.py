@@ -137,7 +137,7 @@ async def apache(ctx: ContainerContext, roles: tuple[str, str]) -> int:
 
     unnamed = (
         "AH00558: apache2: Could not reliably determine the server's fully qualified domain name, "
-        f"using {ctx.addresses[-1]}. Set the 'ServerName' directive globally to suppress this "
+        f"using {ctx.address}. Set the 'ServerName' directive globally to suppress this "
         "message"
     )
     for line in (

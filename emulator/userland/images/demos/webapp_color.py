@@ -54,7 +54,7 @@ def _program(version: str) -> Program:
             return flask_response(ctx, request, 200, f"{page}</div>".encode())
 
         flask_starts(ctx, "app", 8080)
-        return await listen_and_serve(ctx, handle, 8080)
+        return await listen_and_serve(ctx, handle, 8080, is_dual=False)
 
     return python
 

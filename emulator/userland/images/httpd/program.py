@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final
 from urllib.parse import unquote
 
 from podwire.emulator.base.patterns import Pattern
+from podwire.emulator.net.addr import bracketed, join_host_port, without_port
 from podwire.emulator.userland.images.httpd.core.config import ROOT, load
 from podwire.emulator.userland.images.httpd.core.site import (
     FilePart,
@@ -173,8 +174,8 @@ class _Httpd:
             "q": f"?{info.target.partition('?')[2]}" if "?" in info.target else "",
             "H": f"HTTP/{version.major}.{version.minor}",
             "p": str(info.port),
-            "v": self._site.server(info).last("servername", self._ctx.hostname).partition(":")[0],
-            "V": info.headers.get("host", self._ctx.hostname).partition(":")[0],
+            "v": without_port(self._site.server(info).last("servername", self._ctx.hostname)),
+            "V": without_port(info.headers.get("host", self._ctx.hostname)),
             "P": "8",
             "D": "0",
             "T": "0",
@@ -200,7 +201,7 @@ class _Httpd:
     ) -> SiteResponse:
         """Pass a request on; what cannot be reached gives 503, what answers wrongly 502."""
         body = await body_of(request)
-        place = to.host if to.port == 80 else f"{to.host}:{to.port}"
+        place = bracketed(to.host) if to.port == 80 else join_host_port(to.host, to.port)
         here = info.headers.get("host", "")
         headers = [("Host", here if to.preserve_host else place)]
         headers += [
@@ -247,7 +248,10 @@ class _Httpd:
         """Serve until SIGTERM, or SIGWINCH, which the image asks for."""
         service = HttpService(self._ctx.network, self.handle, self.page)
         try:
-            await service.listen(self._config.listens)
+            # With a Listen for each family's wildcard, the IPv6 socket serves only its own.
+            listens = self._config.listens
+            ipv6_only = [("::", port) for host, port in listens if host == "0.0.0.0"]
+            await service.listen(listens, ipv6_only=ipv6_only)
         except OSError as error:
             self._ctx.print_error(
                 f"({error.errno}){error.strerror}: AH00072: make_sock: could not bind to address "
@@ -303,7 +307,7 @@ def program(version: str) -> Program:
         if not config.main.last("servername"):
             line = (
                 "AH00558: httpd: Could not reliably determine the server's fully qualified domain "
-                f"name, using {ctx.addresses[-1]}. Set the 'ServerName' directive globally to "
+                f"name, using {ctx.address}. Set the 'ServerName' directive globally to "
                 "suppress this message"
             )
             for _ in range(1 if "t" in args else 2):

@@ -25,7 +25,7 @@ from podwire.emulator.userland.workloads.go_program import (
     log,
     text_response,
 )
-from podwire.emulator.userland.workloads.httpd import Response, body_of, peer_of
+from podwire.emulator.userland.workloads.httpd import Response, body_of, client_of
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -135,7 +135,7 @@ class _Kuard:
 
     async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
         """Answer one request."""
-        log(self._ctx, f"{'{}:{}'.format(*peer_of(request))} {request.method} {request.raw_path}")
+        log(self._ctx, f"{client_of(request)} {request.method} {request.raw_path}")
         path, prefix = unquote(request.raw_path.partition("?")[0]), ""
         if path[:2] in PREFIXES and path[2:3] in ("", "/"):
             prefix, path = path[:2], path[2:] or "/"
@@ -194,12 +194,12 @@ class _Kuard:
         context = {
             "urlBase": prefix,
             "hostname": self._ctx.hostname,
-            "addrs": self._ctx.addresses[1:],
+            "addrs": [each for each in self._ctx.addresses[1:] if ":" not in each],
             "version": self._version,
             "versionColor": f"hsl({zlib.crc32(self._version.encode()) % 360},100%,50%)",
             "requestDump": f"{request.method} {request.raw_path} {protocol}\n{headers}",
             "requestProto": protocol,
-            "requestAddr": "{}:{}".format(*peer_of(request)),
+            "requestAddr": client_of(request),
         }
         # "<" would end the script.
         text = json.dumps(context).replace("<", "\\u003c")

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.meta import annotations_of, key_of
+from podwire.emulator.net.addr import join_host_port
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -189,7 +190,7 @@ def find_backend(namespace: str, backend: Mapping[str, Any], known: Known) -> Ba
         return None
     port_name = found[0].get("name") or ""
     addresses = [
-        f"{address}:{number}"
+        join_host_port(address, number)
         for piece in known.slices.by_index(BY_SERVICE, f"{namespace}/{name}")
         for number in [_number(piece, port_name)]
         if number in _PORTS

@@ -73,7 +73,7 @@ def configuration(hosts: Iterable[Host], certificates: Mapping[str, str]) -> str
         parts.append(f"  upstream {quoted(backend.name)} {{{servers} }}\n")
     parts += [_server(host, certificates) for host in hosts]
     parts.append(
-        f"  server {{ listen {HEALTH_PORT}; access_log off;\n"
+        f"  server {{ listen {HEALTH_PORT}; listen [::]:{HEALTH_PORT}; access_log off;\n"
         '    location = /healthz { return 200 "ok"; }\n    location / { return 404; }\n  }\n}\n'
     )
     return "".join(parts)
@@ -85,6 +85,7 @@ def _server(host: Host, certificates: Mapping[str, str]) -> str:
     lines = [
         f"  server {{\n    server_name {quoted(host.name)};\n",
         f"    listen 80{is_default};\n    listen 443{is_default} ssl;\n",
+        f"    listen [::]:80{is_default};\n    listen [::]:443{is_default} ssl;\n",
         f"    ssl_certificate {quoted(certificate)};\n",
         f"    ssl_certificate_key {quoted(certificate)};\n",
         '    set $proxy_upstream_name "-";\n',

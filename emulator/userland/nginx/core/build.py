@@ -6,6 +6,7 @@ import re
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import address_or_none, format_ip, unbracketed
 from podwire.emulator.userland.nginx.core.capacity import worker_connections
 from podwire.emulator.userland.nginx.core.config import (
     ANY_ADDRESS,
@@ -142,31 +143,32 @@ class _Builder:
                 self._warn(str(directive.error('"http2" is not emulated, ignored')))
             elif option != "ssl" and not _LISTEN_OPTIONS.fullmatch(option):
                 raise directive.error(f'invalid parameter "{option}"')
-        # The only IPv6 address of a pod is ::1, which the IPv4 wildcard of the same port serves.
-        if text.startswith("["):
-            if match := re.fullmatch(r"\[::1?\](?::([0-9]{1,5}))?", text):
-                self._config.ipv6_ports.add(int(match[1] or 80))
-            if "ipv6only=off" not in options:
-                return
-            text = ANY_ADDRESS + text.partition("]")[2]
-        host, colon, port = text.rpartition(":")
+        host, colon, port = text.rpartition(":") if not text.endswith("]") else (text, "", "")
         if not colon:
             host, port = (ANY_ADDRESS, text) if text.isdecimal() else (text, "80")
         if not re.fullmatch(r"[0-9]{1,9}", port) or not 0 < int(port) < 65536:
             raise directive.error(f"invalid port {what}")
         host = {"*": ANY_ADDRESS, "localhost": "127.0.0.1"}.get(host, host)
-        numbers = re.fullmatch(r"(\d{1,3})\.(\d{1,3})\.(\d{1,3})\.(\d{1,3})", host)
-        if numbers is None or any(int(each) > 255 for each in numbers.groups()):
-            raise directive.error(f"host not found {what}")
+        if host.startswith("["):
+            ip = address_or_none(unbracketed(host))
+            if ip is None:
+                raise directive.error(f"invalid IPv6 address {what}")
+            host = format_ip(ip)
+        else:
+            numbers = re.fullmatch(r"(\d{1,3})\.(\d{1,3})\.(\d{1,3})\.(\d{1,3})", host)
+            if numbers is None or any(int(each) > 255 for each in numbers.groups()):
+                raise directive.error(f"host not found {what}")
         listen = Listen(host, int(port))
+        if "ipv6only=off" in options:
+            self._config.dual_stack.add(listen)
         if listen in server.listens:
-            raise directive.error(f"a duplicate listen {listen.host}:{listen.port}")
+            raise directive.error(f"a duplicate listen {listen}")
         server.listens[listen] = None
         if "ssl" in options:
             server.secure[listen] = directive
         if "default_server" in options or "default" in options:
             if any(listen in other.default_for for other in self._config.servers):
-                text = f"a duplicate default server for {listen.host}:{listen.port}"
+                text = f"a duplicate default server for {listen}"
                 raise directive.error(text)
             server.default_for[listen] = directive
 
@@ -178,8 +180,7 @@ class _Builder:
                 taken = {name for other in others for name in other.names or [""]}
                 for name in server.names or [""]:
                     if name in taken:
-                        where = f"{listen.host}:{listen.port}"
-                        self._warn(f'conflicting server name "{name}" on {where}, ignored')
+                        self._warn(f'conflicting server name "{name}" on {listen}, ignored')
                 if listen in server.default_for:
                     others.insert(0, server)
                 else:

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.userland.nginx.core.arguments import seconds_of
 from podwire.emulator.userland.nginx.core.scope import Locations, Scope
 from podwire.emulator.userland.nginx.core.upstream import FAIL_TIMEOUT_S, MAX_FAILS, Peer, Upstream
@@ -31,6 +32,14 @@ class Listen(NamedTuple):
 
     host: str
     port: int
+
+    def __str__(self) -> str:
+        return join_host_port(self.host, self.port)
+
+    @property
+    def wildcard(self) -> Listen:
+        """All addresses of its family, on the same port."""
+        return Listen("::" if ":" in self.host else ANY_ADDRESS, self.port)
 
 
 class LogFormat(NamedTuple):
@@ -79,7 +88,8 @@ class Config:
     compiler: Compiler
     servers: list[Server] = field(default_factory=list)
     listens: dict[Listen, list[Server]] = field(default_factory=dict)
-    ipv6_ports: set[int] = field(default_factory=set)
+    # The IPv6 addresses with ipv6only=off.
+    dual_stack: set[Listen] = field(default_factory=set)
     groups: dict[str, Directive] = field(default_factory=dict)
     # Groups of one server each, that ``proxy_pass http://host`` makes.
     single: dict[str, Name] = field(default_factory=dict)
@@ -98,8 +108,8 @@ class Config:
     @property
     def sockets(self) -> list[Listen]:
         """The addresses to bind; a wildcard socket also serves single addresses on its port."""
-        wild = {each.port for each in self.listens if each.host == ANY_ADDRESS}
-        return [each for each in self.listens if each.host == ANY_ADDRESS or each.port not in wild]
+        listens = self.listens
+        return [each for each in listens if each == each.wildcard or each.wildcard not in listens]
 
     @property
     def secure(self) -> dict[Listen, None]:

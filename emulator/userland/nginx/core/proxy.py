@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import address_or_none, unbracketed
 from podwire.emulator.userland.nginx.core.arguments import seconds_of
 from podwire.emulator.userland.nginx.core.config import host_and_port
 from podwire.emulator.userland.nginx.core.content import with_charset
@@ -61,14 +62,14 @@ def forward(visit: Visit, directive: Directive, place: Scope) -> Outcome:
     visit.proxy_host, visit.proxy_port = where, str(port)
     if not dynamic or group is not None:
         group = group or visit.site.upstreams[f"{host}:{port}"]
-    elif visit.scope.one("resolver") is None and not host.replace(".", "").isdecimal():
+    elif visit.scope.one("resolver") is None and address_or_none(unbracketed(host)) is None:
         visit.log_error(f"no resolver defined to resolve {host}")
         return visit.fail(502)
     scope = visit.scope
     retry = scope.one("proxy_next_upstream")
     return Forward(
         upstream=group,
-        host=host,
+        host=unbracketed(host),
         port=port,
         tls=tls,
         method=scope.word("proxy_method", visit.method),

@@ -6,7 +6,7 @@ import json
 import posixpath
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.userland.nginx.core.config import ANY_ADDRESS, Listen
+from podwire.emulator.userland.nginx.core.config import Listen
 from podwire.emulator.userland.nginx.core.maps import wildcard_of
 from podwire.emulator.userland.nginx.core.template import template
 from podwire.emulator.userland.nginx.core.visit import Visit
@@ -75,7 +75,8 @@ class Site:
     ) -> tuple[Server, re.Match[str] | None]:
         """The server for an address and a host name."""
         listens = self.config.listens
-        servers = listens.get(Listen(*address)) or listens[Listen(ANY_ADDRESS, address[1])]
+        listen = Listen(*address)
+        servers = listens.get(listen) or listens[listen.wildcard]
         names: dict[str, Server] = {}
         for server in servers:
             for name in server.names:

@@ -5,6 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.net.addr import join_host_port
+
 if TYPE_CHECKING:
     from collections.abc import Container, Sequence
 
@@ -40,7 +42,7 @@ class Peer:
     @property
     def address(self) -> str:
         """``10.2.1.4:80``, as in $upstream_addr."""
-        return f"{self.host}:{self.port}"
+        return join_host_port(self.host, self.port)
 
     def usable(self, *, now_s: float, alone: bool = False) -> bool:
         """False while the server is left out after failures, and if it has all connections.

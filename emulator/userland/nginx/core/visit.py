@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.net.addr import address_or_none, prefix_or_none
+from podwire.emulator.net.addr import address_or_none, prefix_or_none, unmapped_host
 from podwire.emulator.userland.nginx.core.arguments import bytes_of
 from podwire.emulator.userland.nginx.core.content import (
     content_type,
@@ -276,7 +276,8 @@ class Visit:
         if network == "all":
             return True
         prefix = prefix_or_none(network, strict=False)
-        return prefix is not None and address_or_none(self.request.client[0]) in prefix
+        client = address_or_none(unmapped_host(self.request.client[0]))
+        return prefix is not None and client in prefix
 
     def _try_files(self, args: tuple[str, ...]) -> Outcome | None:
         *names, last = args

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.net.addr import unbracketed
 from podwire.emulator.userland.redis.core.names import human_size, replica_name
 
 if TYPE_CHECKING:
@@ -117,6 +118,7 @@ def _replication(server: Server) -> Fields:
     fields["connected_slaves"] = len(replicas)
     for index, client in enumerate(replicas):
         host, _, port = replica_name(client).rpartition(":")
+        host = unbracketed(host)
         replica = client.replica
         assert replica is not None
         lag = (server.now_ms - replica.acked_ms) // 1000

@@ -50,7 +50,7 @@ async def _settle() -> None:
 
 
 async def test_no_data_comes_before_connection_made() -> None:
-    pumps = Pumps(asyncio.get_running_loop())
+    pumps = Pumps(asyncio.get_running_loop(), None)
     old = End(pumps)
     await _settle()
     old.receive(b"first")
@@ -63,7 +63,7 @@ async def test_no_data_comes_before_connection_made() -> None:
 async def test_each_program_pays_for_its_own_and_one_that_fails_stops_no_other() -> None:
     loop, errors = asyncio.get_running_loop(), []
     loop.set_exception_handler(lambda _, context: errors.append(str(context["exception"])))
-    pumps, idle, busy = Pumps(loop), Usage(), Usage()
+    pumps, idle, busy = Pumps(loop, None), Usage(), Usage()
     ends = [End(pumps, usage) for usage in (idle, busy, None, idle)]
     await _settle()
     for end, data in zip(ends, (b"fail", b"work", b"work", b"last"), strict=True):

@@ -105,14 +105,17 @@ class Host:
         else:
             self.wire.carry(packet)
 
-    def source_address(self, dst: int) -> int | None:
+    def source_address(self, dst: int, oif: str = "") -> int | None:
         return dst if dst >> 24 == 127 else self.ip if dst >> 24 == 10 else None
 
-    def route_rejection(self, dst: int, src: int = 0) -> DropReason | None:
+    def route_rejection(self, dst: int, src: int = 0, oif: str = "") -> DropReason | None:
         return None if self.source_address(dst) else DropReason.NO_ROUTE
 
-    def route_mtu(self, dst: int, src: int = 0) -> int:
+    def route_mtu(self, dst: int, src: int = 0, oif: str = "") -> int:
         return 65536 if dst >> 24 == 127 else self.mtu
+
+    def addrs(self, version: int = 4) -> tuple[()]:
+        return ()
 
     def is_local(self, ip: int) -> bool:
         return ip == self.ip or ip >> 24 == 127
@@ -187,7 +190,7 @@ async def echo(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> No
 
 
 async def test_streams_echo_and_close_in_order(a: Host, b: Host) -> None:
-    server = await b.network.start_server(echo, None, 7)
+    server = await b.network.start_server(echo, "0.0.0.0", 7)
     reader, writer = await a.network.open_connection(B, 7)
     assert writer.get_extra_info("peername") == (B, 7)
     assert writer.get_extra_info("sockname")[0] == A
@@ -318,7 +321,7 @@ async def test_a_full_backlog_admits_no_more_connections(a: Host, b: Host) -> No
 
 
 async def test_names_resolve_through_hosts_then_resolver_then_fail(a: Host, b: Host) -> None:
-    await b.network.start_server(echo, None, 7)
+    await b.network.start_server(echo, "0.0.0.0", 7)
     a.stack.hosts["web"] = [B]
     (await a.network.open_connection("web", 7))[1].close()
 

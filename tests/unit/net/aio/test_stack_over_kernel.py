@@ -20,6 +20,7 @@ from podwire.emulator.net.aio.stack_http import StackConnector, StackSite
 from podwire.emulator.net.stack.ip.fib import Route
 from podwire.emulator.net.stack.kernel import Kernel
 from podwire.emulator.net.stack.records import NeighState
+from podwire.emulator.net.stack.sock.tcp import Endpoint
 from podwire.emulator.net.stack.sock.tcp_state import State
 from podwire.emulator.net.udp import underlay
 from podwire.emulator.net.udp.sniffers import Sniffers
@@ -160,7 +161,7 @@ async def echoed(network: StackNetwork, host: str, data: bytes) -> bytes:
 
 
 async def test_a_stream_crosses_the_overlay_both_ways(cluster: Cluster) -> None:
-    await cluster.b.pod.start_server(echo, None, 7)
+    await cluster.b.pod.start_server(echo, "0.0.0.0", 7)
     data = random.Random(1).randbytes(2_000_000)
     assert await echoed(cluster.a.pod, POD_B, data) == data
     assert cluster.a.driver.counters().sent > 1000
@@ -174,7 +175,7 @@ async def test_siblings_send_whole_segments_unless_the_host_captures(
     monkeypatch.setattr(Sniffers, "are_there", lambda self: is_captured)
     near = Cluster(offload=True, siblings=True)
     await near.start()
-    await near.b.pod.start_server(echo, None, 7)
+    await near.b.pod.start_server(echo, "0.0.0.0", 7)
     data = random.Random(1).randbytes(1_000_000)
     assert await echoed(near.a.pod, POD_B, data) == data
     assert (near.a.driver.counters().sent > len(data) / 1450) == is_captured
@@ -200,7 +201,7 @@ async def test_a_real_capture_of_the_loopback_sees_datagrams_within_the_mtu() ->
         capture.bind(("lo", 0x0800))
         asyncio.get_running_loop().add_reader(capture, read)
         await near.start()
-        await near.b.pod.start_server(echo, None, 7)
+        await near.b.pod.start_server(echo, "0.0.0.0", 7)
         assert await echoed(near.a.pod, POD_B, bytes(200_000)) == bytes(200_000)
         asyncio.get_running_loop().remove_reader(capture)
     await near.close()
@@ -217,7 +218,7 @@ async def test_the_same_without_offload() -> None:
 
 async def test_two_pods_of_one_node_talk_over_the_bridge(cluster: Cluster) -> None:
     other = cluster.a.add_pod("other", 3)
-    await other.start_server(echo, None, 7)
+    await other.start_server(echo, "0.0.0.0", 7)
     data = random.Random(2).randbytes(2_000_000)
     assert await echoed(cluster.a.pod, "10.2.1.3", data) == data
     await cluster.a.pod.start_server(echo, "127.0.0.1", 7)
@@ -234,7 +235,7 @@ async def test_ping_shows_two_hops_less_and_traceroute_the_hops(cluster: Cluster
     assert (result.answer.icmp_type, result.answer.source) == (11, parse_ip("10.2.1.1"))
     sock = cluster.a.pod.sockets.udp_bind()
     sock.want_reports = True
-    sock.send(b"x", (await cluster.a.pod._endpoint(POD_B, 33434)), ttl=64)
+    sock.send(b"x", Endpoint(parse_ip(POD_B), 33434), ttl=64)
     await until(lambda: bool(sock.reports))
     assert (sock.reports[0].icmp_type, sock.reports[0].code) == (3, 3)
     assert await cluster.a.pod.ping("10.2.1.1", data=bytes(5000), timeout=5) is not None
@@ -257,7 +258,7 @@ async def test_the_errors_a_program_sees_are_linuxs(cluster: Cluster) -> None:
 
 
 async def test_a_deleted_pod_breaks_its_connections(cluster: Cluster) -> None:
-    await cluster.b.pod.start_server(echo, None, 7)
+    await cluster.b.pod.start_server(echo, "0.0.0.0", 7)
     reader, writer = await cluster.a.pod.open_connection(POD_B, 7)
     cluster.a.kernel.netns_del("pod")
     with pytest.raises(OSError, match="Network is down"):
@@ -276,7 +277,7 @@ async def test_invalid_packets_do_not_affect_connections(cluster: Cluster) -> No
             device.receive_vxlan(cluster.a.ip, 40000, payload * 3, max(1, size))
             device.receive_carrier(payload, 0)
             device.receive_carrier(b"\x45" + payload * 2, max(1, size))
-    await cluster.b.pod.start_server(echo, None, 7)
+    await cluster.b.pod.start_server(echo, "0.0.0.0", 7)
     assert await echoed(cluster.a.pod, POD_B, b"still here") == b"still here"
 
 
@@ -306,7 +307,7 @@ async def test_a_kernel_without_an_underlay_runs_on_a_kernel_driver() -> None:
     for ns, ip in ((one, "10.0.0.1"), (two, "10.0.0.2")):
         ns.addr_add("eth0", parse_ip(ip), 24)
         ns.link_set("eth0", up=True)
-    await StackNetwork(two).start_server(echo, None, 7)
+    await StackNetwork(two).start_server(echo, "0.0.0.0", 7)
     data = random.Random(4).randbytes(1_000_000)
     assert await echoed(StackNetwork(one), "10.0.0.2", data) == data
     driver.stop()
@@ -352,7 +353,7 @@ async def test_a_packet_on_an_idle_line_leaves_at_once_and_others_together(
 async def test_small_segments_do_not_overtake_whole_ones() -> None:
     near = Cluster(offload=True, siblings=True)
     await near.start()
-    await near.b.pod.start_server(echo, None, 7)
+    await near.b.pod.start_server(echo, "0.0.0.0", 7)
     reader, writer = await near.a.pod.open_connection(POD_B, 7)
     for _ in range(8):
         for size in (200_000, 1400, 10, 1400, 10, 1400, 1400):

@@ -36,13 +36,13 @@ class Namespace:
         self.sent.append((data, gso_size))
         return self.drop
 
-    def source_address(self, dst: int) -> int | None:
+    def source_address(self, dst: int, oif: str = "") -> int | None:
         return US if dst >> 24 == 10 else None
 
-    def route_rejection(self, dst: int, src: int = 0) -> DropReason | None:
+    def route_rejection(self, dst: int, src: int = 0, oif: str = "") -> DropReason | None:
         return None if self.source_address(dst) else DropReason.NO_ROUTE
 
-    def route_mtu(self, dst: int, src: int = 0) -> int:
+    def route_mtu(self, dst: int, src: int = 0, oif: str = "") -> int:
         return self.mtu
 
     def is_local(self, ip: int) -> bool:

@@ -33,7 +33,7 @@ class Wire:
         self.listener = DnsListener(
             server.server, cast("StackNetwork", network), clock, server.log.append
         )
-        self._port = server.server.ports["0.0.0.0", 53]
+        self._port = server.server.ports["::", 53]
 
     def time(self) -> float:
         return 1_800_000_000.0

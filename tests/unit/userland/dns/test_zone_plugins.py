@@ -86,7 +86,6 @@ def test_a_missing_zone_file_fails_its_queries() -> None:
         ("autopath @erratic", "", "@erratic is not emulated"),
         ("bind", "", "at least one address"),
         ("bind eth7", "", "not a valid IP address or interface name"),
-        ("bind ::1", "", "::1 is not emulated"),
         ("bind lo {\nexcept 127.0.0.1\n}", "", "no address is left"),
         ("bind lo\n}\nother {", "", "both 127.0.0.1 and all addresses is not emulated"),
     ],

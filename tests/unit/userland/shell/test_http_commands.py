@@ -35,7 +35,7 @@ class LoopbackNetwork:
     def __init__(self) -> None:
         self.ports: dict[int, int] = {}
 
-    async def create_server(self, factory: Any, host: str, port: int) -> asyncio.Server:
+    async def create_server(self, factory: Any, host: str, port: int, **_: Any) -> asyncio.Server:
         server = await asyncio.get_running_loop().create_server(factory, "127.0.0.1", 0)
         self.ports[port] = server.sockets[0].getsockname()[1]
         return server
@@ -43,7 +43,12 @@ class LoopbackNetwork:
     async def open_connection(self, host: str, port: int, *, limit: int, **_: Any) -> Any:
         return await asyncio.open_connection(host, port, limit=limit)
 
-    async def getaddrinfo(self, host: str) -> list[str]:
+    def sort_addresses(self, addresses: list[str], libc: str) -> list[str]:
+        return addresses
+
+    async def getaddrinfo(self, host: str, *, family: int = 0) -> list[str]:
+        if host == "127.0.0.1":
+            return [host]
         raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
 
 

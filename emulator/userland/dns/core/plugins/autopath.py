@@ -65,7 +65,7 @@ class AutoPath:
             return self._search
         zone = matching_zone(request.name, self._cluster_zones)
         pods, client = self._setup.cluster.pods, request.client.ip
-        namespace = next((key[0] for key, ip in pods.items() if ip == client), "") if zone else ""
+        namespace = next((key[0] for key, ips in pods.items() if client in ips), "") if zone else ""
         if not namespace:
             return ()
         domain = zone.lstrip(".")

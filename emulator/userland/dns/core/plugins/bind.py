@@ -4,18 +4,18 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.userland.dns.core.cluster import is_address
+from podwire.emulator.userland.dns.core.cluster import canonical, is_address
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
     from podwire.emulator.userland.dns.core.corefile import Directive
 
-ANY_ADDRESS: Final = "0.0.0.0"
+ANY_ADDRESS: Final = "::"  # of both families
 
 
 def bound_addresses(directives: Iterable[Directive], own: Sequence[str]) -> tuple[str, ...]:
-    """Return the addresses of a block's ``bind`` directives; ``own`` are those of eth0."""
+    """Return the addresses of a block's ``bind`` directives; ``own`` are the pod's."""
     binds = [directive for directive in directives if directive.name == "bind"]
     found: list[str] = []
     for directive in binds:
@@ -30,16 +30,16 @@ def bound_addresses(directives: Iterable[Directive], own: Sequence[str]) -> tupl
                 raise line.error("plugin/bind: at least one address must be given to except")
             excluded += _resolve(rest, directive, own)
         found += [ip for ip in _resolve(directive.args, directive, own) if ip not in excluded]
-    for ip in found:
-        if ":" in ip:
-            raise binds[0].error(f"the IPv6 address {ip} is not emulated")
     if binds and not found:
         raise binds[0].error("no address is left to listen on")
     return tuple(dict.fromkeys(found)) or (ANY_ADDRESS,)
 
 
 def _resolve(words: Iterable[str], directive: Directive, own: Sequence[str]) -> list[str]:
-    interfaces = {"lo": ("127.0.0.1",), "eth0": own}
+    loopback = [ip for ip in own if ip in ("127.0.0.1", "::1")]
+    # CoreDNS skips link-local addresses.
+    others = [ip for ip in own if ip not in loopback and not ip.startswith("fe80:")]
+    interfaces = {"lo": loopback or ["127.0.0.1"], "eth0": others}
     found: list[str] = []
     for word in words:
         if word not in interfaces and not is_address(word):
@@ -47,5 +47,5 @@ def _resolve(words: Iterable[str], directive: Directive, own: Sequence[str]) -> 
                 f'not a valid IP address or interface name: "{word}" (interfaces other than lo '
                 "and eth0 are not emulated)"
             )
-        found += interfaces.get(word, (word,))
+        found += interfaces.get(word, (ANY_ADDRESS if word == "0.0.0.0" else canonical(word),))
     return found

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 import dns.rcode
 
+from podwire.emulator.net.addr import join_host_port, split_host_port
 from podwire.emulator.userland.dns.core.cluster import is_address
 from podwire.emulator.userland.dns.core.message import Exchange, Reply, fqdn, under
 from podwire.emulator.userland.dns.core.resolv_conf import parse_resolv_conf
@@ -86,7 +87,7 @@ class Forward:
                 return reply
         server, port = servers[0]
         kind = "tcp" if tcp else "udp"
-        text = f"read {kind} {server}:{port}: i/o timeout"
+        text = f"read {kind} {join_host_port(server, port)}: i/o timeout"
         return Reply(rcode=dns.rcode.SERVFAIL, error=text)
 
     def _ordered(self) -> list[tuple[str, int]]:
@@ -108,7 +109,10 @@ def _servers(setup: Setup, text: str) -> list[tuple[str, int]]:
             raise setup.directive.error(f"open {text}: no such file or directory") from None
         return [(server, 53) for server in config.nameservers]
     address = text.removeprefix("dns://")
-    host, _, port = address.partition(":")
+    try:
+        host, port = split_host_port(address)
+    except ValueError:
+        host, port = address, ""
     if not is_address(host) or (port and not port.isdigit()):
         raise setup.directive.error(f'not an IP address or file: "{text}"')
     return [(host, int(port or 53))]

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import re
 from typing import TYPE_CHECKING, Final
 
 import dns.rcode
 
 from podwire.emulator.base.go_duration import parse_duration_s
-from podwire.emulator.userland.dns.core.cluster import is_address
-from podwire.emulator.userland.dns.core.message import Record, Reply, fqdn
+from podwire.emulator.userland.dns.core.cluster import canonical, is_address
+from podwire.emulator.userland.dns.core.message import Record, Reply, address_of_reverse, fqdn
 from podwire.emulator.userland.dns.core.plugin import Fallthrough, matching_zone
 from podwire.emulator.userland.dns.core.rdata import AAAA, PTR, A, address, rdata
 
@@ -19,7 +18,6 @@ if TYPE_CHECKING:
 
 DEFAULT_TTL: Final = 3600
 DEFAULT_RELOAD_S: Final = 5.0
-_REVERSE = re.compile(r"^(\d+)\.(\d+)\.(\d+)\.(\d+)\.in-addr\.arpa\.$")
 
 
 class Hosts:
@@ -81,6 +79,7 @@ class Hosts:
             ip, *names = text.partition("#")[0].split() or [""]
             if not is_address(ip):
                 continue
+            ip = canonical(ip.partition("%")[0])
             for name in names:
                 self._addresses.setdefault(fqdn(name), []).append(ip)
             if self._reverse and names:
@@ -93,9 +92,7 @@ class Hosts:
         answer: list[Record] = []
         known = request.name in self._addresses
         if request.type == PTR:
-            match = _REVERSE.match(request.name)
-            ip = ".".join(reversed(match.groups())) if match else ""
-            names = self._names.get(ip, ())
+            names = self._names.get(address_of_reverse(request.name), ())
             answer = [Record(request.qname, self._ttl, rdata(PTR, name)) for name in names]
             if not answer:
                 return (yield from after(request))

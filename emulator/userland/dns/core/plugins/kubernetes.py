@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
-import re
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import dns.rcode
 
-from podwire.emulator.userland.dns.core.cluster import Target, is_address
+from podwire.emulator.userland.dns.core.cluster import Target, canonical, is_address
 from podwire.emulator.userland.dns.core.corefile import duration_of, zones_of
-from podwire.emulator.userland.dns.core.message import Record, Reply, fqdn, under
+from podwire.emulator.userland.dns.core.message import (
+    Record,
+    Reply,
+    address_of_reverse,
+    fqdn,
+    under,
+)
 from podwire.emulator.userland.dns.core.plugin import Fallthrough, matching_zone
 from podwire.emulator.userland.dns.core.rdata import (
     AAAA,
@@ -40,7 +45,6 @@ MAX_TTL: Final = 3600
 # Names that point to names; as upstream's limit.
 MAX_ALIASES: Final = 8
 _POD_MODES: Final = ("disabled", "insecure", "verified")
-_REVERSE = re.compile(r"^(\d+)\.(\d+)\.(\d+)\.(\d+)\.in-addr\.arpa\.$")
 
 
 class UnknownNameError(Exception):
@@ -198,13 +202,12 @@ class Kubernetes:
         return list(answer), list(additional)
 
     def _pointers(self, request: Request, zone: str) -> list[Record]:
-        match = _REVERSE.match(request.name)
-        if match is None:
+        ip = address_of_reverse(request.name)
+        if not ip:
             if zone.endswith(".arpa."):
                 raise UnknownNameError
             self._targets(request.name, zone)
             return []
-        ip = ".".join(reversed(match.groups()))
         service = self._names.service_of(ip)
         if service is not None and self._exposed(service.namespace):
             names = [f"{service.name}.{service.namespace}"]
@@ -246,7 +249,7 @@ class Kubernetes:
     def _pod(self, question: _Question) -> list[Target]:
         """``10-244-1-3.default.pod``: insecure means that the pod's existence is not checked."""
         text = question.service
-        ip = text.replace("-", "." if text.count("-") == 3 and "--" not in text else ":")
+        ip = canonical(text.replace("-", "." if text.count("-") == 3 and "--" not in text else ":"))
         known = self._names.pods
         if (
             question.endpoint
@@ -255,7 +258,7 @@ class Kubernetes:
             or not is_address(ip)
             or (
                 self.options.pods == "verified"
-                and all(known[key] != ip for key in known if key[0] == question.namespace)
+                and all(ip not in known[key] for key in known if key[0] == question.namespace)
             )
         ):
             raise UnknownNameError
@@ -290,7 +293,8 @@ class Kubernetes:
             return endpoint.hostname
         if self.options.pod_names and 0 < len(endpoint.pod) < 64:
             return endpoint.pod
-        return endpoint.ip.replace(".", "-").replace(":", "-")
+        name = endpoint.ip.replace(".", "-").replace(":", "-")
+        return f"{name}0" if name.endswith("-") else name
 
 
 def _wanted(question: _Question, port: str, protocol: str) -> bool:

@@ -9,6 +9,7 @@ import dns.rcode
 import dns.rdataclass
 import dns.rdatatype
 
+from podwire.emulator.net.addr import bracketed
 from podwire.emulator.userland.dns.core.message import encode_reply, fqdn, under
 
 if TYPE_CHECKING:
@@ -78,7 +79,7 @@ def _values(request: Request, reply: Reply, now: Callable[[], float]) -> dict[st
         if is_set
     ]
     return {
-        "remote": request.client.ip,
+        "remote": bracketed(request.client.ip),
         "port": str(request.client.port),
         ">id": str(request.id),
         ">opcode": "0",

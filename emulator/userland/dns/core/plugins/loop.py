@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 import dns.rcode
 
+from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.userland.dns.core.message import Reply
 
 if TYPE_CHECKING:
@@ -37,7 +38,8 @@ class Loop:
         if self._seen > MAX_SEEN:
             client = request.client
             self.found = (
-                f"[FATAL] plugin/loop: Loop ({client.ip}:{client.port} -> :53) detected for zone "
+                f"[FATAL] plugin/loop: Loop ({join_host_port(client.ip, client.port)} -> :53) "
+                "detected for zone "
                 f'"{self._zone}", see https://coredns.io/plugins/loop#troubleshooting. '
                 f'Query: "HINFO {self.probe}"'
             )

@@ -6,6 +6,8 @@ import datetime
 import json
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.emulator.net.addr import join_host_port
+
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
@@ -47,4 +49,4 @@ def lookup_failed(name: str, resolv_conf: str, *, unknown: bool) -> str:
     servers = (line.split() for line in resolv_conf.splitlines() if line.startswith("nameserver "))
     server = next((words[1] for words in servers if len(words) > 1), "127.0.0.1")
     reason = "no such host" if unknown else "server misbehaving"
-    return f"lookup {name} on {server}:53: {reason}"
+    return f"lookup {name} on {join_host_port(server, 53)}: {reason}"

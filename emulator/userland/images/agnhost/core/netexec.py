@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.go_duration import parse_duration_s
 from podwire.emulator.kube.apimachinery.gotext import quote
-from podwire.emulator.net.addr import format_ip, parse_ip
+from podwire.emulator.net.addr import format_ip, parse_address
 from podwire.emulator.userland.images.agnhost.core.command_line import go_int
 from podwire.emulator.userland.images.agnhost.core.go_text import marshal_map, parse_port
 
@@ -155,7 +155,7 @@ def listen_addresses(text: str) -> list[str]:
     found = set()
     for each in text.split(","):
         try:
-            found.add(format_ip(parse_ip(each)))
+            found.add(format_ip(parse_address(each)))
         except UsageError:
             raise ValueError(f"parseAddress: invalid address {each}") from None
     return sorted(found)

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.kube.apimachinery.gotext import quote
-from podwire.emulator.net.addr import parse_ip
+from podwire.emulator.net.addr import parse_address, unbracketed, without_port
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -19,7 +19,7 @@ def bad_environment(env: Mapping[str, str]) -> str:
             return f"{name} env var was not present in the environment"
     for name in ("POD_IP", "NODE_IP"):
         try:
-            parse_ip(env[name])
+            parse_address(env[name])
         except UsageError:
             return f"{name} env var contained {quote(env[name])}, which is not an IP address"
     return ""
@@ -27,7 +27,7 @@ def bad_environment(env: Mapping[str, str]) -> str:
 
 def check_source(seen: str, pod: str, node: str) -> str:
     """The complaint about the address and port that another pod saw; empty if it is the pod's."""
-    address = seen.partition(":")[0]
+    address = unbracketed(without_port(seen))
     if address == pod:
         return ""
     message = f"Returned ip {quote(address)} != my Pod ip {quote(pod)}"

@@ -6,6 +6,8 @@ import json
 from dataclasses import dataclass, field
 from typing import Any, Final
 
+from podwire.emulator.net.addr import join_host_port
+
 # Lines of the log that /read shows, as upstream.
 MAX_LOG: Final = 500
 # Peers and errors in all: a Service of nettest pods is smaller.
@@ -79,7 +81,7 @@ def endpoint_urls(endpoints: Any) -> list[str]:
     """The URLs of all ready addresses of an Endpoints object."""
     return sorted(
         {
-            f"http://{address['ip']}:{port['port']}"
+            f"http://{join_host_port(address['ip'], port['port'])}"
             for subset in endpoints.get("subsets") or ()
             for address in subset.get("addresses") or ()
             for port in subset.get("ports") or ()

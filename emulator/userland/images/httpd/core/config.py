@@ -8,6 +8,7 @@ import re
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from podwire.emulator.net.addr import unbracketed, without_port
 from podwire.emulator.userland.images.httpd.core.directives import DIRECTIVES, MISSING, MODULES
 from podwire.emulator.userland.images.httpd.core.syntax import ConfigError, Directive, parse
 
@@ -94,7 +95,7 @@ class Server:
     def names(self) -> tuple[str, ...]:
         """The hosts that it answers for."""
         found = [each.args for each in self.settings if each.name in ("servername", "serveralias")]
-        return tuple(name.partition(":")[0].lower() for args in found for name in args)
+        return tuple(without_port(name).lower() for args in found for name in args)
 
 
 @dataclass(slots=True)
@@ -307,7 +308,7 @@ class _Loader:
             raise each.error("Port must be specified")
         if len(port) > 5 or not 0 < int(port) < 65536:
             raise each.error("Invalid address or port")
-        host = "0.0.0.0" if host in ("", "*", "[::]") else host
+        host = "::" if host in ("", "*") else unbracketed(host)
         self._config.listens.append((host, int(port)))
 
     def _setting(self, each: Directive) -> Setting:

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, NamedTuple
 from urllib.parse import quote, urlsplit
 
+from podwire.emulator.net.addr import address_or_none, prefix_or_none, without_port
 from podwire.emulator.userland.images.httpd.core.config import Setting, last
 from podwire.emulator.userland.images.httpd.core.pages import REASONS, error_page, listing
 from podwire.emulator.userland.workloads.web_site import byte_range, path_of, type_of
@@ -90,7 +91,7 @@ class Site:
 
     def server(self, info: RequestInfo) -> Server:
         """The virtual host for a request: by port and name, else the first one there."""
-        host = info.headers.get("host", "").partition(":")[0].lower()
+        host = without_port(info.headers.get("host", "")).lower()
         there = [
             each
             for each in self._config.hosts
@@ -352,7 +353,7 @@ def _described(page: bytes, kind: str) -> list[tuple[str, str]]:
 
 
 def _is_for(address: str, port: int) -> bool:
-    given = address.rpartition(":")[2] if ":" in address else "*"
+    given = address.rpartition(":")[2] if address != without_port(address) else "*"
     return given in ("*", str(port))
 
 
@@ -380,6 +381,12 @@ def _forward(to: str, info: RequestInfo, server: Server) -> Forward:
     return Forward(place.hostname or "", place.port or 80, target, keeps, reverse)
 
 
+def _is_in(client: str, network: str) -> bool:
+    """Match a prefix, an address, or the first octets of an IPv4 address."""
+    prefix = prefix_or_none(network, strict=False)
+    return client.startswith(network) if prefix is None else address_or_none(client) in prefix
+
+
 def _is_granted(settings: tuple[Setting, ...], info: RequestInfo) -> bool:
     """Evaluate the innermost ``Require`` lines: one match is enough."""
     answers: list[bool] = []
@@ -389,10 +396,10 @@ def _is_granted(settings: tuple[Setting, ...], info: RequestInfo) -> bool:
                 # A section replaces what outer ones required.
                 answers = [args[1] == "granted"]
             elif args[0] in ("ip", "host"):
-                answers = [*answers[-1:], any(info.client.startswith(each) for each in args[1:])]
+                answers = [*answers[-1:], any(_is_in(info.client, each) for each in args[1:])]
                 answers = answers[-1:]
             elif args[0] == "local":
-                answers = [info.client.startswith("127.")]
+                answers = [info.client.startswith("127.") or info.client == "::1"]
         elif name == "deny" and args[-1:] == ("all",):
             answers = [False]
         elif name == "allow" and args[-1:] == ("all",):

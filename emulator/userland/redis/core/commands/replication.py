@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.net.addr import unbracketed
 from podwire.emulator.userland.redis.core.call import Blocked, Command, option_value, text_of
 from podwire.emulator.userland.redis.core.client import Replica
 from podwire.emulator.userland.redis.core.commands.connection import NO_REPLY
@@ -132,6 +133,7 @@ def _role(call: Call, args: Args) -> Reply:
     replicas: list[Reply] = []
     for client in server.replicas():
         host, _, port = replica_name(client).rpartition(":")
+        host = unbracketed(host)
         replicas.append([host.encode(), port.encode(), b"%d" % _replica(client).acked])
     return [b"master", server.stream.offset, replicas]
 

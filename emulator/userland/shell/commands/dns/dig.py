@@ -10,12 +10,17 @@ import dns.flags
 import dns.rdatatype
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.userland.shell.commands.dns.dig_options import NotEmulatedError, parse
+from podwire.emulator.userland.shell.commands.dns.dig_options import (
+    FamilyError,
+    NotEmulatedError,
+    parse,
+)
 from podwire.emulator.userland.shell.commands.dns.message_text import header, records, sections
 from podwire.emulator.userland.shell.commands.dns.query import (
     NoAnswerError,
     candidates,
     config_of,
+    default_servers,
     query,
     send_query,
     server_address,
@@ -50,6 +55,9 @@ async def dig(ctx: ShellContext, argv: list[str]) -> int:
     except NotEmulatedError as error:
         ctx.err(f"dig: {error} is not emulated\n")
         return EXIT_USAGE
+    except FamilyError as error:
+        ctx.err(f"dig: {error}\n")
+        return EXIT_USAGE
     except UsageError as error:
         ctx.err(f"Invalid option: {error}\n{USAGE}")
         return EXIT_USAGE
@@ -68,12 +76,13 @@ async def _one(ctx: ShellContext, argv: list[str], options: Options, *, first: b
         config = replace(config, search=(options.domain,))
     if options.ndots is not None:
         config = replace(config, ndots=options.ndots)
+    version = options.settings.version
     try:
-        given = [await server_address(ctx, server) for server in options.servers]
+        given = [await server_address(ctx, server, version) for server in options.servers]
     except ResolveError as error:
         ctx.err(f"dig: couldn't get address for '{error}': not found\n")
         return EXIT_USAGE
-    options.settings.servers = tuple(given) or config.nameservers or ("127.0.0.1",)
+    options.settings.servers = tuple(given) or default_servers(config, version)
     greeting = ""
     if first and "cmd" in options.show and not options.short:
         greeting = "\n" + " ".join((f"; <<>> DiG {VERSION} <<>>", *argv[1:])) + "\n"

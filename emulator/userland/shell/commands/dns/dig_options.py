@@ -43,6 +43,10 @@ class NotEmulatedError(UsageError):
     """dig knows the option, the emulator does not."""
 
 
+class FamilyError(UsageError):
+    """The command line has both -4 and -6."""
+
+
 @dataclass(slots=True)
 class Options:
     """One question and how it is asked and printed."""
@@ -108,9 +112,11 @@ def parse(words: list[str]) -> list[Options]:
                     common.warnings.append(f";; Warning, ignoring invalid class {value}")
                 case "u" if not value:
                     common.microseconds = True
-                case "4" | "r" if not value:
+                case "4" | "6" if not value:
+                    select_version(common.settings, letter)
+                case "r" if not value:
                     pass
-                case "b" | "m" | "f" | "k" | "y" | "6":
+                case "b" | "m" | "f" | "k" | "y":
                     raise NotEmulatedError(f"-{letter}")
                 case _:
                     raise UsageError(word)
@@ -122,7 +128,16 @@ def parse(words: list[str]) -> list[Options]:
             found.append(common.about(word))
     if not found:
         found.append(common.about(".", common.type or dns.rdatatype.NS))
+    for each in found:
+        each.settings.version = common.settings.version
     return found
+
+
+def select_version(settings: QuerySettings, letter: str) -> None:
+    """Apply ``-4`` or ``-6``; raises FamilyError after the other one."""
+    if settings.version not in (0, int(letter)):
+        raise FamilyError("only one of -4 and -6 allowed")
+    settings.version = int(letter)
 
 
 def type_of(word: str) -> int:

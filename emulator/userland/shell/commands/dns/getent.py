@@ -5,23 +5,29 @@ from __future__ import annotations
 import socket
 from typing import Final
 
-from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import format_ip, parse_ip
+from podwire.emulator.net.addr import address_or_none, format_ip
+from podwire.emulator.userland.dns.resolver import addresses_in
 from podwire.emulator.userland.shell.context import Command, ShellContext
-from podwire.emulator.userland.shell.names import parse_hosts
+from podwire.emulator.userland.shell.names import (
+    ResolveError,
+    hosts_text,
+    libc_of,
+    name_in_hosts,
+    resolve_all,
+)
 from podwire.emulator.userland.shell.options import Syntax, not_emulated
 
 USAGE: Final = "Usage: getent [OPTION...] database [key ...]\n"
 HINT: Final = "Try `getent --help' or `getent --usage' for more information.\n"
 EXIT_NOT_FOUND: Final = 2
 _FILES: Final = {"passwd": "/etc/passwd", "group": "/etc/group"}
-# Only ahosts sends two queries in parallel: hosts asks for one family after the other.
-_RESOLVER_OPTIONS: Final = {"hosts": "single-request-reopen", "ahosts": "", "ahostsv4": "no-aaaa"}
+# The IP version that each database asks for; 0 is both.
+_VERSIONS: Final = {"hosts": 0, "ahosts": 0, "ahostsv4": 4, "ahostsv6": 6}
 _SYNTAX: Final = Syntax(missing="i s no-idn service", status=64)
 
 
 async def getent(ctx: ShellContext, argv: list[str]) -> int:
-    """Databases: hosts, ahosts, ahostsv4, passwd, group."""
+    """Databases: hosts, ahosts, ahostsv4, ahostsv6, passwd, group."""
     words = _SYNTAX.parse(argv).operands
     if not words:
         ctx.err(f"getent: wrong number of arguments\n{HINT}")
@@ -29,9 +35,9 @@ async def getent(ctx: ShellContext, argv: list[str]) -> int:
     database, *keys = words
     if database in _FILES:
         return _from_file(ctx, _FILES[database], keys)
-    if database in ("ahostsv6", "ethers", "networks", "protocols", "services", "shadow"):
+    if database in ("ethers", "networks", "protocols", "services", "shadow"):
         raise not_emulated(f"the database {database}")
-    if database not in _RESOLVER_OPTIONS:
+    if database not in _VERSIONS:
         ctx.err(f"Unknown database: {database}\n{HINT}")
         return 1
     if not keys:
@@ -39,8 +45,8 @@ async def getent(ctx: ShellContext, argv: list[str]) -> int:
     status = 0
     for key in keys:
         try:
-            name, addresses = await look_up(ctx, key, options=_RESOLVER_OPTIONS[database])
-        except (socket.gaierror, OSError):
+            name, addresses = await _entry(ctx, database, key)
+        except (OSError, ResolveError):
             status = EXIT_NOT_FOUND
             continue
         if database == "hosts":
@@ -53,31 +59,46 @@ async def getent(ctx: ShellContext, argv: list[str]) -> int:
     return status
 
 
+async def _entry(ctx: ShellContext, database: str, key: str) -> tuple[str, list[str]]:
+    """Look a key up in a database of hosts; raises socket.gaierror."""
+    version, has_ipv6 = _VERSIONS[database], ctx.ns.sockets.has_ipv6()
+    if database == "hosts":
+        # It asks for one family after the other, and prints IPv6 if there is any.
+        name, found = await look_up(ctx, key, options="single-request-reopen")
+        return name, [each for each in found if ":" in each] or found
+    if version == 6 and not has_ipv6:
+        raise socket.gaierror  # AI_ADDRCONFIG
+    if address_or_none(key) is not None:
+        name, found = key, await resolve_all(ctx, key, version=4 if version == 4 else 0)
+    else:
+        name, found = await look_up(ctx, key, version=4 if version == 4 else 0)
+    if version == 6:  # AI_V4MAPPED
+        return name, [each for each in found if ":" in each] or [f"::ffff:{ip}" for ip in found]
+    return name, found
+
+
 async def look_up(
-    ctx: ShellContext, key: str, server: str = "", options: str = ""
+    ctx: ShellContext, key: str, server: str = "", options: str = "", version: int = 0
 ) -> tuple[str, list[str]]:
     """The canonical name and the addresses, as programs get them; raises socket.gaierror."""
     from podwire.emulator.userland.dns.core.resolv_conf import with_environment
     from podwire.emulator.userland.dns.queries import find, name_of
 
-    def read(path: str) -> str:
-        try:
-            return ctx.files.read(path).decode("utf-8", "replace")
-        except OSError:
-            return ""
-
-    hosts = parse_hosts(read("/etc/hosts"))
-    config = with_environment(read("/etc/resolv.conf"), ctx.env) + f"\noptions {options}\n"
+    try:
+        text = ctx.files.read("/etc/resolv.conf").decode("utf-8", "replace")
+    except OSError:
+        text = ""
+    config = with_environment(text, ctx.env) + f"\noptions {options}\n"
     if server:
         config = f"nameserver {server}\n" + config.replace("nameserver", "#")
-    try:
-        address = format_ip(parse_ip(key))
-    except UsageError:
-        if key.lower() in hosts:
-            return key, [hosts[key.lower()]]
-        return await find(ctx.network, key, config, "glibc", ctx.rng)
-    named = next((name for name, ip in hosts.items() if ip == address), "")
-    return named or await name_of(ctx.network, address, config, ctx.rng), [address]
+    if (ip := address_or_none(key)) is not None:
+        address = format_ip(ip)
+        named = name_in_hosts(ctx, address) or await name_of(ctx.network, address, config, ctx.rng)
+        return named, [address]
+    name, found = key, addresses_in(hosts_text(ctx), key, version)
+    if not found:
+        name, found = await find(ctx.network, key, config, "glibc", ctx.rng, version=version)
+    return name, ctx.network.sort_addresses(found, libc_of(ctx))
 
 
 def _from_file(ctx: ShellContext, path: str, keys: list[str]) -> int:

@@ -9,7 +9,11 @@ import dns.rdatatype
 from dns.rdatatype import AAAA, ANY, CNAME, MX, NS, PTR, SOA, SRV, TXT, A
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.userland.shell.commands.dns.dig_options import class_of, type_of
+from podwire.emulator.userland.shell.commands.dns.dig_options import (
+    class_of,
+    select_version,
+    type_of,
+)
 from podwire.emulator.userland.shell.commands.dns.message_text import (
     PLAIN,
     header,
@@ -21,6 +25,7 @@ from podwire.emulator.userland.shell.commands.dns.query import (
     QuerySettings,
     candidates,
     config_of,
+    default_servers,
     reverse_name,
     send_query,
     server_address,
@@ -34,7 +39,7 @@ if TYPE_CHECKING:
 
 VERSION: Final = "9.18.49"
 _SYNTAX: Final = Syntax(
-    "t= c= p= W= R= N= a A v d r T w 4 U", missing="6 C i l m s", most=2, status=2
+    "t= c= p= W= R= N= a A v d r T w 4 6 U", missing="C i l m s", most=2, status=2
 )
 _FOR_EVER_S: Final = 86400.0
 USAGE: Final = """\
@@ -104,6 +109,8 @@ def _parse(argv: list[str]) -> _Arguments:
                 settings.tcp = True
             case "w":
                 settings.timeout_s = _FOR_EVER_S
+            case "4" | "6":
+                select_version(settings, letter)
             case "U":
                 settings.tcp = False
     return _Arguments(settings, kind, verbose, ndots, args.operands)
@@ -127,11 +134,11 @@ async def host(ctx: ShellContext, argv: list[str]) -> int:
     config = config_of(ctx)
     settings = arguments.settings
     name, *servers = arguments.positional
-    settings.servers = config.nameservers or ("127.0.0.1",)
+    settings.servers = default_servers(config, settings.version)
     greeting = ""
     if servers:
         try:
-            settings.servers = (await server_address(ctx, servers[0]),)
+            settings.servers = (await server_address(ctx, servers[0], settings.version),)
         except ResolveError:
             ctx.err(f"host: couldn't get address for '{servers[0]}': not found\n")
             return 1

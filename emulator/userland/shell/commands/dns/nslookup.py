@@ -8,6 +8,7 @@ import dns.flags
 from dns.rdatatype import AAAA, CNAME, MX, NS, PTR, SOA, SRV, TXT, A
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import join_host_port, split_host_port, unbracketed
 from podwire.emulator.userland.shell.commands.dns.dig_options import class_of, type_of
 from podwire.emulator.userland.shell.commands.dns.query import (
     NoAnswerError,
@@ -104,7 +105,10 @@ async def nslookup(ctx: ShellContext, argv: list[str]) -> int:
         ctx.err(BUSYBOX_USAGE if busybox else USAGE)
         return 1
     server = positional[1] if len(positional) > 1 else ""
-    host, _, port = server.partition(":")
+    try:
+        host, port = split_host_port(server)
+    except ValueError:
+        host, port = unbracketed(server), ""
     if port.isdigit():
         settings.port = int(port)
     try:
@@ -192,7 +196,7 @@ async def _busybox(
     if not reverse and "." not in name and search:
         names = [f"{name}.{domain}" for domain in search]
     shown = server or settings.servers[0]
-    address = shown if ":" in shown else f"{shown}:{settings.port}"
+    address = join_host_port(settings.servers[0], settings.port)
     answers: list[tuple[str, QueryResult]] = []
     for each in kinds:
         for complete in names:

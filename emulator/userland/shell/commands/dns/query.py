@@ -16,7 +16,7 @@ import dns.rdatatype
 import dns.reversename
 
 from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.emulator.net.addr import format_ip, parse_ip
+from podwire.emulator.net.addr import address_or_none, pack_ip
 from podwire.emulator.userland.dns.core.resolv_conf import parse_resolv_conf
 from podwire.emulator.userland.dns.exchange import send_queries
 from podwire.emulator.userland.shell.context import os_error_text
@@ -76,6 +76,8 @@ class QuerySettings:
     checking_disabled: bool = False
     # Take an answer that is too long for UDP as it is.
     ignore: bool = False
+    # The IP version of the transport (-4, -6); 0 is both.
+    version: int = 0
 
 
 def config_of(ctx: ShellContext) -> ResolvConf:
@@ -86,9 +88,15 @@ def config_of(ctx: ShellContext) -> ResolvConf:
         return parse_resolv_conf("")
 
 
-async def server_address(ctx: ShellContext, name: str) -> str:
+async def server_address(ctx: ShellContext, name: str, version: int = 0) -> str:
     """The address of a server on the command line; raises ResolveError."""
-    return await resolve(ctx, name)
+    return await resolve(ctx, name, version=version)
+
+
+def default_servers(config: ResolvConf, version: int) -> tuple[str, ...]:
+    """The servers of resolv.conf that have this IP version (0 is both), else the local host."""
+    usable = [each for each in config.nameservers if version in (0, 6 if ":" in each else 4)]
+    return tuple(usable) or ("::1" if version == 6 else "127.0.0.1",)
 
 
 def candidates(name: str, config: ResolvConf) -> list[str]:
@@ -103,10 +111,12 @@ def candidates(name: str, config: ResolvConf) -> list[str]:
 
 def reverse_name(text: str) -> str:
     """``5.0.96.10.in-addr.arpa.`` for an address, "" for other text."""
-    try:
-        return str(dns.reversename.from_address(format_ip(parse_ip(text))))
-    except UsageError:
+    ip = address_or_none(text)
+    if ip is None:
         return ""
+    if ":" in text:
+        return ".".join(pack_ip(ip).hex()[::-1]) + ".ip6.arpa."
+    return ".".join(reversed(text.split("."))) + ".in-addr.arpa."
 
 
 async def send_query(

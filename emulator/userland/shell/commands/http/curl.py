@@ -12,7 +12,8 @@ from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import urljoin
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import format_ip
+from podwire.emulator.net.addr import join_host_port
+from podwire.emulator.userland.shell.commands.http.curl_addresses import addresses_of, sources_of
 from podwire.emulator.userland.shell.commands.http.curl_body import (
     JSON,
     Body,
@@ -47,7 +48,7 @@ from podwire.emulator.userland.shell.http import (
     Url,
 )
 from podwire.emulator.userland.shell.input import all_lines
-from podwire.emulator.userland.shell.names import ResolveError, resolve
+from podwire.emulator.userland.shell.names import ResolveError
 from podwire.emulator.userland.shell.options import not_emulated
 
 if TYPE_CHECKING:
@@ -241,7 +242,7 @@ async def _one(ctx: ShellContext, options: Options, transfer: Transfer, text: st
     deadline = asyncio.get_running_loop().time() + limit_s if limit_s else None
     transfer.is_resolving = True
     async with asyncio.timeout_at(deadline):
-        address = await _address(ctx, options, url)
+        addresses = await _addresses(ctx, options, url)
     transfer.is_resolving = False
     transfer.lookup_s = _elapsed(ctx, transfer)
 
@@ -251,16 +252,15 @@ async def _one(ctx: ShellContext, options: Options, transfer: Transfer, text: st
 
     exchange = Exchange(
         ctx.network,
-        address,
+        addresses,
         url.port,
-        source=_source(ctx, options.interface),
+        sources=sources_of(ctx, options.interface),
         tls=_tls(ctx, options, transfer) if url.scheme == "https" else None,
         server_name=url.host if url.scheme == "https" else "",
     )
     async with exchange:
-        log(f"*   Trying {address}:{url.port}...")
-        await _connect(ctx, options, exchange, transfer, url, address, deadline)
-        log(f"* Connected to {url.host} ({address}) port {url.port} (#0)")
+        await _connect(ctx, options, exchange, transfer, url, deadline)
+        log(f"* Connected to {url.host} ({transfer.remote_ip}) port {url.port} (#0)")
         body = await _body(ctx, options)
         target = url.target
         if options.on("get") and body.data:
@@ -307,22 +307,14 @@ async def _one(ctx: ShellContext, options: Options, transfer: Transfer, text: st
     return head
 
 
-async def _address(ctx: ShellContext, options: Options, url: Url) -> str:
-    for entry in options.resolve:
-        host, port, address = [*entry.split(":", 2), "", ""][:3]
-        if host in (url.host, "*") and port == str(url.port):
-            return address
+async def _addresses(ctx: ShellContext, options: Options, url: Url) -> list[str]:
     try:
-        return await resolve(ctx, url.host, ipv4_only=options.on("ipv4"))
+        found = await addresses_of(ctx, options, url)
     except ResolveError:
         raise CurlError(6, f"Could not resolve host: {url.host}") from None
-
-
-def _source(ctx: ShellContext, interface: str) -> str:
-    """Return the address for --interface, which names an address or a device."""
-    if not interface:
-        return ""
-    return next((format_ip(each.ip) for each in ctx.ns.addrs() if each.dev == interface), interface)
+    if not found:
+        raise CurlError(7, "Couldn't connect to server")
+    return found
 
 
 def _tls(ctx: ShellContext, options: Options, transfer: Transfer) -> ssl.SSLContext:
@@ -352,7 +344,6 @@ async def _connect(
     exchange: Exchange,
     transfer: Transfer,
     url: Url,
-    address: str,
     deadline: float | None,
 ) -> None:
     began = ctx.clock.monotonic()
@@ -367,6 +358,15 @@ async def _connect(
             is_refused=is_refused,
         )
 
+    def log_attempt(address: str, error: OSError | None) -> None:
+        address = address.partition("%")[0]
+        if error is None:
+            ctx.err(f"*   Trying {join_host_port(address, url.port)}...\n")
+        else:
+            ctx.err(f"* connect to {address} port {url.port} failed: {os_error_text(error)}\n")
+
+    if options.on("verbose"):
+        exchange.on_attempt = log_attempt
     try:
         async with asyncio.timeout_at(deadline) as limit:
             await exchange.connect()
@@ -377,8 +377,6 @@ async def _connect(
     except OSError as error:
         if isinstance(error, TimeoutError) and limit.expired():
             raise failed(28, "Timeout was reached") from None
-        if options.on("verbose"):
-            ctx.err(f"* connect to {address} port {url.port} failed: {os_error_text(error)}\n")
         code = 28 if error.errno == errno.ETIMEDOUT else 7
         raise failed(
             code, "Couldn't connect to server", is_refused=error.errno == errno.ECONNREFUSED
@@ -388,7 +386,7 @@ async def _connect(
     else:
         transfer.connect_s = _elapsed(ctx, transfer)
     transfer.connects += 1
-    transfer.remote_ip, transfer.remote_port = address, url.port
+    transfer.remote_ip, transfer.remote_port = exchange.address.partition("%")[0], url.port
     transfer.local = exchange.local
 
 

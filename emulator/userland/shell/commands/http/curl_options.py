@@ -21,12 +21,12 @@ _SYNTAX: Final = Syntax(
     "data-binary= data-ascii= data-urlencode= json= form|F= upload-file|T= user|u= cookie|b= "
     "range|r= user-agent|A= retry= retry-delay= retry-max-time= retry-connrefused retry-all-errors "
     "resolve= interface= max-redirs= cacert= referer|e= url= dump-header|D= silent|s show-error|S "
-    "verbose|v head|I include|i location|L fail|f insecure|k ipv4|4 get|G no-buffer|N http1.0|0 "
-    "http1.1 remote-name|O globoff|g disable|q compressed no-progress-meter help|h version|V "
-    "noproxy=",
-    missing="# 1 2 3 6 : a B C c E J j K l M n P p Q R t U x Y y Z z anyauth basic capath cert "
+    "verbose|v head|I include|i location|L fail|f insecure|k ipv4|4 ipv6|6 get|G no-buffer|N "
+    "http1.0|0 http1.1 remote-name|O globoff|g disable|q compressed no-progress-meter help|h "
+    "version|V noproxy=",
+    missing="# 1 2 3 : a B C c E J j K l M n P p Q R t U x Y y Z z anyauth basic capath cert "
     "ciphers config connect-to continue-at cookie-jar create-dirs digest dns-servers doh-url "
-    "fail-early fail-with-body http2 http2-prior-knowledge http3 ipv6 keepalive-time key "
+    "fail-early fail-with-body http2 http2-prior-knowledge http3 keepalive-time key "
     "limit-rate local-port location-trusted manual netrc next no-keepalive ntlm "
     "oauth2-bearer output-dir parallel path-as-is progress-bar proto proxy raw socks5 "
     "socks5-hostname speed-limit speed-time stderr tcp-nodelay tls-max tlsv1.2 tlsv1.3 trace "
@@ -70,6 +70,7 @@ class Options:
     user: str = ""
     cookie: str = ""
     range: str = ""
+    version: int = 0
     max_time: float = 0.0
     connect_timeout: float = 0.0
     retry: float = 0
@@ -113,6 +114,8 @@ def parse_options(argv: list[str]) -> Options:
             setattr(options, name.replace("-", "_"), number)
         elif name.startswith(("data", "json")):
             options.data.append((f"--{name}", value))
+        elif name in ("ipv4", "ipv6"):
+            options.version = int(name[-1])
         elif name in ("output", "remote-name"):
             options.outputs.append(value if name == "output" else None)
     if options.cookie and "=" not in options.cookie:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.userland.shell.context import (
     Command,
     ShellContext,
@@ -25,7 +26,7 @@ TIMEOUT_S: Final = 30.0
 NO_ANSWER: Final = 127
 _SYNTAX: Final = Syntax(
     "c|count= i|interval= g|url= h|hostname= p|port= t|timeout= f|flood G|get-request "
-    "s|show-statuscodes",
+    "s|show-statuscodes 6|ipv6",
     missing="a B b I K l m n o Q q R r S v x Y",
     most=1,
 )
@@ -38,6 +39,7 @@ class _Wanted(NamedTuple):
     timeout_s: float
     method: str
     shows_status: bool
+    version: int
 
 
 async def httping(ctx: ShellContext, argv: list[str]) -> int:
@@ -51,7 +53,7 @@ async def httping(ctx: ShellContext, argv: list[str]) -> int:
     began, sent, times = ctx.clock.monotonic(), 0, list[float]()
     while sent != wanted.limit and not ctx.interrupt.is_set():
         try:
-            address = await resolve(ctx, url.host)
+            address = await resolve(ctx, url.host, version=wanted.version)
         except ResolveError:
             ctx.out(f"No valid IPv4 or IPv6 address found for {url.host}\n")
             ctx.err(f"Resolving {url.host} failed: Name or service not known\n")
@@ -103,6 +105,7 @@ def _parse(argv: list[str]) -> _Wanted | None:
         seconds[1] or TIMEOUT_S,
         "GET" if "G" in letters else "HEAD",
         "s" in letters,
+        6 if "6" in letters else 4,
     )
 
 
@@ -125,7 +128,8 @@ async def _request(ctx: ShellContext, wanted: _Wanted, address: str, number: int
     size = sum(len(line) + 2 for line in head.lines) + 2
     status = f"{head.status} {head.reason}" if wanted.shows_status else ""
     ctx.out(
-        f"connected to {address}:{url.port} ({size} bytes), seq={number} time={took:6.2f} ms "
+        f"connected to {join_host_port(address, url.port)} ({size} bytes), "
+        f"seq={number} time={took:6.2f} ms "
         f"{status}\n"
     )
     return took

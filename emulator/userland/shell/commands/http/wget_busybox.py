@@ -6,6 +6,7 @@ import asyncio
 import posixpath
 from typing import TYPE_CHECKING
 
+from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.userland.shell.commands.http.proxy import reject_proxy
 from podwire.emulator.userland.shell.commands.http.wget_transfer import (
     MAX_REDIRECTS,
@@ -18,7 +19,11 @@ from podwire.emulator.userland.shell.commands.http.wget_transfer import (
 )
 from podwire.emulator.userland.shell.context import os_error_text
 from podwire.emulator.userland.shell.http import Exchange, Url
-from podwire.emulator.userland.shell.names import ResolveError, resolve
+from podwire.emulator.userland.shell.names import (
+    ResolveError,
+    busybox_connect_error,
+    busybox_resolve,
+)
 
 if TYPE_CHECKING:
     from podwire.emulator.userland.shell.commands.http.wget_options import Options
@@ -35,10 +40,10 @@ async def busybox_wget(ctx: ShellContext, options: Options, text: str) -> int:
             reject_proxy(ctx.env, "http_proxy", url.host, "")
         for _ in range(MAX_REDIRECTS):
             try:
-                address = await resolve(ctx, url.host, ipv4_only=options.ipv4_only)
+                address = await busybox_resolve(ctx, url.host, version=options.version)
             except ResolveError:
                 raise FailureError(1, f"bad address '{url.host}'") from None
-            log(f"Connecting to {url.authority} ({address}:{url.port})\n")
+            log(f"Connecting to {url.authority} ({join_host_port(address, url.port)})\n")
             async with Exchange(ctx.network, address, url.port) as exchange:
                 await _busybox_connect(exchange, options, address)
                 method, head = await send_request(ctx, options, exchange, url)
@@ -67,9 +72,7 @@ async def _busybox_connect(exchange: Exchange, options: Options, address: str) -
     except OSError as error:
         if isinstance(error, TimeoutError) and limit.expired():
             raise FailureError(1, "download timed out") from None
-        raise FailureError(
-            1, f"can't connect to remote host ({address}): {os_error_text(error)}"
-        ) from None
+        raise FailureError(1, busybox_connect_error(address, os_error_text(error))) from None
 
 
 async def _busybox_save(

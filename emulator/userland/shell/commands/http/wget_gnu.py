@@ -7,6 +7,7 @@ import datetime
 from typing import TYPE_CHECKING
 from urllib.parse import urljoin
 
+from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.userland.shell.commands.http.proxy import reject_proxy
 from podwire.emulator.userland.shell.commands.http.wget_transfer import (
     GNU_TIMEOUT_S,
@@ -20,7 +21,7 @@ from podwire.emulator.userland.shell.commands.http.wget_transfer import (
 )
 from podwire.emulator.userland.shell.context import os_error_text, whole_number
 from podwire.emulator.userland.shell.http import Exchange, Url
-from podwire.emulator.userland.shell.names import ResolveError, resolve
+from podwire.emulator.userland.shell.names import ResolveError, resolve_all
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -30,6 +31,8 @@ if TYPE_CHECKING:
     from podwire.emulator.userland.shell.http import Head
 
 _DOTS_PER_LINE_BYTES = 50 * 1024
+_TIMED_OUT = "Connection timed out"
+_SHOWN_ADDRESSES = 3
 
 
 def _stamp(ctx: ShellContext) -> str:
@@ -67,25 +70,8 @@ async def _gnu_once(
     for _ in range(MAX_REDIRECTS):
         url = parse_url(shown)
         reject_proxy(ctx.env, "http_proxy", url.host, ctx.env.get("no_proxy", ""))
-        address = await _address(ctx, options, url, log)
-        place = f"{url.host}:{url.port}"
-        if address != url.host:
-            place = f"{url.host} ({url.host})|{address}|:{url.port}"
-        log(f"Connecting to {place}... ")
-        async with Exchange(ctx.network, address, url.port) as exchange:
-            try:
-                async with asyncio.timeout(options.connect_timeout_s or GNU_TIMEOUT_S):
-                    await exchange.connect()
-            except OSError as error:
-                text = (
-                    "Connection timed out"
-                    if isinstance(error, TimeoutError)
-                    else os_error_text(error)
-                )
-                # wget retries only after a timeout, not if the connection is refused.
-                raise FailureError(
-                    4, f"failed: {text}.", retry=text == "Connection timed out"
-                ) from None
+        addresses = await _addresses(ctx, options, url, log)
+        async with await _connect(ctx, options, url, addresses, log) as exchange:
             log("connected.\nHTTP request sent, awaiting response... ")
             method, head = await send_request(ctx, options, exchange, url)
             log(f"{head.status} {head.reason}\n")
@@ -102,6 +88,28 @@ async def _gnu_once(
             await _gnu_save(ctx, options, exchange, method, head, url, log)
             return
     raise FailureError(8, f"{MAX_REDIRECTS} redirections exceeded.")
+
+
+async def _connect(
+    ctx: ShellContext, options: Options, url: Url, addresses: list[str], log: Callable[[str], None]
+) -> Exchange:
+    """Try the addresses in turn; raises FailureError for the last one."""
+    reason = ""
+    for address in addresses:
+        place = join_host_port(url.host, url.port)
+        if address != url.host and ":" not in url.host:
+            place = f"{url.host} ({url.host})|{address}|:{url.port}"
+        log(f"failed: {reason}.\n" * bool(reason) + f"Connecting to {place}... ")
+        exchange = Exchange(ctx.network, address, url.port)
+        try:
+            async with asyncio.timeout(options.connect_timeout_s or GNU_TIMEOUT_S):
+                await exchange.connect()
+        except OSError as error:
+            reason = _TIMED_OUT if isinstance(error, TimeoutError) else os_error_text(error)
+        else:
+            return exchange
+    # wget retries only after a timeout, not if the connection is refused.
+    raise FailureError(4, f"failed: {reason}.", retry=reason == _TIMED_OUT)
 
 
 def _joined(base: str, location: str) -> str:
@@ -206,23 +214,26 @@ def _human(size: int) -> str:
     return f" ({size}G)"
 
 
-async def _address(
+async def _addresses(
     ctx: ShellContext, options: Options, url: Url, log: Callable[[str], None]
-) -> str:
-    literal = url.host.replace(".", "").isdigit()
+) -> list[str]:
+    literal = ":" in url.host or url.host.replace(".", "").isdigit()
     if not literal:
         log(f"Resolving {url.host} ({url.host})... ")
     try:
-        address = await resolve(ctx, url.host, ipv4_only=options.ipv4_only)
+        found = await resolve_all(ctx, url.host, version=options.version)
     except ResolveError:
+        reason = "Name or service not known"
+        if literal and options.version:
+            reason = "Address family for hostname not supported"
         raise FailureError(
             4,
-            "failed: Name or service not known.\n"
-            f"wget: unable to resolve host address ‘{url.host}’",
+            f"failed: {reason}.\nwget: unable to resolve host address ‘{url.host}’",
         ) from None
     if not literal:
-        log(f"{address}\n")
-    return address
+        more = ", ..." * (len(found) > _SHOWN_ADDRESSES)
+        log(f"{', '.join(found[:_SHOWN_ADDRESSES])}{more}\n")
+    return found
 
 
 def _unused_name(ctx: ShellContext, name: str) -> str:

@@ -6,17 +6,18 @@ import sys
 from dataclasses import dataclass, field
 from typing import Final
 
-from podwire.emulator.userland.shell.options import Syntax, not_emulated
+from podwire.emulator.userland.shell.names import version_of
+from podwire.emulator.userland.shell.options import OptionError, Syntax, not_emulated
 
 # wget's default for --tries.
 DEFAULT_TRIES = 20
-# There is only IPv4, and no HTTPS whose certificate could be checked.
+# There is no HTTPS whose certificate could be checked.
 _SYNTAX: Final = Syntax(
     "O|output-document= P|directory-prefix= T|timeout= connect-timeout= read-timeout= "
     "t|tries= U|user-agent= header= post-data= o|output-file= Y= w|wait= q|quiet "
-    "S|server-response spider c|continue n= no-verbose 4|inet4-only "
+    "S|server-response spider c|continue n= no-verbose 4|inet4-only 6|inet6-only "
     "no-check-certificate",
-    missing="6 a B b d E e F i k l m N p r V v x bind-address body-data ca-certificate "
+    missing="a B b d E e F i k l m N p r V v x bind-address body-data ca-certificate "
     "max-redirect method mirror no-cache no-clobber no-proxy password post-file "
     "progress recursive retry-connrefused show-progress user waitretry",
     status=2,
@@ -39,7 +40,7 @@ class Options:
     resumes: bool = False
     server_response: bool = False
     spider: bool = False
-    ipv4_only: bool = False
+    version: int = 0
     uses_proxy: bool = True
     timeout_s: float = 0.0
     connect_timeout_s: float = 0.0
@@ -54,6 +55,8 @@ def parse_options(argv: list[str]) -> Options:
         raise not_emulated(f"-n{args.value('n')}", 2)
     if args.value("Y", "off") != "off":
         raise not_emulated("a proxy", 2)
+    if "4" in args and "6" in args:
+        raise OptionError("Cannot specify both --inet4-only and --inet6-only.")
     return Options(
         uses_proxy="Y" not in args,
         urls=args.operands,
@@ -68,7 +71,7 @@ def parse_options(argv: list[str]) -> Options:
         resumes="c" in args,
         server_response="S" in args,
         spider="spider" in args,
-        ipv4_only="4" in args,
+        version=version_of(args),
         connect_timeout_s=args.seconds("connect-timeout", args.seconds("T", 0.0)),
         timeout_s=args.seconds("read-timeout", args.seconds("T", 0.0)),
         wait_s=args.seconds("w", 0.0),

@@ -8,8 +8,10 @@ import errno
 import itertools
 import json
 import re
+import socket
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.emulator.net.addr import unmapped_host
 from podwire.emulator.net.aio.stack_transport import endpoint_of
 from podwire.emulator.net.stack.sock.udp import MAX_PAYLOAD
 from podwire.emulator.userland.shell.commands.link.iperf3_report import Totals
@@ -22,7 +24,7 @@ from podwire.emulator.userland.shell.commands.link.iperf3_streams import (
     connection_of,
 )
 from podwire.emulator.userland.shell.context import Command, ShellContext, os_error_text
-from podwire.emulator.userland.shell.names import ResolveError, resolve
+from podwire.emulator.userland.shell.names import ResolveError, resolve, version_of
 from podwire.emulator.userland.shell.options import Arguments, OptionError, Syntax
 
 if TYPE_CHECKING:
@@ -33,8 +35,8 @@ if TYPE_CHECKING:
 # Output is never buffered (--forceflush).
 SYNTAX: Final = Syntax(
     "s|server c|client= t|time= p|port= P|parallel= R|reverse u|udp b|bitrate|bandwidth= "
-    "1|one-off i|interval= l|length= 4|version4 forceflush",
-    missing="6 A B|bind C|congestion d D|daemon f|format F I J|json k L M|set-mss n|bytes "
+    "1|one-off i|interval= l|length= 4|version4 6|version6 forceflush",
+    missing="A B|bind C|congestion d D|daemon f|format F I J|json k L M|set-mss n|bytes "
     "N|no-delay O|omit S|tos T v V|verbose w|window X Z|zerocopy bidir cport logfile sctp "
     "connect-timeout get-server-output timestamps",
     most=0,
@@ -168,7 +170,9 @@ async def iperf3(ctx: ShellContext, argv: list[str]) -> int:
         raise OptionError("parameter error - invalid report interval (min = 0.1, max = 60 seconds)")
     try:
         if "s" in args:
-            return await _Server(ctx, port, interval_s).run(once="1" in args)
+            return await _Server(ctx, port, interval_s).run(
+                once="1" in args, version=version_of(args)
+            )
         with contextlib.ExitStack() as cleanup:
             return await _client(ctx, args, port, interval_s, cleanup)
     except _TestError as error:
@@ -192,11 +196,9 @@ def _problem(settings: Settings) -> str:
     return ""
 
 
-async def _connect(
-    ctx: ShellContext, host: str, port: int, what: str, *, ipv4_only: bool = False
-) -> Pipe:
+async def _connect(ctx: ShellContext, host: str, port: int, what: str, *, version: int = 0) -> Pipe:
     try:
-        address = await resolve(ctx, host, ipv4_only=ipv4_only)
+        address = await resolve(ctx, host, version=version)
         return await ctx.network.open_connection(address, port)
     except ResolveError:
         raise _TestError(f"unable to connect {what}: Name or service not known") from None
@@ -218,7 +220,7 @@ async def _client(
     )
     if problem := _problem(settings):
         raise OptionError(f"parameter error - {problem}")
-    pipe = await _connect(ctx, host, port, "to server", ipv4_only="4" in args)
+    pipe = await _connect(ctx, host, port, "to server", version=version_of(args))
     control = _Control(ctx, pipe, cleanup)
     cookie = ctx.rng.randbytes(_COOKIE_BYTES // 2).hex().encode() + b"\0"
     control.writer.write(cookie)
@@ -311,10 +313,12 @@ class _Server:
         while self._rejected:
             self._rejected.pop().close()
 
-    async def run(self, *, once: bool) -> int:
+    async def run(self, *, once: bool, version: int) -> int:
         ctx = self._ctx
         try:
-            listener = await ctx.network.start_server(self._accept, None, self._port)
+            family = socket.AF_INET6 if version == 6 else 0
+            host = {0: "::", 4: "0.0.0.0", 6: None}[version]
+            listener = await ctx.network.start_server(self._accept, host, self._port, family=family)
         except OSError as error:
             reason = os_error_text(error)
             raise _TestError(f"unable to start listener for connections: {reason}") from None
@@ -345,8 +349,8 @@ class _Server:
         cookie = await _read(control.reader, _COOKIE_BYTES)
         control.announce(_PARAMETERS)
         settings = _settings_of(await control.receive())
-        host, port = control.writer.get_extra_info("peername")
-        ctx.out(f"Accepted connection from {host}, port {port}\n")
+        host, port = control.writer.get_extra_info("peername")[:2]
+        ctx.out(f"Accepted connection from {unmapped_host(host)}, port {port}\n")
         control.announce(_STREAMS)
         try:
             async with asyncio.timeout(STEP_TIMEOUT_S):

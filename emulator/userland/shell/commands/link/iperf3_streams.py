@@ -40,7 +40,7 @@ def connection_of(ctx: ShellContext, writer: asyncio.StreamWriter) -> TcpConnect
     """Return the socket of a stream, for what TCP_INFO tells."""
     ends = tuple(endpoint_of(writer.get_extra_info(name)) for name in ("sockname", "peername"))
     for each in ctx.ns.sockets.sockets():
-        if isinstance(each.socket, TcpConnection) and (each.tcp.local, each.tcp.remote) == ends:
+        if isinstance(each.socket, TcpConnection) and (each.local, each.remote) == ends:
             return each.socket
     raise ConnectionResetError
 

@@ -88,7 +88,7 @@ async def arping(ctx: ShellContext, argv: list[str]) -> int:
             ctx.err(USAGE)
             return 2
         try:
-            target = parse_ip(await resolve(ctx, options.host))
+            target = parse_ip(await resolve(ctx, options.host, version=4))
         except ResolveError:
             raise UsageError(f"{options.host}: Name or service not known") from None
         device = _device(ctx, options.device, target)

@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import join_host_port, parse_address
+from podwire.emulator.net.addr import address_or_none, join_host_port
 from podwire.emulator.net.aio.stack_transport import MAX_PORT
 from podwire.emulator.userland.shell.context import (
     READ_BYTES,
@@ -17,7 +17,13 @@ from podwire.emulator.userland.shell.context import (
     os_error_text,
     whole_number,
 )
-from podwire.emulator.userland.shell.names import ResolveError, resolve
+from podwire.emulator.userland.shell.names import (
+    ResolveError,
+    busybox_connect_error,
+    busybox_resolve,
+    resolve_all,
+    version_of,
+)
 from podwire.emulator.userland.shell.options import OptionError, Syntax, not_emulated
 from podwire.emulator.userland.shell.run import run_command
 
@@ -75,9 +81,9 @@ async def nc(ctx: ShellContext, argv: list[str]) -> int:
     for text in ranges:
         first, dash, last = text.partition("-")
         ports += range(_port(ctx, first), _port(ctx, last if dash else first) + 1)
-    address = await _address(ctx, options, host, ranges[0])
+    addresses = await _addresses(ctx, options, host, ranges[0])
     dial = _dial_udp if "u" in args else _dial
-    return min([await dial(ctx, options, host, address, port) for port in ports], default=1)
+    return min([await dial(ctx, options, host, addresses, port) for port in ports], default=1)
 
 
 def _port(ctx: ShellContext, text: str) -> int:
@@ -89,54 +95,57 @@ def _port(ctx: ShellContext, text: str) -> int:
     raise OptionError(f"port number {'invalid' if port is None else 'too large'}: {text}")
 
 
-async def _address(ctx: ShellContext, options: _Options, host: str, port: str) -> str:
-    try:
-        if "n" in options.flags:
-            parse_address(host)
-        is_ipv6 = "6" in options.flags
-        address = "::1"
-        if not is_ipv6 or host != "localhost":
-            address = await resolve(ctx, host, ipv4_only="4" in options.flags)
-        if ("4" if ":" in address else "6") in options.flags:
-            raise ResolveError(host)
-        return address
-    except (ResolveError, UsageError):
-        if ctx.style == "busybox":
-            raise UsageError(f"bad address '{host}'") from None
-        text = f'getaddrinfo for host "{host}" port {port}: Name or service not known'
-        raise UsageError(text) from None
+async def _addresses(ctx: ShellContext, options: _Options, host: str, port: str) -> list[str]:
+    is_literal = address_or_none(host.partition("%")[0]) is not None
+    version = version_of(options.flags)
+    with contextlib.suppress(ResolveError):
+        if is_literal or "n" not in options.flags:
+            if ctx.style == "busybox":
+                return [await busybox_resolve(ctx, host, version=version)]
+            return await resolve_all(ctx, host, version=version)
+    if ctx.style == "busybox":
+        raise UsageError(f"bad address '{host}'")
+    reason = "Name or service not known"
+    if is_literal and version:
+        reason = "Address family for hostname not supported"
+    raise UsageError(f'getaddrinfo for host "{host}" port {port}: {reason}')
 
 
 def _local(options: _Options) -> tuple[str, int] | None:
-    is_bound = options.source or options.source_port
-    return (options.source or "0.0.0.0", options.source_port) if is_bound else None
+    return (options.source, options.source_port) if options.source or options.source_port else None
 
 
 def _log_open(ctx: ShellContext, options: _Options, host: str, address: str, port: int) -> None:
     if "v" not in options.flags:
         return
     if ctx.style == "busybox":
-        ctx.err(f"{host} ({address}:{port}) open\n")
+        ctx.err(f"{host} ({join_host_port(address, port)}) open\n")
     else:
         protocol = "udp" if "u" in options.flags else "tcp"
         ctx.err(f"Connection to {host} {port} port [{protocol}/*] succeeded!\n")
 
 
-async def _dial(ctx: ShellContext, options: _Options, host: str, address: str, port: int) -> int:
+async def _dial(
+    ctx: ShellContext, options: _Options, host: str, addresses: list[str], port: int
+) -> int:
     flags = options.flags
-    try:
-        async with asyncio.timeout(options.wait_s):
-            reader, writer = await ctx.network.open_connection(
-                address, port, local_addr=_local(options)
-            )
-    except OSError as error:
-        text = "Connection timed out" if isinstance(error, TimeoutError) else os_error_text(error)
+    for address in addresses:
+        try:
+            async with asyncio.timeout(options.wait_s):
+                reader, writer = await ctx.network.open_connection(
+                    address, port, local_addr=_local(options)
+                )
+            break
+        except OSError as error:
+            is_late = isinstance(error, TimeoutError)
+            text = "Connection timed out" if is_late else os_error_text(error)
         if ctx.style == "busybox" and "v" in flags:
             ctx.err(f"nc: {address} ({address}):{port}: {text}\n")
         elif ctx.style == "busybox":
-            ctx.err(f"nc: can't connect to remote host ({address}): {text}\n")
-        elif "v" in flags or "z" not in flags:
+            ctx.err(f"nc: {busybox_connect_error(address, text)}\n")
+        elif "v" in flags or ("z" not in flags and address == addresses[-1]):
             ctx.err(f"nc: connect to {host} port {port} (tcp) failed: {text}\n")
+    else:
         return 1
     _log_open(ctx, options, host, address, port)
     if "z" in flags:
@@ -176,8 +185,9 @@ class _Datagrams(asyncio.DatagramProtocol):
 
 
 async def _dial_udp(
-    ctx: ShellContext, options: _Options, host: str, address: str, port: int
+    ctx: ShellContext, options: _Options, host: str, addresses: list[str], port: int
 ) -> int:
+    address = addresses[0]
     try:
         transport, protocol = await ctx.network.create_datagram_endpoint(
             _Datagrams, _local(options), (address, port)
@@ -253,7 +263,7 @@ async def _serve(ctx: ShellContext, options: _Options, operands: list[str]) -> i
         else "0.0.0.0"
     )
     host = words[0] if len(words) == 2 else options.source or anywhere
-    local = await _address(ctx, options, host, words[-1]), port
+    local = (await _addresses(ctx, options, host, words[-1]))[0], port
     try:
         return await (_listen_udp if "u" in options.flags else _listen)(ctx, options, local)
     except BrokenPipeError:
@@ -266,7 +276,7 @@ async def _serve(ctx: ShellContext, options: _Options, operands: list[str]) -> i
 
 def _log_listening(ctx: ShellContext, options: _Options, local: tuple[str, int]) -> None:
     if "v" in options.flags and ctx.style == "busybox":
-        ctx.err(f"listening on {join_host_port(*local)} ...\n")
+        ctx.err(f"listening on {join_host_port(*local[:2])} ...\n")
     elif "v" in options.flags:
         ctx.err(f"{'Bound' if 'u' in options.flags else 'Listening'} on {local[0]} {local[1]}\n")
 
@@ -275,8 +285,8 @@ def _log_peer(
     ctx: ShellContext, options: _Options, local: tuple[str, int], peer: tuple[str, int]
 ) -> None:
     if "v" in options.flags and ctx.style == "busybox":
-        remote = f"{peer[0]}:{peer[1]}"
-        ctx.err(f"connect to {local[0]}:{local[1]} from {remote} ({remote})\n")
+        remote = join_host_port(*peer[:2])
+        ctx.err(f"connect to {join_host_port(*local[:2])} from {remote} ({remote})\n")
     elif "v" in options.flags:
         ctx.err(f"Connection received on {peer[0]} {peer[1]}\n")
 

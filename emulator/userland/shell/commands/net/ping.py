@@ -268,7 +268,7 @@ async def ping(ctx: ShellContext, argv: list[str]) -> int:
         ctx.err(BUSYBOX_USAGE if busybox else "ping: usage error: Destination address required\n")
         return 1
     try:
-        address = await resolve(ctx, options.host, ipv4_only="4" in options.flags)
+        address = await resolve(ctx, options.host, version=4 if "4" in options.flags else 0)
     except ResolveError:
         if busybox:
             ctx.err(f"ping: bad address '{options.host}'\n")

@@ -7,13 +7,12 @@ import contextlib
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import format_ip, parse_ip
+from podwire.emulator.net.addr import format_ip, parse_address
 from podwire.emulator.net.stack.packet import DropReason
-from podwire.emulator.net.stack.sock.errors import PacketTooLongError
-from podwire.emulator.net.stack.sock.udp import raise_drop, unreachable_error
+from podwire.emulator.net.stack.sock.errors import PacketTooLongError, raise_drop, source_for
 from podwire.emulator.net.wire import icmpv4, ipv4, tcp, udp
-from podwire.emulator.userland.shell.names import parse_hosts
+from podwire.emulator.userland.dns.resolver import host_entries
+from podwire.emulator.userland.shell.names import hosts_text
 from podwire.emulator.userland.shell.options import not_emulated
 
 if TYPE_CHECKING:
@@ -76,9 +75,7 @@ class Prober:
 
     async def _to_port(self, ttl: int, port: int, size: int) -> Reply:
         ctx, sockets = self.ctx, self.ctx.ns.sockets
-        source = self.source or ctx.ns.source_address(self.address)
-        if source is None:
-            raise unreachable_error(ctx.ns, self.address)
+        source = source_for(ctx.ns, self.source, self.address, "")
         # It also gives TCP probes distinct source ports.
         sock = sockets.udp_bind(source, 0)
         flow = (self.proto, sock.local.port, self.address, port)
@@ -142,12 +139,4 @@ def require_route_through(ctx: ShellContext, device: str, address: int) -> None:
 
 def host_names(ctx: ShellContext) -> dict[int, str]:
     """The addresses in /etc/hosts with their first names; there is no other reverse lookup."""
-    try:
-        table = parse_hosts(ctx.files.read("/etc/hosts").decode("utf-8", "replace"))
-    except OSError:
-        return {}
-    names: dict[int, str] = {}
-    for name, address in table.items():
-        with contextlib.suppress(UsageError):
-            names.setdefault(parse_ip(address), name)
-    return names
+    return {parse_address(ip): names[0] for ip, names in reversed(host_entries(hosts_text(ctx)))}

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.host.control.node import NodeClient
+from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.net.aio.stack_transport import StackTransport
 from podwire.emulator.userland.shell.context import (
     READ_BYTES,
@@ -77,7 +78,7 @@ async def log_in(
     """Run a command, or without one a shell, on a machine; ``name`` is that of its prompt."""
     session = _Session(ctx, host, port, connect_s)
     try:
-        async with NodeClient(f"{host}:{port}", session) as client:
+        async with NodeClient(join_host_port(host, port), session) as client:
             status = await session.run(client, command, user)
     except socket.gaierror:
         ctx.err(f"ssh: Could not resolve hostname {host}: Name or service not known\n")

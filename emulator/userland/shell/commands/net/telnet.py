@@ -11,10 +11,16 @@ from podwire.emulator.userland.shell.context import (
     os_error_text,
     whole_number,
 )
-from podwire.emulator.userland.shell.names import ResolveError, resolve
+from podwire.emulator.userland.shell.names import (
+    ResolveError,
+    busybox_connect_error,
+    busybox_resolve,
+    resolve_all,
+    version_of,
+)
 from podwire.emulator.userland.shell.options import Syntax
 
-_SYNTAX: Final = Syntax("4", missing="6 8 a b c d E e K k L l n r S X x", most=2)
+_SYNTAX: Final = Syntax("4 6", missing="8 a b c d E e K k L l n r S X x", most=2)
 
 
 async def telnet(ctx: ShellContext, argv: list[str]) -> int:
@@ -27,21 +33,27 @@ async def telnet(ctx: ShellContext, argv: list[str]) -> int:
         return 1
     busybox = ctx.style == "busybox"
     try:
-        address = await resolve(ctx, words[0], ipv4_only="4" in args)
+        if busybox:
+            addresses = [await busybox_resolve(ctx, words[0], version=version_of(args))]
+        else:
+            addresses = await resolve_all(ctx, words[0], version=version_of(args))
     except ResolveError:
         bad = f"bad address '{words[0]}'"
         unknown = f"could not resolve {words[0]}/{port}: Name or service not known"
         ctx.err(f"telnet: {bad if busybox else unknown}\n")
         return 1
-    if not busybox:
-        ctx.out(f"Trying {address}...\n")
-        await ctx.stdout.drain()
-    try:
-        reader, writer = await ctx.network.open_connection(address, port)
-    except OSError as error:
-        text = os_error_text(error)
-        ctx.err(f"telnet: can't connect to remote host ({address}): {text}\n" if busybox else
-                f"telnet: Unable to connect to remote host: {text}\n")  # fmt: skip
+    for address in addresses:
+        if not busybox:
+            ctx.out(f"Trying {address}...\n")
+            await ctx.stdout.drain()
+        try:
+            reader, writer = await ctx.network.open_connection(address, port)
+            break
+        except OSError as error:
+            text = os_error_text(error)
+    else:
+        unable = f"Unable to connect to remote host: {text}"
+        ctx.err(f"telnet: {busybox_connect_error(address, text) if busybox else unable}\n")
         return 1
     ctx.out(f"Connected to {words[0]}\n\nEntering character mode\nEscape character is '^]'.\n\n"
             if busybox else f"Connected to {words[0]}.\nEscape character is '^]'.\n")  # fmt: skip

@@ -28,7 +28,7 @@ async def tracepath(ctx: ShellContext, argv: list[str]) -> int:
         ctx.err(f"{COMMAND.usage}\n")
         return 1
     try:
-        address = parse_ip(await resolve(ctx, args.operands[0], ipv4_only="4" in args))
+        address = parse_ip(await resolve(ctx, args.operands[0], version=4 if "4" in args else 0))
     except ResolveError:
         raise OptionError(f"{args.operands[0]}: Name or service not known") from None
     path = _Path(ctx, args, address)

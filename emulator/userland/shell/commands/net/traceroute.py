@@ -176,7 +176,7 @@ async def traceroute(ctx: ShellContext, argv: list[str]) -> int:
         return 2
     host = args.operands[0]
     try:
-        address = await resolve(ctx, host, ipv4_only="4" in args)
+        address = await resolve(ctx, host, version=4 if "4" in args else 0)
     except ResolveError:
         ctx.err(
             f"{host}: Name or service not known\n"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from podwire.emulator.net.addr import format_ip
+from podwire.emulator.net.addr import format_ip, needs_scope
 from podwire.emulator.userland.shell.context import Command, ShellContext
 from podwire.emulator.userland.shell.options import Syntax, not_emulated
 
@@ -19,7 +19,10 @@ async def hostname(ctx: ShellContext, argv: list[str]) -> int:
     if args.operands:
         raise not_emulated("setting the host name")
     if "i" in args or "I" in args:
-        found = [format_ip(each.ip) for each in ctx.ns.addrs() if each.dev != "lo"]
+        own = (*ctx.ns.addrs(), *ctx.ns.addrs(6))
+        found = [
+            format_ip(each.ip) for each in own if each.dev != "lo" and not needs_scope(each.ip)
+        ]
         ctx.out(" ".join(found) + ("\n" if "i" in args else " \n"))
     elif "s" in args:
         ctx.out(ctx.hostname.partition(".")[0] + "\n")

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.yamltext import load_yaml
 from podwire.emulator.kube.client.config import KubeConfig
+from podwire.emulator.net.addr import join_host_port
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
@@ -102,7 +103,9 @@ def of_pod(env: Mapping[str, str], read_file: Read) -> KubeConfig | None:
         )
     except OSError:
         return None
-    return KubeConfig(f"https://{host}:{port}", ca_pem=ca, token=token, namespace=namespace)
+    return KubeConfig(
+        f"https://{join_host_port(host, port)}", ca_pem=ca, token=token, namespace=namespace
+    )
 
 
 def without_any(names: Sequence[str]) -> KubeConfig:

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from podwire.emulator.kube.apimachinery.labels import format_labels
 from podwire.emulator.kube.apimachinery.objects import dig, items
+from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.userland.shell.commands.kubectl.core.describe.text import (
     Lines,
     Related,
@@ -81,13 +82,15 @@ def _addresses(endpoints: Iterable[Object], name: str) -> Iterable[str]:
                 for port in subset.get("ports") or ():
                     if (port.get("name") or "") == name:
                         for address in subset.get("addresses") or ():
-                            yield f"{address['ip']}:{port['port']}"
+                            yield join_host_port(address["ip"], port["port"])
             continue
         for port in each.get("ports") or ():
             if (port.get("name") or "") == name:
                 for endpoint in each.get("endpoints") or ():
                     if dig(endpoint, "conditions", "ready") is not False:
-                        yield from (f"{ip}:{port['port']}" for ip in endpoint["addresses"])
+                        yield from (
+                            join_host_port(ip, port["port"]) for ip in endpoint["addresses"]
+                        )
 
 
 def describe_endpoints(lines: Lines, endpoints: Object, related: Related) -> None:

@@ -10,6 +10,7 @@ import aiohttp
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.kube.client.resource import PODS
+from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.userland.shell.commands.kubectl.core.arguments import Option
 from podwire.emulator.userland.shell.commands.kubectl.podnames import pod_named
 from podwire.emulator.userland.shell.commands.kubectl.verbs.table import Verb
@@ -67,8 +68,8 @@ async def forward(kube: Session) -> int:
                     f"unable to listen on port {local}: {os_error_text(error).lower()}"
                 ) from None
             stack.callback(server.close)
-            bound = local or server.sockets[0].getsockname()[1]
-            kube.ctx.out(f"Forwarding from {host}:{bound} -> {remote}\n")
+            bound = local or server.address[1]
+            kube.ctx.out(f"Forwarding from {join_host_port(host, bound)} -> {remote}\n")
             await kube.ctx.stdout.drain()
         await asyncio.get_running_loop().create_future()
     return 0
