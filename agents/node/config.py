@@ -180,21 +180,23 @@ class NodeConfig:
     @property
     def gateway6(self) -> int:
         """The gateway stack's IPv6 address; 0 without IPv6."""
+        if self.topology.is_routed:
+            return next(each.ip6 for each in self.topology.machines if each.kind == "gateway")
         return self.machine.gateway6
 
     @property
     def site(self) -> Prefix:
         """The range that contains the addresses of all machines on the gateway's segment."""
-        name = MANAGEMENT if self.topology.is_routed else self.machine.nic.segment
-        return next(each.prefixes[0] for each in self.topology.segments if each.name == name)
+        return self._site_prefixes()[0]
 
     @property
     def site6(self) -> Prefix | None:
         """The same for IPv6."""
-        segments = (
-            each for each in self.topology.segments if each.name == self.machine.nic.segment
-        )
-        return next((each for each in next(segments).prefixes if each.version == 6), None)
+        return next((each for each in self._site_prefixes() if each.version == 6), None)
+
+    def _site_prefixes(self) -> tuple[Prefix, ...]:
+        name = MANAGEMENT if self.topology.is_routed else self.machine.nic.segment
+        return next(each.prefixes for each in self.topology.segments if each.name == name)
 
     @property
     def nodes_behind_router(self) -> list[str]:

@@ -18,7 +18,7 @@ from podwire.agents.flannel.network import Flannel
 from podwire.agents.node.core.attachment import nodes_off_link
 from podwire.agents.pod_network import Misconfiguration, NodeNetwork
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import format_ip
+from podwire.emulator.net.addr import IP_MAX, format_ip
 from podwire.emulator.net.faults import FLANNELD
 from podwire.emulator.net.stack.netfilter.iptables.restore import learn_rules
 
@@ -99,7 +99,7 @@ class FlannelNetwork(NodeNetwork):
         from podwire.agents.flannel.parts.interface import choose
 
         choice = choose(self._options, machine.kernel.root, log)
-        if machine.config.ip6 and choice.name != machine.nic:
+        if machine.config.ip6 and not self._ipv6_of(choice.name):
             raise UsageError(f"failed to find IPv6 address for interface {choice.name}")
         if backend == "host-gw" and choice.public_ip != choice.ip:
             raise UsageError(
@@ -107,6 +107,10 @@ class FlannelNetwork(NodeNetwork):
                 "which is not supported by host-gw backend"
             )
         return choice
+
+    def _ipv6_of(self, interface: str) -> int:
+        nics = (each for each in self._machine.config.machine.interfaces if each.name == interface)
+        return next((each.ip for nic in nics for each in nic.addresses if each.ip > IP_MAX), 0)
 
     def configure_container(self, argv: Sequence[str], env: Mapping[str, str]) -> None:
         """Take the options that select the interface."""
@@ -202,7 +206,6 @@ class FlannelNetwork(NodeNetwork):
             on_lease=self._note_lease,
             on_running=self._note_running,
             families=config.families,
-            node_ip6=config.ip6,
         )
         daemon = functools.partial(self._run_flanneld, flannel)
         await self._machine.supervise(FLANNELD, daemon_env("flannel"), daemon, None)
@@ -229,7 +232,8 @@ class FlannelNetwork(NodeNetwork):
             flannel = dataclasses.replace(
                 flannel, iface=choice.name, node_ip=format_ip(choice.ip), public_ip=choice.public_ip
             )
-        return dataclasses.replace(flannel, former_ips=frozenset(self._public_ips))
+        ip6, former_ips = self._ipv6_of(flannel.iface), frozenset(self._public_ips)
+        return dataclasses.replace(flannel, node_ip6=ip6, former_ips=former_ips)
 
 
 def _options(config: NodeConfig, ip: int) -> str:

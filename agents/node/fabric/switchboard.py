@@ -109,6 +109,9 @@ class Switchboard:
         nic.table.all_send_frames = True
         nic.table.is_planned = partial(self._is_planned, segment)
         ports = config.topology.ports[segment]
+        if config.ip6:
+            owners = {each.ip: port.ip for port in ports for each in port.interface.addresses[1:]}
+            nic.table.planned_owner = lambda ip: owners.get(ip, 0)
         # Racks and the clients' network have a switch, however few machines they have.
         is_switched = any(m.role in ("tor", "border") and m.nic is each for m, each in ports)
         if len(ports) == 2 and not is_switched:
@@ -117,6 +120,9 @@ class Switchboard:
             # The gateway answers ARP, and drops everything for other networks.
             nic.table.servers.add(config.gateway)
             nic.peer_set(config.gateway, mac_of(config.gateway))
+            if config.gateway6:
+                nic.table.servers.add(config.gateway6)
+                nic.table.add_ipv6(config.gateway6, config.gateway)
 
     def _is_planned(self, segment: str, ip: int) -> bool:
         return any(port.ip == ip for port in self._config.topology.ports[segment])

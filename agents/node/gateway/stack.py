@@ -21,13 +21,14 @@ from typing import TYPE_CHECKING
 from podwire.agents.node.gateway.host_resolver import HostResolver
 from podwire.agents.node.gateway.name_server import NameServer
 from podwire.agents.node.segment import Segment
-from podwire.emulator.net.addr import Prefix, any_address, format_ip
+from podwire.emulator.net.addr import IP_MAX, Prefix, any_address, format_ip
 from podwire.emulator.net.aio.kernel_driver import KernelDriver
 from podwire.emulator.net.aio.relay import Relays
 from podwire.emulator.net.aio.stack import StackNetwork
 from podwire.emulator.net.stack.devices.underlay import Underlay
 from podwire.emulator.net.stack.ip.fib import Route, RouteType
 from podwire.emulator.net.stack.kernel import Kernel
+from podwire.emulator.net.stack.records import NeighState
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -70,7 +71,7 @@ class GatewayStack:
         # The node's subnet and the range of all machines, in each family.
         ranges = [(subnet, config.site)]
         if config.network6 is not None and config.site6 is not None:
-            ranges.append((config.network6, config.site6))
+            ranges.append((config.site6 if is_routed else config.network6, config.site6))
             root.sysctl[f"net.ipv6.conf.{nic.name}.accept_dad"] = 0
         gateways = [ip for ip in (config.gateway, config.gateway6) if ip]
         servers = {ip for relay in self._targets for ip in relay.ips} - {*self._node_ips}
@@ -83,6 +84,12 @@ class GatewayStack:
         root.link_set(nic.name, up=True)
         for ip in self._node_ips if is_routed else ():
             root.route_replace(Route(Prefix.single(ip), dev=nic.name))
+            if ip > IP_MAX:
+                # Unlike ARP, neighbor discovery does not find an address of another interface.
+                root.neigh_replace(nic.name, ip, eth0.mac, NeighState.PERMANENT)
+        if (pods := config.pod_network.pod_cidr6) is not None:
+            # IPv6 often has no NAT, and pods need the API server and the name server.
+            root.route_replace(Route(pods, dev=nic.name, gateway=config.ip6))
         for own, site in ranges:
             _add_routes(root, own, site)
         device = root.device(nic.name)

@@ -18,9 +18,10 @@ if TYPE_CHECKING:
 DEFAULT_LENGTH: Final = 25
 # The same for the subnet of a link or rack, which is usually a /24.
 LINK_LENGTH: Final = 27
-# The default for BGP, which is on no link (RFC 5737).
+# The default for BGP, which is on no link (RFC 5737, RFC 3849).
 ROUTED_POOL: Final = Prefix.parse("198.51.100.0/24")
-# In IPv6 it is NETWORK::ff:0/112, where no machine's default address is.
+ROUTED_POOL6: Final = "2001:db8:100::/112"
+# On a link, the IPv6 default is NETWORK::ff:0/112, where no machine's default address is.
 OFFSET6: Final = 0xFF << 16
 LENGTH6: Final = 112
 MODES: Final = ("l2", "bgp")
@@ -63,8 +64,8 @@ def read_pool(
 
 def _default(subnet: Prefix, mode: str, length: int) -> Prefix | None:
     """Return the default pool of a subnet; None if the subnet is too small for it."""
+    if mode == "bgp":
+        return ROUTED_POOL if subnet.version == 4 else Prefix.parse_any(ROUTED_POOL6)
     if subnet.version == 6:
         return Prefix(subnet.network + OFFSET6, LENGTH6) if subnet.size > OFFSET6 else None
-    if mode == "bgp":
-        return ROUTED_POOL
     return Prefix.of(subnet.broadcast, length) if subnet.length <= length - 2 else None

@@ -246,9 +246,8 @@ def load_spec(
     size = SPANNING_NODES if spans_machines else asked
     network_value = top.get("network", {})
     families, service_cidr, service_cidr6 = read_families(top, ip_family)
-    if 6 in families and (layout is not None or spans_machines):
-        what = "many machines (--listen)" if spans_machines else "racks, routers or links"
-        raise UsageError(f"ipFamily: IPv6 with {what} is not emulated; use ipv4")
+    if 6 in families and spans_machines:
+        raise UsageError("ipFamily: IPv6 with many machines (--listen) is not emulated; use ipv4")
     network_spec = _network(network_value, network, pod_cidr, size, layout, families)
     node_net = Fields(top.get("nodeNetwork", {}), "nodeNetwork")
     segment = NodeSegment.read(node_net, default_node_network(size), has_ipv6=6 in families)
@@ -295,8 +294,9 @@ def load_spec(
     else:
         from podwire.emulator.cluster.spec.fabric.machines import Site, routed_machines
 
-        ranges = address_ranges(network_spec, service_cidr, node_network, docker_bridge)
-        site = Site(node_network, gateway, zone_spec, client_count, ranges)
+        services = in_order(families, service_cidr, service_cidr6)
+        ranges = address_ranges(network_spec, services, segment, docker_bridge)
+        site = Site(segment, zone_spec, client_count, ranges)
         node_specs, client_specs, routers, fabric = routed_machines(
             layout, site, asked, changed_nodes
         )
@@ -305,11 +305,12 @@ def load_spec(
     machines = [gateway, control_plane_ip, etcd_ip]
     machines += [segment.gateway6, segment.address6(control_plane_ip)] if 6 in families else []
     machines += [ip for each in (*node_specs, *client_specs, *routers) for ip in each.addresses]
+    subnets = (node_network, segment.cidr6)
+    if fabric is not None:
+        subnets = (node_specs[0].network, node_specs[0].network6)
     mode, pool, pool6 = read_pool(
         top,
-        in_order(
-            families, node_network if fabric is None else node_specs[0].network, segment.cidr6
-        ),
+        in_order(families, *subnets),
         machines,
         layout,
         by_default=behaviors.has_default_balancer_pool,
@@ -445,9 +446,9 @@ def with_node(spec: ClusterSpec, name: str, ip: str, rack: str = "") -> ClusterS
             from podwire.emulator.cluster.spec.fabric.machines import Site, add_node
 
             ranges = address_ranges(
-                spec.network, spec.service_cidr, spec.node_network, spec.docker_bridge
+                spec.network, spec.service_cidrs, spec.segment, spec.docker_bridge
             )
-            site = Site(spec.node_network, spec.gateway, spec.zones, len(spec.clients), ranges)
+            site = Site(spec.segment, spec.zones, len(spec.clients), ranges)
             node = add_node(spec.fabric.layout, site, spec.nodes, entry)
         wanted = replace(spec, nodes=(*spec.nodes, node))
         check_conflicts(wanted)

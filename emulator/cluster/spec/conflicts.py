@@ -10,8 +10,11 @@ from podwire.emulator.cluster.spec.names import SPANNING_ROLES
 from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from podwire.agents.pod_network import Network
     from podwire.emulator.cluster.spec.cluster_file import ClusterSpec
+    from podwire.emulator.cluster.spec.ip_families import NodeSegment
     from podwire.emulator.net.addr import Prefix
     from podwire.emulator.net.topology import Address
 
@@ -21,13 +24,13 @@ MIN_SERVICE_BITS: Final = 4
 
 
 def address_ranges(
-    network: Network, services: Prefix, nodes: Prefix, docker_bridge: Address | None
+    network: Network, services: Sequence[Prefix], nodes: NodeSegment, docker_bridge: Address | None
 ) -> list[tuple[str, Prefix]]:
-    """Return the IPv4 ranges that must not overlap, with their fields."""
+    """Return the address ranges that must not overlap, with their fields."""
     ranges = [
-        ("network.podCIDR", network.pod_cidr),
-        ("serviceCIDR", services),
-        ("nodeNetwork.cidr", nodes),
+        *(("network.podCIDR", prefix) for prefix in network.pod_cidrs),
+        *(("serviceCIDR", prefix) for prefix in services),
+        *(("nodeNetwork.cidr", prefix) for prefix in (nodes.cidr, nodes.cidr6) if prefix),
     ]
     return ranges if docker_bridge is None else [*ranges, ("dockerBridge", docker_bridge.subnet)]
 
@@ -35,13 +38,7 @@ def address_ranges(
 def check_conflicts(spec: ClusterSpec) -> None:
     """Check names, addresses and ranges for duplicates and overlaps."""
     _check_nodes(spec)
-    ranges = [
-        *(("network.podCIDR", prefix) for prefix in spec.network.pod_cidrs),
-        *(("serviceCIDR", prefix) for prefix in spec.service_cidrs),
-        *(("nodeNetwork.cidr", each) for each in (spec.node_network, spec.node_network6) if each),
-    ]
-    if spec.docker_bridge is not None:
-        ranges.append(("dockerBridge", spec.docker_bridge.subnet))
+    ranges = address_ranges(spec.network, spec.service_cidrs, spec.segment, spec.docker_bridge)
     for (name, prefix), (other_name, other) in itertools.combinations(ranges, 2):
         if prefix.overlaps(other):
             raise UsageError(f"{name}: {prefix} overlaps {other_name} {other}")

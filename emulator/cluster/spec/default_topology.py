@@ -48,7 +48,7 @@ def default_topology(spec: ClusterSpec, members: Sequence[NodeSpec] = ()) -> Top
         gateways.setdefault(node.gateway, node.network.length)
     if spec.node_network6 is not None:
         gateways[spec.gateway6] = spec.node_network6.length
-        for node in members:
+        for node in members if spec.fabric is None else ():
             gateways.setdefault(node.gateway6, (node.network6 or spec.node_network6).length)
     nic = Interface(NIC, mac, MTU, tuple(map(Address._make, gateways.items())), segment)
     # A node may be called "gateway", but its name cannot contain an underscore.

@@ -119,6 +119,11 @@ def in_order(families: Collection[int], ipv4: T | None, ipv6: T | None) -> tuple
     return tuple(value for version in families if (value := ipv4 if version == 4 else ipv6))
 
 
+def as_groups(octets: bytes) -> int:
+    """Return the groups of an IPv6 address that read like these decimal octets."""
+    return int("".join(f"{octet:04}" for octet in octets), 16)
+
+
 def derived_address(ip: int, network: Prefix, network6: Prefix) -> int:
     """Return the default IPv6 address of the machine that has ``ip`` in the IPv4 ``network``.
 
@@ -126,7 +131,7 @@ def derived_address(ip: int, network: Prefix, network6: Prefix) -> int:
     ``network6`` is too small for that, the address has the same offset in both networks.
     """
     octets = pack_ip(ip)[min(2, network.length // 8) :]
-    offset = int("".join(f"{octet:04}" for octet in octets), 16)
+    offset = as_groups(octets)
     if 16 * len(octets) > 128 - network6.length:
         offset = ip % network.size
     if offset >= network6.size:

@@ -196,10 +196,12 @@ def _check_gateway(gateway: int, ip: int, subnet: Prefix, where: str) -> None:
 def node_entry(node: NodeSpec) -> dict[str, Any]:
     """A node as in a cluster file."""
     length = "" if node.interfaces else f"/{node.network.length}"
+    # In a routed network, IPv6 addresses follow from the IPv4 ones.
+    has_ipv6 = bool(node.ip6) and not node.interfaces
     return {
         "name": node.name,
-        "ip": format_ip(node.ip) + length + (f",{node.address6}" if node.ip6 else ""),
-        "gateway": ",".join(format_ip(ip) for ip in (node.gateway, node.gateway6) if ip),
+        "ip": format_ip(node.ip) + length + (f",{node.address6}" if has_ipv6 else ""),
+        "gateway": format_ip(node.gateway) + (f",{format_ip(node.gateway6)}" if has_ipv6 else ""),
         "labels": node.labels,
         "ports": [str(port) for port in node.published],
         "taints": list(node.taints),

@@ -147,7 +147,7 @@ def _routed_differences(stored: ClusterSpec, wanted: ClusterSpec) -> tuple[str, 
             "racks": [(rack.name, rack.routers) for rack in racks],
             "links": spec.fabric is not None,
             "loadBalancerMode": spec.balancer_mode,
-            "loadBalancerPool": spec.balancer_pool if spec.balancer_mode == "bgp" else None,
+            "loadBalancerPool": spec.balancer_pools if spec.balancer_mode == "bgp" else None,
         }
 
     old, new = fields(stored), fields(wanted)

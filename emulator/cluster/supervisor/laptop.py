@@ -10,6 +10,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cluster.spec.fabric.ipv6 import machine_with_ipv6
 from podwire.emulator.cluster.spec.names import LAPTOP
 from podwire.emulator.cluster.spec.node_spec import NodeSpec, client_spec
 from podwire.emulator.cluster.spec.plan import (
@@ -69,7 +70,8 @@ def _on_link(plan: ClusterPlan) -> NodeSpec:
             address = Address(ip, other.network.length)
             nic = replace(other.interfaces[0], mac=mac_of(ip), addresses=(address,))
             laptop = NodeSpec(LAPTOP, ip, other.network, other.gateway, has_kubelet=False)
-            return replace(laptop, is_client=True, interfaces=(nic,))
+            laptop = replace(laptop, is_client=True, interfaces=(nic,))
+            return machine_with_ipv6(laptop, plan.spec.segment) if other.ip6 else laptop
     raise UsageError("links: no first link of a client or node has an address left for a laptop")
 
 

@@ -70,7 +70,7 @@ async def check_paths(cluster: Cluster, ips: list[str]) -> None:
         await expect(cluster, "client-0", f"curl -sm 2 {url(each['ip'])}", PAGE)
     await expect(cluster, "probe", "curl -sm 2 web", PAGE)
     # The client has no route to pods, so replies need masquerading.
-    await expect(cluster, "probe", "ping -6 -c 1 -W 1 client-0", r"fd00:172:17::4:10(.|\n)*1 rec")
+    await expect(cluster, "probe", "ping -6 -c 1 -W 1 client-0", r"fd00:.*:10\b(.|\n)*1 received")
     ca = "/var/run/secrets/kubernetes.io/serviceaccount/ca.crt"
     api = (await cluster.get("service/kubernetes"))["spec"]["clusterIP"]
     version = url(api, 443).replace("http", "https") + "/version"
@@ -137,6 +137,17 @@ def test_flannel_with_direct_routes_and_ipv6_alone(tmp_path: Path) -> None:
     # As in kind, the API server has the address of a node.
     file = {"network": {"backend": "host-gw"}, "controlPlane": {"ip": "172.17.4.202"}}
     run(tmp_path, {"ipFamily": "ipv6", **file}, test)
+
+
+def test_routers_carry_both_families(tmp_path: Path) -> None:
+    async def test(cluster: Cluster, ips: list[str]) -> None:
+        far = "fd00:172:20:1::11"
+        await expect(cluster, "node-0", f"ping -c 1 -W 1 {far}", "ttl=61")
+        async with cluster.cut("tor-0", "spine-0"):
+            await expect(cluster, "tor-0", f"ip -6 route get {far}", "via fd00:172:23:1:: ")
+            await expect(cluster, "probe", f"curl -sm 2 {url(ips[0])}", PAGE)
+
+    run(tmp_path, {"ipFamily": "dual", "racks": 2, "serviceCIDR": "fd00:10:96::/112"}, test)
 
 
 @pytest.mark.parametrize("family", ["dual", "ipv6"])

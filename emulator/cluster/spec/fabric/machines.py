@@ -7,6 +7,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cluster.spec.fabric.ipv6 import check_layout, with_ipv6
 from podwire.emulator.cluster.spec.fabric.racks import place
 from podwire.emulator.cluster.spec.fabric.wiring import wire
 from podwire.emulator.cluster.spec.ip_families import NodeSegment
@@ -23,10 +24,9 @@ if TYPE_CHECKING:
 
 
 class Site(NamedTuple):
-    """The other fields of the file; ``network`` and ``gateway`` are the management network's."""
+    """The other fields of the file; ``management`` is its ``nodeNetwork``."""
 
-    network: Prefix
-    gateway: int
+    management: NodeSegment
     zones: Zones
     clients: int
     # The address ranges that links must not overlap, with their fields.
@@ -68,10 +68,14 @@ def _wired(
     has_counts: bool,
     removed: Collection[str] = (),
 ) -> Wired:
+    management = site.management
+    if management.cidr6 is not None:
+        check_layout(layout)
+        _reject_ipv6_addresses(entries)
     if layout.racks:
         entries = place(entries, layout.racks, has_counts=has_counts)
     # Links replace the default addresses; a length of 0 shows that the file gives none.
-    nodes = read_nodes([*entries], NodeSegment(Prefix.of(0, 0), site.gateway), site.zones)
+    nodes = read_nodes([*entries], NodeSegment(Prefix.of(0, 0), management.gateway), site.zones)
     given = [entry if isinstance(entry, dict) else {} for entry in entries]
     pinned: dict[str, int] = {}
     names: dict[str, int] = {}
@@ -90,12 +94,23 @@ def _wired(
         pinned,
         clients=site.clients,
         ranges=site.ranges,
-        gateway=site.gateway,
+        gateway=management.gateway,
         removed=removed,
     )
     pairs = enumerate(zip(nodes, wired.nodes, strict=True))
     checked = (_checked(f"nodes[{at}]", given[at], *pair, wired.routers) for at, pair in pairs)
-    return wired._replace(nodes=tuple(checked))
+    wired = wired._replace(nodes=tuple(checked))
+    return wired if management.cidr6 is None else with_ipv6(wired, management, site.ranges)
+
+
+def _reject_ipv6_addresses(entries: Sequence[Any]) -> None:
+    for at, entry in enumerate(entries):
+        for field in ("ip", "gateway") if isinstance(entry, dict) else ():
+            if ":" in str(entry.get(field)):
+                raise UsageError(
+                    f"nodes[{at}].{field}: with racks or links, IPv6 addresses follow from the "
+                    "IPv4 ones; give only the IPv4 address"
+                )
 
 
 def _checked(

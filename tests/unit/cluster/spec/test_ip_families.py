@@ -91,7 +91,10 @@ def test_default_addresses_are_distinct_in_large_and_small_networks(
         ("dual", "network: weave", "the pod network weave does not support IPv6"),
         ("ipv6", "era: '2017'", "the era 2017 has no IPv6"),
         ("dual", "era: '2018'", "the era 2018 has no IPv6"),
-        ("dual", "racks: 2", "IPv6 with racks, routers or links is not emulated"),
+        ("dual", "network: calico, racks: [{routers: 2}]", "IPv6 with two routers is not emulated"),
+        ("dual", "racks: 1, nodes: [{ip: 'fd00::1'}]", "give only the IPv4 address"),
+        ("dual", "racks: 1, serviceCIDR: 'fd00:172:20::/112'", "the link rack-0"),
+        ("ipv6", "nodes: [a, b], links: [{ends: [a, b], mtu: 1200}]", "needs at least 1280"),
         ("ipv4", "serviceCIDR: 'fd00:1::/112'", "serviceCIDR: fd00:1::/112 is IPv6, which the"),
         ("ipv4", "nodes: [{ip: 'fd00::1'}]", "nodes[0].ip: fd00::1 is IPv6, which the"),
         ("ipv6", "network: {podCIDR: 10.9.0.0/16}", "podCIDR: 10.9.0.0/16 is IPv4, which the"),
@@ -116,6 +119,22 @@ def test_default_addresses_are_distinct_in_large_and_small_networks(
 def test_errors_are_one_line(family: str, fields: str, message: str) -> None:
     with pytest.raises(UsageError, match=f"^[^\n]*{re.escape(message)}[^\n]*$"):
         load_spec(f"{{{fields}}}", ip_family=family)
+
+
+def test_the_addresses_of_a_routed_network_follow_from_its_ipv4_ones() -> None:
+    spec = with_node(load_spec("{ipFamily: dual, racks: 2, nodes: 2, clients: 1}"), "", "")
+    machines = default_topology(spec).by_name
+    found = {
+        name: [str(each.addresses[1]) for each in machines[name].interfaces]
+        for name in ("node-2", "client-0", "tor-1")
+    }
+    assert found == {
+        "node-2": ["fd00:172:20::12/64"],
+        "client-0": ["fd00:203:0:113::10/64"],
+        "tor-1": ["fd00:172:20:1::1/64", "fd00:172:23::3/127", "fd00:172:23:1::3/127"],
+    }
+    assert format_ip(machines["node-1"].gateway6) == "fd00:172:20:1::1"
+    assert str(spec.balancer_pool6) == "2001:db8:100::/112"
 
 
 def test_many_machines_are_rejected() -> None:

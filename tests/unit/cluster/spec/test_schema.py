@@ -213,6 +213,7 @@ def test_every_field_that_the_source_reads_is_in_the_schema() -> None:
         and hasattr(Fields, call.func.attr)
         and call.args
         and isinstance(call.args[0], ast.Constant)
+        and isinstance(call.args[0].value, str)
     }
     assert {"joinsLast", "effect", "multiplier", "seed"} <= read
     assert read - {path.rpartition(".")[2] for _, path, _ in FIELDS} == set()
