@@ -29,10 +29,13 @@ _PORT_MAX: Final = 65535
 # The values that Linux accepts, by the last word of the name; else any int.
 _LIMITS: Final = {
     "base_reachable_time_ms": (0, _INT_MAX),
+    "bindv6only": (0, 255),
+    "echo_ignore_all": (0, 255),
     "fib_multipath_hash_policy": (0, 3),
     "gc_thresh1": (0, _INT_MAX),
     "gc_thresh2": (0, _INT_MAX),
     "gc_thresh3": (0, _INT_MAX),
+    "hop_limit": (1, 255),
     "icmp_echo_ignore_all": (0, 1),
     "icmp_echo_ignore_broadcasts": (0, 1),
     "ip_default_ttl": (1, 255),
@@ -99,7 +102,7 @@ def sysctl_name(name: str) -> str:
 def sysctl_path(name: str) -> str:
     """The path below /proc/sys; dots in the name of a device are kept."""
     parts = name.split(".")
-    if parts[:2] == ["net", "ipv4"] and len(parts) > 5:
+    if parts[:2] in (["net", "ipv4"], ["net", "ipv6"]) and len(parts) > 5:
         return "/".join((*parts[:3], ".".join(parts[3:-1]), parts[-1]))
     return "/".join(parts)
 

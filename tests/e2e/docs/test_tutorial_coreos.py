@@ -77,8 +77,8 @@ def steps() -> Iterator[tuple[str, str, str]]:
 
 
 def without_ipv6(printed: str) -> str:
-    """Podwire's machines have no IPv6."""
-    return re.sub(r" +inet6 .*\n(       valid_lft .*\n)?", "", printed)
+    """In an IPv4 cluster, only lo has an IPv6 address."""
+    return re.sub(r" +inet6 (?!::1).*\n(       valid_lft .*\n)?", "", printed)
 
 
 def guestbook() -> tuple[str, str]:

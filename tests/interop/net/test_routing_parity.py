@@ -2,25 +2,23 @@
 
 from __future__ import annotations
 
-import asyncio
 import re
 
 import pytest
 
-from podwire.emulator.userland.shell.run import run_command
-from tests.interop.net.test_iproute2_compare import in_new_netns, require_iproute2
-from tests.support.programs.shells import memory, place
+from tests.interop.net.test_iproute2_compare import both_outputs
+from tests.support.net.families import VERSIONS
 
 pytestmark = pytest.mark.root
 
 SETUP = """
-sysctl -w net.ipv6.conf.default.disable_ipv6=1 net.ipv6.conf.all.disable_ipv6=1 >/dev/null 2>&1
 sysctl -w net.ipv4.ip_forward=1 net.ipv4.conf.all.rp_filter=0 >/dev/null
 sysctl -w net.ipv4.conf.default.rp_filter=0 >/dev/null
 ip link set lo up
 ip link add e0 address 02:00:00:00:00:01 type veth peer name e1 address 02:00:00:00:00:02
 ip addr add 10.1.0.1/24 dev e0; ip addr add 10.2.0.1/24 dev e1
 ip link set e0 up; ip link set e1 up
+for dev in e0 e1; do until ip link show $dev | grep -q 'state UP'; do sleep 0.02; done; done
 """
 SCRIPTS = {
     "rules": """
@@ -92,7 +90,7 @@ SCRIPTS = {
         ip neigh flush all; ip neigh
     """,
     "flood list": """
-        ip link add vx address 02:00:00:00:00:09 mtu 1500 type vxlan id 4 dstport 4789 dev e0
+        ip -4 link add vx address 02:00:00:00:00:09 mtu 1500 type vxlan id 4 dstport 4789 dev e0
         ip link show vx | grep -o 'mtu [0-9]*'
         ip link set vx mtu 1451
         for n in 2 3 4 3; do bridge fdb append 00:00:00:00:00:00 dev vx dst 10.1.0.$n; done
@@ -116,10 +114,7 @@ SCRIPTS = {
 }
 
 
-async def _emulated(script: str) -> str:
-    context = place(memory())
-    await run_command(context, ["sh", "-c", script])
-    return context.stdout.text
+_IPV4_ONLY = ("reverse path", "net-tools")
 
 
 def _normalized(text: str) -> list[str]:
@@ -127,9 +122,10 @@ def _normalized(text: str) -> list[str]:
     return re.sub(r'(state |"operstate":")[A-Z]+', r"\1", text).splitlines()
 
 
-@pytest.mark.parametrize("name", SCRIPTS)
-def test_script_prints_the_same(name: str) -> None:
-    require_iproute2()
-    lines = SCRIPTS[name].strip().splitlines()
-    script = SETUP + "".join(f"{{ {line}; }} 2>&1; echo {n}: $?\n" for n, line in enumerate(lines))
-    assert _normalized(asyncio.run(_emulated(script))) == _normalized(in_new_netns(script).stdout)
+@pytest.mark.parametrize(
+    ("name", "version"),
+    [(name, each) for name in SCRIPTS for each in VERSIONS if each == 4 or name not in _IPV4_ONLY],
+)
+def test_script_prints_the_same(name: str, version: int) -> None:
+    ours, real = both_outputs(SETUP, SCRIPTS[name].strip().splitlines(), version)
+    assert _normalized(ours) == _normalized(real)

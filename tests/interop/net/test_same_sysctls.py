@@ -30,6 +30,7 @@ ELSEWHERE: Final = {
     r"ipv4\.neigh\.e0\.gc_stale_time": ("it applies above the global gc_thresh1", _EFFECTS),
     r"ipv4\.tcp_keepalive_\w+": (_KEEPALIVE, _EFFECTS),
     r"ipv4\.tcp_wmem": ("Linux exceeds the limit by up to one super-segment", _EFFECTS),
+    r"ipv6\.neigh\.e0\.gc_stale_time": ("it applies above the global gc_thresh1", _EFFECTS),
     r"netfilter\.nf_conntrack_(max|buckets)": (_GLOBAL, _CONNTRACK),
     r"netfilter\.nf_conntrack_count": ("it is read-only", _CONNTRACK),
     r"netfilter\.nf_conntrack_generic_timeout": ("Linux needs a tunnel module", _CONNTRACK),
@@ -87,6 +88,15 @@ is_kept() {
 }
 reach() { track; nc -nz -w1 10.1.1.2 80; is_kept "$1"; }
 """
+FUNCTIONS6: Final = r"""
+NEIGH=net.ipv6.neigh.e0; NET=fd00:10:1:1:; ip -n b route add default via $NET:1
+stale() { ip neigh add $NET:9 lladdr 02:00:00:00:00:09 dev e0 nud stale; to $NET:9; }
+solicited() { nstat Icmp6OutNeighborSolicits; }
+proxy() {
+    sysctl -qw net.ipv6.conf.all.forwarding=1
+    for n in 7 8 9; do ip neigh add proxy $NET:$n dev e0; done
+}
+"""
 UNPRIVILEGED: Final = "unprivileged: "
 SIDE_BY_SIDE: Final = 16
 
@@ -96,19 +106,30 @@ class Case(NamedTuple):
     value: str
     script: str
 
+    @property
+    def version(self) -> int:
+        """The namespaces of version 4 begin without IPv6."""
+        if self.name == "ipv6.conf.default.disable_ipv6":
+            return 4
+        return 6 if re.search("ipv6|ip6tables|icmpv6", self.name) else 4
+
     def commands(self, *, is_set: bool) -> tuple[str, str]:
         """The script, and what runs before the devices are created."""
         setting = f"sysctl -qw net.{self.name}='{self.value}'" if is_set else ""
         if self.script.startswith(UNPRIVILEGED):
             return self.script.removeprefix(UNPRIVILEGED), setting
         start = f"{FUNCTIONS}OTHER=net.ipv4.conf.{'e0' if '.all.' in self.name else 'all'}\n"
+        if self.version == 6:
+            start += FUNCTIONS6
         if ".default." in self.name:
             return start + self.script, setting
         return f"{start}{setting}\n{self.script}", ""
 
     def on_node(self, *, is_set: bool) -> tuple[int, str]:
         is_privileged = not self.script.startswith(UNPRIVILEGED)
-        status, out, err = on_node(*self.commands(is_set=is_set), is_privileged=is_privileged)
+        status, out, err = on_node(
+            *self.commands(is_set=is_set), is_privileged=is_privileged, version=self.version
+        )
         assert "not emulated" not in err, self
         return status, out
 
@@ -118,7 +139,7 @@ class Case(NamedTuple):
             # A copy of ping has no file capabilities.
             drop = "cp $(command -v ping) /tmp; PATH=/tmp:$PATH setpriv --bounding-set -all"
             script = f"{drop} sh -c {shlex.quote(script)}"
-        return on_linux(script, first)
+        return on_linux(script, first, version=self.version)
 
 
 def read_cases() -> list[Case]:
@@ -127,7 +148,7 @@ def read_cases() -> list[Case]:
         Case(each, value, script)
         for name, value, script in re.findall(r"^([\w.-]+)=(.*?): (.*)", text, re.MULTILINE)
         for each in sorted({name.replace("DEVICE", dev) for dev in ("all", "default", "e0")})
-        if not re.search(r"neigh\.(all|default)|all\.medium_id", each)
+        if not re.search(r"neigh\.(all|default)|all\.(medium_id|hop_limit|dad_transmits)", each)
     ]
 
 

@@ -1,7 +1,8 @@
 """Runs a shell script in a new Linux network namespace, and on a node in virtual time.
 
 ``lo`` is up, and the veth ``e0`` (10.1.1.1/24) is connected to ``e1`` (10.1.1.2/24) in namespace
-``b``.  The commands of ``first`` run before the devices are created.
+``b``.  The commands of ``first`` run before the devices are created.  With ``version=6`` they also
+have IPv6, and fd00:10:1:1::1/64 and fd00:10:1:1::2/64.
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ import os
 import re
 import shutil
 import subprocess
+from pathlib import Path
 from typing import Final
 
 import pytest
@@ -21,6 +23,7 @@ from podwire.emulator.net.stack.devices.bridge import CALL_IPTABLES
 from podwire.emulator.net.stack.sock.credentials import Credentials
 from podwire.emulator.userland.shell.context import Buffer
 from podwire.emulator.userland.shell.run import run_command
+from tests.support.net.families import ENABLE_IPV6
 from tests.support.net.kernel_timers import KernelTimers
 from tests.support.programs.shells import memory, place
 
@@ -40,20 +43,38 @@ ip link set e0 address 02:00:00:00:00:01; ip -n b link set e1 address 02:00:00:0
 ip addr add 10.1.1.1/24 dev e0; ip link set e0 up
 ip -n b addr add 10.1.1.2/24 dev e1; ip -n b link set e1 up
 """
+_IPV6_FIRST: Final = f"{ENABLE_IPV6} net.ipv6.conf.all.forwarding=0; ip netns exec b {ENABLE_IPV6}"
+_IPV6_SETUP: Final = """ip addr add fd00:10:1:1::1/64 dev e0 nodad
+ip -n b addr add fd00:10:1:1::2/64 dev e1 nodad
+for ip in ip 'ip -n b'; do
+    until $ip -6 route show table local | grep -q 'local fe80'; do sleep 0.01; done
+done
+"""
 # Linux reports the carrier of a new link a moment later.
 LINUX_WAIT: Final = "until ip link show e0 | grep -q 'state UP'; do sleep 0.01; done\n"
 
-_PROGRAMS: Final = r"\b(?:ifconfig|iptables|ipset|nc|netstat|nstat|ping|setpriv|sysctl)\b"
+_PROGRAMS: Final = (
+    r"\b(?:busybox|ifconfig|ip6?tables|ipset|nc|netstat|nstat|ping|setpriv|sysctl|tracepath"
+    r"|traceroute)\b"
+)
 
 
-def on_linux(script: str, first: str = "") -> tuple[int, str]:
+def _setup(first: str, version: int) -> str:
+    if version == 4:
+        return f"{first}\n{SETUP}"
+    return f"{_IPV6_FIRST}\n{first}\n{SETUP}{_IPV6_SETUP}"
+
+
+def on_linux(script: str, first: str = "", *, version: int = 4) -> tuple[int, str]:
     """Return the status and the output; background processes end with their PID namespace."""
     if os.geteuid() != 0:
         pytest.skip("needs root to create a network namespace")
+    if version == 6 and not Path("/proc/sys/net/ipv6").is_dir():
+        pytest.skip("the kernel has no IPv6")
     for program in {"unshare", "ip", *re.findall(_PROGRAMS, script)}:
         if shutil.which(program) is None:
             pytest.skip(f"{program} is not installed")
-    text = f"{LINUX_SETUP}{first}\n{SETUP}{LINUX_WAIT}set +e; echo ready\n{script}"
+    text = f"{LINUX_SETUP}{_setup(first, version)}{LINUX_WAIT}set +e; echo ready\n{script}"
     done = subprocess.run(
         ["unshare", "-nmpf", "--kill-child", "sh", "-c", text],
         stdin=subprocess.DEVNULL,
@@ -68,7 +89,9 @@ def on_linux(script: str, first: str = "") -> tuple[int, str]:
     return done.returncode, done.stdout.removeprefix("ready\n")
 
 
-def on_node(script: str, first: str = "", *, is_privileged: bool = True) -> tuple[int, str, str]:
+def on_node(
+    script: str, first: str = "", *, is_privileged: bool = True, version: int = 4
+) -> tuple[int, str, str]:
     """Return the status, the output and the errors."""
 
     async def run() -> tuple[int, str, str]:
@@ -76,7 +99,7 @@ def on_node(script: str, first: str = "", *, is_privileged: bool = True) -> tupl
         context = place(memory()).redirected(stdout=out, stderr=err)
         KernelTimers(context.kernel)
         context.ns.sysctl[CALL_IPTABLES] = 1  # as when a node boots
-        setup = f"{NODE_SETUP}{first}\n{SETUP}"
+        setup = NODE_SETUP + _setup(first, version)
         assert await run_command(context, ["sh", "-c", setup]) == 0, err.text
         out.data.clear()
         if not is_privileged:

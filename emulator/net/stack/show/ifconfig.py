@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.net.addr import format_ip, format_mac, mask_of
+from podwire.emulator.net.addr import IP_MAX, format_ip, format_mac, mask_of
+from podwire.emulator.net.stack.show.proc_net import IPV6_SCOPES
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -56,8 +57,8 @@ def render_ifconfig(
 ) -> str:
     """``ifconfig [-a]``: devices by name, those that are down only with ``everything``.
 
-    ifconfig knows one address a device; further ones are left out, as it leaves out those without
-    a separate label.
+    ifconfig knows one IPv4 address a device; further ones are left out, as it leaves out those
+    without a separate label.  A device's IPv4 addresses must come first in ``addrs``.
     """
     return "".join(
         render_ifconfig_one(link, addrs)
@@ -72,12 +73,18 @@ def render_ifconfig_one(link: LinkInfo, addrs: Sequence[AddrInfo]) -> str:
     names = ",".join(name for bit, name in _FLAGS if bits & bit)
     lines = [f"{link.name}: flags={bits}<{names}>  mtu {link.mtu}"]
     mine = [addr for addr in addrs if addr.dev == link.name]
-    if mine:
+    if mine and mine[0].ip <= IP_MAX:
         addr = mine[0]
         text = f"        inet {format_ip(addr.ip)}  netmask {format_ip(mask_of(addr.length))}"
         if bits & 0x2:
             text += f"  broadcast {format_ip(addr.broadcast or 0)}"
         lines.append(text)
+    lines += [
+        f"        inet6 {format_ip(addr.ip)}  prefixlen {addr.length}  "
+        f"scopeid {IPV6_SCOPES[addr.scope]:#x}<{addr.scope}>"
+        for addr in mine
+        if addr.ip > IP_MAX
+    ]
     word, title = _TYPES.get(link.kind, ("ether", "Ethernet"))
     hardware = f"ether {format_mac(link.mac)}" if word == "ether" else word
     lines.append(f"        {hardware}  txqueuelen {link.txqlen}  ({title})")

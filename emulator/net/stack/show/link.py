@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.net.addr import format_ip, format_mac
+from podwire.emulator.net.addr import IP_MAX, V6, format_ip, format_mac
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
+    from podwire.emulator.net.stack.netns import NetNs
     from podwire.emulator.net.stack.records import AddrInfo, LinkInfo
     from podwire.emulator.net.stack.show.route import Style
 
@@ -16,6 +18,25 @@ _BROADCAST: Final = "ff:ff:ff:ff:ff:ff"
 _NO_MAC: Final = "00:00:00:00:00:00"
 # Column widths of ``ip -s link`` before a number is wider (ipaddress.c, print_stats64).
 _COLUMNS: Final = (len("*X errors:"), 7, 6, 7, 7, 7, 10)
+
+
+def all_addresses(ns: NetNs) -> list[AddrInfo]:
+    """The addresses of both families: by device, and there IPv4 first."""
+    return sorted((*ns.addrs(), *ns.addrs(6)), key=lambda addr: addr.index)
+
+
+def address_flags(addr: AddrInfo) -> list[str]:
+    """The flags of an address, in iproute2's order."""
+    return [
+        name for name in ("secondary", "nodad", "dadfailed", "tentative") if getattr(addr, name)
+    ]
+
+
+def as_in_inet6_dump(link: LinkInfo) -> LinkInfo:
+    """Remove what ``ip -6 address`` does not learn of a device; its ``qdisc`` becomes empty."""
+    if link.link_index == link.index:
+        link = replace(link, link_netnsid=-1)
+    return replace(link, qdisc="", master="")
 
 
 def flags_of(link: LinkInfo) -> list[str]:
@@ -66,13 +87,15 @@ def _address_line(link: LinkInfo, style: Style) -> str:
 
 def _head(link: LinkInfo, *, mode: bool) -> str:
     text = f"{link.index}: {name_of(link)}: <{','.join(flags_of(link))}> mtu {link.mtu} "
-    text += f"qdisc {link.qdisc} "
+    if link.qdisc:
+        text += f"qdisc {link.qdisc} "
     if link.master:
         text += f"master {link.master} "
     text += f"state {link.operstate} "
     if mode:
         text += "mode DEFAULT "
-    text += "group default "
+    if link.qdisc:
+        text += "group default "
     if link.txqlen:
         text += f"qlen {link.txqlen}"
     return text
@@ -82,9 +105,9 @@ def _details(link: LinkInfo) -> str:
     """What ``-d`` adds of the device's kind."""
     if link.kind == "vxlan":
         text = f"    vxlan id {link.vni} "
-        if link.remote:
+        if link.remote not in (0, V6):
             text += f"remote {format_ip(link.remote)} "
-        if link.local:
+        if link.local not in (0, V6):
             text += f"local {format_ip(link.local)} "
         if link.dev:
             text += f"dev {link.dev} "
@@ -190,13 +213,12 @@ def _joined(lines: list[str], oneline: bool) -> str:
 
 
 def _inet(addr: AddrInfo) -> str:
-    text = f"inet {format_ip(addr.ip)}/{addr.length} "
+    is_ipv6 = addr.ip > IP_MAX
+    text = f"{'inet6' if is_ipv6 else 'inet'} {format_ip(addr.ip)}/{addr.length} "
     if addr.broadcast is not None:
         text += f"brd {format_ip(addr.broadcast)} "
-    text += f"scope {addr.scope} "
-    if addr.secondary:
-        text += "secondary "
-    return text + addr.dev
+    text += f"scope {addr.scope} " + "".join(f"{flag} " for flag in address_flags(addr))
+    return text if is_ipv6 else text + addr.dev
 
 
 _LIFETIME: Final = "       valid_lft forever preferred_lft forever"
@@ -211,7 +233,7 @@ def render_ip_addr(
     details: bool = False,
     inet_only: bool = False,
 ) -> str:
-    """``ip addr [show]``; with ``inet_only`` as ``ip -4 addr``: no devices without an address."""
+    """``ip addr [show]``; ``inet_only`` is for -4 and -6: no devices without an address."""
     by_dev: dict[str, list[AddrInfo]] = {}
     for addr in addrs:
         by_dev.setdefault(addr.dev, []).append(addr)
@@ -234,7 +256,7 @@ def render_ip_addr(
 
 
 def render_ip_addr_oneline(addrs: Iterable[AddrInfo]) -> str:
-    """``ip -o -4 addr``."""
+    """``ip -o addr``."""
     return "".join(f"{a.index}: {a.dev}    {_inet(a)}\\{_LIFETIME}\n" for a in addrs)
 
 

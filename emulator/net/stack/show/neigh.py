@@ -32,6 +32,8 @@ def render_ip_neigh(neighs: Iterable[NeighInfo], *, dev: str = "", everything: b
             text += f"dev {neigh.dev} "
         if neigh.mac is not None:
             text += f"lladdr {format_mac(neigh.mac)} "
+        if neigh.router:
+            text += "router "
         lines.append(f"{text}{neigh.state} \n")
     return "".join(lines)
 

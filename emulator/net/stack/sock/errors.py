@@ -72,7 +72,8 @@ def source_for(ns: SocketNamespace, bound: int, dst: int, device: str) -> int:
     if source is not None:
         return source
     rejection = ns.route_rejection(dst, 0, device)
-    if rejection is None and dst > IP_MAX:
+    # IPv6 selects the source address before it reports the error of a route.
+    if dst > IP_MAX and (rejection is None or not ns.addrs(6)):
         raise OSError(errno.EADDRNOTAVAIL, "Cannot assign requested address")
     raise OSError(*_SEND_ERRORS[rejection or DropReason.NO_ROUTE])
 

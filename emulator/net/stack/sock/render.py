@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.net.addr import LOOPBACK6, format_ip
+from podwire.emulator.net.addr import V6, format_ip
 from podwire.emulator.net.stack.sock.tcp_state import State
 
 if TYPE_CHECKING:
@@ -58,14 +58,15 @@ def render_ss(
     if header:
         addresses = ["Local Address", "Port", "Peer Address", "Port"]
         rows.append(["Netid", "State", "Recv-Q", "Send-Q", *addresses, "Process"])
-    for number, (proto, tcp, _) in enumerate(sockets):
+    for number, info in enumerate(sockets):
+        proto, tcp = info.proto, info.tcp
         row = [proto, _SS_STATES[tcp.state], str(tcp.receive_queue), str(tcp.send_queue)]
-        for end in (tcp.local, tcp.remote):
+        for end, scope in ((info.local, info.device), (info.remote, "")):
             name = services.get((proto, end.port)) if services else None
             host = format_ip(end.ip)
-            if tcp.local.ip == LOOPBACK6:
-                host = "[::1]" if end.ip else "[::]"
-            row += [host, name or str(end.port or "*")]
+            if info.version == 6:
+                host = "*" if end.ip == V6 and not info.v6only else f"[{host}]"
+            row += [f"{host}%{scope}" if scope else host, name or str(end.port or "*")]
         rows.append([*row, details[number] if details else ""])
     width = [
         max((len(row[column].partition("\n")[0]) for row in rows), default=0) for column in range(9)

@@ -81,6 +81,7 @@ COMMANDS: Final = {
     "ncat": "net.nc",
     "netstat": "net.netstat",
     "ping": "net.ping",
+    "ping6": "net.ping",
     "route": "net.route",
     "ss": "net.ss",
     "ssh": "net.ssh",
@@ -88,6 +89,7 @@ COMMANDS: Final = {
     "tcpdump": "net.tcpdump",
     "tracepath": "net.tracepath",
     "traceroute": "net.traceroute",
+    "traceroute6": "net.traceroute",
     "vagrant": "net.vagrant",
     "conntrack": "netfilter.conntrack",
     "ip6tables": "netfilter.iptables",
@@ -200,8 +202,8 @@ COMMANDS: Final = {
 # BusyBox images that have iproute2's ip or iputils' ping in place of the applet.
 _FULL_VERSIONS: Final = {
     "agnhost": ("ip",),
-    "netshoot": ("ip", "ping"),
-    "network-multitool": ("ip", "ping"),
+    "netshoot": ("ip", "ping", "ping6"),
+    "network-multitool": ("ip", "ping", "ping6"),
 }
 
 

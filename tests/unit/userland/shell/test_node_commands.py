@@ -150,7 +150,7 @@ async def test_routes_of_2018_have_double_blanks(tmp_path: Path) -> None:
 async def test_links_and_addresses_of_a_pod_in_2017(tmp_path: Path) -> None:
     with a_node(tmp_path, "2017") as node:
         text = await node.out("ip addr", pod=1)
-        assert re.sub(r"@if\d+", "@ifN", text.split("\n", 4)[4]) == (
+        assert re.sub(r"@if\d+", "@ifN", text.split("\n", 6)[6]) == (
             "3: eth0@ifN: <BROADCAST,MULTICAST,UP,LOWER_UP> mtu 1450 qdisc noqueue state UP "
             "group default \n"
             "    link/ether 0a:58:0a:02:3b:02 brd ff:ff:ff:ff:ff:ff\n"
@@ -177,6 +177,8 @@ async def test_links_and_addresses_of_today(tmp_path: Path) -> None:
             "qlen 1000\n"
             "    link/loopback 00:00:00:00:00:00 brd 00:00:00:00:00:00\n"
             "    inet 127.0.0.1/8 scope host lo\n"
+            "       valid_lft forever preferred_lft forever\n"
+            "    inet6 ::1/128 scope host \n"
             "       valid_lft forever preferred_lft forever\n"
         )
         assert "inet 10.2.59.1/24 brd 10.2.59.255 scope global cni0\n" in await node.out("ip a")

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from podwire.emulator.net.addr import format_ip, format_mac
+from podwire.emulator.net.addr import IP_MAX, format_ip, format_mac
 from podwire.emulator.net.stack.ip.fib import RouteType
 from podwire.emulator.net.stack.show.link import flags_of, name_of
+from podwire.emulator.net.stack.show.route import as_dumped, destination_text, via_text
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -15,27 +16,37 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.records import AddrInfo, LinkInfo
 
 
-def render_links(links: Iterable[LinkInfo], addrs: Iterable[AddrInfo] | None = None) -> str:
+def render_links(
+    links: Iterable[LinkInfo], addrs: Iterable[AddrInfo] | None = None, *, hardware: bool = True
+) -> str:
     """The output of ``ip link``, or with ``addrs`` of ``ip addr``."""
     held = list(addrs) if addrs is not None else None
     lines = []
     for link in links:
         master = f"master {link.master} " if link.master else ""
+        qdisc = f"qdisc {link.qdisc} " if link.qdisc else ""
         lines.append(
             f"{link.index}: {name_of(link)}: <{','.join(flags_of(link))}> mtu {link.mtu} "
-            f"qdisc {link.qdisc} {master}"
+            f"{qdisc}{master}"
             + (f"qlen {link.txqlen}\n" if link.txqlen else "\n")
-            + _hardware(link)
+            + (_hardware(link) if hardware else "")
         )
-        for each in held or ():
-            if each.dev == link.name:
-                broadcast = "" if each.broadcast is None else f"brd {format_ip(each.broadcast)} "
-                lines.append(
-                    f"    inet {format_ip(each.ip)}/{each.length} {broadcast}"
-                    f"scope {each.scope} {each.dev}\n"
-                    "       valid_lft forever preferred_lft forever\n"
-                )
+        lines += [
+            f"    {_address(each)}\n       valid_lft forever preferred_lft forever\n"
+            for each in held or ()
+            if each.dev == link.name
+        ]
     return "".join(lines)
+
+
+def _address(addr: AddrInfo) -> str:
+    text = f"{format_ip(addr.ip)}/{addr.length} "
+    if addr.ip <= IP_MAX:
+        broadcast = "" if addr.broadcast is None else f"brd {format_ip(addr.broadcast)} "
+        return f"inet {text}{broadcast}scope {addr.scope} {addr.dev}"
+    flags = "tentative " * addr.tentative + "dadfailed " * addr.dadfailed
+    # busybox has no name for IFA_F_NODAD.
+    return f"inet6 {text}scope {addr.scope} {flags}{'flags 02 ' * addr.nodad}"
 
 
 def one_line(text: str, is_wanted: bool) -> str:
@@ -54,13 +65,11 @@ def _hardware(link: LinkInfo) -> str:
 def render_routes(routes: Iterable[Route], *, show_table: bool = False) -> str:
     """The output of ``ip route``."""
     lines = []
-    for route in routes:
+    for route in map(as_dumped, routes):
         text = "" if route.type is RouteType.UNICAST else f"{route.type} "
-        length = route.dst.length
-        network = format_ip(route.dst.network)
-        text += "default " if not length else f"{network}{'' if length == 32 else f'/{length}'} "
+        text += f"{destination_text(route)} "
         if route.gateway is not None:
-            text += f"via {format_ip(route.gateway)} "
+            text += f"via {via_text(route.gateway, route)} "
         if route.dev:
             text += f"dev {route.dev} "
         if show_table and route.table != "main":
@@ -69,7 +78,7 @@ def render_routes(routes: Iterable[Route], *, show_table: bool = False) -> str:
             text += f"scope {route.effective_scope} "
         if route.src is not None:
             text += f" src {format_ip(route.src)} "
-        if route.metric:
+        if route.metric or route.dst.version == 6:
             text += f" metric {route.metric} "
         if route.onlink:
             text += "onlink "

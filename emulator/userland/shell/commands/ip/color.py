@@ -9,8 +9,10 @@ if TYPE_CHECKING:
     from podwire.emulator.userland.shell.context import ByteSink
 
 _IP: Final = r"\d+\.\d+\.\d+\.\d+"
+# At least "::" or seven colons, which distinguishes it from a MAC address.
+_IP6: Final = r"(?:[0-9a-f:]*::[0-9a-f:.]*|(?:[0-9a-f]+:){7}[0-9a-f]+)"
 _MAC: Final = r"(?:[0-9a-f]{2}:){5}[0-9a-f]{2}"
-_RED, _GREEN, _YELLOW, _MAGENTA, _CYAN = 31, 32, 33, 35, 36
+_RED, _GREEN, _YELLOW, _BLUE, _MAGENTA, _CYAN = range(31, 37)
 # The first group of each pattern gets the color.  As in iproute2, some include the next spaces.
 _PARTS: Final = (
     (_CYAN, r"^\d+: (\S+: )"),
@@ -22,9 +24,15 @@ _PARTS: Final = (
     (_YELLOW, rf"(?<=link/loopback )({_MAC})"),
     (_YELLOW, rf"(?<=brd )({_MAC})"),
     (_YELLOW, rf"(?<= )({_MAC} )(?!brd)"),
-    (_MAGENTA, rf"^(?:[a-z]+ )?({_IP}(?:/\d+)? )"),
-    (_MAGENTA, rf"\b(?:via|src|brd) ({_IP} )"),
-    (_MAGENTA, rf"(?<= )({_IP})/"),
+    *(
+        (color, pattern)
+        for color, ip in ((_MAGENTA, _IP), (_BLUE, _IP6))
+        for pattern in (
+            rf"^(?:[a-z]+ )?({ip}(?:/\d+)? )",
+            rf"\b(?:via|src|brd) ({ip} )",
+            rf"(?<= )({ip})/",
+        )
+    ),
 )
 
 

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-import contextlib
 import json
 import re
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import Prefix, parse_ip, parse_mac
+from podwire.emulator.net.addr import V6, Prefix, address_or_none, ip_version, parse_mac
+from podwire.emulator.net.stack.show.route import TABLE_IDS
 from podwire.emulator.userland.shell.context import whole_number
 
 if TYPE_CHECKING:
@@ -19,7 +19,10 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.show.route import Style
     from podwire.emulator.userland.shell.context import ShellContext
 
-TABLE_IDS: Final = {"default": 253, "main": 254, "local": 255}
+VERSIONS: Final = {"inet": 4, "inet6": 6}
+_FAMILY_NAMES: Final = {0: "any valid", 4: "inet", 6: "inet6"}
+# The names of the prefix of length 0, which belong to no family.
+ALL_ADDRESSES: Final = ("default", "any", "all")
 
 
 @dataclass(slots=True)
@@ -37,6 +40,16 @@ class Options:
     timestamp: str = ""  # "long" or "short"
     netns: str = ""
     words: list[str] = field(default_factory=list)
+
+    @property
+    def version(self) -> int:
+        """The IP version of ``-4`` or ``-6``; 0 without either."""
+        return VERSIONS.get(self.family, 0)
+
+    @property
+    def versions(self) -> tuple[int, ...]:
+        """The IP versions that a listing of both families includes."""
+        return (self.version,) if self.version else (4, 6)
 
 
 class Request(NamedTuple):
@@ -109,23 +122,32 @@ def parse_u32(text: str) -> int | None:
     return number if number is not None and number < 1 << 32 else None
 
 
-def parse_prefix(text: str) -> Prefix:
-    """Parse ``ADDRESS[/LENGTH]``, keeping the host bits; the address may be short, as in 10/8."""
-    if text in ("default", "any", "all"):
-        return Prefix(0, 0)
+def parse_prefix(text: str, version: int = 0) -> Prefix:
+    """Parse ``ADDRESS[/LENGTH]`` of an IP version, or with 0 of either, keeping the host bits.
+
+    An IPv4 address may be short, as in 10/8.
+    """
+    if text in ALL_ADDRESSES:
+        return Prefix(V6 if version == 6 else 0, 0)
     address, slash, length_text = text.partition("/")
-    length = whole_number(length_text) if slash else 32
-    with contextlib.suppress(UsageError):
-        if slash and address.count(".") < 3:
-            address += ".0" * (3 - address.count("."))
-        if length is not None and length <= 32:
-            return Prefix(parse_ip(address), length)
-    raise CommandError(f'Error: any valid prefix is expected rather than "{text}".', 1)
+    width = 128 if ":" in address else 32
+    length = whole_number(length_text) if slash else width
+    if slash and width == 32 and address.count(".") < 3:
+        address += ".0" * (3 - address.count("."))
+    ip = address_or_none(address)
+    if ip is None or length is None or length > width or version not in (0, ip_version(ip)):
+        raise _unexpected(text, "prefix", version)
+    return Prefix(ip, length)
 
 
-def parse_network(text: str) -> Prefix:
+def _unexpected(text: str, noun: str, version: int) -> CommandError:
+    expected = f"{_FAMILY_NAMES[version]} {noun}"
+    return CommandError(f'Error: {expected} is expected rather than "{text}".', 1)
+
+
+def parse_network(text: str, version: int = 0) -> Prefix:
     """Parse a prefix and clear its host bits."""
-    prefix = parse_prefix(text)
+    prefix = parse_prefix(text, version)
     return Prefix.of(prefix.network, prefix.length)
 
 
@@ -196,14 +218,12 @@ def parse_number(text: str, name: str) -> int:
     return number
 
 
-def parse_address(text: str) -> int:
-    """Parse an IPv4 address."""
-    try:
-        return parse_ip(text)
-    except UsageError:
-        raise CommandError(
-            f'Error: any valid address is expected rather than "{text}".', 1
-        ) from None
+def parse_address(text: str, version: int = 0) -> int:
+    """Parse an address of an IP version, or with 0 of either."""
+    ip = address_or_none(text)
+    if ip is None or version not in (0, ip_version(ip)):
+        raise _unexpected(text, "address", version)
+    return ip
 
 
 def parse_hardware(text: str) -> bytes:

@@ -140,9 +140,8 @@ def parse_options(argv: list[str], *, busybox: bool = False) -> Options:
 def _check_options(request: Request, obj: str) -> None:
     """Reject options that the object would otherwise ignore."""
     options = request.options
-    is_reading = obj == "monitor" or is_verb(request.verb, "show", "list", "lst")
-    if options.family == "inet6" and not is_reading and obj != "link":
-        raise not_emulated("IPv6")
+    if options.family == "inet6" and obj == "tunnel":
+        raise not_emulated("an IPv6 tunnel")
     if options.timestamp and obj != "monitor":
         raise not_emulated(f'-timestamp for "ip {obj}"')
     if options.brief and obj == "monitor":

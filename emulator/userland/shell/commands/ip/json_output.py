@@ -4,19 +4,21 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.net.addr import format_ip, format_mac
+from podwire.emulator.net.addr import IP_MAX, V6, format_ip, format_mac
 from podwire.emulator.net.stack.ip.fib import RouteType
 from podwire.emulator.net.stack.ip.rules import FULL_MASK, c_hex
-from podwire.emulator.net.stack.show.link import flags_of
+from podwire.emulator.net.stack.show.link import address_flags, flags_of
 from podwire.emulator.net.stack.show.route import (
     cache_flags,
     destination_text,
+    ipv6_get_details,
     route_fields,
     route_get_fields,
+    via_text,
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Collection
+    from collections.abc import Collection, Mapping
 
     from podwire.emulator.net.stack.ip.fib import NextHop, Route
     from podwire.emulator.net.stack.ip.rules import Rule
@@ -32,17 +34,31 @@ def route(each: Route, hidden: Collection[str], details: bool) -> Json:
     """A route of a table."""
     item: Json = {"type": each.type} if details or each.type is not RouteType.UNICAST else {}
     item["dst"] = destination_text(each)
-    item |= {_ROUTE_KEYS.get(k, k): v for k, v in route_fields(each, hidden, details).items()}
+    item |= _renamed(route_fields(each, hidden, details))
     item["flags"] = [flag for flag in ("onlink", "linkdown") if getattr(each, flag)]
     if each.mtu:
         item["metrics"] = [{"mtu": each.mtu}]
+    if each.dst.version == 6:
+        item["pref"] = "medium"
     if each.nexthops:
-        item["nexthops"] = [_nexthop(hop) for hop in each.nexthops]
+        item["nexthops"] = [_nexthop(hop, each) for hop in each.nexthops]
     return item
 
 
-def _nexthop(hop: NextHop) -> Json:
-    item: Json = {} if hop.gateway is None else {"gateway": format_ip(hop.gateway)}
+def _renamed(fields: Mapping[str, str | int]) -> Json:
+    """Give the fields of a route their JSON keys; a gateway of another family is an object."""
+    item: Json = {}
+    for key, value in fields.items():
+        family, _, host = str(value).partition(" ")
+        if key == "via" and host:
+            item[key] = {"family": family, "host": host}
+        else:
+            item[_ROUTE_KEYS.get(key, key)] = value
+    return item
+
+
+def _nexthop(hop: NextHop, of: Route) -> Json:
+    item = _renamed({} if hop.gateway is None else {"via": via_text(hop.gateway, of)})
     flags = [flag for flag in ("dead", "onlink", "linkdown") if getattr(hop, flag)]
     return item | {"dev": hop.dev, "weight": hop.weight, "flags": flags}
 
@@ -51,9 +67,12 @@ def route_get(ns: NetNs, found: Route, dst: int, src: int | None, iif: str, mark
     """The result of ``ip route get``."""
     item: Json = {} if found.type is RouteType.UNICAST else {"type": found.type}
     item["dst"] = format_ip(dst)
-    fields = route_get_fields(ns, found, dst, src, mark)
-    item |= {_ROUTE_KEYS.get(key, key): value for key, value in fields.items()}
+    item |= _renamed(route_get_fields(ns, found, dst, src, mark, iif))
     item["flags"] = []
+    if dst > IP_MAX:
+        for key, value in ipv6_get_details(ns, found, dst, iif).items():
+            item |= {"metrics": [{key: value}]} if key == "mtu" else {key: value}
+        return item
     if not iif:
         item["uid"] = 0
     item["cache"] = cache_flags(ns, found, dst)
@@ -71,7 +90,7 @@ def rule(each: Rule, detached: Collection[str]) -> Json:
     for key, prefix in (("src", each.src), ("dst", each.dst)):
         if prefix.length:
             item[key] = format_ip(prefix.network)
-        if 0 < prefix.length < 32:
+        if 0 < prefix.length < prefix.width:
             item[f"{key}len"] = prefix.length
     if each.mark or each.mask:
         item["fwmark"] = c_hex(each.mark)
@@ -102,18 +121,21 @@ def link(
         item["link_index"] = each.link_index
     elif each.link_name or each.kind == "ipip":
         item["link"] = each.link_name or None
-    item |= {"ifname": each.name, "flags": flags_of(each), "mtu": each.mtu, "qdisc": each.qdisc}
+    item |= {"ifname": each.name, "flags": flags_of(each), "mtu": each.mtu}
+    if each.qdisc:
+        item["qdisc"] = each.qdisc
     if each.master:
         item["master"] = each.master
     item["operstate"] = each.operstate
     if mode:
         item["linkmode"] = "DEFAULT"
-    item["group"] = "default"
+    if each.qdisc:
+        item["group"] = "default"
     if each.txqlen:
         item["txqlen"] = each.txqlen
     if hardware:
         item |= _hardware(each)
-    if each.link_netnsid >= 0:
+    if each.link_netnsid >= 0 and each.qdisc:
         item["link_netnsid"] = each.link_netnsid
     if details:
         item["promiscuity"] = each.promisc + bool(each.master)
@@ -140,9 +162,9 @@ def link(
 def _link_info(each: LinkInfo) -> Json:
     info: Json = {"info_kind": "tun" if each.kind == "tap" else each.kind}
     data: Json = {"id": each.vni} if each.kind == "vxlan" else {}
-    data |= {
-        key: format_ip(ip) for key, ip in (("remote", each.remote), ("local", each.local)) if ip
-    }
+    for key, ip in (("remote", each.remote), ("local", each.local)):
+        if ip not in (0, V6):
+            data[f"{key}6" if ip > IP_MAX else key] = format_ip(ip)
     if each.kind == "vxlan":
         if each.dev:
             data["link"] = each.dev
@@ -184,13 +206,15 @@ def brief(item: Json) -> Json:
 
 def address(each: AddrInfo) -> Json:
     """An element of ``addr_info``."""
-    item: Json = {"family": "inet", "local": format_ip(each.ip), "prefixlen": each.length}
+    family = "inet6" if each.ip > IP_MAX else "inet"
+    item: Json = {"family": family, "local": format_ip(each.ip), "prefixlen": each.length}
     if each.broadcast is not None:
         item["broadcast"] = format_ip(each.broadcast)
     item["scope"] = each.scope
-    if each.secondary:
-        item["secondary"] = True
-    return item | {"label": each.dev, "valid_life_time": _FOREVER, "preferred_life_time": _FOREVER}
+    item |= dict.fromkeys(address_flags(each), True)
+    if family == "inet":
+        item["label"] = each.dev
+    return item | {"valid_life_time": _FOREVER, "preferred_life_time": _FOREVER}
 
 
 def neighbour(each: NeighInfo, *, hide_dev: bool) -> Json:
@@ -200,4 +224,6 @@ def neighbour(each: NeighInfo, *, hide_dev: bool) -> Json:
         item["dev"] = each.dev
     if each.mac is not None:
         item["lladdr"] = format_mac(each.mac)
+    if each.router:
+        item["router"] = None
     return item | {"state": [each.state]}

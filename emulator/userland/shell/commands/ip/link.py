@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import V6, ip_version
 from podwire.emulator.net.stack.show.link import flags_of, render_ip_link, render_ip_link_brief
 from podwire.emulator.userland.shell.commands.ip import busybox, json_output
 from podwire.emulator.userland.shell.commands.ip.common import (
@@ -237,7 +238,7 @@ def _add(request: Request) -> None:
     if kind == "veth":
         _add_veth(request, name, given, later, words)
         return
-    ns.link_add(name, kind, **given, **_parse_attributes(kind, words))
+    ns.link_add(name, kind, **given, **_parse_attributes(kind, words, request.options.version))
     _finish(ns, name, later)
 
 
@@ -277,15 +278,17 @@ def _add_veth(
     _finish(near, name, later)
 
 
-def _parse_attributes(kind: str, words: list[str]) -> dict[str, Any]:
-    """Parse the words after ``type KIND``."""
+def _parse_attributes(kind: str, words: list[str], version: int) -> dict[str, Any]:
+    """Parse the words after ``type KIND``; ``version`` is that of -4 or -6, else 0."""
     attrs: dict[str, Any] = {"udp_checksum": True} if kind == "vxlan" else {}
     while words:
         word = words.pop(0)
         match kind, word:
             case "vxlan" | "ipip", "local" | "remote":
                 value = next_word(words, word)
-                attrs[word] = 0 if value == "any" else parse_address(value)
+                if value != "any":
+                    attrs[word] = parse_address(value, 4 if kind == "ipip" else version)
+                    version = ip_version(attrs[word])
             case "vxlan" | "ipip", "ttl" | "hoplimit":
                 value = next_word(words, word)
                 if (kind, value) == ("vxlan", "inherit"):
@@ -313,4 +316,6 @@ def _parse_attributes(kind: str, words: list[str]) -> dict[str, Any]:
                 raise not_emulated(f'"{word}" for the device type "{kind}"')
     if kind == "vxlan" and "vni" not in attrs:
         raise CommandError("vxlan: missing virtual network identifier")
+    if kind == "vxlan" and version == 6:
+        attrs.setdefault("local", V6)
     return attrs

@@ -6,7 +6,6 @@ import asyncio
 import time
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.net.stack.ip.rules import DEFAULT_RULES
 from podwire.emulator.net.stack.show.link import render_address_event, render_link_event
 from podwire.emulator.net.stack.show.neigh import render_ip_neigh
 from podwire.emulator.net.stack.show.route import render_ip_route
@@ -18,6 +17,7 @@ from podwire.emulator.userland.shell.commands.ip.common import (
     not_emulated,
     print_records,
 )
+from podwire.emulator.userland.shell.commands.ip.rule import rules_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -38,18 +38,29 @@ _LABELS: Final = {
 _Snapshot = dict[object, tuple[str, str]]
 
 
-def _snapshot(ns: NetNs, obj: str) -> _Snapshot:
+def _snapshot(request: Request, obj: str) -> _Snapshot:
+    ns = request.ns
     if obj == "link":
         return {each.index: (each.name, render_link_event(each)) for each in ns.links()}
+    return {
+        (version, key): value
+        for version in request.options.versions
+        for key, value in _of_family(ns, obj, version).items()
+    }
+
+
+def _of_family(ns: NetNs, obj: str, version: int) -> _Snapshot:
     if obj == "address":
-        return {(a.index, a.ip, a.length): (a.dev, render_address_event(a)) for a in ns.addrs()}
+        addrs = ns.addrs(version)
+        return {(a.index, a.ip, a.length): (a.dev, render_address_event(a)) for a in addrs}
     if obj == "neigh":
-        return {(n.dev, n.ip): (n.dev, render_ip_neigh([n], everything=True)) for n in ns.neighs()}
+        neighs = ns.neighs(version)
+        return {(n.dev, n.ip): (n.dev, render_ip_neigh([n], everything=True)) for n in neighs}
     if obj == "rule":
-        rules = DEFAULT_RULES if ns.policy is None else ns.policy.rules
+        rules = rules_of(ns, version)
         return {each: ("", f"{each.pref}:\t{each.text()}\n") for each in rules}
     found: _Snapshot = {}
-    for fib in ns.tables().values():
+    for fib in ns.tables(version).values():
         for route in fib:
             key: tuple[object, ...] = (route.table, route.dst, route.metric)
             text = render_ip_route([route], show_table=True)
@@ -62,21 +73,22 @@ class _Monitor:
         self._request = request
         self._dev = dev
         self._labels = labels
-        self._seen = {obj: _snapshot(request.ns, obj) for obj in objects}
+        self._seen = {obj: _snapshot(request, obj) for obj in objects}
         self._waiting: list[str] = []
         self._has_lost = False
         self._ready = asyncio.Event()
 
     def _events(self, obj: str) -> Iterator[str]:
         ns = self._request.ns
-        old, new = self._seen[obj], _snapshot(ns, obj)
+        old, new = self._seen[obj], _snapshot(self._request, obj)
         self._seen[obj] = new
         for key, (dev, text) in old.items():
-            # Linux does not announce the routes that go down with their device.
+            # Linux does not announce the IPv4 routes that go down with their device.
             is_silent = (
                 obj == "route"
                 and dev
                 and "table local" not in text
+                and "pref medium" not in text
                 and not (dev in ns.devices and ns.devices[dev].up)
             )
             if key not in new and self._dev in ("", dev) and not is_silent:
@@ -128,8 +140,8 @@ class _Monitor:
 async def monitor(request: Request, words: list[str]) -> int:
     """Print changes of the named objects, or of all."""
     options = request.options
-    if options.json or options.details or options.statistics or options.family == "inet6":
-        raise not_emulated('-json, -details, -statistics or -6 for "ip monitor"')
+    if options.json or options.details or options.statistics:
+        raise not_emulated('-json, -details or -statistics for "ip monitor"')
     objects: list[str] = []
     dev, labels = "", False
     while words:

@@ -5,11 +5,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import format_ip, format_mac
+from podwire.emulator.net.addr import format_ip, format_mac, ip_version
 from podwire.emulator.net.stack.records import NeighState
 from podwire.emulator.net.stack.show.neigh import render_ip_neigh
 from podwire.emulator.userland.shell.commands.ip import json_output
 from podwire.emulator.userland.shell.commands.ip.common import (
+    ALL_ADDRESSES,
     CommandError,
     Request,
     check_device,
@@ -26,11 +27,11 @@ from podwire.emulator.userland.shell.commands.ip.common import (
 )
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from podwire.emulator.net.stack.records import NeighInfo
 
 _NOT_EMULATED: Final = (
-    "proxy",
-    "router",
     "use",
     "managed",
     "extern_learn",
@@ -49,7 +50,9 @@ def neighbour(request: Request) -> None:
     verb, ns = request.verb, request.ns
     if request.options.statistics:
         raise not_emulated("-statistics for neighbours")
-    if is_verb(verb, "show", "list", "lst", "get"):
+    if "proxy" in request.words:
+        _proxy(request)
+    elif is_verb(verb, "show", "list", "lst", "get"):
         dev, entries = _select(request, _SHOWN)
         if is_verb(verb, "get"):
             dev, entries = "", entries[:1]
@@ -81,7 +84,9 @@ def _brief(entry: NeighInfo, *, hide_dev: bool) -> str:
     return f"{format_ip(entry.ip):<39} {dev}{'' if entry.mac is None else format_mac(entry.mac)}\n"
 
 
-def _parse(request: Request, *keywords: str) -> tuple[dict[str, str], list[str]]:
+def _parse(
+    request: Request, *keywords: str, flags: tuple[str, ...] = ()
+) -> tuple[dict[str, str], list[str]]:
     """The value of each keyword, and all values of ``nud``."""
     words = list(request.words)
     given: dict[str, str] = {}
@@ -90,6 +95,8 @@ def _parse(request: Request, *keywords: str) -> tuple[dict[str, str], list[str]]
         word = words.pop(0)
         if word in keywords:
             given[word] = next_word(words, word)
+        elif word in flags:
+            given[word] = word
         elif word == "nud":
             states.append(next_word(words, word))
         elif word in _NOT_EMULATED:
@@ -114,22 +121,65 @@ def _select(request: Request, default: frozenset[NeighState]) -> tuple[str, list
     states = {_state(each) for each in named if each != "all"}
     if "all" in named:
         states |= set(NeighState) - (set() if default is _SHOWN else {NeighState.NOARP})
-    dev, within = given.get("dev", ""), parse_network(given.get("to", "all"))
-    entries = () if request.options.family == "inet6" else request.ns.neighs()
-    return dev, [
-        e
-        for e in entries
-        if dev in ("", e.dev) and e.ip in within and e.state in (states or default)
+    is_selected = _selector(request, given)
+    return given.get("dev", ""), [
+        each
+        for version in request.options.versions
+        for each in request.ns.neighs(version)
+        if is_selected(each.dev, each.ip) and each.state in (states or default)
     ]
 
 
-def _change(request: Request) -> None:
-    (given, states), ns = _parse(request, "dev", "lladdr"), request.ns
-    mac = parse_hardware(given["lladdr"]) if "lladdr" in given else None
-    state = [NeighState.PERMANENT, *map(_state, states)][-1]
+def _selector(request: Request, given: dict[str, str]) -> Callable[[str, int], bool]:
+    """Return the test of a device and an address against ``dev`` and ``to``."""
+    text = given.get("to", "all")
+    within = None if text in ALL_ADDRESSES else parse_network(text, request.options.version)
+    return lambda dev, ip: given.get("dev", dev) == dev and (within is None or ip in within)
+
+
+def _target(request: Request, given: dict[str, str]) -> tuple[str, int]:
     if "to" not in given or "dev" not in given:
         raise CommandError("Device and destination are required arguments.")
-    dev, ip = given["dev"], parse_address(given["to"])
+    return given["dev"], parse_address(given["to"], request.options.version)
+
+
+def _proxy(request: Request) -> None:
+    """Show or change the IPv6 addresses for which a device with proxy_ndp answers."""
+    verb, ns = request.verb, request.ns
+    given, states = _parse(request, "dev", flags=("proxy",))
+    if states or request.options.brief or is_verb(verb, "get"):
+        raise not_emulated('"nud", "get" or -brief with "proxy"')
+    if is_verb(verb, "add", "replace", "change", "delete"):
+        dev, ip = _target(request, given)
+        if ip_version(ip) == 4:
+            raise not_emulated('"proxy" for IPv4')
+        ndp = ns.ipv6().ndp
+        (ndp.proxy_del if is_verb(verb, "delete") else ndp.proxy_add)(ns.device(dev), ip)
+        return
+    is_selected = _selector(request, given)
+    every = ns.v6.ndp.proxies if ns.v6 is not None and 6 in request.options.versions else ()
+    proxies = [(device.name, ip) for device, ip in every if is_selected(device.name, ip)]
+    if is_verb(verb, "flush"):
+        for dev, ip in proxies:
+            ns.ipv6().ndp.proxy_del(ns.device(dev), ip)
+    elif not is_verb(verb, "show", "list", "lst"):
+        raise unknown_verb(request, "neighbour")
+    elif request.options.json:
+        items = (
+            {"dst": format_ip(ip)} | ({} if "dev" in given else {"dev": dev}) | {"proxy": None}
+            for dev, ip in proxies
+        )
+        print_json(request, items)
+    else:
+        for dev, ip in proxies:
+            request.ctx.out(f"{format_ip(ip)} {'' if 'dev' in given else f'dev {dev} '}proxy \n")
+
+
+def _change(request: Request) -> None:
+    (given, states), ns = _parse(request, "dev", "lladdr", flags=("router",)), request.ns
+    mac = parse_hardware(given["lladdr"]) if "lladdr" in given else None
+    state = [NeighState.PERMANENT, *map(_state, states)][-1]
+    dev, ip = _target(request, given)
     exists = ns.neigh.has(ns.device(dev), ip)
     if is_verb(request.verb, "delete"):
         ns.neigh_del(dev, ip)
@@ -138,4 +188,5 @@ def _change(request: Request) -> None:
     elif not exists and is_verb(request.verb, "change"):
         raise UsageError("RTNETLINK answers: No such file or directory")
     else:
-        ns.neigh_replace(dev, ip, mac or ns.neigh.resolved(ns.device(dev), ip), state)
+        mac = mac or ns.neigh.resolved(ns.device(dev), ip)
+        ns.neigh_replace(dev, ip, mac, state, router="router" in given)

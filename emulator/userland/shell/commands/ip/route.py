@@ -7,11 +7,19 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import V6, Prefix, any_address, ip_version
 from podwire.emulator.net.stack.ip.fib import PROTOCOLS, NextHop, Route, RouteType, protocol_name
-from podwire.emulator.net.stack.show.route import lookup_route, render_ip_route, render_route_get
+from podwire.emulator.net.stack.show.route import (
+    all_routes,
+    as_dumped,
+    lookup_route,
+    render_ip_route,
+    render_route_get,
+)
 from podwire.emulator.userland.shell.commands.ip import busybox, json_output
 from podwire.emulator.userland.shell.commands.ip.common import (
-    TABLE_IDS,
+    ALL_ADDRESSES,
+    VERSIONS,
     CommandError,
     Request,
     check_device,
@@ -36,10 +44,11 @@ from podwire.emulator.userland.shell.context import whole_number
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from podwire.emulator.net.addr import Prefix
     from podwire.emulator.net.stack.netns import NetNs
 
-_TYPES: Final = tuple(each.value for each in RouteType if each not in ("anycast", "multicast"))
+# Only the kernel adds routes of these types.
+_KERNEL_TYPES: Final = ("multicast", "anycast", "nat")
+_TYPES: Final = tuple(each.value for each in RouteType if each not in _KERNEL_TYPES)
 _SYNONYMS: Final = {
     "oif": "dev",
     "protocol": "proto",
@@ -64,13 +73,13 @@ def route(request: Request) -> None:
         (m for m in ("add", "change", "replace", "prepend", "append") if is_verb(verb, m)), ""
     )
     if mode:
-        request.ns.route_change(_parse_route(request.words), mode=mode)
+        request.ns.route_change(_parse_route(request.words, request.options.version), mode=mode)
     elif is_verb(verb, "show", "list", "lst"):
         _show(request)
     elif is_verb(verb, "get"):
         _get(request)
     elif is_verb(verb, "delete"):
-        request.ns.route_del(_parse_route(request.words))
+        request.ns.route_del(_parse_route(request.words, request.options.version))
     elif is_verb(verb, "flush"):
         _flush(request)
     elif verb == "help":
@@ -85,20 +94,22 @@ def route(request: Request) -> None:
 class _Selector:
     """The routes to show or flush: a test for each keyword that was given."""
 
+    version: int
     table: str = "main"
     tests: dict[str, Callable[[Route], bool]] = field(default_factory=dict)
 
     def routes(self, ns: NetNs) -> list[Route]:
-        names = [self.table]
-        if self.table == "all":
-            # The order of the kernel's hash table.
-            names = sorted(ns.tables(), key=lambda name: (TABLE_IDS.get(name) or int(name)) % 256)
-        found = [each for name in names for each in ns.routes(name)]
-        return [each for each in found if all(test(each) for test in self.tests.values())]
+        if self.table != "all":
+            found = list(ns.routes(self.table, self.version or 4))
+        else:
+            versions = (self.version,) if self.version else (4, 6)
+            found = [each for version in versions for each in all_routes(ns, version)]
+        tests = self.tests.values()
+        return [each for each in found if all(test(as_dumped(each)) for test in tests)]
 
 
 def _parse_selector(request: Request) -> _Selector:
-    words, selector = list(request.words), _Selector()
+    words, selector = list(request.words), _Selector(request.options.version)
     while words:
         word = words.pop(0)
         word = _SYNONYMS.get(word, word)
@@ -126,17 +137,17 @@ def _parse_selector(request: Request) -> _Selector:
         ):
             value = next_word(words, word)
             if value != "all" or word not in ("proto", "scope"):
-                selector.tests[word] = _test(request.ns, word, value)
+                selector.tests[word] = _test(request, word, value)
         elif word in _NOT_EMULATED:
             raise not_emulated(f'"{word}"')
         else:
-            selector.tests["exact"] = _test(request.ns, "exact", word)
+            selector.tests["exact"] = _test(request, "exact", word)
     return selector
 
 
-def _test(ns: NetNs, keyword: str, value: str) -> Callable[[Route], bool]:
+def _test(request: Request, keyword: str, value: str) -> Callable[[Route], bool]:
     if keyword == "dev":
-        check_device(ns, value)
+        check_device(request.ns, value)
         return lambda each: each.dev == value
     if keyword == "proto":
         protocol = _protocol(value)
@@ -145,18 +156,20 @@ def _test(ns: NetNs, keyword: str, value: str) -> Callable[[Route], bool]:
         scope = parse_scope(value)
         return lambda each: each.effective_scope == scope
     if keyword == "type":
-        if value not in (*_TYPES, "multicast", "anycast", "nat"):
+        if value not in (*_TYPES, *_KERNEL_TYPES):
             raise wrong(value, "node type value is invalid")
         return lambda each: each.type == value
     if keyword == "metric":
         metric = parse_number(value, keyword)
         return lambda each: each.metric == metric
-    prefix = parse_network(value)
+    if value in ALL_ADDRESSES:
+        return lambda each: keyword not in ("match", "exact") or not each.dst.length
+    prefix = parse_network(value, request.options.version)
     tests: dict[str, Callable[[Route], bool]] = {
-        "via": lambda each: (each.gateway or 0) in prefix,
-        "src": lambda each: (each.src or 0) in prefix,
-        "root": lambda each: each.dst.length >= prefix.length and each.dst.network in prefix,
-        "match": lambda each: each.dst.length <= prefix.length and prefix.network in each.dst,
+        "via": lambda each: (each.gateway or any_address(each.dst.network)) in prefix,
+        "src": lambda each: (each.src or any_address(each.dst.network)) in prefix,
+        "root": lambda each: prefix.covers(each.dst),
+        "match": lambda each: each.dst.covers(prefix),
         "exact": lambda each: each.dst == prefix,
     }
     return tests[keyword]
@@ -167,7 +180,7 @@ def _show(request: Request) -> None:
     if selector.table == "cache":
         _show_cache(request, selector)
         return
-    routes = [] if options.family == "inet6" else selector.routes(request.ns)
+    routes = selector.routes(request.ns)
     hidden = {*selector.tests, "" if selector.table == "all" else "table"}
     if options.json:
         print_json(request, (json_output.route(each, hidden, options.details) for each in routes))
@@ -184,9 +197,9 @@ def _show(request: Request) -> None:
 def _show_cache(request: Request, selector: _Selector) -> None:
     if selector.tests or request.options.json:
         raise not_emulated("the route cache with a selector or -json")
-    for dst in request.ns.icmp.cached_destinations():
+    for dst in request.ns.layer_of(selector.version or 4).icmp.cached_destinations():
         text, _ = render_route_get(request.ns, dst)
-        print_records(request, re.sub(r"(src \S+ )?uid 0 ", "", text))
+        print_records(request, re.sub(r"src \S+ |uid 0 |from :: ", "", text))
 
 
 def _flush(request: Request) -> None:
@@ -196,11 +209,12 @@ def _flush(request: Request) -> None:
     if selector.table == "cache":
         if selector.tests:
             raise not_emulated("the route cache with a selector")
-        ns.icmp.flush_cache()
-    elif selector.table == "all" or selector.table in ns.tables():
+        ns.layer_of(selector.version or 4).icmp.flush_cache()
+    elif selector.table == "all" or selector.table in ns.tables(selector.version or 4):
         for each in selector.routes(ns):
             hops = tuple(replace(hop, linkdown=False) for hop in each.nexthops)
-            ns.tables()[each.table].remove(replace(each, linkdown=False, nexthops=hops))
+            fib = ns.layer(each.dst.network).tables()[each.table]
+            fib.remove(replace(each, linkdown=False, nexthops=hops))
         ns.invalidate_flows()
 
 
@@ -218,19 +232,21 @@ def _get(request: Request) -> None:
         elif word in _NOT_EMULATED:
             raise not_emulated(f'"{word}"')
         else:
-            parse_prefix(word)
+            parse_prefix(word, request.options.version)
             given["to"] = word
     if "to" not in given:
         raise CommandError("need at least a destination address")
-    dst = parse_prefix(given["to"]).network
-    src = parse_prefix(given["from"]).network if "from" in given else None
+    dst = parse_prefix(given["to"], request.options.version).network
+    version = ip_version(dst)
+    src = parse_prefix(given["from"], version).network if "from" in given else None
     iif, oif = given.get("iif", ""), given.get("dev", "")
     for name in filter(None, (iif, oif)):
         check_device(ns, name)
     mark = parse_number(given.get("mark", "0"), "mark")
     found, style = lookup_route(ns, dst, src, iif, oif, mark), style_of(request.ctx)
     if fibmatch:
-        whole = [each for each in ns.tables()[found.table].at(found.dst) if each.uses(found.dev)]
+        fib = ns.tables(version)[found.table]
+        whole = [each for each in fib.at(found.dst) if each.uses(found.dev)]
         found = whole[0] if whole else found
     if request.options.json and fibmatch:
         print_json(request, [json_output.route(found, (), False)])
@@ -243,7 +259,37 @@ def _get(request: Request) -> None:
         print_records(request, text)
 
 
-def _parse_route(words: Sequence[str]) -> Route:
+class _Addresses:
+    """Parses the addresses of one route: the first one decides the family, unless -4 or -6 did."""
+
+    def __init__(self, version: int) -> None:
+        self.version = version
+
+    def address(self, text: str) -> int:
+        ip = parse_address(text, self.version)
+        self.version = ip_version(ip)
+        return ip
+
+    def prefix(self, text: str) -> Prefix:
+        prefix = parse_prefix(text, self.version)
+        if text not in ALL_ADDRESSES:
+            self.version = prefix.version
+        return prefix
+
+    def gateway(self, words: list[str]) -> int:
+        """Take ``[FAMILY] ADDRESS``, where the family may differ from the route's."""
+        word = next_word(words, "via")
+        if word not in VERSIONS:
+            return self.address(word)
+        ip = parse_address(next_word(words, word), VERSIONS[word])
+        self.version = self.version or VERSIONS[word]
+        if self.version > VERSIONS[word]:
+            raise UsageError("Error: IPv6 does not support RTA_VIA attribute.")
+        return ip
+
+
+def _parse_route(words: Sequence[str], version: int) -> Route:
+    addresses = _Addresses(version)
     rest = list(words)
     kind = RouteType.UNICAST
     dst: Prefix | None = None
@@ -252,17 +298,14 @@ def _parse_route(words: Sequence[str]) -> Route:
         word = rest.pop(0)
         match _SYNONYMS.get(word, word):
             case "nexthop":
-                fields["nexthops"] = _parse_nexthops(rest)
+                fields["nexthops"] = _parse_nexthops(rest, addresses)
                 break
             case "onlink":
                 fields["onlink"] = True
             case "via":
-                value = next_word(rest, word)
-                fields["gateway"] = parse_address(
-                    next_word(rest, word) if value == "inet" else value
-                )
+                fields["gateway"] = addresses.gateway(rest)
             case "src":
-                fields["src"] = parse_address(next_word(rest, word))
+                fields["src"] = addresses.address(next_word(rest, word))
             case "dev":
                 fields["dev"] = next_word(rest, word)
             case "metric" | "mtu" as key:
@@ -275,6 +318,8 @@ def _parse_route(words: Sequence[str]) -> Route:
                 fields["scope"] = parse_scope(next_word(rest, word))
             case "table":
                 fields["table"] = parse_table(next_word(rest, word), '"table" value is invalid')
+            case "pref" if rest[:1] == ["medium"]:
+                rest.pop(0)  # the preference of every IPv6 route
             case _ if word in _NOT_EMULATED:
                 raise not_emulated(f'"{word}"')
             case _ if dst is not None:
@@ -284,9 +329,13 @@ def _parse_route(words: Sequence[str]) -> Route:
                     word = next_word(rest, word)
                 if word in _TYPES:
                     kind, word = RouteType(word), next_word(rest, word)
-                dst = parse_prefix(word)
+                dst = addresses.prefix(word)
     if dst is None:
         raise UsageError("RTNETLINK answers: Invalid argument")
+    if addresses.version == 6:
+        # Linux clears the host bits of an IPv6 route, and gives it no scope.
+        dst = Prefix.of(dst.network or V6, dst.length)
+        fields.pop("scope", None)
     if kind in (RouteType.LOCAL, RouteType.BROADCAST):
         fields.setdefault("table", "local")
     return Route(dst, type=kind, **fields)
@@ -302,7 +351,7 @@ def _protocol(text: str) -> str:
     return text
 
 
-def _parse_nexthops(words: list[str]) -> tuple[NextHop, ...]:
+def _parse_nexthops(words: list[str], addresses: _Addresses) -> tuple[NextHop, ...]:
     """Parse ``via A dev D weight N onlink nexthop via B …``."""
     hops: list[NextHop] = []
     for part in _split(words, "nexthop"):
@@ -313,7 +362,7 @@ def _parse_nexthops(words: list[str]) -> tuple[NextHop, ...]:
             word = rest.pop(0)
             match word:
                 case "via":
-                    hop = replace(hop, gateway=parse_address(next_word(rest, word)))
+                    hop = replace(hop, gateway=addresses.gateway(rest))
                 case "dev":
                     hop = replace(hop, dev=next_word(rest, word))
                 case "weight":

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.stack.ip.rules import DEFAULT_RULES, FULL_MASK, Rule
+from podwire.emulator.net.stack.ip.rules import FULL_MASK, Rule, default_rules
 from podwire.emulator.userland.shell.commands.ip import json_output
 from podwire.emulator.userland.shell.commands.ip.common import (
     CommandError,
@@ -21,6 +21,11 @@ from podwire.emulator.userland.shell.commands.ip.common import (
     unknown_verb,
     wrong,
 )
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from podwire.emulator.net.stack.netns import NetNs
 
 _NOT_EMULATED: Final = (
     *("tos", "dsfield", "ipproto", "sport", "dport", "uidrange", "tun_id", "l3mdev", "realms"),
@@ -37,30 +42,35 @@ def rule(request: Request) -> None:
         raise not_emulated(f'"ip rule {verb}"')
     if not is_verb(verb, "list", "lst", "show", "add", "delete", "flush"):
         raise unknown_verb(request, "rule")
-    given = _parse(list(request.words))
+    version = request.options.version or 4
+    given = _parse(list(request.words), version)
     if is_verb(verb, "add"):
-        policy = ns.routing_policy()
+        policy = ns.routing_policy(version)
         new = replace(Rule(policy.next_pref()), **given)
         policy.add(replace(new, table=new.table or "main") if new.action == "lookup" else new)
         return
-    rules = DEFAULT_RULES if ns.policy is None else ns.policy.rules
+    rules = rules_of(ns, version)
     selected = [each for each in rules if replace(each, **given) == each]
     if is_verb(verb, "delete"):
         if not request.words:
             raise CommandError('"ip rule del" requires arguments.')
         if not selected:
             raise UsageError("RTNETLINK answers: No such file or directory")
-        ns.routing_policy().delete(selected[0])
+        ns.routing_policy(version).delete(selected[0])
     elif is_verb(verb, "flush"):
         for each in selected:
             if each.pref:
-                ns.routing_policy().delete(each)
+                ns.routing_policy(version).delete(each)
     else:
-        _show(
-            request,
-            [] if request.options.family == "inet6" else selected,
-            {each.pref for each in rules},
-        )
+        _show(request, selected, {each.pref for each in rules})
+
+
+def rules_of(ns: NetNs, version: int) -> Sequence[Rule]:
+    """The rules of an IP version, without making lookups follow them."""
+    layer = ns.v6 if version == 6 else ns.v4
+    if layer is not None and layer.policy is not None:
+        return layer.policy.rules
+    return default_rules(version)
 
 
 def _show(request: Request, rules: list[Rule], prefs: set[int]) -> None:
@@ -74,7 +84,7 @@ def _show(request: Request, rules: list[Rule], prefs: set[int]) -> None:
         request.ctx.out(f"{each.pref}:\t{text}\n")
 
 
-def _parse(words: list[str]) -> dict[str, Any]:
+def _parse(words: list[str], version: int) -> dict[str, Any]:
     """The fields of a Rule that the words give."""
     given: dict[str, Any] = {}
     while words:
@@ -83,7 +93,10 @@ def _parse(words: list[str]) -> dict[str, Any]:
             case "not":
                 given["invert"] = True
             case "from" | "to":
-                prefix = parse_prefix(next_word(words, word))
+                prefix = parse_prefix(next_word(words, word), 6 if version == 6 else 0)
+                if prefix.version != version:
+                    end = "source" if word == "from" else "dst"
+                    raise UsageError(f"Error: Invalid {end} address.")
                 if prefix.length:
                     given["src" if word == "from" else "dst"] = prefix
             case "pref" | "preference" | "prio" | "priority" | "order":

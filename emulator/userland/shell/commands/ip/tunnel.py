@@ -59,7 +59,7 @@ def _parse(request: Request) -> tuple[str, dict[str, int]]:
                     raise CommandError(f'Unknown tunnel mode "{mode}"')
             case "local" | "remote":
                 value = next_word(words, word)
-                attrs[word] = 0 if value == "any" else parse_address(value)
+                attrs[word] = 0 if value == "any" else parse_address(value, 4)
             case "ttl" | "hoplimit":
                 value = next_word(words, word)
                 attrs["ttl"] = 0 if value == "inherit" else parse_number(value, "ttl")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import parse_ip, parse_mac
+from podwire.emulator.net.addr import parse_address, parse_mac
 from podwire.emulator.net.stack.show.bridge import render_bridge_fdb, render_bridge_link
 from podwire.emulator.userland.shell.commands.ip.common import (
     CommandError,
@@ -117,7 +117,7 @@ def _change_fdb(request: Request) -> None:
     if "dev" not in given or "mac" not in given:
         raise CommandError("Device and address are required arguments.")
     device, mac = links.get(given["dev"]), parse_mac(given["mac"])
-    dst = parse_ip(given["dst"]) if "dst" in given else None
+    dst = parse_address(given["dst"]) if "dst" in given else None
     is_vxlan = device.kind == "vxlan"
     for word in ("master", "static") if is_vxlan else ("self", "dst"):
         if word in given:

@@ -6,16 +6,18 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import (
+    IP_MAX,
     Prefix,
     format_ip,
     format_mac,
     is_loopback,
     mask_of,
+    parse_address,
     parse_ip,
     parse_mac,
 )
 from podwire.emulator.net.stack.show.ifconfig import render_ifconfig
-from podwire.emulator.net.stack.show.link import flags_of
+from podwire.emulator.net.stack.show.link import all_addresses, flags_of
 from podwire.emulator.userland.shell.commands.net.route import mask_length
 from podwire.emulator.userland.shell.context import Command, ShellContext, whole_number
 from podwire.emulator.userland.shell.options import OptionError, Syntax, not_emulated
@@ -25,6 +27,13 @@ if TYPE_CHECKING:
 
 # The flags that busybox prints, in its order; LOWER_UP is printed as RUNNING.
 _FLAGS = ("UP", "BROADCAST", "LOOPBACK", "RUNNING", "NOARP", "PROMISC", "MULTICAST")
+# An ioctl reports only the errno of what the kernel explains to ``ip``.
+_ERRNO_TEXTS: Final = (
+    ("already", "File exists"),
+    ("disabled", "Permission denied"),
+    ("Invalid argument", "Invalid argument"),
+)
+_NOT_AVAILABLE: Final = "Cannot assign requested address"
 SYNTAX: Final = Syntax("a", missing="s v", in_order=True)
 
 
@@ -52,11 +61,10 @@ async def ifconfig(ctx: ShellContext, argv: list[str]) -> int:
         link for link in links.values() if link.name in names or (not names and (every or link.up))
     ]
     if ctx.style != "busybox":
-        ctx.out(render_ifconfig(shown, ctx.ns.addrs(), everything=True))
+        ctx.out(render_ifconfig(shown, all_addresses(ctx.ns), everything=True))
         return 0
     for link in shown:
-        held = next((each for each in ctx.ns.addrs() if each.dev == link.name), None)
-        ctx.out(_busybox_text(link, held))
+        ctx.out(_busybox_text(link, all_addresses(ctx.ns)))
     return 0
 
 
@@ -68,14 +76,14 @@ def _parse_settings(words: list[str]) -> dict[str, str]:
             given["state"] = word
         elif word in ("promisc", "-promisc"):
             given["promisc"] = word
-        elif word in ("mtu", "txqueuelen", "netmask", "broadcast") and words:
+        elif word in ("mtu", "txqueuelen", "netmask", "broadcast", "add", "del") and words:
             given[word] = words.pop(0)
         elif word == "hw" and words[:1] == ["ether"] and words[1:]:
             given[word], words = words[1], words[2:]
-        elif word[:1].isdigit() and "inet" not in given:
+        elif word[:1].isdigit() and ":" not in word and "inet" not in given:
             given["inet"] = word
             given.setdefault("state", "up")
-        elif word != "inet":
+        elif word not in ("inet", "inet6"):
             raise not_emulated(f"'{word}'")
     return given
 
@@ -90,8 +98,21 @@ def _configure(ctx: ShellContext, name: str, given: dict[str, str]) -> None:
         _set_address(ctx, name, given)
     up = given["state"] == "up" if "state" in given else None
     ctx.ns.link_set(name, up=up, mac=mac, mtu=numbers.get("mtu"), txqlen=numbers.get("txqueuelen"))
+    for verb in (key for key in given if key in ("add", "del")):
+        _change_ipv6_address(ctx, name, verb, given[verb])
     if "promisc" in given:
         ctx.ns.device(name).set_promisc(given["promisc"] == "promisc")
+
+
+def _change_ipv6_address(ctx: ShellContext, name: str, verb: str, text: str) -> None:
+    if ":" not in text:
+        raise not_emulated(f"'{verb}' with an IPv4 address")
+    ip, length = parse_address(text.partition("/")[0]), Prefix.parse_any(text, strict=False).length
+    try:
+        (ctx.ns.addr_add if verb == "add" else ctx.ns.addr_del)(name, ip, length)
+    except UsageError as error:
+        reason = next((text for word, text in _ERRNO_TEXTS if word in str(error)), _NOT_AVAILABLE)
+        raise UsageError(f"{'SIOCSIFADDR' if verb == 'add' else 'SIOCDIFADDR'}: {reason}") from None
 
 
 def _set_address(ctx: ShellContext, name: str, given: dict[str, str]) -> None:
@@ -121,17 +142,23 @@ def _set_address(ctx: ShellContext, name: str, given: dict[str, str]) -> None:
         ctx.ns.addr_add(name, ip, length, "host" if is_loopback(ip) else "global", broadcast)
 
 
-def _busybox_text(link: LinkInfo, address: AddrInfo | None) -> str:
+def _busybox_text(link: LinkInfo, addrs: list[AddrInfo]) -> str:
     """One device as busybox prints it."""
     loop = link.kind == "lo"
     mac = format_mac(link.mac).upper()
     encap = "Local Loopback  " if loop else f"Ethernet  HWaddr {mac}  "
     lines = [f"{link.name:<9} Link encap:{encap}"]
-    if address is not None:
+    held = [each for each in addrs if each.dev == link.name]
+    if held and (address := held[0]).ip <= IP_MAX:
         text = f"          inet addr:{format_ip(address.ip)}  "
         if not loop:
             text += f"Bcast:{format_ip(address.broadcast or 0)}  "
         lines.append(f"{text}Mask:{format_ip(mask_of(address.length))}")
+    lines += [
+        f"          inet6 addr: {format_ip(each.ip)}/{each.length} Scope:{each.scope.title()}"
+        for each in held
+        if each.ip > IP_MAX
+    ]
     names = {"RUNNING" if flag == "LOWER_UP" else flag for flag in flags_of(link)}
     flags = " ".join(flag for flag in _FLAGS if flag in names)
     lines += [

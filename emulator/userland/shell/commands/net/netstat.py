@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.net.addr import IP_MAX, format_ip
+from podwire.emulator.net.addr import V6, Addr, format_ip, unmapped
 from podwire.emulator.net.stack.show.proc_net import all_sockets, inode_of, timer_of, uid_of
 from podwire.emulator.net.stack.sock.render import NETSTAT_STATES
 from podwire.emulator.net.stack.sock.tcp_state import State
@@ -25,16 +25,16 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.sock.tcp import Endpoint
 
 SYNTAX: Final = Syntax(
-    "t|tcp u|udp l|listening a|all n|numeric p|programs o|timers e|extend W|wide 4|inet r|route "
-    "s|statistics i|interfaces",
+    "t|tcp u|udp l|listening a|all n|numeric p|programs o|timers e|extend W|wide 4|inet 6|inet6 "
+    "r|route s|statistics i|interfaces",
     missing="g|groups M|masquerade v|verbose N|symbolic c|continuous F|fib C|cache Z|context "
-    "U|udplite S|sctp w|raw x|unix 6|inet6 A|protocol numeric-hosts numeric-ports numeric-users "
+    "U|udplite S|sctp w|raw x|unix A|protocol numeric-hosts numeric-ports numeric-users "
     "h V",
     most=0,
     status=3,
 )
 # The options that each report other than the list of sockets accepts.
-_REPORTS: Final = {"r": "n4W", "s": "tuan4", "i": "an4W"}
+_REPORTS: Final = {"r": "n46W", "s": "tuan46", "i": "an46W"}
 _ADDRESS_WIDTH: Final = 23
 
 
@@ -44,20 +44,22 @@ async def netstat(ctx: ShellContext, argv: list[str]) -> int:
     for report, accepted in _REPORTS.items():
         if report in flags and (others := flags - {report, *accepted}):
             raise not_emulated(f"-{report} with -{min(others)}")
+    versions = [version for version in (4, 6) if str(version) in flags]
     if "r" in flags:
-        print_routes(ctx, numeric="n" in flags, of_netstat=True)
+        for version in versions or [4]:
+            print_routes(ctx, version, numeric="n" in flags, of_netstat=True)
         return 0
     if "s" in flags:
-        lines = statistics(ctx.ns, protocols_of(flags))
+        lines = statistics(ctx.ns, protocols_of(flags), versions or [4])
     elif "i" in flags:
         lines = interfaces(ctx.ns, include_down="a" in flags)
     else:
-        lines = _sockets(ctx, flags)
+        lines = _sockets(ctx, flags, versions or [4, 6])
     ctx.out("".join(f"{line}\n" for line in lines))
     return 0
 
 
-def _sockets(ctx: ShellContext, flags: set[str]) -> Iterator[str]:
+def _sockets(ctx: ShellContext, flags: set[str], versions: list[int]) -> Iterator[str]:
     which = "only servers" if "l" in flags else "w/o servers"
     yield f"Active Internet connections ({'servers and established' if 'a' in flags else which})"
     yield (
@@ -70,26 +72,30 @@ def _sockets(ctx: ShellContext, flags: set[str]) -> Iterator[str]:
     rows = [] if "n" in flags else table_rows(ctx, "/etc/hosts")
     hosts = {words[0]: words[1] for words in reversed(rows)}
 
+    is_busybox = ctx.style == "busybox"
+    if "n" not in flags and not is_busybox:
+        hosts[format_ip(V6)] = "[::]"
+
     def end(proto: str, endpoint: Endpoint) -> str:
-        host = format_ip(endpoint.ip)
+        host = format_ip(endpoint.ip if is_busybox else unmapped(Addr(endpoint.ip)))
         port = services.get((proto, endpoint.port)) or str(endpoint.port or "*")
         room = None if "W" in flags else _ADDRESS_WIDTH - 1 - len(port)
         return f"{hosts.get(host, host)[:room]}:{port}".ljust(_ADDRESS_WIDTH)
 
     protocols = protocols_of(flags) or {"tcp", "udp"}
-    for info in sorted(all_sockets(ctx.ns), key=lambda info: info.proto):
+    for info in sorted(all_sockets(ctx.ns), key=lambda info: (info.proto, info.version)):
         proto, tcp = info.proto, info.tcp
         is_server = tcp.state in (State.LISTEN, State.CLOSED)
         if proto not in protocols or ("a" not in flags and is_server != ("l" in flags)):
             continue
-        shown = f"{proto}6" if tcp.local.ip > IP_MAX else proto
-        if "4" in flags and shown != proto:
+        if info.version not in versions:
             continue
+        shown = f"{proto}6" if info.version == 6 and not is_busybox else proto
         # For a listening socket, ss shows the backlog as Send-Q, and netstat shows 0.
         send_queue = 0 if is_server else tcp.send_queue
         line = (
-            f"{shown:<5} {tcp.receive_queue:>6} {send_queue:>6} {end(proto, tcp.local)} "
-            f"{end(proto, tcp.remote)} {NETSTAT_STATES[tcp.state]:<11}"
+            f"{shown:<5} {tcp.receive_queue:>6} {send_queue:>6} {end(proto, info.local)} "
+            f"{end(proto, info.remote)} {NETSTAT_STATES[tcp.state]:<11}"
         )
         if "e" in flags:
             user = uid_of(info) or ("0" if "n" in flags else "root")
@@ -105,4 +111,4 @@ def _sockets(ctx: ShellContext, flags: set[str]) -> Iterator[str]:
         yield line
 
 
-COMMAND: Final = Command(netstat, usage="netstat [-tulanpoeW] | -r | -s | -i")
+COMMAND: Final = Command(netstat, usage="netstat [-tulanpoeW46] | -r | -s | -i")

@@ -35,7 +35,6 @@ _ABSENT: Final = (
     "kernel.",
     "user.",
     "vm.",
-    "net.ipv6.",
     "net.ipv4.vs.",
     "net.sctp.",
 )
@@ -89,6 +88,22 @@ _NAMES: Final = {
         gc_thresh gc_timeout max_size min_adv_mss min_pmtu mtu_expires redirect_load
         redirect_number redirect_silence
     """,
+    "net.ipv6": """
+        anycast_src_echo_reply auto_flowlabels calipso_cache_bucket_size calipso_cache_enable
+        fib_multipath_hash_fields fib_notify_on_flag_change flowlabel_consistency flowlabel_reflect
+        flowlabel_state_ranges fwmark_reflect idgen_delay idgen_retries ioam6_id ioam6_id_wide
+        ip6frag_high_thresh ip6frag_low_thresh ip6frag_secret_interval ip6frag_time
+        ip_nonlocal_bind max_dst_opts_length max_dst_opts_number max_hbh_length max_hbh_opts_number
+        mld_max_msf mld_qrv seg6_flowlabel xfrm6_gc_thresh
+    """,
+    "net.ipv6.icmp": """
+        echo_ignore_anycast echo_ignore_multicast error_anycast_as_unicast errors_extension_mask
+        ratelimit ratemask
+    """,
+    "net.ipv6.route": """
+        flush gc_elasticity gc_interval gc_min_interval gc_min_interval_ms gc_thresh gc_timeout
+        max_size min_adv_mss mtu_expires skip_notify_on_dev_down
+    """,
     "net.netfilter": """
         nf_conntrack_acct nf_conntrack_buckets nf_conntrack_checksum nf_conntrack_count
         nf_conntrack_events nf_conntrack_expect_max nf_conntrack_frag6_high_thresh
@@ -122,6 +137,27 @@ _OF_DEVICES: Final = {
     "net.ipv4.neigh": """
         anycast_delay app_solicit base_reachable_time interval_probe_time_ms locktime
         mcast_resolicit retrans_time gc_interval gc_thresh1 gc_thresh2 gc_thresh3
+    """,
+    "net.ipv6.conf": """
+        accept_ra_defrtr accept_ra_from_local accept_ra_min_hop_limit accept_ra_min_lft
+        accept_ra_mtu accept_ra_pinfo accept_ra_rt_info_max_plen accept_ra_rt_info_min_plen
+        accept_ra_rtr_pref accept_redirects accept_source_route accept_untracked_na addr_gen_mode
+        autoconf disable_policy drop_unicast_in_l2_multicast drop_unsolicited_na enhanced_dad
+        force_forwarding force_mld_version force_tllao ignore_routes_with_linkdown ioam6_enabled
+        ioam6_id ioam6_id_wide keep_addr_on_down max_addresses max_desync_factor
+        mldv1_unsolicited_report_interval mldv2_unsolicited_report_interval mtu
+        ndisc_evict_nocarrier ndisc_notify ndisc_tclass optimistic_dad ra_defrtr_metric
+        ra_honor_pio_life ra_honor_pio_pflag regen_max_retry regen_min_advance
+        router_probe_interval router_solicitation_delay router_solicitation_interval
+        router_solicitation_max_interval router_solicitations rpl_seg_enabled seg6_enabled
+        stable_secret suppress_frag_ndisc temp_prefered_lft temp_valid_lft use_oif_addrs_only
+        use_optimistic use_tempaddr
+    """,
+    "net.ipv6.neigh": """
+        anycast_delay app_solicit base_reachable_time base_reachable_time_ms delay_first_probe_time
+        gc_interval gc_stale_time gc_thresh1 gc_thresh2 gc_thresh3 interval_probe_time_ms locktime
+        mcast_resolicit mcast_solicit proxy_delay proxy_qlen retrans_time retrans_time_ms
+        ucast_solicit unres_qlen unres_qlen_bytes
     """,
 }
 

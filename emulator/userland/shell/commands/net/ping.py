@@ -11,12 +11,25 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import format_ip, parse_address, parse_ip
+from podwire.emulator.net.addr import (
+    IP_MAX,
+    V6,
+    address_or_none,
+    format_ip,
+    ip_version,
+    is_multicast,
+    needs_scope,
+)
 from podwire.emulator.net.stack.hooks import AddressType
 from podwire.emulator.net.stack.packet import ICMP, Packet
 from podwire.emulator.net.stack.sock.errors import PacketTooLongError
-from podwire.emulator.net.wire import icmpv4
-from podwire.emulator.userland.shell.commands.net.probes import require_route_through
+from podwire.emulator.net.wire import icmpv4, icmpv6
+from podwire.emulator.userland.shell.commands.net.probes import (
+    Target,
+    find_target,
+    require_route_through,
+    routed,
+)
 from podwire.emulator.userland.shell.commands.system.busybox import with_style_of
 from podwire.emulator.userland.shell.context import (
     Command,
@@ -24,7 +37,7 @@ from podwire.emulator.userland.shell.context import (
     os_error_text,
     parse_seconds,
 )
-from podwire.emulator.userland.shell.names import ResolveError, resolve
+from podwire.emulator.userland.shell.names import ResolveError, version_of
 from podwire.emulator.userland.shell.options import OptionError, Syntax, not_emulated
 
 if TYPE_CHECKING:
@@ -34,7 +47,7 @@ if TYPE_CHECKING:
 # Seconds to wait for the last answers without -W (MAXWAIT in iputils).
 LAST_ANSWER_WAIT_S = 10.0
 MIN_INTERVAL_S = 0.002
-MAX_PAYLOAD = 65507
+MAX_PAYLOAD = {4: 65507, 6: 65527}
 # ping keeps the time of sending in the payload, so a smaller one gives no round-trip time.
 _TIMESTAMP_BYTES: Final = 16
 _BUSYBOX_TIMESTAMP_BYTES: Final = 4
@@ -91,6 +104,15 @@ _ERRORS = {
     (11, 0): "Time to live exceeded",
     (11, 1): "Frag reassembly time exceeded",
 }
+_ERRORS6: Final = {
+    (1, 0): "Destination unreachable: No route",
+    (1, 1): "Destination unreachable: Administratively prohibited",
+    (1, 2): "Destination unreachable: Beyond scope of source address",
+    (1, 3): "Destination unreachable: Address unreachable",
+    (1, 4): "Destination unreachable: Port unreachable",
+    (3, 0): "Time exceeded: Hop limit",
+    (3, 1): "Time exceeded: Defragmentation failure",
+}
 
 # Addresses are always numeric (-n).
 SYNTAX: Final = Syntax(
@@ -127,6 +149,10 @@ def parse_options(argv: list[str]) -> Options:
     args = SYNTAX.parse(argv)
     options = Options("".join(args.operands), quiet="q" in args, broadcast="b" in args)
     options.flags = frozenset(args.flags.intersection("46aADO"))
+    if argv[0].endswith("6"):
+        options.flags |= {"6"}
+    if options.flags >= {"4", "6"}:
+        raise UsageError("only one -4 or -6 option may be specified")
     for letter, value in args.options:
         if letter in "ciwWstIMp":
             _value(options, letter, value)
@@ -167,8 +193,7 @@ def _value(options: Options, letter: str, value: str) -> None:
                 )
             options.interval_s = number
         case "s":
-            if number > MAX_PAYLOAD:
-                raise UsageError(f"packet size {int(number)} too large, maximum is {MAX_PAYLOAD}")
+            _check_size(int(number), 6 if ":" in options.host or "6" in options.flags else 4)
             options.size = int(number)
         case "t":
             if not 1 <= number <= 255:
@@ -178,6 +203,11 @@ def _value(options: Options, letter: str, value: str) -> None:
             options.deadline_s = number
         case "W":
             options.timeout_s = number
+
+
+def _check_size(size: int, version: int) -> None:
+    if size > MAX_PAYLOAD[version]:
+        raise UsageError(f"packet size {size} too large, maximum is {MAX_PAYLOAD[version]}")
 
 
 @dataclass(slots=True)
@@ -253,6 +283,20 @@ def format_ms(value: float) -> str:
     return f"{value:.3f}"
 
 
+def error_text(error: EchoResponse) -> str:
+    """Describe an ICMP or ICMPv6 error as iputils does."""
+    kind, code = error.icmp_type, error.code
+    if error.source <= IP_MAX:
+        if (kind, code) == (icmpv4.UNREACHABLE, icmpv4.FRAG_NEEDED):
+            return f"Frag needed and DF set (mtu = {error.mtu})"
+        return _ERRORS.get((kind, code), f"Bad ICMP type: {kind}")
+    others = {
+        icmpv6.UNREACHABLE: f"Destination unreachable: Unknown code {code}",
+        icmpv6.PACKET_TOO_BIG: f"Packet too big: mtu={error.mtu}",
+    }
+    return _ERRORS6.get((kind, code)) or others.get(kind, f"unknown icmp type: {kind}")
+
+
 async def ping(ctx: ShellContext, argv: list[str]) -> int:
     """Return 0 after any reply, 1 without a reply, 2 for other errors."""
     ctx = with_style_of(ctx, "ping")
@@ -261,66 +305,64 @@ async def ping(ctx: ShellContext, argv: list[str]) -> int:
         options = parse_options(argv)
     except UsageError as error:
         ctx.err(f"ping: {error}\n")
-        if "option" in str(error):
+        if "option" in str(error) and "only one" not in str(error):
             ctx.err(COMMAND.usage_for(ctx))
         return 1 if busybox or "invalid argument:" in str(error) else 2
     if not options.host:
         ctx.err(BUSYBOX_USAGE if busybox else "ping: usage error: Destination address required\n")
         return 1
     try:
-        address = await resolve(ctx, options.host, version=4 if "4" in options.flags else 0)
-    except ResolveError:
+        target = await find_target(ctx, options.host, version_of(options.flags))
+    except ResolveError as error:
         if busybox:
             ctx.err(f"ping: bad address '{options.host}'\n")
             return 1
-        ctx.err(f"ping: {options.host}: Name or service not known\n")
+        ctx.err(f"{argv[0].rpartition('/')[2]}: {options.host}: {error}\n")
         return 2
-    if "6" in options.flags and options.host == "localhost":
-        address = "::1"
-    is_ipv6 = ":" in address
-    if ("4" if is_ipv6 else "6") in options.flags:
-        ctx.err(f"ping: {options.host}: Address family for hostname not supported\n")
-        return 1 if busybox else 2
-    if is_ipv6:
-        if options.source or options.discovery != "want":
-            raise not_emulated("-I or -M with IPv6")
-        address = "::1"
-    elif not busybox and _is_broadcast(ctx, parse_ip(address)):
+    if not busybox and _is_broadcast(ctx, target.ip):
         if not options.broadcast:
             ctx.err(_NOT_PERMITTED)
             return 2
         ctx.err("WARNING: pinging broadcast address\n")
-    source = _source_address(ctx, options.source, parse_address(address))
+    source = await _source_of(ctx, options.source, target)
     if options.pattern and not busybox and not options.quiet:
         ctx.out(f"PATTERN: 0x{options.pattern.hex()}\n")
     try:
-        opened = ctx.network.open_ping(source)
+        opened = ctx.network.open_ping(str(source) if source.ip else "")
     except OSError as error:
         if error.errno != errno.EACCES:
-            ctx.err(f"ping: bind: {os_error_text(error)}\n")
+            call = "bind icmp socket" if target.ip > IP_MAX else "bind"
+            ctx.err(f"ping: {call}: {os_error_text(error)}\n")
         elif busybox:
             ctx.err("ping: permission denied (are you root?)\n")
         else:
             ctx.err("ping: socket: Operation not permitted\n")
         return 1 if busybox else 2
     with opened as sock:
-        return await _Session(ctx, options, address, sock, source, busybox=busybox).run()
+        return await _Session(ctx, options, target, sock, source, busybox=busybox).run()
 
 
 def _is_broadcast(ctx: ShellContext, ip: int) -> bool:
-    return ip != 0 and ctx.ns.address_type(ip) is AddressType.BROADCAST
+    return 0 < ip <= IP_MAX and ctx.ns.address_type(ip) is AddressType.BROADCAST
 
 
-def _source_address(ctx: ShellContext, source: str, destination: int) -> str:
-    """The source address of ``-I``, which can be an address or a device."""
+async def _source_of(ctx: ShellContext, source: str, target: Target) -> Target:
+    """The source address of ``-I``, which can be an address or a device; 0 without the option."""
     if not source:
-        return source
-    with contextlib.suppress(UsageError):
-        return format_ip(parse_ip(source))
+        return Target(0)
+    if address_or_none(source.partition("%")[0]) is not None:
+        try:
+            return await find_target(ctx, source, ip_version(target.ip))
+        except ResolveError as error:
+            raise OptionError(f"{source}: {error}", 2) from None
     if source not in ctx.ns.devices:
+        if target.ip > IP_MAX:
+            raise OptionError(f"unknown iface: {source}", 2)
         raise OptionError(f"SO_BINDTODEVICE {source}: No such device", 2)
-    require_route_through(ctx, source, destination)
-    return format_ip(ctx.ns.source_address(destination) or 0)
+    if target.ip <= IP_MAX:
+        require_route_through(ctx, source, target.ip)
+    ip = ctx.ns.source_address(target.ip, source) or 0
+    return Target(ip, source if needs_scope(ip) else "")
 
 
 class _Session:
@@ -328,15 +370,18 @@ class _Session:
         self,
         ctx: ShellContext,
         options: Options,
-        address: str,
+        target: Target,
         sock: StackPing,
-        source: str,
+        source: Target,
         *,
         busybox: bool,
     ) -> None:
         self._ctx = ctx
         self._options = options
-        self._address = address
+        self._target = target
+        # The device of -I.
+        self._device = options.source if options.source in ctx.ns.devices else source.device
+        self._sent_to = routed(ctx, target, self._device if target.ip > IP_MAX else "")
         self._sock = sock
         self._source = source
         self._answered = asyncio.Event()
@@ -402,17 +447,19 @@ class _Session:
         return 0 if self._stats.received >= needed else 1
 
     def _header(self) -> None:
-        size, host = self._options.size, self._options.host
-        head = f"PING {host} ({self._address})" + (f" from {self._source}" if self._source else "")
+        size, host, source = self._options.size, self._options.host, self._source
+        is_ipv6 = self._target.ip > IP_MAX
+        head = f"PING {host}{'' if is_ipv6 and not self._busybox else ' '}({self._target})"
         if self._busybox:
-            self._ctx.out(f"{head}: {size} data bytes\n")
+            origin = f" from {source}" if source.ip else ""
+            self._ctx.out(f"{head}{origin}: {size} data bytes\n")
             return
-        if ":" in self._address:
-            self._ctx.out(f"PING {host}({self._address}) {size} data bytes\n")
-            return
-        if self._source:
-            head += f" {self._options.source if self._options.source != self._source else ''}:"
-        self._ctx.out(f"{head} {size}({size + 28}) bytes of data.\n")
+        if source.ip:
+            # For a link-local target, ping leaves the choice of the address to the kernel.
+            is_unbound = needs_scope(self._target.ip) and self._options.source == self._device
+            head += f" from {Target(V6) if is_unbound else source} {self._device}:"
+        sizes = f"{size} data bytes" if is_ipv6 else f"{size}({size + 28}) bytes of data."
+        self._ctx.out(f"{head} {sizes}\n")
 
     def _print(self, line: str) -> None:
         stamp = f"[{self._ctx.clock.time():.6f}] " if "D" in self._options.flags else ""
@@ -420,11 +467,9 @@ class _Session:
 
     def _lacks_route(self) -> bool:
         """Whether the connect(2) fails with which ping finds its source address."""
-        if ":" in self._address:
-            return True
-        ns, dst = self._ctx.ns, parse_ip(self._address)
-        source = parse_ip(self._source) if self._source else ns.source_address(dst)
-        return source is None or ns.route_rejection(dst, source) is not None
+        ns, (dst, device) = self._ctx.ns, self._sent_to
+        source = self._source.ip or ns.source_address(dst, device)
+        return source is None or ns.route_rejection(dst, source, device) is not None
 
     def _no_route(self, error: OSError) -> int:
         text = os_error_text(error)
@@ -432,7 +477,7 @@ class _Session:
             self._header()
             self._ctx.err(f"ping: sendto: {text}\n")
             return 1
-        if error.errno == errno.EACCES:
+        if error.errno == errno.EACCES and self._target.ip <= IP_MAX:
             self._ctx.err(_NOT_PERMITTED)
         else:
             self._ctx.err(f"ping: connect: {text}\n")
@@ -447,7 +492,7 @@ class _Session:
         self._replied.discard(seq)
         self._sent_at[seq] = self._ctx.clock.monotonic()
         self._sock.send(
-            self._address,
+            str(self._sent_to),
             seq,
             payload,
             ttl=self._options.ttl,
@@ -462,7 +507,8 @@ class _Session:
             return
         self._stats.errors += 1
         if not self._options.quiet:
-            self._ctx.err(f"ping: local error: message too long, mtu={error.mtu}\n")
+            label = "mtu: " if self._target.ip > IP_MAX else "mtu="
+            self._ctx.err(f"ping: local error: message too long, {label}{error.mtu}\n")
         self._stop_if_complete()
 
     def _stop_if_complete(self) -> None:
@@ -510,15 +556,11 @@ class _Session:
         self._done.set()
 
     def _note(self, reply: EchoResponse) -> None:
-        source = format_ip(reply.source)
-        if reply.icmp_type != 0:
+        source = Target(reply.source, "" if self._busybox else reply.device)
+        if not reply.is_reply:
             self._stats.errors += 1
             if not self._options.quiet and not self._busybox:
-                text = _ERRORS.get((reply.icmp_type, reply.code))
-                if (reply.icmp_type, reply.code) == (3, 4):
-                    text = f"Frag needed and DF set (mtu = {reply.mtu})"
-                text = text or f"Bad ICMP type: {reply.icmp_type}"
-                self._print(f"From {source} icmp_seq={reply.seq} {text}")
+                self._print(f"From {source} icmp_seq={reply.seq} {error_text(reply)}")
             return
         sent_at = self._sent_at.get(reply.seq)
         if sent_at is None:
@@ -533,6 +575,8 @@ class _Session:
             self._stats.add(rtt_ms)
         if self._options.quiet:
             return
+        if self._target.ip > IP_MAX and is_multicast(self._target.ip):
+            duplicate = ""
         duplicate += "\a" if "a" in self._options.flags else ""
         if self._busybox:
             seq, rtt = f"seq={reply.seq - 1}", f"{rtt_ms:.3f}"

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.net.addr import IP_MAX
 from podwire.emulator.net.stack.show.proc_net import (
     all_sockets,
     inode_of,
@@ -17,6 +16,7 @@ from podwire.emulator.net.stack.sock.congestion import INITIAL_SSTHRESH
 from podwire.emulator.net.stack.sock.render import render_ss
 from podwire.emulator.net.stack.sock.tcp import TcpConnection
 from podwire.emulator.net.stack.sock.tcp_state import State
+from podwire.emulator.userland.shell.commands.ip.common import VERSIONS
 from podwire.emulator.userland.shell.commands.net.socket_list import (
     protocols_of,
     service_names,
@@ -30,16 +30,16 @@ from podwire.emulator.userland.shell.commands.stats.ss_filter import (
     parse_states,
 )
 from podwire.emulator.userland.shell.context import Command, ShellContext
-from podwire.emulator.userland.shell.options import Syntax
+from podwire.emulator.userland.shell.options import Arguments, Syntax, not_emulated
 
 if TYPE_CHECKING:
     from podwire.emulator.net.stack.sock.table import SocketInfo
 
 SYNTAX: Final = Syntax(
-    "t|tcp u|udp l|listening a|all n|numeric p|processes e|extended 4|ipv4 s|summary i|info "
-    "H|no-header O|oneline o|options",
+    "t|tcp u|udp l|listening a|all n|numeric p|processes e|extended 4|ipv4 6|ipv6 f|family= "
+    "s|summary i|info H|no-header O|oneline o|options",
     missing="r|resolve m|memory T|threads tipcinfo tos cgroup b|bpf E|events Z|context z|contexts "
-    "N|net 6|ipv6 0|packet M|mptcp S|sctp d|dccp w|raw x|unix tipc vsock xdp f|family K|kill "
+    "N|net 0|packet M|mptcp S|sctp d|dccp w|raw x|unix tipc vsock xdp K|kill "
     "inet-sockopt A|query|socket D|diag F|filter h V v",
     status=255,
 )
@@ -55,6 +55,7 @@ async def ss(ctx: ShellContext, argv: list[str]) -> int:
     protocols = protocols_of(flags)
     states, words = parse_states(args.operands)
     matches = parse_expression(words, _PORTS | {name: key[1] for key, name in services.items()})
+    version = _version(args)
     if "s" in flags:
         ctx.out(_summary(ctx))
         if not protocols and not args.operands:
@@ -73,8 +74,8 @@ async def ss(ctx: ShellContext, argv: list[str]) -> int:
             opened[owner.pid] += 1
             users = f' users:(("{owner.name}",pid={owner.pid},fd={descriptor}))'
         is_wanted = not protocols or info.proto in protocols
-        is_wanted &= "4" not in flags or info.tcp.local.ip <= IP_MAX
-        if is_wanted and info.tcp.state in states and matches(info.tcp):
+        is_wanted &= version in (0, info.version)
+        if is_wanted and info.tcp.state in states and matches(info):
             infos.append(info)
             details.append(users + _details(ctx, info, flags))
     ctx.out(
@@ -90,6 +91,17 @@ async def ss(ctx: ShellContext, argv: list[str]) -> int:
     return 0
 
 
+def _version(args: Arguments) -> int:
+    """The IP version of the last of -4, -6 and -f; 0 without one."""
+    version = 0
+    for name, value in args.options:
+        if name == "f" and value not in VERSIONS:
+            raise not_emulated(f'the family "{value}"', args.status)
+        if name in ("4", "6", "f"):
+            version = VERSIONS[value] if name == "f" else int(name)
+    return version
+
+
 def _details(ctx: ShellContext, info: SocketInfo, flags: set[str]) -> str:
     text = ""
     timer, left_s, retries = timer_of(info, ctx.kernel.clock())
@@ -98,6 +110,8 @@ def _details(ctx: ShellContext, info: SocketInfo, flags: set[str]) -> str:
     if "e" in flags:
         text += f" uid:{uid_of(info)}" if uid_of(info) else ""
         text += f" ino:{inode_of(info)}"
+        if info.version == 6 and info.tcp.state in PASSIVE:
+            text += f" v6only:{info.v6only:d}"
     if "i" in flags and info.proto == "tcp":
         text += "" if "O" in flags else "\n\t"
         if isinstance(info.socket, TcpConnection) and info.tcp.state not in BUCKET:
@@ -144,7 +158,9 @@ def _retransmitted(connection: TcpConnection) -> int:
 
 def _summary(ctx: ShellContext) -> str:
     counts = socket_counts(ctx.ns)
-    tcp, udp, waiting = counts["tcp"], counts["udp"], counts["tw"]
+    rows = {name: (counts[name.lower()], counts[f"{name.lower()}6"]) for name in ("UDP", "TCP")}
+    rows["INET"] = (counts["udp"] + counts["tcp"], counts["udp6"] + counts["tcp6"])
+    tcp, waiting = sum(rows["TCP"]), counts["tw"]
     established = sum(
         info.proto == "tcp" and info.tcp.state in (State.ESTABLISHED, State.CLOSE_WAIT)
         for info in all_sockets(ctx.ns)
@@ -154,10 +170,9 @@ def _summary(ctx: ShellContext) -> str:
         f"TCP:   {tcp + waiting} (estab {established}, closed {waiting}, "
         f"orphaned {counts['orphan']}, timewait {waiting})\n\n"
         "Transport Total     IP        IPv6\n"
-        f"UDP\t  {udp:<10d}{udp:<10d}0        \n"
-        f"TCP\t  {tcp:<10d}{tcp:<10d}0        \n"
-        f"INET\t  {tcp + udp:<10d}{tcp + udp:<10d}0        \n\n"
+        + "".join(f"{name}\t  {a + b:<10d}{a:<10d}{b:<9d}\n" for name, (a, b) in rows.items())
+        + "\n"
     )
 
 
-COMMAND: Final = Command(ss, usage="ss [-tulanpe4siHOo] [state STATE]... [EXPRESSION]")
+COMMAND: Final = Command(ss, usage="ss [-tulanpe46siHOo] [state STATE]... [EXPRESSION]")

@@ -6,19 +6,32 @@ import errno
 import itertools
 from typing import Final
 
-from podwire.emulator.net.addr import format_ip, parse_ip
+from podwire.emulator.net.addr import ip_version
+from podwire.emulator.net.stack.packet import IcmpError
 from podwire.emulator.net.stack.sock.errors import PacketTooLongError
-from podwire.emulator.net.wire import icmpv4, ipv4, udp
-from podwire.emulator.userland.shell.commands.net.probes import HEADERS, Prober, Reply, host_names
+from podwire.emulator.net.wire import ipv4, udp
+from podwire.emulator.userland.shell.commands.net.probes import (
+    Prober,
+    Reply,
+    Target,
+    find_target,
+    host_names,
+    routed,
+)
 from podwire.emulator.userland.shell.context import Command, ShellContext
-from podwire.emulator.userland.shell.names import ResolveError, resolve
+from podwire.emulator.userland.shell.names import ResolveError, version_of
 from podwire.emulator.userland.shell.options import Arguments, OptionError, Syntax
 
-SYNTAX: Final = Syntax("4 b l= m= n p=", missing="6 V", most=1)
+SYNTAX: Final = Syntax("4 6 b l= m= n p=", missing="V", most=1)
 FIRST_PORT: Final = 44444
 ATTEMPTS: Final = 3
 _HOST_COLUMN: Final = 52
-_MARKS: Final = {icmpv4.PORT: "reached", icmpv4.PROTOCOL: "!P", 0: "!N", 6: "!N", 9: "!N"}
+# By IP version: the first size of a probe, and the notes for codes of "destination unreachable".
+_FIRST_MTU: Final = {4: ipv4.MAX_LENGTH, 6: 128000}
+_MARKS: Final = {
+    4: {3: "reached", 2: "!P", 0: "!N", 6: "!N", 9: "!N"},
+    6: {4: "reached", 0: "!N", 1: "!A", 5: "!A", 6: "!A"},
+}
 
 
 async def tracepath(ctx: ShellContext, argv: list[str]) -> int:
@@ -28,10 +41,10 @@ async def tracepath(ctx: ShellContext, argv: list[str]) -> int:
         ctx.err(f"{COMMAND.usage}\n")
         return 1
     try:
-        address = parse_ip(await resolve(ctx, args.operands[0], version=4 if "4" in args else 0))
-    except ResolveError:
-        raise OptionError(f"{args.operands[0]}: Name or service not known") from None
-    path = _Path(ctx, args, address)
+        target = await find_target(ctx, args.operands[0], version_of(args.flags))
+    except ResolveError as error:
+        raise OptionError(f"{args.operands[0]}: {error}") from None
+    path = _Path(ctx, args, routed(ctx, target))
     for ttl in range(1, args.number("m", 30, most=255) + 1):
         if await path.ends_at(ttl):
             break
@@ -43,13 +56,15 @@ async def tracepath(ctx: ShellContext, argv: list[str]) -> int:
 
 
 class _Path:
-    def __init__(self, ctx: ShellContext, args: Arguments, address: int) -> None:
+    def __init__(self, ctx: ShellContext, args: Arguments, target: Target) -> None:
         self._ctx = ctx
-        self._prober = Prober(ctx, address, udp.PROTO, 1.0, dont_fragment=True)
+        self._prober = Prober(ctx, target, udp.PROTO, 1.0, dont_fragment=True)
         self._ports = itertools.count(args.number("p", FIRST_PORT, 1, 65535))
         self._names = {} if "n" in args and "b" not in args else host_names(ctx)
         self._shows_both = "b" in args
-        self.mtu = args.number("l", ipv4.MAX_LENGTH, HEADERS + 1, ipv4.MAX_LENGTH)
+        self._version, self._headers = ip_version(target.ip), target.headers
+        most = _FIRST_MTU[self._version]
+        self.mtu = args.number("l", most, self._headers + 1, most)
         self.hops = ""
 
     async def ends_at(self, ttl: int) -> bool:
@@ -65,9 +80,9 @@ class _Path:
             if reply is None:
                 lost += 1
                 continue
-            is_too_big = (reply.icmp_type, reply.code) == (icmpv4.UNREACHABLE, icmpv4.FRAG_NEEDED)
+            is_too_big = reply.is_error(IcmpError.TOO_BIG)
             self._print(ttl, reply, is_too_big)
-            if is_too_big and HEADERS < reply.mtu < self.mtu:
+            if is_too_big and self._headers < reply.mtu < self.mtu:
                 self.mtu = reply.mtu
             if self.mtu == before:
                 return reply.final
@@ -80,10 +95,12 @@ class _Path:
             try:
                 return await self._prober.probe(ttl, next(self._ports) & 0xFFFF, self.mtu)
             except PacketTooLongError as error:
-                if not HEADERS < error.mtu < self.mtu:
+                if not self._headers < error.mtu < self.mtu:
                     raise OSError(errno.EMSGSIZE, "Message too long") from None
                 self.mtu = error.mtu
-                self._ctx.out(f"{ttl:2d}?: {'[LOCALHOST]':32} pmtu {self.mtu}\n")
+                # Only IPv6 returns the probe, with its time, along with a local error.
+                elapsed = f"{0:7.3f}ms " if self._version == 6 else ""
+                self._ctx.out(f"{ttl:2d}?: {'[LOCALHOST]':32} {elapsed}pmtu {self.mtu}\n")
 
     def _print(self, ttl: int, reply: Reply, is_too_big: bool) -> None:
         if not reply.icmp_type:
@@ -93,11 +110,13 @@ class _Path:
         back = next(first for first in (64, 128, 255) if reply.ttl <= first) + 1 - reply.ttl
         if not reply.final:
             note = "" if back == ttl else f"asymm {back:2d} "
+        elif is_too_big:
+            note = f"pmtu {reply.mtu}"
         else:
-            note = f"pmtu {reply.mtu}" if is_too_big else _MARKS.get(reply.code, "!H")
+            note = _MARKS[self._version].get(reply.code, "!H")
         if note == "reached":
             self.hops = f"hops {ttl} back {back} "
-        address = format_ip(reply.source)
+        address = str(Target(reply.source, reply.device))
         host = self._names.get(reply.source, address) + (f" ({address})" * self._shows_both)
         self._ctx.out(f"{ttl:2d}:  {host:{_HOST_COLUMN - 1}} {reply.rtt_ms:7.3f}ms {note}\n")
 

@@ -6,15 +6,19 @@ import asyncio
 from typing import Final
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import format_ip, parse_ip
-from podwire.emulator.net.stack.sock.errors import PacketTooLongError
-from podwire.emulator.net.wire import icmpv4, ipv4, tcp, udp
+from podwire.emulator.net.addr import ip_version, parse_address
+from podwire.emulator.net.stack.ip.family import family_of
+from podwire.emulator.net.stack.packet import IcmpError
+from podwire.emulator.net.stack.sock.errors import PacketTooLongError, source_for
+from podwire.emulator.net.wire import ipv4, tcp, udp
 from podwire.emulator.userland.shell.commands.net.probes import (
-    HEADERS,
     Prober,
     Reply,
+    Target,
+    find_target,
     host_names,
     require_route_through,
+    routed,
 )
 from podwire.emulator.userland.shell.context import (
     Command,
@@ -22,18 +26,20 @@ from podwire.emulator.userland.shell.context import (
     os_error_text,
     whole_number,
 )
-from podwire.emulator.userland.shell.names import ResolveError, resolve
+from podwire.emulator.userland.shell.names import ResolveError, version_of
 from podwire.emulator.userland.shell.options import Arguments, OptionError, Syntax, not_emulated
 
 FIRST_PORT: Final = 33434
 # Probes sent at the same time (traceroute -N).
 SIMULTANEOUS: Final = 16
-PACKET_BYTES: Final = 60
+# The bytes of a probe after its IP header, by IP version; busybox sends fewer.
+PROBE_BYTES: Final = 40
+_BUSYBOX_PROBE_BYTES: Final = {4: 26, 6: 32}
 MAX_PACKET_BYTES: Final = 65000
 SYNTAX: Final = Syntax(
-    "4 F|dont-fragment f|first= I|icmp T|tcp U|udp i|interface= m|max-hops= N|sim-queries= n "
-    "p|port= q|queries= s|source= w|wait=",
-    missing="6 d|debug g|gateway t|tos l|flowlabel r z|sendwait e|extensions A|as-path-lookups "
+    "4 6 F|dont-fragment f|first= I|icmp T|tcp U|udp i|interface= m|max-hops= "
+    "N|sim-queries= n p|port= q|queries= s|source= w|wait=",
+    missing="d|debug g|gateway t|tos l|flowlabel r z|sendwait e|extensions A|as-path-lookups "
     "M|module O|options D|dccp P|protocol V v sport fwmark mtu back",
     most=2,
     status=2,
@@ -45,7 +51,11 @@ _METHODS: Final = {
     "T": (tcp.PROTO, 80, False),
     "U": (udp.PROTO, 53, False),
 }
-_MARKS: Final = {0: "!N", 1: "!H", 2: "!P", 3: "", 9: "!X", 10: "!X", 13: "!X"}
+# By IP version and the code of "destination unreachable".
+_MARKS: Final = {
+    4: {0: "!N", 1: "!H", 2: "!P", 9: "!X", 10: "!X", 13: "!X"},
+    6: {0: "!N", 1: "!X", 2: "!H", 3: "!H"},
+}
 # By option: its default, its maximum, and the message for a value that is out of range.
 _RANGES: Final = {
     "m": (30, 255, "max hops cannot be more than 255"),
@@ -53,7 +63,7 @@ _RANGES: Final = {
     "q": (3, 10, "no more than 10 probes per hop"),
 }
 USAGE = """Usage:
-  traceroute [ -4FITnU ] [ -f first_ttl ] [ -m max_ttl ] [ -N squeries ] [ -p port ] \
+  traceroute [ -46FITnU ] [ -f first_ttl ] [ -m max_ttl ] [ -N squeries ] [ -p port ] \
 [ -q nqueries ] [ -s src_addr ] [ -w MAX ] host [ packetlen ]
 """
 
@@ -68,12 +78,13 @@ def render_hop(ttl: int, replies: list[Reply | None], names: dict[int, str] | No
             continue
         if reply.source != shown:
             shown = reply.source
-            text = format_ip(reply.source)
+            text = str(Target(reply.source, reply.device))
             line += f" {text}" if names is None else f" {names.get(reply.source, text)} ({text})"
         line += f"  {reply.rtt_ms:.3f} ms"
-        if reply.icmp_type == icmpv4.UNREACHABLE and reply.code != icmpv4.PORT:
-            other = f"!F-{reply.mtu}" if reply.code == icmpv4.FRAG_NEEDED else f"!<{reply.code}>"
-            line += f" {_MARKS.get(reply.code, other)}"
+        if reply.is_error(IcmpError.TOO_BIG):
+            line += f" !F-{reply.mtu}"
+        elif reply.icmp_type and reply.final and not reply.is_error(IcmpError.PORT_UNREACHABLE):
+            line += f" {_MARKS[ip_version(reply.source)].get(reply.code, f'!<{reply.code}>')}"
     return line + "\n"
 
 
@@ -103,25 +114,34 @@ class _Trace:
         if "," in args.value("w", ""):
             raise not_emulated("-w with HERE and NEAR", 2)
         self._wait_s = args.seconds("w", 5.0)
-        self._source = parse_ip(args.value("s", "0.0.0.0"))
-        self._size = 46 if ctx.style == "busybox" and method != "T" else PACKET_BYTES
+        self._source = parse_address(args.value("s", "0.0.0.0"))
+        self._size: int | None = None
         for text in args.operands[1:]:
             size = whole_number(text)
             if size is None or size > MAX_PACKET_BYTES:
                 raise UsageError(f'Cannot handle "packetlen" cmdline arg `{text}\' on position 2')
             if method == "T":
                 raise not_emulated("a packet length with -T", 2)
-            self._size = max(size, HEADERS)
+            self._size = size
 
-    async def run(self, host: str, address: int) -> int:
-        ctx, args = self._ctx, self._args
-        if (device := args.value("i")) is not None:
-            require_route_through(ctx, device, address)
-        prober = Prober(ctx, address, self._proto, self._wait_s, self._source, "F" in args)
-        ctx.out(
-            f"traceroute to {host} ({format_ip(address)}), {self._ttls[-1]} hops max, "
-            f"{self._size} byte packets"
-        )
+    def _size_for(self, target: Target) -> int:
+        if self._size is not None:
+            return max(self._size, target.headers)
+        family = family_of(target.ip)
+        if self._ctx.style == "busybox" and self._proto != tcp.PROTO:
+            return family.header_len + _BUSYBOX_PROBE_BYTES[family.version]
+        return family.header_len + PROBE_BYTES
+
+    async def run(self, host: str, target: Target) -> int:
+        ctx, args, size = self._ctx, self._args, self._size_for(target)
+        if self._source and ip_version(self._source) != ip_version(target.ip):
+            ctx.err("IP version mismatch in addresses specified\n")
+            return 2
+        if (device := args.value("i")) is not None and target.device != device:
+            require_route_through(ctx, device, target.ip)
+        sent_to = routed(ctx, target)
+        prober = Prober(ctx, sent_to, self._proto, self._wait_s, self._source, "F" in args)
+        ctx.out(f"traceroute to {host} ({target}), {self._ttls[-1]} hops max, {size} byte packets")
         ttls = [ttl for ttl in self._ttls for _ in range(self._queries)]
         failure = ""
         try:
@@ -144,10 +164,11 @@ class _Trace:
         async with self._slots:
             port = self._port + number & 0xFFFF if self._counts_up else self._port
             try:
-                return await prober.probe(ttl, port, self._size)
+                return await prober.probe(ttl, port, self._size_for(prober.target))
             except PacketTooLongError as error:
-                local = prober.source or self._ctx.ns.source_address(prober.address) or 0
-                return Reply(local, 0.0, 0, icmpv4.UNREACHABLE, icmpv4.FRAG_NEEDED, error.mtu)
+                local = source_for(self._ctx.ns, prober.source, *prober.target)
+                kind, code = family_of(local).icmp_errors[IcmpError.TOO_BIG]
+                return Reply(local, 0.0, 0, kind, code, error.mtu)
 
     async def _print_hops(self, tasks: list[asyncio.Task[Reply | None]]) -> None:
         ctx = self._ctx
@@ -176,14 +197,15 @@ async def traceroute(ctx: ShellContext, argv: list[str]) -> int:
         return 2
     host = args.operands[0]
     try:
-        address = await resolve(ctx, host, version=4 if "4" in args else 0)
-    except ResolveError:
+        version = 6 if argv[0].endswith("6") else version_of(args.flags)
+        target = await find_target(ctx, host, version)
+    except ResolveError as error:
         ctx.err(
-            f"{host}: Name or service not known\n"
-            f'Cannot handle "host" cmdline arg `{host}\' on position 1 (argc 1)\n'
+            f"{host}: {error}\n"
+            f'Cannot handle "host" cmdline arg `{host}\' on position 1 (argc {argv.index(host)})\n'
         )
         return 2
-    return await trace.run(host, parse_ip(address))
+    return await trace.run(host, target)
 
 
 COMMAND: Final = Command(traceroute, usage=USAGE)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.net.stack.show.snmp import snmp_counters
+from podwire.emulator.net.stack.show.snmp import snmp6_counters, snmp_counters
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -53,6 +53,14 @@ _UNLESS_ZERO: Final = {
     "IcmpOutRedirects": "    redirect: {}",
     "IcmpOutEchos": "    echo requests: {}",
     "IcmpOutEchoReps": "    echo replies: {}",
+    "IcmpInPktTooBigs": "    packets too big: {}",
+    "IcmpInEchoReplies": "    echo replies: {}",
+    "IcmpInNeighborSolicits": "    neighbour solicits: {}",
+    "IcmpInNeighborAdvertisements": "    neighbour advertisement: {}",
+    "IcmpOutPktTooBigs": "    packets too big: {}",
+    "IcmpOutEchoReplies": "    echo replies: {}",
+    "IcmpOutNeighborSolicits": "    neighbor solicits: {}",
+    "IcmpOutNeighborAdvertisements": "    neighbor advertisements: {}",
 }
 _HEADINGS: Final = {
     "IcmpInDestUnreachs": "ICMP input histogram:",
@@ -60,19 +68,26 @@ _HEADINGS: Final = {
 }
 
 
-def statistics(ns: NetNs, protocols: set[str]) -> Iterator[str]:
+def statistics(ns: NetNs, protocols: set[str], versions: list[int]) -> Iterator[str]:
     """Yield the lines of ``netstat -s`` for ``tcp``, ``udp``, or everything if none is named."""
-    for group, counts in snmp_counters(ns).items():
+    groups = snmp_counters(ns)
+    if versions == [6]:
+        groups = snmp6_counters(ns) | {"Tcp": groups["Tcp"]}
+    elif 6 in versions:
+        groups |= snmp6_counters(ns)
+    for group, counts in groups.items():
         if not counts or (protocols and group != "IcmpMsg" and group[:3].lower() not in protocols):
             continue
         yield f"{group}:"
         for name, count in counts.items():
-            key = group + name
+            key = group.removesuffix("6") + name
             if key in _HEADINGS:
                 yield f"    {_HEADINGS[key]}"
             if count or key in _ALWAYS:
                 is_nested = group == "IcmpMsg" and not protocols
                 plain = f"    {name}: {{}}" if is_nested else f"{name}: {{}}"
+                if group.endswith("6"):
+                    plain = f"{'    ' * (group == 'Icmp6')}{group}{name}: {{}}"
                 yield f"    {_ALWAYS.get(key) or _UNLESS_ZERO.get(key, plain)}".format(count)
 
 

@@ -7,7 +7,7 @@ import json
 from fnmatch import fnmatchcase
 from typing import Final
 
-from podwire.emulator.net.stack.show.snmp import GAUGES, snmp_counters
+from podwire.emulator.net.stack.show.snmp import GAUGES, snmp6_counters, snmp_counters
 from podwire.emulator.userland.shell.context import Command, ShellContext, whole_number
 from podwire.emulator.userland.shell.options import Syntax, not_emulated
 
@@ -22,9 +22,12 @@ async def nstat(ctx: ShellContext, argv: list[str]) -> int:
     """Print how much the counters have risen since the last call, which a file remembers."""
     args = SYNTAX.parse(argv)
     path = ctx.path(ctx.env.get("NSTAT_HISTORY", f"/tmp/.nstat.u{ctx.uid}"))
+    groups = snmp_counters(ctx.ns)
+    extended = groups.pop("TcpExt")
+    groups |= snmp6_counters(ctx.ns) | {"TcpExt": extended}
     counts = {
         group + name: count
-        for group, counters in snmp_counters(ctx.ns).items()
+        for group, counters in groups.items()
         for name, count in counters.items()
         if group + name not in GAUGES
     }
@@ -35,7 +38,7 @@ async def nstat(ctx: ShellContext, argv: list[str]) -> int:
     for operand in args.operands:
         # The counter of an ICMP type appears with its first message.
         known = (name.lower() for name in (*counts, *GAUGES))
-        if not operand.lower().startswith("icmpmsg") and not any(
+        if not operand.lower().startswith(("icmpmsg", "icmp6intype", "icmp6outtype")) and not any(
             fnmatchcase(name, operand.lower()) for name in known
         ):
             raise not_emulated(f"the counter {operand}", args.status)

@@ -7,8 +7,7 @@ import re
 from collections import deque
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import IP_MAX, mask_of, parse_ip
+from podwire.emulator.net.addr import Addr, Prefix, address_or_none, prefix_or_none, unmapped
 from podwire.emulator.net.stack.sock.tcp_state import State
 from podwire.emulator.userland.shell.context import whole_number
 from podwire.emulator.userland.shell.options import OptionError, not_emulated
@@ -16,9 +15,9 @@ from podwire.emulator.userland.shell.options import OptionError, not_emulated
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    from podwire.emulator.net.stack.sock.tcp import TcpInfo
+    from podwire.emulator.net.stack.sock.table import SocketInfo
 
-    Test = Callable[[TcpInfo], bool]
+    Test = Callable[[SocketInfo], bool]
 
 # Words of one filter, which also bounds how deeply it nests.
 MAX_WORDS: Final = 200
@@ -143,26 +142,35 @@ class _Parser:
         return port
 
     def _address(self, text: str, *, is_local: bool) -> Test:
-        host, _, service = text.removeprefix("inet:").partition(":")
-        address, slash, bits = host.partition("/")
+        text = re.sub(r"^inet6?:", "", text)
+        if text.startswith("["):
+            host, _, service = text[1:].partition("]")
+            service = service.removeprefix(":")
+        else:
+            # The port follows the prefix length, or else the last colon.
+            before, slash, after = text.partition("/")
+            length, _, service = after.partition(":")
+            host = before + slash + length
+            if not slash and ":" in text:
+                host, _, service = text.rpartition(":")
         port = None if service in ("", "*") else self._port(service)
-        length = whole_number(bits) if slash else 32
-        if host in ("", "*"):
-            address, length = "0.0.0.0", 0
-        try:
-            ip = parse_ip(address)
-        except UsageError:
-            raise not_emulated(f'"{host}", which is not an IPv4 address or prefix,') from None
-        if length is None or length > 32:
-            raise OptionError(f'an inet prefix is expected rather than "{host}"')
-        mask = mask_of(length)
+        prefix = None if host in ("", "*") else _prefix(host)
 
-        def matches(info: TcpInfo) -> bool:
-            end = info.local if is_local else info.remote
-            is_inside = not length or (end.ip <= IP_MAX and not (end.ip ^ ip) & mask)
-            return is_inside and port in (None, end.port)
+        def matches(info: SocketInfo) -> bool:
+            ip, number = info.local if is_local else info.remote
+            is_inside = prefix is None or ip in prefix or unmapped(Addr(ip)) in prefix
+            return is_inside and port in (None, number)
 
         return matches
+
+
+def _prefix(text: str) -> Prefix:
+    prefix = prefix_or_none(text, strict=False)
+    if prefix is not None:
+        return prefix
+    if ":" in text or address_or_none(text.partition("/")[0]) is not None:
+        raise OptionError(f'an inet prefix is expected rather than "{text}"')
+    raise not_emulated(f'"{text}", which is not an IP address or prefix,')
 
 
 def _joined(combine: Callable[[list[bool]], bool], left: Test, right: Test) -> Test:

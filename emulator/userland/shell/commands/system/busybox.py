@@ -20,7 +20,7 @@ async def busybox(ctx: ShellContext, argv: list[str]) -> int:
     if len(argv) < 2:
         ctx.out("BusyBox v1.36.1 (2024-06-10 07:11:47 UTC) multi-call binary.\n")
         return 0
-    if argv[1] in ("ip", "ping"):
+    if argv[1] in ("ip", "ping", "ping6"):
         ctx = replace(ctx, style="busybox", commands=image_commands(["busybox"]))
     return await run_command(ctx, list(argv[1:]))
 

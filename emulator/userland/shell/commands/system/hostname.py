@@ -19,10 +19,18 @@ async def hostname(ctx: ShellContext, argv: list[str]) -> int:
     if args.operands:
         raise not_emulated("setting the host name")
     if "i" in args or "I" in args:
-        own = (*ctx.ns.addrs(), *ctx.ns.addrs(6))
-        found = [
-            format_ip(each.ip) for each in own if each.dev != "lo" and not needs_scope(each.ip)
-        ]
+        ipv4, ipv6 = (
+            [
+                format_ip(a.ip)
+                for a in ctx.ns.addrs(version)
+                if a.dev != "lo" and not needs_scope(a.ip)
+            ]
+            for version in (4, 6)
+        )
+        found = ipv4 + ipv6
+        if "i" in args:
+            # busybox resolves its name for one family, and glibc prefers IPv6.
+            found = (ipv4 or ipv6) if ctx.style == "busybox" else ipv6 + ipv4
         ctx.out(" ".join(found) + ("\n" if "i" in args else " \n"))
     elif "s" in args:
         ctx.out(ctx.hostname.partition(".")[0] + "\n")
