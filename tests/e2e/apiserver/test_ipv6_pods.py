@@ -43,11 +43,6 @@ async def test_proxy_and_port_forward(podwire_cluster: Cluster) -> None:
     client = podwire_cluster._api.client
     await podwire_cluster.apply(WEB)
     await podwire_cluster.wait("pod/web")
-    assert (await client.raw("GET", f"{BASE}/pods/web:80/proxy/")).body.startswith(b"fd00:")
-    address = (await podwire_cluster.get("pod/web"))["status"]["podIP"]
-    refused = await client.raw("GET", f"{BASE}/pods/web:9/proxy/")
-    assert f"dial tcp [{address}]:9: connect: connection refused" in refused.body.decode()
-
     socket = await client.web_socket(
         f"{BASE}/pods/web/portforward", params=[("ports", "80")], protocols=("v4.channel.k8s.io",)
     )
@@ -55,3 +50,8 @@ async def test_proxy_and_port_forward(podwire_cluster: Cluster) -> None:
         await socket.send_bytes(b"\0GET / HTTP/1.0\r\n\r\n")
         frames = [message.data async for message in socket]
     assert b"".join(each[1:] for each in frames if each[0] == 0).endswith(b"\r\n\r\n::1")
+
+    assert (await client.raw("GET", f"{BASE}/pods/web:80/proxy/")).body.startswith(b"fd00:")
+    address = (await podwire_cluster.get("pod/web"))["status"]["podIP"]
+    refused = await client.raw("GET", f"{BASE}/pods/web:9/proxy/")
+    assert f"dial tcp [{address}]:9: connect: connection refused" in refused.body.decode()
