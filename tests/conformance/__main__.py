@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
 PODWIRE: Final = (sys.executable, "-m", "podwire")
+NODES: Final = 3
 
 
 class Suite(NamedTuple):
@@ -31,6 +32,7 @@ class Suite(NamedTuple):
     options: tuple[str, ...] = ()  # of "podwire up"
     at_a_time: int = 8  # most of them wait
     ip_family: str = ""  # if the tests need a particular one
+    flags: tuple[str, ...] = ()  # of the test program
 
 
 CONFORMANCE: Final = r".*\[Conformance\]"
@@ -53,6 +55,7 @@ SUITES: Final = {
         "sctp|SCTP|node podCIDRs",
         at_a_time=4,
         ip_family="dual",
+        flags=(f"--num-nodes={NODES}",),  # without it, most of them are skipped
     ),
 }
 
@@ -89,8 +92,8 @@ def main() -> int:
             found[suite.title] = _judge(programs, suite, args.cluster, details)
             continue
         cluster = f"conformance-{name}"
-        up = [*PODWIRE, "up", "--name", cluster, "--nodes=3", "--fresh", "-d", *suite.options]
-        up.append(f"--ip-family={suite.ip_family or args.ip_family}")
+        up = [*PODWIRE, "up", "--name", cluster, f"--nodes={NODES}", "--fresh", "-d"]
+        up += [*suite.options, f"--ip-family={suite.ip_family or args.ip_family}"]
         if subprocess.run(up, stdout=subprocess.DEVNULL).returncode:
             return 2  # it has said why
         try:
@@ -117,6 +120,7 @@ def _judge(programs: Programs, suite: Suite, kubeconfig: str, details: Path) -> 
         *(f"-focus={suite.focus}", f"-skip={suite.skip}", str(programs.tests), "--"),
         *("--provider=local", f"--kubeconfig={kubeconfig}", f"--repo-root={programs.tree}"),
         *(f"--kubectl-path={programs.kubectl}", f"--progress-report-url={report}"),
+        *suite.flags,
     ]
     results = []
     with log.open("w") as output, report.open() as written:

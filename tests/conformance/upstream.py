@@ -43,12 +43,20 @@ CLOUDS_ONLY: Final = (
 )
 
 PODS: Final = "test/e2e/common/pods.go"
+DUAL_STACK: Final = "test/e2e/network/dual_stack.go"
+_CREATE: Final = "\n\n\t\tservice := createService(t.ServiceName, t.Namespace, t.Labels, "
 CHANGES: Final = (
     # These tests need one number of the kubelet, whose package brings 400 others.
     (PODS, '\t"k8s.io/kubernetes/pkg/kubelet"\n', ""),
     (PODS, "kubelet.MaxContainerBackOff", "(300 * time.Second)"),
     # Service accounts had Secrets until Kubernetes 1.24.
     ("test/e2e/framework/util.go", "len(t.Secrets) > 0", 't.Name != ""'),
+    # Two families implied RequireDualStack in 1.20.  Today's API server rejects them without a
+    # policy, and today's versions of these two tests set it.
+    *(
+        (DUAL_STACK, f", v1.{second}}}{_CREATE}nil", f", v1.{second}}}{_CREATE}&expectedPolicy")
+        for second in ("IPv6Protocol", "IPv4Protocol")
+    ),
 )
 
 
@@ -70,11 +78,14 @@ def build(cache: Path) -> Programs:
     tree = cache / "gopath" / "src" / "k8s.io" / "kubernetes"
     kubectl = cache / "packages" / "usr" / "bin" / "kubectl"
     programs = Programs(cache / "ginkgo", cache / "e2e.test", kubectl, tree)
-    if all(path.exists() for path in programs):
+    if all(path.exists() for path in programs) and not _pending_changes(tree):
         return programs
     cache.mkdir(parents=True, exist_ok=True)
     if not tree.exists() or not kubectl.exists():
         _fetch(cache, tree)
+    # The cache may be older than a change.
+    programs.tests.unlink(missing_ok=True)
+    _apply_changes(tree)
     go = cache / "packages" / "usr" / "lib" / "go-1.19" / "bin" / "go"
     for package, program in (
         ("./vendor/github.com/onsi/ginkgo/ginkgo", programs.ginkgo),
@@ -185,7 +196,15 @@ def without_clouds(tree: Path) -> None:
     )
     ingress = tree / "test/e2e/network/ingress.go"
     ingress.write_text(only_last(ingress.read_text(), 'SIGDescribe("Ingress API"'))
-    for name, old, new in CHANGES:
+    _apply_changes(tree)
+
+
+def _pending_changes(tree: Path) -> list[tuple[str, str, str]]:
+    return [each for each in CHANGES if each[1] in (tree / each[0]).read_text()]
+
+
+def _apply_changes(tree: Path) -> None:
+    for name, old, new in _pending_changes(tree):
         file = tree / name
         file.write_text(file.read_text().replace(old, new))
 
