@@ -160,6 +160,8 @@ class RealContainers(Containers):
             shares = bool(pod.obj["spec"].get("shareProcessNamespace"))
             if names := ", ".join(sysctls_of(pod)):
                 fields["warn"](f"sysctls are not emulated for real programs: {names}")
+            if warning := self.host_namespaces().warning_for(fields["sandbox"].ns):
+                fields["warn"](warning)
             return RealContainer(self, shares_processes=shares, **fields)
         return super().make(pod, **fields)
 

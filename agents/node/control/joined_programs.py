@@ -105,6 +105,7 @@ class JoinedPrograms:
             return
         answer = {"hostname": place.hostname, "files": place.files, "keeps": bool(keeps)}
         answer["administers"] = bool(place.links)
+        answer["warning"] = self._host_namespaces.warning_for(place.ns, place.links)
         self._send(writer, answer, (self._host_namespaces.user_namespace, host_ns.network))
         serving = Keeper(worker, writer).serve(reader) if worker and keeps else reader.read()
         with _joined(worker, writer):

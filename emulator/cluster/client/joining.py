@@ -6,6 +6,7 @@ import contextlib
 import os
 import select
 import socket
+import sys
 import threading
 import time
 from pathlib import Path
@@ -232,5 +233,7 @@ def joined_by(connection: Connection) -> Joined | None:
     for each in descriptors:
         os.set_inheritable(each, False)
     connection.is_keeper = bool(response.get("keeps"))
+    if warning := response.get("warning"):
+        print(f"podwire: warning: {warning}", file=sys.stderr)
     administers = bool(response.get("administers"))
     return Joined(user, network, response["hostname"], response["files"], None, administers)

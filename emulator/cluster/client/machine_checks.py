@@ -27,7 +27,7 @@ from podwire.emulator.cluster.spec.plan import (
     LAST_RANGE,
 )
 from podwire.emulator.cluster.state.home import home
-from podwire.emulator.host.linux import root_ids, trials, user_namespace
+from podwire.emulator.host.linux import link_device, root_ids, trials, user_namespace
 from podwire.emulator.host.linux.cgroups import delegated_group
 from podwire.emulator.host.linux.core.remedies import explain
 from podwire.emulator.host.linux.link_device import TUN_DEVICE
@@ -68,12 +68,23 @@ def real_programs() -> Iterator[Finding]:
         return
     yield Finding("user namespaces", True, "allowed")
     yield _host_link()
+    yield _ipv6()
     with tempfile.TemporaryDirectory(dir=_existing_home(), prefix=".doctor-") as folder:
         yield _tried("overlay mounts", f"in {folder.rpartition('/')[0]}", _overlay_in(folder))
     with tempfile.TemporaryDirectory() as folder:
         yield _tried("/proc mounts", "allowed", lambda: trials.use_proc(folder))
     yield _users_of_root() if os.getuid() == 0 else _users()
     yield _cpu_time()
+
+
+def _ipv6() -> Finding:
+    if link_device.has_ipv6():
+        return Finding("IPv6", True, "supported by the kernel")
+    text = (
+        "the kernel has none (see ipv6.disable in /proc/cmdline), so real programs get only IPv4; "
+        "emulated pods are not affected"
+    )
+    return Finding("IPv6", False, text)
 
 
 def _users_of_root() -> Finding:

@@ -16,11 +16,14 @@ from podwire.emulator.host.linux.core.frames import (
     read_frame,
     write_frame,
 )
+from podwire.emulator.net.addr import IP_MAX, LOOPBACK6, needs_scope
 from podwire.emulator.net.stack.hooks import LocalDelivery
-from podwire.emulator.net.stack.ip.family import IPV4
+from podwire.emulator.net.stack.ip.family import family_of
 from podwire.emulator.net.stack.netfilter.conntrack.connection import tuple_of
-from podwire.emulator.net.stack.packet import ICMP, Drop, DropReason, Packet
-from podwire.emulator.net.wire import icmpv4, ipv4, tcp
+from podwire.emulator.net.stack.packet import Drop, DropReason, Packet
+from podwire.emulator.net.topology import NIC
+from podwire.emulator.net.wire import icmpv4, ip, tcp
+from podwire.emulator.net.wire.ipv4 import FRAGMENT_MASK
 
 if TYPE_CHECKING:
     import asyncio
@@ -32,8 +35,6 @@ if TYPE_CHECKING:
 # work: as many frames as a batch of the underlay, or four super-segments.
 MAX_FRAMES_PER_TURN: Final = 64
 MAX_BYTES_PER_TURN: Final = 256 * 1024
-# An ICMP error quotes what fits into 576 bytes (RFC 1812 section 4.3.2.3).
-QUOTED: Final = 576 - ipv4.HEADER_LEN - icmpv4.HEADER_LEN
 
 
 class HostLink(LocalDelivery):
@@ -46,8 +47,13 @@ class HostLink(LocalDelivery):
         mac: bytes,
         loop: asyncio.AbstractEventLoop,
         on_closed: Callable[[], None],
+        has_ipv6: bool = False,
     ) -> None:
-        """Connect the link; ``on_closed`` is called when the link or the namespace is gone."""
+        """Connect the link; ``on_closed`` is called when the link or the namespace is gone.
+
+        ``has_ipv6`` means that the real side gets the namespace's IPv6 addresses.
+        """
+        self._has_ipv6 = has_ipv6
         self._descriptor = descriptor
         self._ns = ns
         self._loop = loop
@@ -80,23 +86,29 @@ class HostLink(LocalDelivery):
 
     def deliver(self, packet: Packet) -> Drop | None:
         """Give a packet to the emulated socket that wants it, else to the real side."""
-        if self._ns.sockets.wants(packet):
+        if self._ns.sockets.wants(packet) or not self._may_pass(packet):
             return self._ns.sockets.deliver(packet)
         return self._pass_on(packet)
 
     def icmp_echo_reply(self, packet: Packet) -> None:
         """Both sides get it: each knows its own identifiers."""
         self._ns.sockets.icmp_echo_reply(packet)
-        self._pass_on(packet)
+        if self._may_pass(packet):
+            self._pass_on(packet)
 
     def icmp_error(self, packet: Packet) -> None:
         """Both sides get it: each knows what it has sent."""
         self._ns.sockets.icmp_error(packet)
-        self._pass_on(packet)
+        if self._may_pass(packet):
+            self._pass_on(packet)
 
     def inject(self, data: bytes) -> None:
         """Give the real programs a packet that has not crossed the emulated network."""
         self._write(data)
+
+    def _may_pass(self, packet: Packet) -> bool:
+        """Each side has a separate ::1."""
+        return packet.dst <= IP_MAX or (self._has_ipv6 and packet.dst != LOOPBACK6)
 
     def _pass_on(self, packet: Packet) -> Drop | None:
         return self._write(packet.data, packet.gso_size)
@@ -129,24 +141,29 @@ class HostLink(LocalDelivery):
         self._ns.kernel.wake()
 
     def _send(self, data: bytes, gso_size: int) -> None:
-        if ipv4.is_fragment(data):
+        _, frag, _, _, source, destination = ip.fields(data)
+        if destination > IP_MAX and not (self._has_ipv6 and self._ns.v6 is not None):
+            return
+        if frag & FRAGMENT_MASK:
             # Like connection tracking, the packet path wants whole packets from programs.
-            complete = self._ns.ip.defragment(Packet(data))
+            complete = self._ns.layer(destination).ip.defragment(Packet(data))
             if complete is None:
                 return
             data = complete.data
         if self.intercepted and (replacement := self._intercept(data)) is not None:
             data, gso_size = replacement, 0
-        drop = self._ns.output(data, gso_size=gso_size)
+        oif = NIC if destination > IP_MAX and needs_scope(destination) else ""
+        drop = self._ns.output(data, gso_size=gso_size, oif=oif)
         if drop is not None and drop.icmp is not None:
             # An emulated socket gets an errno; of ICMP the real kernel makes the same.
-            source = ipv4.source(data)
-            message = icmpv4.error(*IPV4.icmp_errors[drop.icmp], data[:QUOTED], mtu=drop.mtu).emit()
-            self._write(ipv4.build(source, source, ICMP, message))
+            family = family_of(source)
+            quoted = data[: family.max_error_length - family.header_len - icmpv4.HEADER_LEN]
+            message = icmpv4.error(*family.icmp_errors[drop.icmp], quoted, mtu=drop.mtu)
+            self._write(ip.build_icmp(source, source, message))
 
     def _intercept(self, data: bytes) -> bytes | None:
         packet = Packet(data)
-        found, at = tuple_of(packet), ipv4.header_length(data)
+        found, at = tuple_of(packet), packet.header_len
         if found is None or found.proto != tcp.PROTO:
             return None
         replace = self.intercepted.get((found.src, found.sport, found.dst, found.dport))

@@ -9,8 +9,8 @@ import signal
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.emulator.host.linux import freezer
-from podwire.emulator.host.linux.core.interface import interface_of
+from podwire.emulator.host.linux import freezer, link_device
+from podwire.emulator.host.linux.core.interface import interface_of, ipv6_addresses
 from podwire.emulator.host.linux.host_link import HostLink
 from podwire.emulator.host.linux.runner_client import RunnerClient, RunnerError
 from podwire.emulator.net.faults import CRASH, HANG
@@ -27,6 +27,7 @@ if TYPE_CHECKING:
 NIC: Final = "eth0"
 # How often changed addresses and routes are taken over: a node's change when others join.
 FOLLOW_S: Final = 0.5
+NO_IPV6: Final = "the host's kernel has no IPv6, so real programs have only IPv4"
 
 
 class Started(NamedTuple):
@@ -63,6 +64,7 @@ class HostNamespaces:
     def __init__(self, kernel: Kernel, log: logging.Logger) -> None:
         self._kernel = kernel
         self._log = log
+        self._has_ipv6 = link_device.has_ipv6()
         self._host_namespaces: dict[str, HostNamespace] = {}
         self._lock = asyncio.Lock()
         self._runner: RunnerClient | None = None
@@ -84,6 +86,14 @@ class HostNamespaces:
         """The first subordinate user that containers can have, 0 without any."""
         assert self._runner is not None, "get() a namespace first"
         return self._runner.first_user
+
+    def warning_for(self, ns: NetNs, links: Sequence[str] = ()) -> str:
+        """Return why real programs lack the IPv6 addresses of ``ns``, or ""."""
+        if not ipv6_addresses(ns):
+            return ""
+        if links:
+            return "IPv6 is not emulated for real programs on routers"
+        return "" if self._has_ipv6 else NO_IPV6
 
     def find(self, ns: NetNs) -> HostNamespace | None:
         """Return the host network namespace of ``ns``, if it has one."""
@@ -107,7 +117,7 @@ class HostNamespaces:
             return found
 
     async def _make(self, ns: NetNs, hostname: str, links: Sequence[str]) -> HostNamespace:
-        interface = interface_of(ns, NIC)
+        interface = interface_of(ns, NIC, with_ipv6=self._has_ipv6)
         if links:
             interface = interface._replace(addresses=(), routes=())
         if self._runner is None:
@@ -139,7 +149,7 @@ class HostNamespaces:
             await self._connect_router(host_ns, link_fd, links)
         else:
             mac, loop = bytes.fromhex(interface.mac), asyncio.get_running_loop()
-            HostLink(link_fd, ns, mac, loop, lambda: self._unplugged(host_ns))
+            HostLink(link_fd, ns, mac, loop, lambda: self._unplugged(host_ns), self._has_ipv6)
         self._host_namespaces[ns.name] = host_ns
         if self._timer is None:
             self._follow_later()
@@ -270,7 +280,7 @@ class HostNamespaces:
                     if host_ns.router is not None:
                         _follow_router(self._runner, host_ns, host_ns.router)
                     elif NIC in host_ns.ns.devices:
-                        _follow_interface(self._runner, host_ns)
+                        _follow_interface(self._runner, host_ns, self._has_ipv6)
                 except (RunnerError, UsageError) as error:
                     self._log.warning(
                         "real programs in %s do not see its new addresses and routes: %s",
@@ -279,8 +289,8 @@ class HostNamespaces:
         self._follow_later()
 
 
-def _follow_interface(runner: RunnerClient, host_ns: HostNamespace) -> None:
-    interface = interface_of(host_ns.ns, NIC)
+def _follow_interface(runner: RunnerClient, host_ns: HostNamespace, with_ipv6: bool) -> None:
+    interface = interface_of(host_ns.ns, NIC, with_ipv6=with_ipv6)
     if interface != host_ns.interface:
         host_ns.interface = interface
         runner.notify("follow", name=host_ns.ns.name, interface=interface.message())

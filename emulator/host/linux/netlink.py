@@ -21,7 +21,7 @@ IFF_UP, IFF_NOARP = 0x1, 0x80
 IFLA_ADDRESS, IFLA_IFNAME, IFLA_MTU, IFLA_LINKINFO, IFLA_NET_NS_FD = 1, 3, 4, 18, 28
 IFLA_INFO_KIND, IFLA_INFO_DATA, VETH_INFO_PEER = 1, 2, 1
 IFA_ADDRESS, IFA_LOCAL, IFA_FLAGS = 1, 2, 8
-IFA_F_PERMANENT, IFA_F_NOPREFIXROUTE = 0x80, 0x200
+IFA_F_NODAD, IFA_F_PERMANENT, IFA_F_NOPREFIXROUTE = 0x02, 0x80, 0x200
 RTA_DST, RTA_OIF, RTA_GATEWAY, RTA_PREFSRC = 1, 4, 5, 7
 RTNH_F_ONLINK: Final = 4
 RT_SCOPE_UNIVERSE, RT_SCOPE_LINK = 0, 253
@@ -38,6 +38,11 @@ def attribute(kind: int, value: bytes | int | str) -> bytes:
     elif isinstance(value, str):
         value = value.encode() + b"\0"
     return struct.pack("=HH", 4 + len(value), kind) + value + bytes(-len(value) % 4)
+
+
+def family_of(address: str) -> socket.AddressFamily:
+    """Return the family of an address in text."""
+    return socket.AF_INET6 if ":" in address else socket.AF_INET
 
 
 def open_socket(groups: int = 0) -> socket.socket:
@@ -117,13 +122,15 @@ class Netlink:
         self, name: str, address: str, length: int, *, add: bool = True, is_routed: bool = False
     ) -> None:
         """Add an address, with a route to its prefix if ``is_routed``, or take it away."""
-        body = struct.pack("=BBBBI", socket.AF_INET, length, 0, 0, socket.if_nametoindex(name))
-        packed = socket.inet_aton(address)
+        family = family_of(address)
+        body = struct.pack("=BBBBI", family, length, 0, 0, socket.if_nametoindex(name))
+        packed = socket.inet_pton(family, address)
         body += attribute(IFA_LOCAL, packed) + attribute(IFA_ADDRESS, packed)
         if not add:
             self._request(RTM_DELADDR, body)
             return
-        body += attribute(IFA_FLAGS, IFA_F_PERMANENT | (0 if is_routed else IFA_F_NOPREFIXROUTE))
+        flags = IFA_F_PERMANENT | (IFA_F_NODAD if family == socket.AF_INET6 else 0)
+        body += attribute(IFA_FLAGS, flags | (0 if is_routed else IFA_F_NOPREFIXROUTE))
         self._request(RTM_NEWADDR, body, NLM_F_CREATE | NLM_F_REPLACE)
 
     def route(
@@ -139,28 +146,37 @@ class Netlink:
         add: bool = True,
     ) -> None:
         """Add or replace a route through an interface, or take it away."""
+        family = family_of(destination)
         scope = RT_SCOPE_UNIVERSE if gateway else RT_SCOPE_LINK
         # No interface has a route to the gateways of some networks.
         flags = RTNH_F_ONLINK if gateway else 0
         body = struct.pack(
-            *("=BBBBBBBBI", socket.AF_INET, length, 0, 0, table),
+            *("=BBBBBBBBI", family, length, 0, 0, table),
             *(protocol, scope, 1, flags),
         )
         if length:
-            body += attribute(RTA_DST, socket.inet_aton(destination))
+            body += attribute(RTA_DST, socket.inet_pton(family, destination))
         body += attribute(RTA_OIF, socket.if_nametoindex(name))
         if gateway:
-            body += attribute(RTA_GATEWAY, socket.inet_aton(gateway))
+            body += attribute(RTA_GATEWAY, socket.inet_pton(family, gateway))
         if source:
-            body += attribute(RTA_PREFSRC, socket.inet_aton(source))
+            body += attribute(RTA_PREFSRC, socket.inet_pton(family, source))
         if add:
             self._request(RTM_NEWROUTE, body, NLM_F_CREATE | NLM_F_REPLACE)
         else:
             self._request(RTM_DELROUTE, body)
 
-    def rule(self, priority: int, table: int, *, incoming: str = "", add: bool = True) -> None:
+    def rule(
+        self,
+        priority: int,
+        table: int,
+        *,
+        incoming: str = "",
+        add: bool = True,
+        family: int = socket.AF_INET,
+    ) -> None:
         """Have packets, or those that came in by an interface, looked up in a table."""
-        body = struct.pack("=BBBBBBBBI", socket.AF_INET, 0, 0, 0, table, 0, 0, FR_ACT_TO_TBL, 0)
+        body = struct.pack("=BBBBBBBBI", family, 0, 0, 0, table, 0, 0, FR_ACT_TO_TBL, 0)
         body += attribute(FRA_PRIORITY, priority)
         if incoming:
             body += attribute(FRA_IIFNAME, incoming)

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.host.linux.leftovers import programs_in
+from podwire.emulator.net.addr import unmapped, unpack_ip
 from podwire.emulator.net.wire.tcp import RST, SYN
 from podwire.emulator.net.wire.tcp_segment import Segment, emit_packet
 
@@ -24,29 +25,29 @@ if TYPE_CHECKING:
 Key = tuple[int, int, int, int]
 
 _ESTABLISHED: Final = "01"
-_IPV4_MAPPED: Final = "0" * 16 + ("FFFF0000" if sys.byteorder == "little" else "0000FFFF")
 # The kernel answers immediately, unless the socket is gone or it has just sent a challenge ACK.
 CHALLENGES: Final = 2
 CHALLENGE_TIMEOUT_S: Final = 0.6
 
 
 def established(network: int) -> list[Key]:
-    """Return the IPv4 connections in the network namespace with this descriptor."""
+    """Return the TCP connections in the network namespace with this descriptor."""
     for pid in programs_in((os.fstat(network).st_ino,), "net"):
         with contextlib.suppress(OSError):  # it has exited
             tables = sorted(Path(f"/proc/{pid}/net").glob("tcp*"))
             rows = [line.split() for each in tables for line in each.read_text().splitlines()[1:]]
             ends = [(_end(row[1]), _end(row[2])) for row in rows if row[3] == _ESTABLISHED]
             if tables:
-                return [(*local, *remote) for local, remote in ends if local and remote]
+                return [(*local, *remote) for local, remote in ends]
     return []
 
 
-def _end(text: str) -> tuple[int, int] | None:
-    address, _, port = text.removeprefix(_IPV4_MAPPED).partition(":")
-    if len(address) != 8:
-        return None
-    return int.from_bytes(bytes.fromhex(address), sys.byteorder), int(port, 16)
+def _end(text: str) -> tuple[int, int]:
+    """Parse an address and port of /proc/net/tcp*, whose 32-bit words are in host byte order."""
+    address, _, port = text.partition(":")
+    words = (int(address[at : at + 8], 16) for at in range(0, len(address), 8))
+    packed = b"".join(word.to_bytes(4, sys.byteorder) for word in words)
+    return unmapped(unpack_ip(packed)), int(port, 16)
 
 
 async def reset(link: HostLink, key: Key) -> None:
