@@ -22,7 +22,8 @@ from podwire.emulator.cluster.spec.plan import (
 from podwire.emulator.cluster.spec.request import Record, Request
 from podwire.emulator.cluster.spec.zones import ZONE_LABEL
 from podwire.emulator.cluster.state.contents import ROSTER
-from podwire.emulator.net.addr import Prefix, parse_ip
+from podwire.emulator.net.addr import Prefix, parse_address, parse_ip
+from podwire.emulator.net.topology import Address
 from podwire.etcd.core.access import NO_ACCESS
 
 if TYPE_CHECKING:
@@ -89,6 +90,10 @@ def with_roster(plan: ClusterPlan, roster: Roster) -> ClusterPlan:
 
 def _node_spec(cluster: ClusterSpec, node: RosterNode) -> NodeSpec:
     ip = parse_ip(node.ip)
+    ip6, network6, gateway6 = cluster.segment.address6(ip), cluster.node_network6, cluster.gateway6
+    if node.ip6:
+        address = Address.parse(node.ip6)
+        ip6, network6, gateway6 = address.ip, address.subnet, parse_address(node.gateway6)
     return NodeSpec(
         node.name,
         ip,
@@ -98,6 +103,9 @@ def _node_spec(cluster: ClusterSpec, node: RosterNode) -> NodeSpec:
         has_kubelet=node.has_kubelet and not node.is_client,
         zone=node.zone,
         is_client=node.is_client,
+        ip6=ip6,
+        network6=network6,
+        gateway6=gateway6,
     )
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 import sys
+from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 import pytest
@@ -91,6 +92,15 @@ def two() -> Iterator[tuple[Host, Host]]:
 def test_networks_that_discover_their_nodes(two: tuple[Host, Host], network: str) -> None:
     _, behind_nat = start(*two, fields=f"network: {network}")
     check_delivery(two[0], "node-0", behind_nat)
+
+
+def test_ipv6_between_machines_that_have_none(two: tuple[Host, Host]) -> None:
+    a, b = two
+    fields = "{ipFamily: ipv6, nodes: [{ip: '172.17.4.50,fd00:172:17::4:202'}]}"
+    here, there = start(a, b, fields=fields)
+    for host, node, address in ((a, "node-0", there), (b, "node-1", here)):
+        probes = f"{fetch(f'[{address}]')} -g && ping -c1 -W2 -s 4000 {address}"
+        wait_for(f"{node} reaches {address}", partial(succeeds, host, node, probes))
 
 
 def test_calico_with_ip_in_ip_bfd_and_a_password(two: tuple[Host, Host]) -> None:

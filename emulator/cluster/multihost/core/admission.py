@@ -163,6 +163,9 @@ class Admission:
         return with_member(roster, replace(member, nodes=(*member.nodes, node)))
 
     def _entry(self, node: NodeSpec, host: str) -> RosterNode:
+        segment = self.spec.segment
+        usual = (segment.address6(node.ip), segment.cidr6, segment.gateway6)
+        is_usual = (node.ip6, node.network6, node.gateway6) == usual
         return RosterNode(
             node.name,
             format_ip(node.ip),
@@ -172,6 +175,8 @@ class Admission:
             node.has_kubelet,
             0 if node.network == self.spec.node_network else node.network.length,
             "" if node.gateway == self.spec.gateway else format_ip(node.gateway),
+            "" if is_usual else str(node.address6),
+            "" if is_usual else format_ip(node.gateway6),
         )
 
     def _next_hosts(self, roster: Roster, count: int) -> list[str]:
@@ -190,11 +195,17 @@ class Admission:
         texts = (text for node in _nodes(roster) for text in (node.ip, node.gateway) if text)
         return {spec.gateway, spec.control_plane_ip, spec.etcd_ip, *map(parse_ip, texts)}
 
+    def _clashes(self, roster: Roster, ip: int) -> bool:
+        """Return whether the cluster file gave away the IPv6 address that follows from ``ip``."""
+        ip6 = self.spec.segment.address6(ip)
+        text = f"{format_ip(ip6)}/"
+        return bool(ip6) and any(node.ip6.startswith(text) for node in _nodes(roster))
+
     def _check_address(self, roster: Roster, text: str) -> None:
         ip, network, pool = parse_ip(text), self.spec.node_network, self.spec.balancer_pool
         if not network.network < ip < network.broadcast:
             raise UsageError(f"ip: {text} is not a host address in nodeNetwork {network}")
-        if ip in self._reserved(roster) or (pool and ip in pool):
+        if ip in self._reserved(roster) or (pool and ip in pool) or self._clashes(roster, ip):
             raise UsageError(f"ip: {text} is already in use")
 
     def _new_nodes(self, roster: Roster, hosts: Sequence[str]) -> tuple[RosterNode, ...]:
@@ -220,6 +231,7 @@ class Admission:
             if f"{prefix}{number}" not in roster.by_node
             and base + number not in reserved
             and not (pool and base + number in pool)
+            and not self._clashes(roster, base + number)
         )
         numbers = [*itertools.islice(free, len(hosts))]
         if len(numbers) < len(hosts):

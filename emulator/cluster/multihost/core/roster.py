@@ -32,6 +32,9 @@ class RosterNode:
     # Its prefix length and default gateway, if they are not those of the node network.
     length: int = 0
     gateway: str = ""
+    # Its IPv6 address with the prefix length, and its IPv6 gateway, unless both are the defaults.
+    ip6: str = ""
+    gateway6: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,6 +50,11 @@ class Member:
     release: str
     # Selects the loopback addresses that are reserved for nodes added to it later.
     slot: int = 0
+
+
+def _without_unused_ipv6(fields: list[tuple[str, Any]]) -> dict[str, Any]:
+    """Earlier releases reject unknown fields in a stored roster."""
+    return {name: value for name, value in fields if value or name not in ("ip6", "gateway6")}
 
 
 @dataclass(frozen=True)
@@ -71,7 +79,8 @@ class Roster:
         return {node.name: member for member in self.members for node in member.nodes}
 
     def to_json(self) -> dict[str, Any]:
-        return {"revision": self.revision, "members": [*map(asdict, self.members)]}
+        members = [asdict(member, dict_factory=_without_unused_ipv6) for member in self.members]
+        return {"revision": self.revision, "members": members}
 
     @classmethod
     def from_json(cls, document: Mapping[str, Any]) -> Roster:

@@ -17,7 +17,8 @@ from podwire.emulator.cluster.spec.names import check_cluster_name
 from podwire.emulator.cluster.spec.node_spec import check_node_name
 from podwire.emulator.cluster.spec.plan import FIRST_RANGE, LAST_RANGE
 from podwire.emulator.cluster.spec.request import Record
-from podwire.emulator.net.addr import format_ip, parse_ip
+from podwire.emulator.net.addr import format_ip, parse_address, parse_ip
+from podwire.emulator.net.topology import Address
 from podwire.etcd.core.access import NO_ACCESS
 
 if TYPE_CHECKING:
@@ -114,6 +115,8 @@ def check_roster(roster: Roster, loopback_range: int) -> None:
         for node in member.nodes:
             check_node_name(node.name, f"machine {member.name}")
             parse_ip(node.ip)
+            if node.ip6:
+                _ = Address.parse(node.ip6).subnet, parse_address(node.gateway6)
             is_address = format_ip(parse_ip(node.host)) == node.host
             if not (is_address and node.host.startswith(f"127.{loopback_range}.")):
                 raise UsageError(f"{node.name}: {node.host!r} is outside the loopback range")

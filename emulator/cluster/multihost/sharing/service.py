@@ -130,7 +130,7 @@ class Sharing:
             old = None if before is None else before["processes"].get(name)
             has_died = old and process and old["ready"] and process["restarts"] > old["restarts"]
             if has_died and name in self.peers.roster.by_node:
-                self._died.add(self._supervisor.plan.topology.by_name[name].ip)
+                self._died.update(self._supervisor.plan.topology.by_name[name].addresses)
         self._remote_changed.set()
 
     async def _forward(self, own: Handler, call: Call) -> object:

@@ -41,7 +41,8 @@ class RemoteView:
         if process is None or not process["ip"]:
             return None
         laptop = plan_laptop(plan)
-        return replace(laptop, spec=replace(laptop.spec, ip=process["ip"]))
+        ip6 = plan.spec.segment.address6(process["ip"])
+        return replace(laptop, spec=replace(laptop.spec, ip=process["ip"], ip6=ip6))
 
     def _remote(self) -> Iterator[tuple[str, Process | None, bool]]:
         """Yield each component's name, its report if there is one, and whether it is lost."""
