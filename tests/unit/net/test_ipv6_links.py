@@ -154,6 +154,21 @@ def test_segments_from_the_wire_are_joined_and_cached(outer: int) -> None:
     assert b.link("eth0").rx_packets - packets < 50
 
 
+@pytest.mark.parametrize("at", [46, 1000])
+def test_the_node_drops_a_damaged_datagram_among_joined_segments(at: int) -> None:
+    net = Segment(version=6)
+    sender, receiver = connected(net, net.pod(0, 2), net.pod(1, 2), "10.2.2.2")
+    transfer(net, sender, receiver, bytes(50_000))
+    sender.send(bytes(5 * 1370))
+    net.kernels[0].handle_timer()
+    (item,) = net.kernels[0].root.device("eth0").take_egress()
+    batch = bytearray(item.payload)
+    batch[3 * item.segment_size + at] ^= 1
+    net.kernels[1].root.device("eth0").receive_carrier(bytes(batch), item.segment_size)
+    assert len(receiver.read()) == 3 * 1370
+    assert net.kernels[1].root.drops[DropReason.BAD_CHECKSUM].packets == 1
+
+
 def test_a_cached_flow_respects_the_path_mtu() -> None:
     net = Segment(version=6)
     a, b = net.pod(0, 2), net.pod(1, 2)

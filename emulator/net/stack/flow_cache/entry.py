@@ -173,14 +173,15 @@ class FlowEntry:
         batch = (
             payload if count * size == len(payload) else payload[position : position + count * size]
         )
-        if self._outer_in is not None:
-            batch = self._outer_in.strip(batch, size)
-            size, prefix = length, 0
-            count = len(batch) // size
-            if count == 0:
-                return 0
-        if self.rewrite.is_tcp and self._kind == "local" and count > 1:
-            return self._join(batch, size, prefix, now)
+        outer = self._outer_in
+        if self.rewrite.is_tcp and self._kind == "local":
+            if outer is None:
+                done = self._join(batch, size, prefix, now)
+            else:
+                done = self._join(outer.strip_segments(batch, size), length, 0, now)
+            return done or self._run_single(batch[:size], prefix, now)
+        if outer is not None:
+            batch, size, prefix = outer.strip(batch, size), length, 0
         rewritten = self.rewrite.batch(batch, size, prefix)
         done = len(rewritten)
         if done == 0 or not self._account(done, done * length, now):
@@ -235,7 +236,9 @@ class FlowEntry:
     # -- joining TCP segments (tcp_gro_receive) --------------------------------------------------
 
     def _join(self, batch: bytes, size: int, prefix: int, now: float) -> int:
-        """Join consecutive segments for a local socket; returns how many datagrams were taken."""
+        """Join consecutive segments for a local socket; returns their number, which is never 1."""
+        if len(batch) < 2 * size:
+            return 0
         rewrite = self.rewrite
         length, tcp_at = size - prefix, prefix + rewrite.header_len
         tcp_len = (batch[tcp_at + 12] >> 4) * 4
@@ -243,7 +246,7 @@ class FlowEntry:
         mss = length - header_len
         # The socket rejects a data offset that is too small.
         if mss <= 0 or tcp_len < 20:
-            return self._one(batch[:size], prefix, now)
+            return 0
         limit = max(1, (gso.MAX_LENGTH - header_len) // mss)
         length_field, complement = length - rewrite.layout.uncounted, rewrite.complement(length)
         # Acknowledgment, window and options must not change within a super-segment.
@@ -281,20 +284,13 @@ class FlowEntry:
             if flags & gso.PSH:
                 break
         if len(payloads) < 2:
-            return self._one(batch[:size], prefix, now)
+            return 0
         octets = header_len + mss * len(payloads)
         if not self._account(1, octets, now):
             return 0
         head = rewrite.packet(batch[prefix : prefix + header_len])
         self._deliver(gso.joined(head, payloads, flags), mss)
         return len(payloads)
-
-    def _one(self, datagram: bytes, prefix: int, now: float) -> int:
-        rewritten = self.rewrite.batch(datagram, len(datagram), prefix)
-        if not rewritten or not self._account(1, len(datagram) - prefix, now):
-            return 0
-        self._emit(rewritten, 0)
-        return 1
 
     # -- single packets --------------------------------------------------------------------------
 

@@ -114,6 +114,10 @@ class OuterReader(ABC):
     def strip(self, batch: bytes, size: int) -> bytes:
         """Return the inner packets up to the first datagram that is another flow's or corrupt."""
 
+    def strip_segments(self, batch: bytes, size: int) -> bytes:
+        """Like ``strip``, for a caller that verifies the TCP checksum of each inner packet."""
+        return self.strip(batch, size)
+
 
 class OuterWriter(ABC):
     """Writes a tunnel's outer headers, ``length`` bytes, before the packets of one flow."""

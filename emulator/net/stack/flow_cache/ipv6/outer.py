@@ -47,6 +47,16 @@ class Ipv6OuterReader(OuterReader):
             out.append(batch[at + VXLAN_OUTER6 : at + size])
         return b"".join(out)
 
+    def strip_segments(self, batch: bytes, size: int) -> bytes:
+        """Intact segments of one flow and size have the same sum, and so the same UDP checksum."""
+        out = [self.strip(batch[:size], size)]
+        header = batch[:VXLAN_OUTER6]
+        for at in range(size, len(batch) if out[0] else 0, size):
+            if not batch.startswith(header, at):
+                break
+            out.append(batch[at + VXLAN_OUTER6 : at + size])
+        return b"".join(out)
+
 
 class Ipv6OuterWriter(OuterWriter):
     """See ``OuterWriter``."""
