@@ -24,7 +24,7 @@ from podwire.emulator.userland.shell.commands.net.packet_filter import (
     parse_filter,
 )
 from podwire.emulator.userland.shell.context import Command, ShellContext, whole_number
-from podwire.emulator.userland.shell.names import ResolveError, resolve
+from podwire.emulator.userland.shell.names import ResolveError, resolve_all
 from podwire.emulator.userland.shell.options import Arguments, OptionError, Syntax, not_emulated
 
 if TYPE_CHECKING:
@@ -126,7 +126,8 @@ async def _compile(ctx: ShellContext, words: list[str], has_ethernet: bool) -> T
             return parse_filter(words, hosts=hosts, has_ethernet=has_ethernet)
         except UnknownHostError as unknown:
             try:
-                hosts[unknown.name] = [parse_address(await resolve(ctx, unknown.name))]
+                found = await resolve_all(ctx, unknown.name)
+                hosts[unknown.name] = [parse_address(each) for each in found]
             except ResolveError:
                 raise OptionError(str(unknown)) from None
         except UsageError as error:
