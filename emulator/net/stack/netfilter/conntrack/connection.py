@@ -216,7 +216,8 @@ def is_icmp_error(packet: Packet) -> bool:
 
 def icmp_type(packet: Packet) -> int:
     """Return the type of an ICMP or ICMPv6 message; -1 for other packets."""
-    if is_icmp(packet.proto, packet.src) and len(packet.data) > packet.header_len:
+    icmp = ICMPV6 if packet.src > IP_MAX else ICMP
+    if packet.proto == icmp and len(packet.data) > packet.header_len:
         return packet.data[packet.header_len]
     return -1
 
