@@ -10,7 +10,8 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import functools
-from typing import TYPE_CHECKING, Any, Final
+import socket
+from typing import TYPE_CHECKING, Final
 
 from podwire.agents.kubeproxy.core.health import (
     ServiceHealth,
@@ -35,7 +36,9 @@ METRICS_PORT: Final = 10249
 # A request has one line that matters, and must come within this time.
 REQUEST_S: Final = 5.0
 MAX_REQUEST_BYTES: Final = 16 * 1024
+# By IP version.  A listener on "::" accepts both; one without a host only its family.
 _ANY_ADDRESS: Final = {4: "0.0.0.0", 6: "::"}
+_FAMILIES: Final = {4: socket.AF_INET, 6: socket.AF_INET6}
 
 # An IP version and a port: each version counts its own endpoints.
 _Port = tuple[int, int]
@@ -113,7 +116,7 @@ class HealthServers:
         for port in [port for port in self._wanted if port not in self._listening]:
             version, number = port
             respond = functools.partial(self._respond, port)
-            server = await self._listen(number, respond, _ANY_ADDRESS[version], v6only=version == 6)
+            server = await self._listen(number, respond, None, _FAMILIES[version])
             if server is not None:
                 self._listening[port] = server
 
@@ -121,7 +124,7 @@ class HealthServers:
         return service_response(self._wanted[port])
 
     async def _listen(
-        self, port: int, respond: Callable[[str], bytes], host: str, *, v6only: bool = False
+        self, port: int, respond: Callable[[str], bytes], host: str | None, family: int = 0
     ) -> asyncio.AbstractServer | None:
         async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
             with contextlib.suppress(OSError, TimeoutError, asyncio.IncompleteReadError):
@@ -134,10 +137,9 @@ class HealthServers:
                     await writer.drain()
             writer.close()
 
-        options: dict[str, Any] = {"v6only": True} if v6only else {}
         try:
             server: asyncio.AbstractServer = await self._network.start_server(
-                serve, host, port, limit=MAX_REQUEST_BYTES, **options
+                serve, host, port, limit=MAX_REQUEST_BYTES, family=family
             )
             return server
         except (OSError, PodwireError) as error:
