@@ -69,6 +69,12 @@ class Lab:
         await self.shows(client, f"wget -qO- -T 1 http://{host}/", "nginx", there=it_does)
 
 
+async def allow(lab: Lab, **rule: Any) -> None:
+    """Isolate the pod web in both directions, except for one ingress rule."""
+    spec = {"types": ["Ingress", "Egress"], "ingress": [{"action": "Allow", **rule}]}
+    await lab.cluster.apply(calico("GlobalNetworkPolicy", "web", selector="app == 'web'", **spec))
+
+
 def simulate(text: str, tmp_path: Path, scenario: Callable[[Lab], Awaitable[None]]) -> None:
     (file := tmp_path / "cluster.yaml").write_text(text)
 
@@ -101,17 +107,14 @@ def test_dual_stack_routes_and_filters_each_family(tmp_path: Path) -> None:
         assert await lab.cluster.diagnose() == []
 
         # A rule's networks apply to their own family, and no policy stops neighbor discovery.
-        rule = {"action": "Allow", "source": {"nets": [f"{client6}/128"]}}
-        policy = calico("GlobalNetworkPolicy", "web", selector="app == 'web'", ingress=[rule])
-        policy["spec"]["types"] = ["Ingress", "Egress"]
-        await lab.cluster.apply(policy)
+        await allow(lab, source={"nets": [f"{client6}/128"]})
         await lab.reaches("client", web4, it_does=False)
         await lab.run("node-1", "ip -6 neigh flush all")
         await lab.reaches("client", web6)
-        await lab.patch("gnp web", ingress=[{"action": "Allow", "ipVersion": 4}])
+        await allow(lab, ipVersion=4)
         await lab.reaches("client", web6, it_does=False)
         await lab.reaches("client", web4)
-        await lab.patch("gnp web", ingress=[{"action": "Allow", "source": {"selector": "all()"}}])
+        await allow(lab, source={"selector": "all()"})
         await lab.reaches("client", web6)
         assert f"{client6}\n" in await lab.run("node-1", "ipset list")
 
@@ -157,6 +160,33 @@ def test_ipv6_alone_with_a_reflector_filters_and_bfd(tmp_path: Path) -> None:
 
     network = "{type: calico, nodeToNodeMesh: false, bfd: {interval: 1000ms}}"
     text = f"nodes: 3\nipFamily: ipv6\ncontrolTraffic: emulated\nnetwork: {network}\n"
+    simulate(text, tmp_path, scenario)
+
+
+@pytest.mark.parametrize(
+    ("family", "network"),
+    [("dual", "calico"), ("ipv6", "{type: calico, vxlanMode: CrossSubnet}")],
+    ids=["Calico announces", "MetalLB announces"],
+)
+def test_routers_of_racks_carry_pods_and_services(
+    family: str, network: str, tmp_path: Path
+) -> None:
+    async def scenario(lab: Lab) -> None:
+        web, _ = await lab.pod("web", 1), await lab.pod("client", 0)
+        for ip in web:
+            await lab.reaches("client", ip)
+        spec = {"type": "LoadBalancer", "selector": {"app": "web"}, "ports": [{"port": 80}]}
+        service = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "web"}}
+        await lab.cluster.apply({**service, "spec": {**spec, "ipFamilyPolicy": "PreferDualStack"}})
+        await lab.shows("tor-1", "birdc6 show protocols", "Node_fd00_172_20_1__11 BGP")
+        await asyncio.sleep(5)  # of virtual time
+        status = (await lab.cluster.get("service/web"))["status"]
+        assert len(status["loadBalancer"]["ingress"]) == len(web)
+        for each in status["loadBalancer"]["ingress"]:
+            await lab.reaches("client-0", each["ip"])
+        assert status["conditions"][0]["status"] == "True"
+
+    text = f"nodes: 2\nracks: 2\nclients: 1\nipFamily: {family}\nnetwork: {network}\n"
     simulate(text, tmp_path, scenario)
 
 
