@@ -122,7 +122,9 @@ def _shadowing_routes(
         is_pods = route.dst.size == 1 and not route.gateway and _kind(ns, route.dev) == "veth"
         is_own = route.protocol == hidden.wanted.route.protocol not in ("boot", "kernel")
         is_direct = bool(route.gateway) and route.gateway == hidden.wanted.peer
-        if not is_pods and not is_own and not is_direct:
+        # Unlike in IPv4, a /128 address has a route in the main table.
+        is_address = route.protocol == "kernel" and route.dst.length == 128
+        if not (is_pods or is_own or is_direct or is_address):
             yield hidden.shadowed_by(_text(route), f"ip route del {_text(route)}")
 
 

@@ -144,11 +144,9 @@ def test_the_fields_of_a_routed_network_have_their_effect(mode: str, tmp_path: P
     run_checks(ROUTED_FILE, mode, tmp_path, "routed")
 
 
-@pytest.mark.parametrize("mode", MODES)
-def test_the_ipv6_values_of_fields_have_their_effect(mode: str, tmp_path: Path) -> None:
-    run_checks(
-        DUAL_FILE, mode, tmp_path, "dual", *(["dual, from the host"] if mode == "real" else [])
-    )
+def test_the_ipv6_values_of_fields_have_their_effect(tmp_path: Path) -> None:
+    """tests/sim/cluster/test_ip_families.py covers virtual time."""
+    run_checks(DUAL_FILE, "real", tmp_path, "dual")
 
 
 # -- dual stack ------------------------------------------------------------------------------------
@@ -166,7 +164,7 @@ async def ipv6_addresses(cluster: Cluster) -> None:
     await expect(cluster, "probe", "curl -skm 2 https://kubernetes/version", "gitVersion")
 
 
-@check("dual, from the host")
+@check("dual")
 async def the_host_reaches_a_service_of_ipv6(cluster: Cluster) -> None:
     spec = {"type": "LoadBalancer", "selector": {"app": "web"}, "ports": [{"port": 80}]}
     (service,) = await cluster.apply(manifest("Service", "web", spec=spec))
