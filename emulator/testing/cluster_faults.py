@@ -96,7 +96,7 @@ class ClusterFaults(ClusterObjects):
     def capture(
         self, where: str, interface: str = "eth0", *, namespace: str = "default"
     ) -> AbstractAsyncContextManager[list[CapturedPacket]]:
-        """Capture the IPv4 packets of an interface during an ``async with`` block.
+        """Capture the IP packets of an interface during an ``async with`` block.
 
         ``where`` and ``namespace`` name a node or pod as for ``exec``; ``interface`` is one of its
         interfaces.

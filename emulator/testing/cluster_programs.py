@@ -16,6 +16,7 @@ from podwire.emulator.cluster.client.program_pods import (
     target_port,
 )
 from podwire.emulator.kube.client.errors import ApiError
+from podwire.emulator.kube.client.meta import pod_ips, service_versions
 from podwire.emulator.kube.client.resource import NODES, PODS, SERVICES
 from podwire.emulator.net.aio.stack_http import StackConnector
 from podwire.emulator.testing.advice import advised
@@ -31,7 +32,7 @@ from podwire.emulator.testing.watching import time_limit, until_served
 
 if TYPE_CHECKING:
     import ssl
-    from collections.abc import AsyncGenerator
+    from collections.abc import AsyncGenerator, Sequence
 
     import httpx
 
@@ -96,28 +97,33 @@ class ClusterPrograms(ClusterObjects):
             for pod in pods:
                 found = await self.wait(f"pod/{pod}", RUNNING, namespace=namespace)
                 assert found is not None
-                addresses.append(found["status"]["podIP"])
+                addresses.append(pod_ips(found))
                 control = machines.machine(found["spec"]["nodeName"])["control"], machines.transport
                 network = self.network(pod, namespace=namespace)
                 served.append(Replica(program, (namespace, pod), network, control, listening))
             stack.enter_context(intercepting(self._api.client.config.server))
             await stack.enter_async_context(running(served))
-            for pod, address in zip(pods, addresses, strict=True):
-                await self._until_forwarded(name, namespace, pod, address)
+            for pod, ips in zip(pods, addresses, strict=True):
+                await self._until_forwarded(name, namespace, pod, ips)
             yield
 
     async def _until_served(self, name: str, namespace: str) -> None:
         """Wait until all nodes send traffic for a Service to the pod of its name."""
-        address = (await self._api.client.get(PODS, namespace, name))["status"]["podIP"]
-        await self._until_forwarded(name, namespace, name, address)
+        ips = pod_ips(await self._api.client.get(PODS, namespace, name))
+        await self._until_forwarded(name, namespace, name, ips)
 
-    async def _until_forwarded(self, name: str, namespace: str, pod: str, address: str) -> None:
-        """Wait until all nodes send traffic for a Service to a pod, which has ``address``."""
+    async def _until_forwarded(
+        self, name: str, namespace: str, pod: str, ips: Sequence[str]
+    ) -> None:
+        """Wait until all nodes send traffic for a Service to a pod, in each of its families."""
         client = self._api.client
         missing = f"service/{name}: not all nodes forward its traffic to pod/{pod}"
         advice = "cluster.topology() shows nodes and faults"
         async with time_limit(TIMEOUT_S, missing, advice):
-            await until_served(client, self._machines, namespace, name, address)
+            versions = service_versions(await client.get(SERVICES, namespace, name))
+            for address in ips:
+                if len(ips) == 1 or (6 if ":" in address else 4) in versions:
+                    await until_served(client, self._machines, namespace, name, address)
 
     @block
     @contextlib.asynccontextmanager

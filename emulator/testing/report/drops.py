@@ -11,8 +11,8 @@ from podwire.agents.networkpolicy.core.flows import End, Flow
 from podwire.emulator.cluster.diagnosis.core.policies.drops import is_allowed, why_denied
 from podwire.emulator.cluster.diagnosis.core.services.objects import external_addresses, label
 from podwire.emulator.kube.apimachinery.objects import dig, namespace_of
-from podwire.emulator.kube.client.meta import key_of, parse_time
-from podwire.emulator.net.addr import format_ip
+from podwire.emulator.kube.client.meta import key_of, parse_time, pod_ips
+from podwire.emulator.net.addr import bracketed, format_ip
 from podwire.emulator.testing.report.timeline import STARTUP_S, offset
 
 if TYPE_CHECKING:
@@ -106,10 +106,11 @@ class _Past:
         self._pods: dict[str, list[Object]] = {}
         self._services: dict[str, list[Object]] = {}
         for pod in versions(observations, "Pod"):
-            if (ip := dig(pod, "status", "podIP")) and not pod["spec"].get("hostNetwork"):
+            for ip in () if pod["spec"].get("hostNetwork") else pod_ips(pod):
                 self._pods.setdefault(ip, []).append(pod)
         for service in versions(observations, "Service"):
-            for ip in (service["spec"].get("clusterIP", ""), *external_addresses(service)):
+            own = service["spec"].get("clusterIPs") or [service["spec"].get("clusterIP", "")]
+            for ip in (*own, *external_addresses(service)):
                 self._services.setdefault(ip, []).append(service)
 
     def end(self, ip: str, port: int, at: float) -> End:
@@ -180,4 +181,8 @@ class _Past:
 
 def _text(end: End) -> str:
     port = f":{end.port}" if end.port else ""
-    return f"{end.name}{port}" if end.name == end.ip else f"{end.name}{port} ({end.ip})"
+    return (
+        f"{bracketed(end.ip) if port else end.ip}{port}"
+        if end.name == end.ip
+        else f"{end.name}{port} ({end.ip})"
+    )

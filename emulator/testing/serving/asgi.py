@@ -125,8 +125,8 @@ def _scope(request: web.Request, kind: str) -> Message:
         "query_string": query.encode(),
         "root_path": "",
         "headers": [(name.lower(), value) for name, value in request.raw_headers],
-        "client": peer,
-        "server": server,
+        "client": peer and peer[:2],
+        "server": server and server[:2],
     }
 
 

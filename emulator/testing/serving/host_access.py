@@ -17,6 +17,7 @@ import sys
 import threading
 from typing import TYPE_CHECKING, Final, cast
 
+from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.net.aio.relay import Relays
 from podwire.emulator.net.aio.remote_network import has_unread_requests
 from podwire.emulator.testing.serving.dialing.guard import ENTRANCES
@@ -84,7 +85,7 @@ class Forwarder:
         async def dial(factory: Callable[[], asyncio.Protocol]) -> None:
             await self._network.create_connection(lambda: _Tap(factory(), client), *self._target)
 
-        what = f"forwarder to {self._target[0]}:{self._target[1]}"
+        what = f"forwarder to {join_host_port(*self._target)}"
         client = _Client(self._relays.factory(dial, what)(), self._clients)
         return client
 

@@ -43,8 +43,8 @@ class Instance:
     pod: str
     network: AsyncioNetwork
     loop: asyncio.AbstractEventLoop = field(default_factory=asyncio.get_running_loop, kw_only=True)
-    # The pod's IP address.
-    address: str = field(default="", kw_only=True)
+    # The pod's IP addresses, in the order of its resolver.
+    addresses: tuple[str, ...] = field(default=(), kw_only=True)
     state: State = State.RUNNING
     # Its open sockets, each with the function that closes it when the instance dies.
     sockets: dict[object, Callable[[], None]] = field(default_factory=dict, repr=False)

@@ -95,7 +95,7 @@ class Replica:
         self._program = program
         self._namespace, self._pod = pod
         self._network = network
-        self._address = ""
+        self._addresses: tuple[str, ...] = ()
         self._port, self._tls = listening
         self._outside = outside_pods()
         self._follower = ContainerFollower(*node, *pod, self._on_state)
@@ -107,7 +107,7 @@ class Replica:
 
     async def start(self) -> None:
         """Return when the program listens; raise the error of its startup."""
-        self._address = (await self._network.getaddrinfo(self._pod))[0]  # from its /etc/hosts
+        self._addresses = (*await self._network.getaddrinfo(self._pod),)  # from its /etc/hosts
         self._following = asyncio.create_task(
             self._follow(), name="served.follow", context=self._outside.copy()
         )
@@ -159,7 +159,7 @@ class Replica:
             run.instance.resume()
         elif not self._is_closing:
             instance = Instance(
-                self._namespace, self._pod, self._network, log=self._log, address=self._address
+                self._namespace, self._pod, self._network, log=self._log, addresses=self._addresses
             )
             run = self._outside.copy().run(_Run, instance, self._program)
             self._runs.append(run)
@@ -224,10 +224,11 @@ class Replica:
         def accept() -> Any:
             return PodTransport(run.instance, run.context.copy(), start)
 
+        host = None if any(":" in each for each in self._addresses) else "0.0.0.0"
         while True:
             try:
                 server: asyncio.AbstractServer
-                server = await self._network.create_server(accept, "0.0.0.0", self._port)
+                server = await self._network.create_server(accept, host, self._port)
             except (ConnectionError, PodwireError):
                 if not self._first_start.done():
                     raise

@@ -17,6 +17,7 @@ import threading
 import time
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
 
+from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.net.aio.relay import Relays
 from podwire.emulator.net.sim.loop import SimLoop
 from podwire.emulator.testing.serving.dialing import endpoints
@@ -69,8 +70,8 @@ def lookup(instance: Instance, host: str) -> list[str]:
 
 def connect(instance: Instance, sock: socket.socket, host: str, port: int) -> None:
     """Connect a socket from inside the pod, within the socket's timeout."""
-    what = f"a blocking connection to {host}:{port}"
-    bridge = functools.partial(_bridge, instance, host, port)
+    what = f"a blocking connection to {join_host_port(host, port)}"
+    bridge = functools.partial(_bridge, instance, host, port, sock.family)
     near = _wait(instance, what, bridge, sock.gettimeout() or None).detach()
     try:
         os.set_blocking(near, sock.gettimeout() is None)
@@ -124,8 +125,8 @@ def _loopback_pair() -> tuple[socket.socket, socket.socket]:
             far.close()
 
 
-async def _bridge(instance: Instance, host: str, port: int) -> socket.socket:
-    transport = await endpoints.connect(instance, host, port)
+async def _bridge(instance: Instance, host: str, port: int, family: int) -> socket.socket:
+    transport = await endpoints.connect(instance, host, port, family=family)
     ends = transport.get_extra_info("sockname"), transport.get_extra_info("peername")
     if isinstance(instance.loop, SimLoop):
         virtual = VirtualBridge(instance, transport)

@@ -23,10 +23,12 @@ if TYPE_CHECKING:
     Factory = Callable[[], asyncio.BaseProtocol]
 
 
-async def connect(instance: Instance, host: str, port: int, local: Any = None) -> PodTransport:
+async def connect(
+    instance: Instance, host: str, port: int, local: Any = None, *, family: int = 0
+) -> PodTransport:
     """Open a TCP connection whose protocol has not started yet."""
     transport = PodTransport(instance)
-    create = functools.partial(instance.network.create_connection, local_addr=local)
+    create = functools.partial(instance.network.create_connection, family=family, local_addr=local)
     try:
         await in_kernel(instance, create, lambda: transport, host, port)
     except BaseException:
@@ -64,15 +66,13 @@ async def start_client(
 
 
 async def open_datagram(
-    instance: Instance, factory: Factory, local: Any, remote: Any
+    instance: Instance, factory: Factory, local: Any, remote: Any, family: int
 ) -> tuple[PodDatagramTransport, asyncio.BaseProtocol]:
     """Open a UDP socket."""
     transport = PodDatagramTransport(instance)
-    create = instance.network.create_datagram_endpoint
+    create = functools.partial(instance.network.create_datagram_endpoint, family=family)
     try:
-        await in_kernel(
-            instance, create, lambda: transport, local and local[:2], remote and remote[:2]
-        )
+        await in_kernel(instance, create, lambda: transport, local, remote)
         protocol = factory()
         transport.start(protocol)
     except BaseException:
@@ -110,9 +110,14 @@ class PodServer(asyncio.AbstractServer):
         def accept() -> Any:
             return PodTransport(self._instance, self._context.copy(), self._accepted)
 
-        network = self._instance.network
+        network, given = self._instance.network, self._options.get("family", 0)
         for host in hosts:
-            listener = await network.create_server(accept, host, port, backlog=self._backlog)
+            # Alone, :: accepts both families; a socket without a host serves only its own.
+            is_separate = host == "::" and (len(hosts) > 1 or given == socket.AF_INET6)
+            family = socket.AF_INET6 if is_separate else given
+            listener = await network.create_server(
+                accept, None if is_separate else host, port, family=family, backlog=self._backlog
+            )
             self._listeners.append(listener)
             self.sockets += (SocketView(socket.SOCK_STREAM, listener.address),)
 

@@ -7,6 +7,7 @@ import functools
 import socket
 from typing import TYPE_CHECKING, Any
 
+from podwire.emulator.net.aio.asyncio_network import of_family
 from podwire.emulator.testing.serving.dialing import endpoints
 from podwire.emulator.testing.serving.dialing.errors import rejected
 from podwire.emulator.testing.serving.dialing.guard import is_entrance, is_internet
@@ -16,6 +17,7 @@ from podwire.emulator.testing.serving.dialing.pod import (
     lookup_name,
     port_number,
     resolve,
+    unnamed_addresses,
 )
 from podwire.emulator.testing.serving.dialing.raw import RAW, RawConnection
 from podwire.emulator.testing.serving.dialing.transports import PodTransport
@@ -65,8 +67,9 @@ async def _on_host(call: Any) -> Any:
 async def _getaddrinfo(
     instance: Instance, _: Original, host: Any, port: Any, *, flags: int = 0, **hints: int
 ) -> Any:
-    addresses = await resolve(instance, lookup_name(host, flags))
-    return address_infos(addresses, port, hints.get("family", 0), hints.get("type", 0))
+    name, family = lookup_name(host, flags), hints.get("family", 0)
+    addresses = unnamed_addresses(instance, name, family, flags) or await resolve(instance, name)
+    return address_infos(addresses, port, family, hints.get("type", 0))
 
 
 async def _getnameinfo(instance: Instance, _: Original, sockaddr: Any, flags: int = 0) -> Any:
@@ -83,7 +86,7 @@ async def _sock_connect(
     elif sock.type != socket.SOCK_STREAM:
         raise rejected(instance, "a plain UDP socket", "use loop.create_datagram_endpoint")
     else:
-        transport = await endpoints.connect(instance, *address[:2])
+        transport = await endpoints.connect(instance, address[0], address[1], family=sock.family)
         RAW[sock] = RawConnection(transport)
 
 
@@ -108,7 +111,9 @@ async def _create_connection(
         raise ValueError("host and port was not specified and no sock specified")
     else:
         host, local = host_text(host) or "localhost", options.get("local_addr")
-        transport = await endpoints.connect(instance, host, port_number(port), local)
+        transport = await endpoints.connect(
+            instance, host, port_number(port), local, family=options.get("family", 0)
+        )
     return await endpoints.start_client(transport, protocol_factory, host, options)
 
 
@@ -124,9 +129,10 @@ async def _create_server(
         if is_internet(sock):
             raise rejected(instance, "a listening socket of the host", "pass a host and a port")
         return await original(protocol_factory, host, port, **options)
-    hosts = [host or "0.0.0.0"] if host is None or isinstance(host, str) else list(host)
-    if "::" in hosts:  # it includes all IPv4 addresses
-        hosts = ["::"]
+    family = options.get("family", 0)
+    hosts = [host] if isinstance(host, str) else list(host or ())
+    if not host:
+        hosts = of_family(unnamed_addresses(instance, "", family, socket.AI_PASSIVE), family)
     server = endpoints.PodServer(instance, protocol_factory, options)
     await server.listen(hosts, port_number(port))
     return server
@@ -145,7 +151,9 @@ async def _create_datagram_endpoint(
         raise rejected(instance, "a plain UDP socket", "pass local_addr or remote_addr")
     if sock is not None or options.get("family") == socket.AF_UNIX:
         return await original(protocol_factory, local_addr, remote_addr, **options)
-    return await endpoints.open_datagram(instance, protocol_factory, local_addr, remote_addr)
+    return await endpoints.open_datagram(
+        instance, protocol_factory, local_addr, remote_addr, options.get("family", 0)
+    )
 
 
 _IN_PODS: dict[str, Original] = {

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from podwire.emulator.testing.serving.instance import Instance
 
 T = TypeVar("T")
-AddressInfo = tuple[socket.AddressFamily, socket.SocketKind, int, str, tuple[str, int]]
+AddressInfo = tuple[socket.AddressFamily, socket.SocketKind, int, str, tuple[Any, ...]]
 
 PROTOCOLS: Final = {socket.SOCK_STREAM: socket.IPPROTO_TCP, socket.SOCK_DGRAM: socket.IPPROTO_UDP}
 
@@ -52,11 +52,23 @@ async def resolve(instance: Instance, host: str) -> list[str]:
     return known or await in_kernel(instance, instance.network.getaddrinfo, host)
 
 
+def has_ipv6(instance: Instance) -> bool:
+    """Whether the pod has an IPv6 address."""
+    return any(":" in each for each in instance.addresses)
+
+
 def local_addresses(instance: Instance, host: str) -> list[str]:
-    """Return ``known_addresses``, or the pod's address for its host name."""
-    return (
-        [instance.address] if host == instance.pod and instance.address else known_addresses(host)
-    )
+    """Return ``known_addresses``, or the pod's addresses for its host name."""
+    is_own = host == instance.pod and instance.addresses
+    return list(instance.addresses) if is_own else known_addresses(host)
+
+
+def unnamed_addresses(instance: Instance, name: str, family: int, flags: int) -> list[str]:
+    """Return what ``getaddrinfo`` gives for no host or localhost; nothing for other names."""
+    if name not in ("", "localhost"):
+        return []
+    both = ["0.0.0.0", "::"] if not name and flags & socket.AI_PASSIVE else ["127.0.0.1", "::1"]
+    return both if family == socket.AF_INET6 or has_ipv6(instance) else both[:1]
 
 
 def host_text(host: str | bytes | None) -> str:
@@ -78,8 +90,6 @@ def known_addresses(host: str) -> list[str]:
 def lookup_name(host: str | bytes | None, flags: int) -> str:
     """Return what ``getaddrinfo`` has to resolve for these arguments."""
     name = host_text(host)
-    if not name and flags & socket.AI_PASSIVE:
-        return "0.0.0.0"
     if flags & socket.AI_NUMERICHOST and name and known_addresses(name) != [name]:
         raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
     return name
@@ -103,8 +113,9 @@ def address_infos(addresses: list[str], port: Any, family: int, kind: int) -> li
     found: list[AddressInfo] = []
     for address in addresses:
         own = socket.AF_INET6 if ":" in address else socket.AF_INET
+        name = (address, port_number(port), *((0, 0) if ":" in address else ()))
         found += [
-            (own, each, protocol, "", (address, port_number(port)))
+            (own, each, protocol, "", name)
             for each, protocol in PROTOCOLS.items()
             if family in (0, own) and kind in (0, each)
         ]

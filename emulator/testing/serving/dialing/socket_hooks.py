@@ -13,7 +13,12 @@ from podwire.emulator.testing.serving.dialing import blocking
 from podwire.emulator.testing.serving.dialing.blocking import BRIDGES, inode
 from podwire.emulator.testing.serving.dialing.errors import crossed
 from podwire.emulator.testing.serving.dialing.guard import is_entrance, is_internet
-from podwire.emulator.testing.serving.dialing.pod import address_infos, host_text, lookup_name
+from podwire.emulator.testing.serving.dialing.pod import (
+    address_infos,
+    host_text,
+    lookup_name,
+    unnamed_addresses,
+)
 from podwire.emulator.testing.serving.dialing.raw import RAW
 from podwire.emulator.testing.serving.instance import CURRENT
 
@@ -58,20 +63,27 @@ def _getaddrinfo(original: Original, *args: Any, **options: Any) -> Any:
         return original(*args, **options)
     names = ("host", "port", "family", "type", "proto", "flags")
     given = {**dict.fromkeys(names[2:], 0), **dict(zip(names, args, strict=False)), **options}
-    addresses = blocking.lookup(instance, lookup_name(given["host"], given["flags"]))
+    name = lookup_name(given["host"], given["flags"])
+    known = unnamed_addresses(instance, name, given["family"], given["flags"])
+    addresses = known or blocking.lookup(instance, name)
     return address_infos(addresses, given["port"], given["family"], given["type"])
+
+
+def _ipv4_addresses(instance: Instance, host: str) -> list[str]:
+    found = address_infos(blocking.lookup(instance, host), 0, socket.AF_INET, socket.SOCK_STREAM)
+    return [address[0] for *_, address in found]
 
 
 def _gethostbyname(original: Original, host: str) -> Any:
     if (instance := CURRENT.get()) is None:
         return original(host)
-    return blocking.lookup(instance, host_text(host) or "0.0.0.0")[0]
+    return _ipv4_addresses(instance, host_text(host) or "0.0.0.0")[0]
 
 
 def _gethostbyname_ex(original: Original, host: str) -> Any:
     if (instance := CURRENT.get()) is None:
         return original(host)
-    return host, [], blocking.lookup(instance, host_text(host))
+    return host, [], _ipv4_addresses(instance, host_text(host))
 
 
 def _gethostname(original: Original) -> Any:
@@ -81,7 +93,8 @@ def _gethostname(original: Original) -> Any:
 def _gethostbyaddr(original: Original, host: str) -> Any:
     """Answer for the pod's own entries in /etc/hosts; the audit hook rejects other lookups."""
     if (instance := CURRENT.get()) is not None:
-        for name, address in ((instance.pod, instance.address), ("localhost", "127.0.0.1")):
+        own = [(instance.pod, address) for address in instance.addresses]
+        for name, address in (*own, ("localhost", "127.0.0.1"), ("localhost", "::1")):
             if host in (name, address):
                 return name, [], [address]
     return original(host)

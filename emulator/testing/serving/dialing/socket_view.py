@@ -22,8 +22,6 @@ def _idle_descriptor() -> int:
 class SocketView:
     """The addresses and options of an emulated socket, with the methods of a real one."""
 
-    family = socket.AF_INET
-
     def __init__(
         self,
         kind: socket.SocketKind,
@@ -32,6 +30,7 @@ class SocketView:
         is_idle: Callable[[], bool] = lambda: True,
         on_option: Callable[[int, int], None] = lambda level, option: None,
     ) -> None:
+        self.family = socket.AF_INET6 if local and ":" in local[0] else socket.AF_INET
         self.type = kind
         self.proto = PROTOCOLS[kind]
         self._local = local

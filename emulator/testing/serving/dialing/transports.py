@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.net.aio.asyncio_network import feed
 from podwire.emulator.testing.serving.dialing.errors import LOG, crossed
-from podwire.emulator.testing.serving.dialing.pod import known_addresses, resolve
+from podwire.emulator.testing.serving.dialing.pod import address_infos, known_addresses, resolve
 from podwire.emulator.testing.serving.dialing.socket_view import SocketView
 from podwire.emulator.testing.serving.instance import CURRENT, State, outside_pods
 
@@ -317,7 +317,7 @@ class PodDatagramTransport(_Boundary, asyncio.DatagramTransport):
         if addr is None:
             self._call("sendto", data)
         elif known := known_addresses(addr[0]):
-            self._call("sendto", data, (known[0], addr[1]))
+            self._call("sendto", data, (known[0], *addr[1:]))
         elif len(self._lookups) < MAX_WAITING_DATAGRAMS:
             task = self._instance.loop.create_task(self._send_to_name(bytes(data), *addr[:2]))
             self._lookups.add(task)
@@ -325,7 +325,8 @@ class PodDatagramTransport(_Boundary, asyncio.DatagramTransport):
 
     async def _send_to_name(self, data: bytes, host: str, port: int) -> None:
         try:
-            self._call("sendto", data, ((await resolve(self._instance, host))[0], port))
+            found, family = await resolve(self._instance, host), self._info["socket"].family
+            self._call("sendto", data, address_infos(found, port, family, socket.SOCK_DGRAM)[0][4])
         except OSError as error:
             self.error_received(error)
 
