@@ -12,6 +12,7 @@ if TYPE_CHECKING:
     from collections.abc import Container
 
     from podwire.emulator.userland.shell.context import ShellContext
+    from podwire.emulator.userland.shell.options import Arguments
 
 _FAMILIES: Final = {0: 0, 4: socket.AF_INET, 6: socket.AF_INET6}
 
@@ -20,7 +21,7 @@ class ResolveError(Exception):
     """The name has no address."""
 
 
-def version_of(flags: Container[str]) -> int:
+def version_of(flags: Container[str] | Arguments) -> int:
     """Return the IP version that the flags ``-4`` and ``-6`` select; 0 without them."""
     return 6 if "6" in flags else 4 if "4" in flags else 0
 

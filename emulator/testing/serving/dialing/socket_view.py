@@ -30,7 +30,7 @@ class SocketView:
         is_idle: Callable[[], bool] = lambda: True,
         on_option: Callable[[int, int], None] = lambda level, option: None,
     ) -> None:
-        self.family = socket.AF_INET6 if local and ":" in local[0] else socket.AF_INET
+        self.family = socket.AF_INET6 if ":" in local[0] else socket.AF_INET
         self.type = kind
         self.proto = PROTOCOLS[kind]
         self._local = local
