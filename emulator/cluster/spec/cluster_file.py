@@ -246,8 +246,6 @@ def load_spec(
     size = SPANNING_NODES if spans_machines else asked
     network_value = top.get("network", {})
     families, service_cidr, service_cidr6 = read_families(top, ip_family)
-    if 6 in families and spans_machines:
-        raise UsageError("ipFamily: IPv6 with many machines (--listen) is not emulated; use ipv4")
     network_spec = _network(network_value, network, pod_cidr, size, layout, families)
     node_net = Fields(top.get("nodeNetwork", {}), "nodeNetwork")
     segment = NodeSegment.read(node_net, default_node_network(size), has_ipv6=6 in families)

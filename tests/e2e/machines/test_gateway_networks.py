@@ -96,7 +96,9 @@ def test_networks_that_discover_their_nodes(two: tuple[Host, Host], network: str
 
 def test_ipv6_between_machines_that_have_none(two: tuple[Host, Host]) -> None:
     a, b = two
-    fields = "{ipFamily: ipv6, nodes: [{ip: '172.17.4.50,fd00:172:17::4:202'}]}"
+    # The first node has the IPv6 address that the second one would get by default.
+    node_0 = "{ip: '172.17.4.50,fd00:172:17::4:202'}"
+    fields = f"{{ipFamily: ipv6, controlTraffic: host, network: calico, nodes: [{node_0}]}}"
     here, there = start(a, b, fields=fields)
     for host, node, address in ((a, "node-0", there), (b, "node-1", here)):
         probes = f"{fetch(f'[{address}]')} -g && ping -c1 -W2 -s 4000 {address}"

@@ -25,6 +25,8 @@ def layout_of(plan: ClusterPlan) -> Layout:
     reported = network.node_status(own_host(plan), plan.socket("node")).values()
     paths = (str(each) for each in reported if isinstance(each, str | Path))
     suffixes = [path.removeprefix(stem) for path in paths if path.startswith(f"{stem}.")]
+    # The BGP speaker of IPv6 uses the next port.
+    speakers = (ports.bgp, ports.bgp + 1) if 6 in plan.spec.families else (ports.bgp,)
     servers = {
         Service("tcp", plan.api_host, plan.api_port): Offer("the API server", is_guarded=False),
         Service("unix", plan.api_socket.name): Offer("the API server"),
@@ -33,7 +35,7 @@ def layout_of(plan: ClusterPlan) -> Layout:
     }
     return Layout(
         (ports.vxlan, CARRIER_PORT, *ports.udp),
-        (KUBELET_PORT, ports.bgp) if ports.bgp else (KUBELET_PORT,),
+        (KUBELET_PORT, *(speakers if ports.bgp else ())),
         tuple(dict.fromkeys((CONTROL_SUFFIX, *suffixes))),
         servers,
         RosterNode(LAPTOP, "", f"127.{plan.loopback_range}.0.{HOST_OFFSET}"),

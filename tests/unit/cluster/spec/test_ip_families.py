@@ -137,11 +137,6 @@ def test_the_addresses_of_a_routed_network_follow_from_its_ipv4_ones() -> None:
     assert str(spec.balancer_pool6) == "2001:db8:100::/112"
 
 
-def test_many_machines_are_rejected() -> None:
-    with pytest.raises(UsageError, match=r"IPv6 with many machines \(--listen\) is not emulated"):
-        load_spec(None, ip_family="dual", spans_machines=True)
-
-
 def test_a_cluster_resumes_only_with_its_families() -> None:
     record = Record.parse(Record(Request(ip_family="dual"), 40).to_json(), "podwire")
     assert record is not None
