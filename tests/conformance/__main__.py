@@ -55,7 +55,7 @@ SUITES: Final = {
         "sctp|SCTP|node podCIDRs",
         at_a_time=4,
         ip_family="dual",
-        flags=(f"--num-nodes={NODES}",),  # without it, most of them are skipped
+        flags=(f"--num-nodes={NODES}",),  # without it, nine of them are skipped
     ),
 }
 
