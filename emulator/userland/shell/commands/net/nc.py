@@ -36,8 +36,8 @@ MAX_WAITING: Final = 128
 _SCAN_S: Final = 3.0
 # -N is implied, except for a listener whose input is empty.
 _SYNTAX: Final = Syntax(
-    "4 6 d k|keep-open l|listen N n|nodns p|source-port= q= s|source= u|udp v|verbose w|wait= z",
-    missing="b C c D e F f h I i M m O o P r S T t U V W X x Z exec sh-exec ssl send-only",
+    "4 6 d k|keep-open l|listen N n|nodns p|source-port= q= s|source= t u|udp v|verbose w|wait= z",
+    missing="b C c D e F f h I i M m O o P r S T U V W X x Z exec sh-exec ssl send-only",
 )
 
 
@@ -69,6 +69,9 @@ async def nc(ctx: ShellContext, argv: list[str]) -> int:
         options.flags.add("k")
     if options.program and "u" in args:
         raise not_emulated("-e with -u")
+    # A scan receives no data, so there is no telnet negotiation to answer.
+    if "t" in args and ("z" not in args or "l" in args):
+        raise not_emulated("-t")
     if "l" in args:
         return await _serve(ctx, options, args.operands)
     if "k" in args:
