@@ -27,9 +27,6 @@
   "nodePortRange" "dockerBridge" "dns" "externalDNS" "controlTraffic" "era" "open" "nodeNames"
   "timings" "rbac" "systemPods" "images" "kubeProxy" "zones" "loadBalancerMode" "loadBalancerPool"
   "ipFamily" "addons" "clients" "racks" "spines" "routers" "links" }}
-{{- if ne (toString ($file.ipFamily | default "ipv4")) "ipv4" }}
-{{- fail (printf "clusterFile has the ipFamily %v, but IPv6 on many machines is not emulated" $file.ipFamily) }}
-{{- end }}
 {{- range $field, $value := $file }}
 {{- if and $value (has $field (list "racks" "spines" "routers" "links")) }}
 {{- fail (printf "clusterFile has the field %s, but routers on many machines are not emulated" $field) }}
@@ -42,7 +39,17 @@
 {{- $nodes := mul .Values.machines .Values.nodesPerMachine }}
 {{- $network := kindIs "map" $file.network | ternary $file.network (dict "type" $file.network) }}
 {{- $type := .Values.network | default $network.type | default "flannel" }}
-{{- $nodeCIDR := (kindIs "map" $file.nodeNetwork | ternary $file.nodeNetwork dict).cidr }}
+{{- /* A range may be a pair; only its IPv4 prefix is checked. */}}
+{{- $ipv4 := "([0-9]+[.]){3}[0-9]+/[0-9]+" }}
+{{- $nodeCIDR := (kindIs "map" $file.nodeNetwork | ternary $file.nodeNetwork dict).cidr | toString | regexFind $ipv4 }}
+{{- $podCIDR := toString $network.podCIDR | regexFind $ipv4 }}
+{{- $family := toString ($file.ipFamily | default "ipv4") }}
+{{- if not (has $family (list "ipv4" "dual" "ipv6")) }}
+{{- fail (printf "clusterFile has the ipFamily %s: use ipv4, dual or ipv6" $family) }}
+{{- end }}
+{{- if and (eq $type "weave") (ne $family "ipv4") }}
+{{- fail "weave does not support IPv6: use flannel, or the ipFamily ipv4" }}
+{{- end }}
 {{- if and (eq $type "weave") (gt $nodes 200) }}
 {{- fail (printf "weave supports at most 200 nodes, not %d: use flannel, or fewer nodes" $nodes) }}
 {{- end }}
@@ -50,7 +57,7 @@
 {{- fail (printf "the default address ranges fit 2000 nodes, not %d: install with a clusterFile that sets nodeNetwork.cidr and network.podCIDR (see docs/machines.md)" $nodes) }}
 {{- end }}
 {{- /* Nodes start at address 201, and the last address is for broadcasts. */}}
-{{- with regexFind "/[0-9]+$" (toString $nodeCIDR) | trimPrefix "/" | atoi }}
+{{- with regexFind "/[0-9]+$" $nodeCIDR | trimPrefix "/" | atoi }}
 {{- $size := 1 }}
 {{- range until (sub 32 . | max 0 | int) }}{{ $size = mul $size 2 }}{{ end }}
 {{- if gt $nodes (sub $size 202 | max 0) }}
@@ -58,11 +65,11 @@
 {{- end }}
 {{- end }}
 {{- /* By default, flannel gives each node a /24 of a range of /22 or more, except for the first. */}}
-{{- $length := regexFind "/[0-9]+$" (toString $network.podCIDR) | trimPrefix "/" | atoi }}
+{{- $length := regexFind "/[0-9]+$" $podCIDR | trimPrefix "/" | atoi }}
 {{- if and (eq $type "flannel") $length (le $length 22) (not (omit $network "type" "podCIDR" "backend")) }}
 {{- $subnets := 1 }}
 {{- range until (sub 24 $length | int) }}{{ $subnets = mul $subnets 2 }}{{ end }}
 {{- if ge $nodes $subnets }}
-{{- fail (printf "network.podCIDR %s is too small for %d nodes: use a shorter prefix" $network.podCIDR $nodes) }}
+{{- fail (printf "network.podCIDR %s is too small for %d nodes: use a shorter prefix" $podCIDR $nodes) }}
 {{- end }}
 {{- end }}

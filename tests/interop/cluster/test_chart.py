@@ -170,10 +170,16 @@ def test_every_field_of_a_cluster_file_is_known(helm: Helm) -> None:
     assert helm.render({"clusterFile": file, "image": {"repository": "registry.example:5000/a"}})
 
 
-def test_ipv6_is_rejected(helm: Helm) -> None:
-    assert helm.render({"clusterFile": "ipFamily: ipv4"})
-    with pytest.raises(AssertionError, match="has the ipFamily dual, but IPv6 on many machines"):
-        helm.render({"clusterFile": "ipFamily: dual"})
+def test_ip_families_and_pairs_of_ranges_are_checked(helm: Helm) -> None:
+    dual = "{{ipFamily: dual, nodeNetwork: {{cidr: '172.17.4.0/{},fd00:1::/64'}}}}"
+    assert helm.render({"clusterFile": dual.format(22)})
+    for file, message in (
+        (dual.format(25), "nodeNetwork.cidr 172.17.4.0/25 is too small"),
+        ("{ipFamily: ipv6, network: weave}", "weave does not support IPv6"),
+        ("ipFamily: both", "use ipv4, dual or ipv6"),
+    ):
+        with pytest.raises(AssertionError, match=message):
+            helm.render({"clusterFile": file})
 
 
 def test_racks_are_rejected(helm: Helm) -> None:
