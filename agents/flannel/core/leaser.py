@@ -117,9 +117,9 @@ class SubnetLeaser:
                 return Decision(Reuse(lease), tuple(delete), tuple(notes))
         kept = [lease for lease in leases if lease not in delete]
         subnet = self._choose(self._config, [lease.subnet for lease in kept], notes)
-        ipv6 = self._config.ipv6 and self._choose(
-            self._config.ipv6, [lease.ipv6 for lease in kept if lease.ipv6], notes
-        )
+        ipv6 = None
+        if (config6 := self._config.ipv6) is not None:
+            ipv6 = self._choose(config6, [lease.ipv6 for lease in kept if lease.ipv6], notes)
         return Decision(Create(subnet, ipv6), tuple(delete), tuple(notes))
 
     def _is_compatible(self, lease: Lease) -> bool:

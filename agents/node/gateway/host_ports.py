@@ -57,7 +57,9 @@ class HostPorts:
 
     def _open(self) -> None:
         wanted: dict[int, set[tuple[str, int]]] = {4: set(), 6: set()}
-        for each in (*self._node_ports, *(each for each in self._external if not each.ip)):
+        of_services: list[NodePort | ExternalPort] = [*self._node_ports]
+        of_services += (each for each in self._external if not each.ip)
+        for each in of_services:
             wanted[each.version].add((each.protocol.lower(), each.port))
         wanted[self._pod_version].update(self._of_pods)
         ipv6_only = wanted[6].difference(wanted[4], self._of_network)

@@ -248,3 +248,16 @@ def test_the_subnets_of_all_pods_of_a_node_fit_into_its_tags() -> None:
     assert len(tags.pods) == 37
     assert len(tags.emit()) <= MAX_META
     assert parse_tags(tags.emit())["blocks"].startswith("10.244.3.28,4.172,6.60,7.204,")
+
+
+def test_only_the_ipv6_subnet_with_the_number_of_the_first_one_is_routed() -> None:
+    def subnet6_of(subnet: Prefix) -> Prefix:
+        return Prefix.parse_any(f"fd00:1:0:{subnet.network >> 8 & 255:x}::/64")
+
+    first, second = Prefix.parse("10.244.1.0/24"), Prefix.parse("10.244.7.0/24")
+    routes = PodRoutes("node-0", POD_CIDR, 24, subnet6_of)
+    for claimed, expected in ((first, [subnet6_of(first), None]), (second, [None])):
+        tags = NodeTags(1, (first, second), 8472, 8473, pods6=subnet6_of(claimed))
+        routes.update(MemberRecord("node-1", 1, 7946, tags.emit(), 1, MemberState.ALIVE, b""))
+        assert [each and each.subnet6 for each in routes.take_changes().values()] == expected
+    assert routes.problems == ["node-1: podcidr6 must be fd00:1:0:1::/64, got fd00:1:0:7::/64"]
