@@ -198,7 +198,8 @@ class NodeBird(WireSpeaker):
         )
 
     async def _serve(self, env: RoleEnv, daemon: BirdDaemon) -> None:
-        if self._node.port_lists is not None and self.version == 4:
+        # A node has one list of keys, so only one of its speakers writes it.
+        if self._node.port_lists is not None and self.version == min(self._node.families):
             from podwire.agents.node.gateway.port_list import KEYS, PortList
 
             keys = PortList(self._node.port_lists, self._node.host + KEYS, env.log)
