@@ -26,7 +26,7 @@ def calicoctl_command(
     clock: Clock,
     rng: random.Random,
     control_socket: Path,
-    families: tuple[int, ...],
+    families: tuple[int, ...] = (4,),
 ) -> Command:
     """The command of the node with this control socket on the host."""
 
