@@ -26,6 +26,16 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--udp", action="store_true", help="send a UDP datagram instead of a TCP SYN"
     )
+    versions = parser.add_mutually_exclusive_group()
+    for version in (4, 6):
+        versions.add_argument(
+            f"-{version}",
+            dest="version",
+            action="store_const",
+            const=version,
+            default=0,
+            help=f"use IPv{version} (default: the primary family of the Service or the cluster)",
+        )
     parser.add_argument(
         "-n",
         "--namespace",
@@ -120,7 +130,12 @@ async def _run(args: argparse.Namespace) -> int:
     ) as api:
         if args.matrix:
             matrix = await trace_matrix(
-                api, status, namespace=args.namespace, nodes=args.nodes, timeout_s=args.timeout
+                api,
+                status,
+                namespace=args.namespace,
+                nodes=args.nodes,
+                timeout_s=args.timeout,
+                version=args.version,
             )
             document = {**asdict(matrix), "ok": matrix.ok}
             show(args, json.dumps(document, indent=2) if is_json else str(matrix))
@@ -135,6 +150,7 @@ async def _run(args: argparse.Namespace) -> int:
             udp=args.udp,
             timeout_s=args.timeout,
             insecure=args.insecure,
+            version=args.version,
         )
         snapshot = await trace_files.snapshot_for(traced, api, status) if files else None
     try:

@@ -48,6 +48,7 @@ class ClusterFaults(ClusterObjects):
         udp: bool = False,
         namespace: str = "default",
         insecure: bool = False,
+        ip_version: int | None = None,
     ) -> Trace:
         """Probe a target as a client would and return the ``Trace``, like ``podwire trace``.
 
@@ -55,7 +56,8 @@ class ClusterFaults(ClusterObjects):
         address, a name, a pod, a workload, a Service or a node, followed by ``:PORT`` for TCP, or
         for UDP with ``udp=True``.  Without a port, the probe is a ping.  An http or https URL, or
         ``ingress/NAME``, is also requested; ``insecure=True`` accepts any certificate.  Objects are
-        looked up in ``namespace``.
+        looked up in ``namespace``.  ``ip_version``, 4 or 6, chooses among the addresses of a name;
+        the default is the primary family of the Service or the cluster.
 
         A failure is not an error: check ``Trace.delivered``.  Raises ``UsageError`` for a name that
         matches nothing, and ``PodwireError`` if the source's node does not respond.
@@ -65,21 +67,31 @@ class ClusterFaults(ClusterObjects):
         for name in (source, target):
             check_text("trace", name, "pass one name")
         with python_remedies():
-            traced = await self._machines.trace(api, namespace, source, target, udp, insecure)
+            traced = await self._machines.trace(
+                api, namespace, source, target, udp, insecure, _checked(ip_version)
+            )
             return Trace.of(traced)
 
-    async def trace_matrix(self, *, namespace: str = "default", nodes: bool = False) -> Matrix:
+    async def trace_matrix(
+        self, *, namespace: str = "default", nodes: bool = False, ip_version: int | None = None
+    ) -> Matrix:
         """Return who can reach whom, like ``podwire trace --matrix``.
 
         Each running pod of ``namespace`` probes its Services and pods.  With ``nodes=True``, the
-        nodes and clients ping each other instead.  Raises ``UsageError`` if no pod is running.
+        nodes and clients ping each other instead.  ``ip_version`` is 4 or 6, by default the
+        cluster's primary one.  Raises ``UsageError`` if no pod is running.
         """
         check_switches(nodes=nodes)
         api, machines = self._api.client, self._machines
         status = await machines.status()
         with python_remedies():
             return await trace_matrix(
-                api, status, namespace=namespace, nodes=nodes, transport=machines.transport
+                api,
+                status,
+                namespace=namespace,
+                nodes=nodes,
+                version=_checked(ip_version),
+                transport=machines.transport,
             )
 
     async def diagnose(self) -> list[Finding]:
@@ -394,3 +406,9 @@ class ClusterFaults(ClusterObjects):
         if done.exit_code:
             raise PodwireError(f"{node}: {' '.join(argv)}: {done.stderr.strip()}")
         return done.stdout
+
+
+def _checked(ip_version: int | None) -> int:
+    if ip_version not in (None, 4, 6):
+        raise UsageError(f"ip_version must be 4, 6 or None, got {ip_version!r}")
+    return int(ip_version or 0)

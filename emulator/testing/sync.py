@@ -325,15 +325,27 @@ class SyncCluster:
         udp: bool = False,
         namespace: str = "default",
         insecure: bool = False,
+        ip_version: int | None = None,
     ) -> Trace:
         """Probe a target and return the ``Trace``; see ``Cluster.trace``."""
         return self._do(
-            self._cluster.trace(source, target, udp=udp, namespace=namespace, insecure=insecure)
+            self._cluster.trace(
+                source,
+                target,
+                udp=udp,
+                namespace=namespace,
+                insecure=insecure,
+                ip_version=ip_version,
+            )
         )
 
-    def trace_matrix(self, *, namespace: str = "default", nodes: bool = False) -> Matrix:
+    def trace_matrix(
+        self, *, namespace: str = "default", nodes: bool = False, ip_version: int | None = None
+    ) -> Matrix:
         """Return who can reach whom; see ``Cluster.trace_matrix``."""
-        return self._do(self._cluster.trace_matrix(namespace=namespace, nodes=nodes))
+        return self._do(
+            self._cluster.trace_matrix(namespace=namespace, nodes=nodes, ip_version=ip_version)
+        )
 
     def diagnose(self) -> list[Finding]:
         """Return the cluster's problems, the most likely cause first; see ``Cluster.diagnose``."""

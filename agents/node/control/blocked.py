@@ -8,8 +8,9 @@ from weakref import WeakKeyDictionary
 
 from podwire.agents.kubelet.config import KUBELET_PORT
 from podwire.agents.node.control.dry_run import FORWARDED, INCOMING, OUTGOING, DryRun, Flow
+from podwire.agents.node.control.filtered import listening_ports
+from podwire.emulator.net.addr import IP_MAX, ip_version, is_link_local
 from podwire.emulator.net.stack.packet import IPIP, TCP, UDP
-from podwire.emulator.net.stack.sock.tcp_state import State
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
@@ -24,6 +25,7 @@ if TYPE_CHECKING:
 MAX_PORTS: Final = 32
 _PROTOCOLS: Final = {"tcp": TCP, "udp": UDP, "ipip": IPIP}
 _EPHEMERAL: Final = 49152
+_BGP_PORT: Final = 179
 # The port that pods are assumed to connect to.
 _HTTPS: Final = 443
 _SERVERS: Final = {"controlplane": ("the API server", "api"), "etcd": ("etcd", "routes")}
@@ -43,7 +45,9 @@ class _Need(NamedTuple):
 
 
 # Not keyed by the kernel: compiled classes do not support weak references.
-_cache: Final[WeakKeyDictionary[Services, tuple[object, list[Blocked]]]] = WeakKeyDictionary()
+_cache: Final[WeakKeyDictionary[Services, dict[int, tuple[object, list[Blocked]]]]] = (
+    WeakKeyDictionary()
+)
 
 
 def blocked(
@@ -51,43 +55,42 @@ def blocked(
     kernel: Kernel,
     machines: Mapping[int, str],
     node_ports: Sequence[tuple[str, int]],
+    version: int = 4,
 ) -> list[Blocked]:
     """Return the blocked traffic; the result is reused until the kernel or the inputs change.
 
-    ``machines`` are the names of all machines by address.
+    ``machines`` are the names of all machines by address.  The traffic is that of pods of one IP
+    ``version``, and that of the daemons which they depend on.
     """
     config = services.config
-    if config.machine.kind == "router" and kernel.root.netfilter.made_tables:
+    if config.machine.kind == "router" and kernel.root.netfilter.of(version).made_tables:
         from podwire.agents.node.control.transit import blocked_by_router
 
-        return blocked_by_router(config, kernel.root)
+        return blocked_by_router(config, kernel.root, version)
     if not config.has_kubelet:
         return []
-    pods = _pod_ports(kernel)
+    pods = _pod_ports(kernel, version)
     key = (kernel.generation, len(machines), tuple(node_ports), pods)
-    known = _cache.get(services)
+    cached = _cache.setdefault(services, {})
+    known = cached.get(version)
     if known is None or known[0] != key:
-        check = _Check(config, kernel)
-        for need in _needs(config, kernel, machines, node_ports):
+        check = _Check(config, kernel, version)
+        for need in _needs(config, kernel, machines, node_ports, version):
             check.local(need)
         check.forwarded(pods)
-        known = _cache[services] = (key, list(check.found.values()))
+        known = cached[version] = (key, list(check.found.values()))
     return known[1]
 
 
-def _pod_ports(kernel: Kernel) -> list[tuple[int, str, int]]:
+def _pod_ports(kernel: Kernel, version: int) -> list[tuple[int, str, int]]:
     """Return the address, protocol and port of each pod's servers, and port 0 for each pod."""
     found = []
     for name in kernel.netns_names():
         ns = kernel.netns(name)
-        ips = [each.ip for each in ns.addrs() if each.dev != "lo"] if ns is not kernel.root else []
+        own = () if ns is kernel.root else ns.addrs(version)
+        ips = [each.ip for each in own if each.dev != "lo" and not is_link_local(each.ip)]
         for ip in ips[:1]:
-            found.append((ip, "tcp", 0))
-            found += [
-                (ip, each.proto, each.local.port)
-                for each in ns.sockets.sockets()
-                if each.tcp.state is State.LISTEN and each.accepts(ip)
-            ]
+            found += [(ip, "tcp", port) for port in (0, *listening_ports(ns, ip))]
     return found[:MAX_PORTS]
 
 
@@ -96,13 +99,20 @@ def _needs(
     kernel: Kernel,
     machines: Mapping[int, str],
     node_ports: Sequence[tuple[str, int]],
+    version: int,
 ) -> Iterator[_Need]:
     network, known = config.pod_network, config.topology.by_name
-    nodes = {
+    others = {
         ip: name
         for ip, name in machines.items()
         if name != config.name and (name not in known or known[name].kind == "node")
     }
+    nodes = {ip: name for ip, name in others.items() if ip_version(ip) == 4}
+    peers = (
+        nodes
+        if version == 4
+        else {known[n].ip6: n for n in nodes.values() if n in known and known[n].ip6}
+    )
     is_routed = config.topology.is_routed
     for relay in config.relays if config.emulates_control else ():
         if relay.name in _SERVERS and not (relay.name == "etcd" and network.discovers_nodes):
@@ -112,25 +122,39 @@ def _needs(
                 yield _Need("the kubelet", "kubelet", "tcp", KUBELET_PORT, "server", server)
     for protocol, port in node_ports[:MAX_PORTS]:
         if protocol in _PROTOCOLS:
-            callers = nodes or {config.gateway: ""}
+            callers = peers or {config.gateway if version == 4 else config.machine.gateway6: ""}
             yield _Need("node ports", "node-ports", protocol, port, "translated", callers)
     for each in network.traffic():
         if each.carries_pods or config.emulates_control or network.discovers_nodes or is_routed:
             affects = "pods" if each.carries_pods else "routes"
-            yield _Need(each.purpose, affects, each.protocol, each.port, "peer", nodes)
-    used = {route.dev for route in kernel.root.routes()}
+            # Only BGP has sessions for each IP version.
+            ends = peers if each.port == _BGP_PORT else nodes
+            yield _Need(each.purpose, affects, each.protocol, each.port, "peer", ends)
+    used = {
+        route.dev
+        for route in kernel.root.routes("main", version)
+        if not is_link_local(route.dst.network)
+    }
     for link in kernel.root.links():
         if link.name in used and link.kind == "vxlan":
-            yield _Need(f"{network.name}'s VXLAN", "pods", "udp", link.port, "tunnel", nodes)
+            yield _Need(
+                f"{network.name}'s VXLAN",
+                "pods",
+                "udp",
+                link.port,
+                "tunnel",
+                peers if (link.local or 0) > IP_MAX else nodes,
+            )
         elif link.name in used and link.kind == "ipip":
             yield _Need("IP in IP", "pods", "ipip", 0, "tunnel", nodes)
 
 
 class _Check:
-    def __init__(self, config: NodeConfig, kernel: Kernel) -> None:
+    def __init__(self, config: NodeConfig, kernel: Kernel, version: int) -> None:
         self._config = config
+        self._version = version
         self._root = kernel.root
-        self._run = DryRun(kernel.root.netfilter)
+        self._runs = {each: DryRun(kernel.root.netfilter.of(each)) for each in (4, version)}
         network = config.pod_network
         patterns = (_KUBE_PROXY_RULES, network.intended_drops, *network.policy_drops.values())
         self._intended = "|".join(filter(None, patterns))
@@ -138,7 +162,9 @@ class _Check:
 
     def local(self, need: _Need) -> None:
         """Evaluate each packet that the node sends or receives for a need."""
-        own, proto, port = self._config.ip, _PROTOCOLS[need.protocol], need.port
+        version = ip_version(next(iter(need.peers), 0))
+        own = self._config.ip if version == 4 else self._config.ip6
+        proto, port = _PROTOCOLS[need.protocol], need.port
         nic = "lo" if own in need.peers else self._config.machine.nic.name
         other = _EPHEMERAL if proto == TCP or need.role != "peer" else port
         # After destination NAT, the packets of a node port are forwarded to a pod.
@@ -154,20 +180,21 @@ class _Check:
                 flows.append(Flow(INCOMING, proto, 0, own, port, other, nic, "", True))
         for flow in flows:
             field, direction = ("src", "in") if flow.in_dev else ("dst", "out")
-            for verdict, ips in self._run.verdicts(flow, field, need.peers):
+            for verdict, ips in self._runs[version].verdicts(flow, field, need.peers):
                 names = [need.peers[ip] for ip in ips] if len(ips) < len(need.peers) else []
                 self._add(need, direction, verdict, names)
 
     def forwarded(self, pods: Sequence[tuple[int, str, int]]) -> None:
         """Evaluate connections between the node's pods and a pod on another node."""
-        root, cidr = self._root, self._config.pod_network.pod_cidr
+        root, run = self._root, self._runs[self._version]
+        cidr = next(e for e in self._config.pod_network.pod_cidrs if e.version == self._version)
         remote = next(
             (
                 route.dst.network + 2
-                for route in root.routes()
+                for route in root.routes("main", self._version)
                 if route.gateway is not None and route.dst.network in cidr
             ),
-            cidr.network + (1 << 32 - cidr.length) - 2,
+            cidr.broadcast - 1,
         )
         outside = root.route_output(remote)
         for ip, protocol, port in pods:
@@ -180,10 +207,10 @@ class _Check:
             for is_reply in (False, True):
                 (src, in_dev, sport), (dst, out_dev, dport) = ends[::-1] if is_reply else ends
                 flow = Flow(FORWARDED, TCP, src, dst, sport, dport, in_dev, out_dev, is_reply)
-                if (verdict := self._run.verdict(flow)) is not None:
+                if (verdict := run.verdict(flow)) is not None:
                     spare = _EPHEMERAL + 1
                     other = flow._replace(sport=spare) if is_reply else flow._replace(dport=spare)
-                    found = self._run.verdict(other)
+                    found = run.verdict(other)
                     is_general = found is not None and found.text == verdict.text
                     only = 0 if is_general else port or _HTTPS
                     need = _Need("forwarded packets", "forwarding", protocol, only, "", {})

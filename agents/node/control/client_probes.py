@@ -29,17 +29,19 @@ BODY_TIMEOUT_S: Final = 0.5
 _STATUS_LINE: Final = re.compile(rb"HTTP/\d(?:\.\d)? (\d{3})([ -~]{0,64})")
 
 
-def _ipv4(addresses: list[str]) -> list[str]:
-    """Prefer the addresses that a trace can follow."""
-    return [each for each in addresses if ":" not in each] or addresses
+def from_hosts(resolver: Resolver, name: str, version: int) -> list[str]:
+    """Return the addresses of an IP version that the hosts file has for a name."""
+    return resolver.for_process({}, version=version).from_hosts(name)
 
 
-async def look_up(resolver: Resolver, name: str, timeout_s: float) -> LookupOutcome:
+async def look_up(
+    resolver: Resolver, name: str, timeout_s: float, version: int = 4
+) -> LookupOutcome:
     """Resolve a name; a query that no server answers ends the search."""
     config = parse_resolv_conf(resolver.resolv_conf())
     outcome: LookupOutcome = {
         "source": "hosts",
-        "addresses": _ipv4(resolver.from_hosts(name)),
+        "addresses": from_hosts(resolver, name, version),
         "aliases": [],
         "error": "",
         "servers": list(config.nameservers),
@@ -69,7 +71,9 @@ async def look_up(resolver: Resolver, name: str, timeout_s: float) -> LookupOutc
                     _note(outcome, reply)
                 step = resolution.send(replies)
     except StopIteration as done:
-        outcome["addresses"], outcome["error"] = _ipv4(done.value.addresses), ""
+        # Both queries were sent, as by most programs.
+        found = [each for each in done.value.addresses if (":" in each) == (version == 6)]
+        outcome["addresses"], outcome["error"] = found, "" if found else "NODATA"
         outcome["question"] = f"{done.value.name}."
     except TimeoutError:
         outcome["error"] = "timeout"

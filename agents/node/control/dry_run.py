@@ -14,8 +14,8 @@ from podwire.emulator.net.stack.netfilter.conntrack.connection import (
     Tuple,
 )
 from podwire.emulator.net.stack.netfilter.walk import header_tests
-from podwire.emulator.net.stack.packet import ICMP, TCP, UDP, Packet
-from podwire.emulator.net.wire import icmpv4, ipv4, tcp, udp
+from podwire.emulator.net.stack.packet import ICMP, ICMPV6, TCP, UDP, Packet
+from podwire.emulator.net.wire import icmpv4, icmpv6, ip, ipv4, tcp, udp
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
@@ -27,6 +27,7 @@ if TYPE_CHECKING:
 INCOMING: Final = ("PREROUTING", "INPUT")
 OUTGOING: Final = ("OUTPUT", "POSTROUTING")
 FORWARDED: Final = ("PREROUTING", "FORWARD", "POSTROUTING")
+_DISCOVERY_HOP_LIMIT: Final = 255
 _TABLES: Final = ("raw", "mangle", "filter")
 # Matches that keep state or need a socket.  They are assumed to let the packet pass.
 _UNPREDICTABLE: Final = frozenset(("limit", "statistic", "recent", "owner"))
@@ -36,7 +37,8 @@ _LOOK_AT_ADDRESSES: Final = frozenset(("set", "conntrack", "rpfilter"))
 class Flow(NamedTuple):
     """The first packet of a connection, or with ``is_reply`` the first one that comes back.
 
-    An ICMP packet is the error "fragmentation needed".
+    An ICMP packet is the error "fragmentation needed" or "packet too big".  With ICMPv6, a
+    ``dport`` is the type of a message of neighbor discovery instead.
     """
 
     chains: tuple[str, ...]
@@ -56,6 +58,7 @@ class Verdict(NamedTuple):
     table: str
     chain: str
     spec: RuleSpec | None
+    version: int = 4
 
     @property
     def text(self) -> str:
@@ -65,7 +68,9 @@ class Verdict(NamedTuple):
     @property
     def repair(self) -> str:
         """The command that removes the rule."""
-        return f"iptables {self._arguments('-D', 'ACCEPT')}"
+        return (
+            f"{'ip6tables' if self.version == 6 else 'iptables'} {self._arguments('-D', 'ACCEPT')}"
+        )
 
     def _arguments(self, operation: str, policy: str) -> str:
         table = "" if self.table == "filter" else f"-t {self.table} "
@@ -114,7 +119,7 @@ class DryRun:
                     if isinstance(found, Verdict):
                         return found
                     if not found and chain.policy == "DROP":
-                        return Verdict(table.name, name, None)
+                        return Verdict(table.name, name, None, self._netfilter.version)
         return None
 
     def verdicts(
@@ -130,15 +135,17 @@ class DryRun:
             found, same = self.verdict(flow), left
             if self._decisive:
                 packet = _packet(flow)
-                signatures = [self._signature(packet, flow, field, ip) for ip in left]
-                same = [ip for ip, s in zip(left, signatures, strict=True) if s == signatures[0]]
+                signatures = [self._signature(packet, flow, field, each) for each in left]
+                same = [
+                    each for each, s in zip(left, signatures, strict=True) if s == signatures[0]
+                ]
             if found is not None:
                 yield found, same
             done = set(same)
-            left = [ip for ip in left if ip not in done]
+            left = [each for each in left if each not in done]
 
-    def _signature(self, packet: Packet, flow: Flow, field: str, ip: int) -> list[bool]:
-        setattr(packet, field, ip)
+    def _signature(self, packet: Packet, flow: Flow, field: str, address: int) -> list[bool]:
+        setattr(packet, field, address)
         packet.ct = _connection(flow._replace(src=packet.src, dst=packet.dst))
         return [all(test(packet, i, o) for test in tests) for tests, i, o in self._decisive]
 
@@ -151,7 +158,7 @@ class DryRun:
             if not self._matches(spec, packet, in_dev, out_dev):
                 continue
             if spec.jump in ("DROP", "REJECT"):
-                return Verdict(table.name, chain.name, spec)
+                return Verdict(table.name, chain.name, spec, self._netfilter.version)
             if spec.jump in ("ACCEPT", "RETURN"):
                 return spec.jump == "ACCEPT"
             if spec.next_chain:
@@ -198,7 +205,14 @@ def _packet(flow: Flow) -> Packet:
         payload = udp.build(flow.src, flow.dst, flow.sport, flow.dport, b"")
     elif flow.proto == ICMP:
         payload = icmpv4.error(icmpv4.UNREACHABLE, icmpv4.FRAG_NEEDED, b"").emit()
-    packet = Packet(ipv4.build(flow.src, flow.dst, flow.proto, payload), in_dev=flow.in_dev)
+    elif flow.proto == ICMPV6:
+        message = icmpv4.error(flow.dport or icmpv6.PACKET_TOO_BIG, 0, b"")
+        payload = icmpv6.emit(message, flow.src, flow.dst)
+    is_discovery = flow.proto == ICMPV6 and bool(flow.dport)
+    ttl = _DISCOVERY_HOP_LIMIT if is_discovery else ipv4.DEFAULT_TTL
+    data = ip.build(flow.src, flow.dst, flow.proto, payload, ttl=ttl)
+    packet = Packet(data, in_dev=flow.in_dev)
+    packet.ct = UNTRACKED if is_discovery else None
     packet.ct_reply = flow.is_reply
     return packet
 

@@ -11,9 +11,11 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.node.control.probes import FULL_SIZE_OFFSET
-from podwire.emulator.net.addr import format_ip, parse_ip
+from podwire.emulator.net.addr import format_ip, parse_address
+from podwire.emulator.net.stack.ip.family import family_of
 from podwire.emulator.net.stack.sock.tcp import Endpoint
 from podwire.emulator.net.stack.trace import MAX_ADVANCE
+from podwire.emulator.net.wire import tcp
 from podwire.emulator.net.wire.tcp_segment import SEQ_MASK
 
 if TYPE_CHECKING:
@@ -25,7 +27,6 @@ if TYPE_CHECKING:
 
 # The payload of a jumbo frame; only loopback devices carry more.
 MAX_PAYLOAD: Final = 8960
-HEADER_BYTES: Final = 40
 SENDS: Final = 4
 FIRST_POLL_S: Final = 0.001
 
@@ -33,7 +34,7 @@ FIRST_POLL_S: Final = 0.001
 async def connect(ns: NetNs, probe: Probe, timeout_s: float) -> TcpConnection | None:
     """Open a connection; None if that fails."""
     try:
-        remote = Endpoint(parse_ip(probe.dst), probe.port)
+        remote = Endpoint(parse_address(probe.dst), probe.port)
         connection = ns.sockets.tcp_connect(remote, iss=probe.number)
     except OSError:
         return None
@@ -68,7 +69,8 @@ async def send(
     connection = _find(kernel, probe.number)
     if connection is None or connection.settings.mtu_probing:
         return 0, True
-    size = min(connection.snd.mss, mtu - HEADER_BYTES if mtu else MAX_PAYLOAD)
+    headers = family_of(connection.remote.ip).header_len + tcp.HEADER_LEN
+    size = min(connection.snd.mss, mtu - headers if mtu else MAX_PAYLOAD)
     clock = asyncio.get_running_loop().time
     for _ in range(SENDS):
         connection.send_duplicate(probe.number - probe.ident, size)
@@ -77,10 +79,10 @@ async def send(
             await asyncio.sleep(min(pause, max(until - clock(), FIRST_POLL_S)))
             pause *= 2
             if any(map(_is_answer, trace.steps)):
-                return size + HEADER_BYTES, True
+                return size + headers, True
             if not connection.connected:
                 return 0, True
-    return size + HEADER_BYTES, False
+    return size + headers, False
 
 
 def _is_answer(step: TraceStep) -> bool:

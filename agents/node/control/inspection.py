@@ -2,45 +2,72 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, cast
 
 from podwire.agents.node.control import daemon_state, obstacles
 from podwire.agents.node.control.blocked import blocked
 from podwire.agents.node.control.kernel_state import brief_state, namespace_state
 from podwire.agents.node.control.mismatches import mismatches
+from podwire.agents.node.control.versions import wants_of_version
 from podwire.emulator.net.faults import DNS_PODS
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from podwire.agents.node.services import Services
-    from podwire.emulator.host.control.node_state import NodeState, PortImpairment
+    from podwire.emulator.host.control.node_state import NodeState, PortImpairment, VersionState
+    from podwire.emulator.host.control.wants import Wants
     from podwire.emulator.net.stack.kernel import Kernel
 
 
 def inspect(name: str, kernel: Kernel, services: Services, *, brief: bool = False) -> NodeState:
     """Return the state of a node, without changing it; see ``NodeClient.inspect``."""
-    wants, name_of = daemon_state.all_wants(services), services.links.name_of
-    sessions = daemon_state.sessions_of(services, wants)
-    links, host_ports = services.uplink.links, services.uplink.host_ports
-    others = (kernel.netns(each) for each in kernel.netns_names() if each != kernel.root.name)
-    return {
+    wants, families = daemon_state.all_wants(services), services.config.families
+    versions = {
+        str(version): _of_version(
+            kernel,
+            services,
+            wants if families == (4,) else [wants_of_version(each, version) for each in wants],
+            version,
+            brief=brief,
+        )
+        for version in families
+    }
+    state: NodeState = {
+        **cast("NodeState", versions[str(families[0])]),
         "name": name,
         "enforces_policies": services.enforces_policies,
         "dns_port": _dns_port(kernel),
-        "namespaces": [brief_state(kernel.root)]
-        if brief
-        else [namespace_state(ns) for ns in (kernel.root, *others)],
         "daemons": {unit.name: unit.state for unit in services.units.values()},
+        "proxy": daemon_state.proxy_state(services, brief=brief),
+        "detours": {} if services.pods is None else {**services.pods.detours()},
+        "daemon_faults": obstacles.daemon_faults(services),
+        "links": obstacles.impaired_links(services.uplink.links),
+        "misconfigurations": obstacles.misconfigurations(services),
+    }
+    if 6 in families:
+        state["versions"] = versions
+    return state
+
+
+def _of_version(
+    kernel: Kernel, services: Services, wants: Sequence[Wants], version: int, *, brief: bool
+) -> VersionState:
+    name_of, uplink = services.links.name_of, services.uplink
+    sessions = daemon_state.sessions_of(services, wants)
+    others = (kernel.netns(each) for each in kernel.netns_names() if each != kernel.root.name)
+    subnets = daemon_state.subnets_of(kernel.root, services)
+    machines, node_ports = uplink.links.machines, uplink.host_ports.node_ports
+    return {
+        "namespaces": [brief_state(kernel.root, version)]
+        if brief
+        else [namespace_state(ns, version) for ns in (kernel.root, *others)],
         "sessions": daemon_state.notable_sessions(sessions) if brief else sessions,
         "session_counts": daemon_state.count_sessions(sessions),
         "mismatches": mismatches(kernel.root, wants, name_of),
-        "proxy": daemon_state.proxy_state(services, brief=brief),
-        "subnets": daemon_state.subnets_of(kernel.root, services),
+        "subnets": [each for each in subnets if (":" in each) == (version == 6)],
         "tunnels": daemon_state.tunnels_of(kernel.root, wants, name_of),
-        "detours": {} if services.pods is None else {**services.pods.detours()},
-        "blocked": blocked(services, kernel, links.machines, host_ports.node_ports),
-        "daemon_faults": obstacles.daemon_faults(services),
-        "links": obstacles.impaired_links(links),
-        "misconfigurations": obstacles.misconfigurations(services),
+        "blocked": blocked(services, kernel, machines, node_ports, version),
     }
 
 

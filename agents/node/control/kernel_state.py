@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.agents.node.control.anomalies import anomalies
 from podwire.agents.node.control.filtered import filtered
-from podwire.emulator.net.addr import V6, format_ip, format_mac
+from podwire.emulator.net.addr import V6, format_ip, format_mac, is_link_local
 from podwire.emulator.net.stack.sock.tcp_state import State
 
 if TYPE_CHECKING:
@@ -18,12 +18,12 @@ NOTICEABLE_DELAY_S: Final = 0.05
 NOTICEABLE_RATE: Final = 10_000_000
 
 
-def namespace_state(ns: NetNs) -> NamespaceState:
+def namespace_state(ns: NetNs, version: int = 4) -> NamespaceState:
     """Return the devices, tables, listeners and drop counters of a namespace."""
     return {
         "name": ns.name,
-        "devices": _devices(ns),
-        "routes": _routes(ns),
+        "devices": _devices(ns, version),
+        "routes": _routes(ns, version),
         "neighbours": [
             {
                 "ip": format_ip(entry.ip),
@@ -31,7 +31,7 @@ def namespace_state(ns: NetNs) -> NamespaceState:
                 "device": entry.dev,
                 "state": str(entry.state),
             }
-            for entry in ns.neighs()
+            for entry in ns.neighs(version)
         ],
         "fdb": [
             {"mac": format_mac(entry.mac), "device": entry.dev, "dst": format_ip(entry.dst)}
@@ -39,21 +39,21 @@ def namespace_state(ns: NetNs) -> NamespaceState:
             if entry.dst is not None
         ],
         "listeners": _listeners(ns),
-        "redirects": _redirects(ns),
+        "redirects": _redirects(ns, version),
         "drops": {str(reason): counter.packets for reason, counter in ns.drops.items()},
         "sysctls": dict(ns.sysctl),
         "conntrack_count": len(ns.netfilter.conntrack),
         "conntrack_max": ns.netfilter.conntrack.limit,
         "anomalies": anomalies(ns),
-        "filtered": filtered(ns),
+        "filtered": filtered(ns, version),
     }
 
 
-def brief_state(ns: NetNs) -> NamespaceState:
+def brief_state(ns: NetNs, version: int = 4) -> NamespaceState:
     """Return only the devices and drop counters of a namespace."""
     return {
         "name": ns.name,
-        "devices": _devices(ns),
+        "devices": _devices(ns, version),
         "routes": [],
         "neighbours": [],
         "fdb": [],
@@ -68,9 +68,10 @@ def brief_state(ns: NetNs) -> NamespaceState:
     }
 
 
-def _devices(ns: NetNs) -> list[Device]:
+def _devices(ns: NetNs, version: int) -> list[Device]:
     addresses: dict[str, list[str]] = {}
-    for address in ns.addrs():
+    # Link-local IPv6 addresses are not unique, and no daemon configures them.
+    for address in (each for each in ns.addrs(version) if not is_link_local(each.ip)):
         addresses.setdefault(address.dev, []).append(f"{format_ip(address.ip)}/{address.length}")
     return [
         {
@@ -117,13 +118,13 @@ def _qdisc_impairs(ns: NetNs, device: str) -> bool:
     return is_slow or bool(each.loss or each.corrupt or each.duplicate or each.reorder)
 
 
-def _redirects(ns: NetNs) -> bool:
-    table = None if ns is ns.kernel.root else ns.netfilter.made_tables.get("nat")
+def _redirects(ns: NetNs, version: int) -> bool:
+    table = None if ns is ns.kernel.root else ns.netfilter.of(version).made_tables.get("nat")
     chains = table.present.values() if table else ()
     return any(rule.spec.jump in ("REDIRECT", "DNAT") for chain in chains for rule in chain.rules)
 
 
-def _routes(ns: NetNs) -> list[Route]:
+def _routes(ns: NetNs, version: int) -> list[Route]:
     return [
         {
             "dst": f"{format_ip(route.dst.network)}/{route.dst.length}",
@@ -133,17 +134,22 @@ def _routes(ns: NetNs) -> list[Route]:
             "protocol": route.protocol,
             "table": table,
         }
-        for table in ns.tables()
+        for table in ns.tables(version)
         if table != "local"
-        for route in ns.routes(table)
+        for route in ns.routes(table, version)
+        if not is_link_local(route.dst.network)
         for path in [each for _, each in route.paths] or [route]
     ]
 
 
 def _listeners(ns: NetNs) -> list[Listener]:
-    return [
-        {"protocol": each.proto, "address": format_ip(each.tcp.local.ip), "port": each.local.port}
-        for each in ns.sockets.sockets()
-        if each.tcp.state is (State.LISTEN if each.proto == "tcp" else State.CLOSED)
-        and not (each.v6only and each.local.ip == V6)  # diagnoses take :: for both families
-    ]
+    found: list[Listener] = []
+    for each in ns.sockets.sockets():
+        local = each.tcp.local
+        if each.tcp.state is (State.LISTEN if each.proto == "tcp" else State.CLOSED):
+            found.append(
+                {"protocol": each.proto, "address": format_ip(local.ip), "port": local.port}
+            )
+            if local.ip == V6 and each.v6only:
+                found[-1]["v6only"] = True
+    return found

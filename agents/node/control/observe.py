@@ -6,7 +6,7 @@ import asyncio
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.control_methods import NodeMethod
-from podwire.emulator.net.addr import LOOPBACK6, format_ip, is_link_local, parse_ip
+from podwire.emulator.net.addr import LOOPBACK6, format_ip, ip_version, is_link_local, parse_address
 from podwire.emulator.net.wire import pcapng
 
 if TYPE_CHECKING:
@@ -122,10 +122,10 @@ class Observer:
 
     async def routes_to(self, call: Call) -> dict[str, list[str]]:
         """Serve ``NodeClient.routes_to``."""
-        routes = self._kernel.root.routes()
         found: dict[str, list[str]] = {}
         for address in call.param("addresses", list):
-            ip = parse_ip(address)
+            ip = parse_address(address)
+            routes = self._kernel.root.routes("main", ip_version(ip))
             matching = {route.dst for route in routes if ip in route.dst}
             ordered = sorted(matching, key=lambda dst: -dst.length)
             found[address] = [f"{format_ip(dst.network)}/{dst.length}" for dst in ordered]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, cast
 
-from podwire.emulator.net.addr import parse_ip
+from podwire.emulator.net.addr import parse_address
 
 if TYPE_CHECKING:
     from podwire.agents.node.links import Links
@@ -36,7 +36,7 @@ def impaired_links(links: Links) -> list[ImpairedLink]:
     for address, impairment in links.faults().items():
         effect = impairment.describe()
         link = found.setdefault(effect, {"peers": [], "effect": effect, "loss": impairment.loss})
-        link["peers"].append(links.machines[parse_ip(address)])
+        link["peers"].append(links.machines[parse_address(address)])
     return list(found.values())
 
 

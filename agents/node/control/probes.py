@@ -12,9 +12,12 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import format_ip, parse_ip
+from podwire.emulator.net.addr import format_ip, ip_version, join_host_port, parse_address
+from podwire.emulator.net.stack.ip.family import family_of
+from podwire.emulator.net.stack.packet import ICMPV6
 from podwire.emulator.net.stack.sock.tcp import Endpoint
 from podwire.emulator.net.stack.trace import TraceFilter
+from podwire.emulator.net.stack.trace_headers import icmp_name
 from podwire.emulator.net.wire import icmpv4
 
 if TYPE_CHECKING:
@@ -55,8 +58,8 @@ class Probe:
         """Parse a probe from a control frame; UsageError if it is invalid."""
         try:
             probe = cls(**value)  # type: ignore[arg-type]
-            parse_ip(probe.src)
-            parse_ip(probe.dst)
+            parse_address(probe.src)
+            parse_address(probe.dst)
         except TypeError as error:
             raise UsageError(f"invalid probe: {error}") from None
         if probe.kind not in KINDS or not 0 <= probe.port < 65536:
@@ -78,7 +81,7 @@ class Probe:
         what = "TCP SYN" if self.kind == "tcp" else "UDP datagram"
         if self.ident:
             what = "full-size TCP segment" if self.kind == "tcp" else "DNS query"
-        return f"{what} {self.src} > {self.dst}:{self.port}"
+        return f"{what} {self.src} > {join_host_port(self.dst, self.port)}"
 
 
 class ProbeResult(NamedTuple):
@@ -120,7 +123,7 @@ def namespace_of(kernel: Kernel, ip: int) -> NetNs:
     """Return the namespace with an address; UsageError if there is none."""
     for name in kernel.netns_names():
         ns = kernel.netns(name)
-        if any(info.ip == ip for info in ns.addrs()):
+        if any(info.ip == ip for info in ns.addrs(ip_version(ip))):
             return ns
     raise UsageError(f"{kernel.hostname} has no namespace with the address {format_ip(ip)}")
 
@@ -129,7 +132,7 @@ async def send_tcp(ns: NetNs, probe: Probe, timeout_s: float) -> ProbeResult:
     """Send a SYN, and reset the connection before the application can accept it."""
     try:
         connection = ns.sockets.tcp_connect(
-            Endpoint(parse_ip(probe.dst), probe.port), iss=probe.number
+            Endpoint(parse_address(probe.dst), probe.port), iss=probe.number
         )
     except OSError as error:
         return ProbeResult(False, f"not sent: {error.strerror}", answered=False)
@@ -153,7 +156,8 @@ async def send_tcp(ns: NetNs, probe: Probe, timeout_s: float) -> ProbeResult:
         connection.abort()
     if not is_open:
         return ProbeResult(False, f"response: {os.strerror(connection.error)}", answered=True)
-    return ProbeResult(True, f"response: SYN,ACK; {probe.dst}:{probe.port} is open", answered=True)
+    target = join_host_port(probe.dst, probe.port)
+    return ProbeResult(True, f"response: SYN,ACK; {target} is open", answered=True)
 
 
 async def send_ping(sock: PingSocket, probe: Probe, timeout_s: float) -> ProbeResult:
@@ -161,7 +165,7 @@ async def send_ping(sock: PingSocket, probe: Probe, timeout_s: float) -> ProbeRe
     arrived = asyncio.Event()
     sock.notify = arrived.set
     try:
-        sock.send(parse_ip(probe.dst), probe.number, probe.token.ljust(PING_BYTES, b"\0"))
+        sock.send(parse_address(probe.dst), probe.number, probe.token.ljust(PING_BYTES, b"\0"))
         async with asyncio.timeout(timeout_s):
             while (answer := sock.receive()) is None:
                 arrived.clear()
@@ -175,7 +179,7 @@ async def send_ping(sock: PingSocket, probe: Probe, timeout_s: float) -> ProbeRe
 
 def _ping_answer(answer: EchoResponse) -> ProbeResult:
     source = format_ip(answer.source)
-    if answer.icmp_type == icmpv4.ECHO_REPLY:
+    if answer.icmp_type == family_of(answer.source).echo_reply:
         return ProbeResult(
             True, f"response: echo reply from {source}, ttl {answer.ttl}", answered=True
         )
@@ -183,6 +187,8 @@ def _ping_answer(answer: EchoResponse) -> ProbeResult:
 
 
 def _icmp_error_text(answer: EchoResponse) -> str:
+    if ip_version(answer.source) == 6:
+        return icmp_name(ICMPV6, answer.icmp_type, answer.code)
     if answer.icmp_type == icmpv4.TIME_EXCEEDED:
         return "time exceeded"
     if answer.icmp_type == icmpv4.UNREACHABLE:
@@ -202,7 +208,7 @@ _UNREACHABLE: Final = {
 async def send_udp(ns: NetNs, probe: Probe, timeout_s: float) -> ProbeResult:
     """Send one datagram with the token; a reply that repeats it is traced, too."""
     try:
-        sock = ns.sockets.udp_bind(remote=Endpoint(parse_ip(probe.dst), probe.port))
+        sock = ns.sockets.udp_bind(remote=Endpoint(parse_address(probe.dst), probe.port))
     except OSError as error:
         return ProbeResult(False, f"not sent: {error.strerror}", answered=False)
     header = probe.number.to_bytes(2) + _QUERY_HEADER if probe.ident == DNS_QUERY else b""

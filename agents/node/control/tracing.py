@@ -10,7 +10,7 @@ from podwire.agents.node.control import probes
 from podwire.agents.node.control.probes import Probe
 from podwire.emulator.base.control_methods import NodeMethod
 from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.emulator.net.addr import parse_ip
+from podwire.emulator.net.addr import parse_address
 from podwire.emulator.net.aio.stack import StackNetwork
 from podwire.emulator.userland.dns.resolver import Resolver
 
@@ -126,8 +126,8 @@ class Tracer:
             "udp": call.param("udp", bool, False),
             "question": call.param("question", str, ""),
         }
-        parse_ip(request["dst"])
-        ns = probes.namespace_of(self._kernel, parse_ip(src))
+        parse_address(request["dst"])
+        ns = probes.namespace_of(self._kernel, parse_address(src))
         sock = None
         if not request["port"]:
             if len(self._pings) >= MAX_PLANNED_PINGS:
@@ -160,7 +160,7 @@ class Tracer:
                 task.cancel()
 
     async def _send(self, probe: Probe, timeout_s: float) -> ProbeOutcome:
-        ns = probes.namespace_of(self._kernel, parse_ip(probe.src))
+        ns = probes.namespace_of(self._kernel, parse_address(probe.src))
         began = self._env.clock.monotonic()
         if probe.kind == "tcp":
             result = await probes.send_tcp(ns, probe, timeout_s)
@@ -186,23 +186,23 @@ class Tracer:
 
     async def probe_lookup(self, call: Call) -> LookupOutcome | None:
         """Serve ``NodeClient.probe_lookup``."""
-        from podwire.agents.node.control.client_probes import look_up
+        from podwire.agents.node.control.client_probes import from_hosts, look_up
 
         kubelet = self._services.kubelet
         worker = kubelet and kubelet.find(call.param("namespace", str), call.param("pod", str))
         for container in worker.containers.values() if worker else ():
             resolver = container.network.resolver
             if isinstance(resolver, Resolver):
-                name = call.param("name", str)
-                if not call.param("hosts_only", bool) or resolver.from_hosts(name):
-                    return await look_up(resolver, name, call.param("timeout_s", float))
+                name, version = call.param("name", str), call.param("version", int, 4)
+                if not call.param("hosts_only", bool) or from_hosts(resolver, name, version):
+                    return await look_up(resolver, name, call.param("timeout_s", float), version)
         return None
 
     async def probe_request(self, call: Call) -> RequestOutcome:
         """Serve ``NodeClient.probe_request``."""
         from podwire.agents.node.control.client_probes import request
 
-        ns = probes.namespace_of(self._kernel, parse_ip(call.param("src", str)))
+        ns = probes.namespace_of(self._kernel, parse_address(call.param("src", str)))
         return await request(
             StackNetwork(ns),
             (call.param("dst", str), call.param("port", int)),
@@ -217,7 +217,7 @@ class Tracer:
         from podwire.agents.node.control import full_size
 
         probe, timeout_s = _parse(call.param("probe", dict)), call.param("timeout_s", float)
-        ns = probes.namespace_of(self._kernel, parse_ip(probe.src))
+        ns = probes.namespace_of(self._kernel, parse_address(probe.src))
         connection = await full_size.connect(ns, probe, timeout_s)
         if connection is None:
             return []

@@ -6,6 +6,7 @@ from itertools import permutations
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.node.control.dry_run import FORWARDED, INCOMING, OUTGOING, DryRun, Flow
+from podwire.emulator.net.addr import ip_version
 from podwire.emulator.net.stack.packet import IPIP, TCP, UDP
 from podwire.emulator.net.wire import sleeve
 from podwire.emulator.net.wire.describe import VXLAN_PORTS
@@ -16,6 +17,7 @@ if TYPE_CHECKING:
     from podwire.agents.node.config import NodeConfig
     from podwire.emulator.host.control.node_state import Blocked
     from podwire.emulator.net.stack.netns import NetNs
+    from podwire.emulator.net.topology import Interface
 
 # Forwarding is evaluated between one host of each of this many links.
 MAX_LINKS: Final = 12
@@ -32,12 +34,15 @@ _TRANSIT: Final = (
 )
 
 
-def blocked_by_router(config: NodeConfig, ns: NetNs) -> list[Blocked]:
+def blocked_by_router(config: NodeConfig, ns: NetNs, version: int = 4) -> list[Blocked]:
     """Evaluate the router's BGP sessions, and the packets between hosts that it forwards."""
-    run = DryRun(ns.netfilter)
+    run = DryRun(ns.netfilter.of(version))
     found: dict[tuple[str, int, str], Blocked] = {}
     general = set()
-    for purpose, port, peer, flow in (*_sessions(config, ns), *_transit(config, ns)):
+    for purpose, port, peer, flow in (
+        *_sessions(config, ns, version),
+        *_transit(config, ns, version),
+    ):
         verdict = run.verdict(flow)
         if verdict is None or (flow.proto != TCP and verdict.text in general):
             continue
@@ -61,13 +66,18 @@ def blocked_by_router(config: NodeConfig, ns: NetNs) -> list[Blocked]:
     return [*found.values()]
 
 
-def _sessions(config: NodeConfig, ns: NetNs) -> Iterator[tuple[str, int, str, Flow]]:
+def _address(nic: Interface, version: int) -> int:
+    return next(each.ip for each in nic.addresses if ip_version(each.ip) == version)
+
+
+def _sessions(config: NodeConfig, ns: NetNs, version: int) -> Iterator[tuple[str, int, str, Flow]]:
     for nic in config.machine.interfaces if config.machine.speaks_bgp else ():
-        own, name = nic.addresses[0].ip, nic.name
+        name = nic.name
         for port in config.topology.ports[nic.segment] if name in ns.devices else ():
-            peer, ip = port.machine, port.ip
+            peer = port.machine
             if peer.name == config.name or not peer.speaks_bgp:
                 continue
+            own, ip = _address(nic, version), _address(port.interface, version)
             for ours, theirs, is_ours in (
                 (_BGP_PORT, _EPHEMERAL, False),
                 (_EPHEMERAL, _BGP_PORT, True),
@@ -77,12 +87,12 @@ def _sessions(config: NodeConfig, ns: NetNs) -> Iterator[tuple[str, int, str, Fl
                 yield from (("BGP", _BGP_PORT, peer.name, each) for each in (incoming, outgoing))
 
 
-def _transit(config: NodeConfig, ns: NetNs) -> Iterator[tuple[str, int, str, Flow]]:
+def _transit(config: NodeConfig, ns: NetNs, version: int) -> Iterator[tuple[str, int, str, Flow]]:
     hosts = {each.nic.segment: each for each in config.topology.of_kind("client", "node")}
     routed = [
         (host, route.dev)
         for host in hosts.values()
-        if (route := ns.route_output(host.ip)) is not None and route.dev
+        if (route := ns.route_output(_address(host.nic, version))) is not None and route.dev
     ]
     # The hosts on the router's own links come first.
     own = {nic.segment for nic in config.machine.interfaces}
@@ -92,5 +102,6 @@ def _transit(config: NodeConfig, ns: NetNs) -> Iterator[tuple[str, int, str, Flo
         kinds = _TRANSIT if source.kind == target.kind == "node" else _TRANSIT[:1]
         for purpose, proto, port in kinds if in_dev != out_dev else ():
             ports = _EPHEMERAL, port or _ANY_PORT
-            flow = Flow(FORWARDED, proto, source.ip, target.ip, *ports, in_dev, out_dev)
+            ends = _address(source.nic, version), _address(target.nic, version)
+            flow = Flow(FORWARDED, proto, *ends, *ports, in_dev, out_dev)
             yield purpose, port, "", flow

@@ -90,13 +90,21 @@ def evidence_of(
     api_error: str,
     logs: Mapping[str, str],
 ) -> Evidence:
-    """Combine what was read; ``states`` has each machine's state, or why it does not respond."""
+    """Combine what was read, for the primary IP version.
+
+    ``states`` has each machine's state, or why it does not respond.
+    """
     components = [status["controlplane"], status["etcd"], *machines_of(status)]
-    named = states.items()
+    named, versions = states.items(), versions_of(status)
+    ranges = {
+        4: (status.get("pod_cidr") or "", status.get("service_cidr") or ""),
+        6: (status.get("pod_cidr6", ""), status.get("service_cidr6", "")),
+    }
     return Evidence(
         network=status["network"],
-        pod_cidr=status.get("pod_cidr") or "",
-        service_cidr=status.get("service_cidr") or "",
+        pod_cidr=ranges[4][0],
+        service_cidr=ranges[4][1],
+        ranges={version: ranges[version] for version in versions if 6 in versions},
         topology=Topology.from_json(status["topology"]) if "topology" in status else Topology(),
         objects=objects,
         api_error=api_error,
@@ -107,7 +115,13 @@ def evidence_of(
         hosts={each["name"]: each["machine"] for each in components if "machine" in each},
         lost={each["name"]: each["lost"] for each in status.get("machines", ()) if each["lost"]},
         silent={name: state for name, state in named if isinstance(state, str)},
-    )
+    ).of_version(versions[0])
+
+
+def versions_of(status: ClusterStatus) -> tuple[int, ...]:
+    """Return the IP versions of pods and Services, the primary one first."""
+    primary, other = (6, 4) if status.get("primary_family") == "ipv6" else (4, 6)
+    return (primary, other) if status.get("ip_family") == "dual" else (primary,)
 
 
 async def _objects(

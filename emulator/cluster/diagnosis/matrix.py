@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cluster.client.status import check_node, machines_of
 from podwire.emulator.cluster.diagnosis.core.exchanges import result_of
+from podwire.emulator.cluster.diagnosis.core.families import only, pod_in, service_in
 from podwire.emulator.cluster.diagnosis.core.matrix import (
     Column,
     Matrix,
@@ -15,10 +16,11 @@ from podwire.emulator.cluster.diagnosis.core.matrix import (
     is_running,
     verdict,
 )
-from podwire.emulator.cluster.diagnosis.gather import why_down
-from podwire.emulator.cluster.diagnosis.targets import Targets, address_of
+from podwire.emulator.cluster.diagnosis.gather import versions_of, why_down
+from podwire.emulator.cluster.diagnosis.targets import Targets, addresses_of
 from podwire.emulator.host.control.node import NodeClient, OutdatedNodeError
 from podwire.emulator.host.control.transport import UNIX_SOCKETS
+from podwire.emulator.kube.client.meta import service_versions
 from podwire.emulator.kube.client.resource import ENDPOINTSLICES, PODS, SERVICES
 
 if TYPE_CHECKING:
@@ -43,13 +45,24 @@ async def trace_matrix(
     namespace: str = "default",
     nodes: bool = False,
     timeout_s: float | None = None,
+    version: int = 0,
     transport: Connector = UNIX_SOCKETS,
 ) -> Matrix:
-    """Probe the Services and pods of a namespace from its pods, or all machines from each other."""
+    """Probe the Services and pods of a namespace from its pods, or all machines from each other.
+
+    Without a ``version``, the probes have the cluster's primary IP version.
+    """
+    version = version or versions_of(status)[0]
+    if version not in versions_of(status) and not (nodes and version == 4):
+        raise UsageError(f"the cluster has no IPv{version}; start one with '--ip-family dual'")
     machines = {each["name"]: each for each in machines_of(status)}
     notes = []
     if nodes:
-        sources = [(name, name, address_of(status, each)) for name, each in machines.items()]
+        sources = [
+            (name, name, ip)
+            for name, each in machines.items()
+            for ip in only(addresses_of(status, each), version)
+        ]
         targets = [Column(name, (ip,), 0) for name, _, ip in sources]
     else:
         if why := why_down(status["controlplane"]):
@@ -57,7 +70,7 @@ async def trace_matrix(
         services, slices, listed = await asyncio.gather(
             *(api.list(each, namespace) for each in (SERVICES, ENDPOINTSLICES, PODS))
         )
-        pods = [each for each in listed.items if is_running(each)]
+        pods = [*filter(is_running, (pod_in(each, version) for each in listed.items))]
         if not pods:
             raise UsageError(f"namespace {namespace!r} has no running pods")
         if idle := len(listed.items) - len(pods):
@@ -67,7 +80,15 @@ async def trace_matrix(
             (pod["metadata"]["name"], machine(pod["spec"]["nodeName"]), pod["status"]["podIP"])
             for pod in pods
         ]
-        targets = list(columns(services.items, slices.items, pods))
+        served = [service_in(e, version) for e in services.items if version in service_versions(e)]
+        if others := sum(
+            bool(e["spec"].get("ipFamilies"))
+            for e in services.items
+            if version not in service_versions(e)
+        ):
+            notes.append(f"Services without IPv{version} are omitted: {others}")
+        own = [each for each in slices.items if each.get("addressType") == f"IPv{version}"]
+        targets = list(columns(served, own, pods))
     for what, count, limit in (
         ("sources", len(sources), MAX_SOURCES),
         ("targets", len(targets), MAX_TARGETS),

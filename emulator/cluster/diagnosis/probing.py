@@ -14,7 +14,9 @@ from podwire.emulator.cluster.diagnosis.core.exchanges import (
     probed,
     summarize,
 )
+from podwire.emulator.cluster.diagnosis.core.families import version_of
 from podwire.emulator.cluster.diagnosis.targets import DEFAULT_PORTS
+from podwire.emulator.net.addr import address_or_none, join_host_port
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -114,6 +116,7 @@ class Prober:
                 client.pod,
                 target.name,
                 hosts_only=hosts_only,
+                version=self._targets.version,
                 timeout_s=timeout_s,
             )
 
@@ -164,7 +167,9 @@ class Prober:
         return bool(servers) and (await self._targets.endpoints(servers[0], DNS_PORT)).total > 0
 
     async def _query(self, found: LookupOutcome, count: int, timeout_s: float) -> list[Probed]:
-        servers = [each for each in found["servers"] if "." in each]
+        versions = {*map(version_of, self._sender.client.addresses)}
+        usable = (each for each in found["servers"] if address_or_none(each) is not None)
+        servers = [each for each in usable if version_of(each) in versions]
         if not servers:
             return []
         await self._sender.include((await self._targets.endpoints(servers[0], DNS_PORT)).nodes)
@@ -323,7 +328,7 @@ class Prober:
         return url
 
     async def _get(self, url: Destination, connect: Probed, *, is_alone: bool) -> Probed:
-        host = url.host if url.port == DEFAULT_PORTS[url.scheme] else f"{url.host}:{url.port}"
+        host = join_host_port(url.host, url.port).removesuffix(f":{DEFAULT_PORTS[url.scheme]}")
         lines = f"GET {url.path} HTTP/1.1", f"Host: {host}", "User-Agent: podwire-trace"
         outcome = await self._sender.source.probe_request(
             self._sender.client.ip,

@@ -14,6 +14,7 @@ from podwire.emulator.cluster.diagnosis.core.exchanges import (
     probed,
     with_directions,
 )
+from podwire.emulator.cluster.diagnosis.core.families import version_of
 from podwire.emulator.cluster.diagnosis.core.ordering import Offset, in_causal_order, unreceived
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.net.addr import format_ip, format_mac
@@ -102,7 +103,8 @@ class Sender:
 
     async def plan(self, address: str, port: int, udp: bool, question: str = "") -> PlannedProbe:
         """Prepare a probe from the client."""
-        return await self.source.probe_plan(self.client.ip, address, port, udp, question)
+        source = self.client.of_version(version_of(address)).ip or self.client.ip
+        return await self.source.probe_plan(source, address, port, udp, question)
 
     async def send(
         self,

@@ -11,10 +11,13 @@ from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cluster.client.pod_names import find_pod, kind_called
 from podwire.emulator.cluster.client.status import machines_of
 from podwire.emulator.cluster.diagnosis.core.attempt import Client, Destination
+from podwire.emulator.cluster.diagnosis.core.families import only, version_of
+from podwire.emulator.cluster.diagnosis.gather import versions_of
 from podwire.emulator.cluster.faults.targets import laptop_hint
 from podwire.emulator.kube.apimachinery.labels import format_label_selector, format_labels
 from podwire.emulator.kube.apimachinery.names import port_name
 from podwire.emulator.kube.client.errors import ApiError
+from podwire.emulator.kube.client.meta import pod_ips, service_versions
 from podwire.emulator.kube.client.resource import (
     DEPLOYMENTS,
     ENDPOINTSLICES,
@@ -23,7 +26,7 @@ from podwire.emulator.kube.client.resource import (
     REPLICATIONCONTROLLERS,
     SERVICES,
 )
-from podwire.emulator.net.addr import format_ip, is_port, parse_ip
+from podwire.emulator.net.addr import address_or_none, format_ip, ip_version, is_port
 from podwire.emulator.net.topology import Topology
 
 if TYPE_CHECKING:
@@ -64,10 +67,15 @@ class Endpoints(NamedTuple):
 
 
 class Targets:
-    """Resolves names in one namespace."""
+    """Resolves names in one namespace, to addresses of one IP ``version``."""
 
-    def __init__(self, api: RestClient, status: ClusterStatus, namespace: str) -> None:
+    def __init__(
+        self, api: RestClient, status: ClusterStatus, namespace: str, version: int = 0
+    ) -> None:
+        """Without a ``version``, an address or a Service decides, and otherwise the cluster."""
         self._api, self._status, self._namespace = api, status, namespace
+        self._is_chosen = bool(version)
+        self.version = version or versions_of(status)[0]
 
     def machine(self, name: str) -> str:
         """Return the machine of a Node, which Kubernetes may call by its address."""
@@ -75,13 +83,12 @@ class Targets:
         return next((each["name"] for each in machines if each.get("node_name") == name), name)
 
     async def client(self, label: str) -> Client:
-        """Return the source; its address is "" for a pod that has none yet."""
+        """Return the source, with no address for a pod that has none yet."""
         namespace = self._namespace
         for node in machines_of(self._status):
             if label and label in (node["name"], node.get("node_name")):
-                return Client(
-                    label, node["name"], address_of(self._status, node), namespace=namespace
-                )
+                own = addresses_of(self._status, node)
+                return Client(label, node["name"], own[0], "", namespace, own)
         name = await find_pod(self._api, label, namespace)
         pod = await self._get(PODS, name, namespace)
         if pod is None:
@@ -90,7 +97,8 @@ class Targets:
                 f"{laptop_hint(name)}"
             )
         node_name = self.machine(pod["spec"].get("nodeName") or "")
-        return Client(name, node_name, "".join(_addresses([pod])), name, namespace)
+        own = pod_ips(pod)
+        return Client(name, node_name, "".join(own[:1]), name, namespace, own)
 
     async def target(self, label: str, *, udp: bool) -> Target:
         """Return the target; without addresses and a kind, nothing in the API matches it."""
@@ -101,9 +109,7 @@ class Targets:
             found = await self._find(url, url.host)
             is_known = found.addresses or found.destination.kind
             return found if is_known else await self._served(url) or found
-        if label.startswith("[") or "::" in label:
-            raise UsageError(f"TO: {label!r} is an IPv6 address; trace supports only IPv4")
-        name, colon, port_text = label.partition(":")
+        name, colon, port_text = _split(label)
         if "/" in port_text:
             raise UsageError(f"TO: {port_text!r} is not a port; for a path, use http://{label}")
         port = await self._port(name, port_text) if colon else 0
@@ -119,14 +125,16 @@ class Targets:
         return await self._find(wanted, name)
 
     async def _find(self, wanted: Destination, name: str) -> Target:
-        with contextlib.suppress(UsageError):
-            parse_ip(name)
-            return Target(wanted, (name,))
+        if (ip := address_or_none(name)) is not None:
+            if self._is_chosen and ip_version(ip) != self.version:
+                raise UsageError(f"TO: {name} is not an IPv{self.version} address")
+            self.version = ip_version(ip)
+            return Target(wanted._replace(host=format_ip(ip)), (format_ip(ip),))
         for node in machines_of(self._status):
             if name and name in (node["name"], node.get("node_name")):
                 return Target(
                     wanted._replace(kind="Node", name=node["name"]),
-                    (address_of(self._status, node),),
+                    only(addresses_of(self._status, node), self.version),
                 )
         if kind := kind_called(name):
             return await self._of_kind(wanted, kind, name)
@@ -141,7 +149,12 @@ class Targets:
         status = self._status
         machines = Topology.from_json(status["topology"]).by_name if "topology" in status else {}
         if name in machines:
-            return Target(wanted, (format_ip(machines[machines[name].runs_on or name].ip),))
+            own = [*map(format_ip, machines[machines[name].runs_on or name].addresses)]
+            if not self._is_chosen and not only(own, self.version):
+                self.version = 4
+            if not only(own, self.version):
+                raise UsageError(f"TO: {name} has no IPv{self.version} address")
+            return Target(wanted, only(own, self.version)[:1])
         return Target(wanted, name=name)
 
     async def _service_or_pod(
@@ -153,7 +166,7 @@ class Targets:
         if not any(each.get("port") == wanted.port for each in ports) and (
             pod := await self._get(PODS, name, namespace)
         ):
-            return Target(_of(wanted, "Pod", name, namespace), _addresses([pod]))
+            return Target(_of(wanted, "Pod", name, namespace), self._addresses([pod]))
         if service is None:
             return None
         found = await self._service(wanted, service, name, namespace)
@@ -175,9 +188,12 @@ class Targets:
             pods = [each for each in listed if not each["metadata"].get("deletionTimestamp")]
             if not pods:
                 raise UsageError(f"{name!r} has no pods")
-            if not _addresses(pods):
+            if not self._addresses(pods):
                 kind, own = PODS, pods[0]["metadata"]["name"]
-        return Target(_of(wanted, kind.kind, own, namespace), _addresses(pods))
+        return Target(_of(wanted, kind.kind, own, namespace), self._addresses(pods))
+
+    def _addresses(self, pods: Sequence[Object]) -> tuple[str, ...]:
+        return only((ip for pod in pods for ip in pod_ips(pod)), self.version)
 
     async def _service(
         self, wanted: Destination, service: Object, name: str, namespace: str
@@ -185,9 +201,11 @@ class Targets:
         spec, destination = service["spec"], _of(wanted, "Service", name, namespace)
         if spec.get("type") == "ExternalName":
             return Target(destination, await self._alias(spec["externalName"]), name)
+        if not self._is_chosen and service_versions(service)[0] in versions_of(self._status):
+            self.version = service_versions(service)[0]
         if spec.get("clusterIP") not in (None, "", "None"):
-            return Target(destination, (spec["clusterIP"],))
-        ready = await self._ready(name, namespace)
+            return Target(destination, only(_cluster_ips(spec), self.version))
+        ready = await self._ready(name, namespace, self.version)
         return Target(destination, tuple(sorted({each["addresses"][0] for each in ready})))
 
     async def _alias(self, name: str) -> tuple[str, ...]:
@@ -207,7 +225,7 @@ class Targets:
         ingress = await self._get(INGRESSES, name, self._namespace)
         if ingress is None:
             raise UsageError(f"TO: {wanted.host!r} not found in namespace {self._namespace!r}")
-        addresses = _balancer_addresses(ingress)
+        addresses = self._balanced(ingress)
         spec, urls = ingress["spec"], []
         secure = {host for each in spec.get("tls") or () for host in each.get("hosts") or ()}
         for rule in spec.get("rules") or _DEFAULT:
@@ -239,30 +257,39 @@ class Targets:
         ingress = ingresses[min(matches)[2]]
         meta = ingress["metadata"]
         destination = _of(url, "Ingress", meta["name"], meta["namespace"])
-        return Target(destination, _balancer_addresses(ingress))
+        return Target(destination, self._balanced(ingress))
+
+    def _balanced(self, ingress: Object) -> tuple[str, ...]:
+        addresses = _balancer_addresses(ingress)
+        if addresses and not self._is_chosen:
+            self.version = version_of(addresses[0])
+        return only(addresses, self.version)
 
     async def endpoints(self, address: str, port: int) -> Endpoints:
         """Return the endpoints behind a Service's address or node port, and an address's node."""
         with contextlib.suppress(PodwireError, OSError):
             is_node = any(
-                address in (each["ip"], address_of(self._status, each))
+                address in (each["ip"], *addresses_of(self._status, each))
                 for each in machines_of(self._status)
             )
             for service in (await self._api.list(SERVICES)).items:
                 spec, meta = service["spec"], service["metadata"]
-                own = spec.get("clusterIP"), *(spec.get("externalIPs") or ())
+                own = *_cluster_ips(spec), *(spec.get("externalIPs") or ())
                 is_own = address in (*own, *_balancer_addresses(service))
                 if any(
                     (is_own and each["port"] == port) or (is_node and each.get("nodePort") == port)
                     for each in spec.get("ports") or ()
                 ):
-                    ready = await self._ready(meta["name"], meta["namespace"])
+                    ready = await self._ready(meta["name"], meta["namespace"], version_of(address))
                     nodes = {self.machine(each.get("nodeName") or "") for each in ready}
                     return Endpoints(
                         len({each["addresses"][0] for each in ready}), frozenset(nodes)
                     )
-            pods = await self._api.list(PODS, field_selector=f"status.podIP={address}")
-            nodes = {self.machine(each["spec"].get("nodeName") or "") for each in pods.items}
+            # The API selects only by the primary address.
+            selector = "" if versions_of(self._status)[1:] else f"status.podIP={address}"
+            listed = await self._api.list(PODS, field_selector=selector)
+            pods = (each for each in listed.items if address in pod_ips(each))
+            nodes = {self.machine(each["spec"].get("nodeName") or "") for each in pods}
             return Endpoints(0, frozenset(nodes))
         return Endpoints()
 
@@ -285,13 +312,13 @@ class Targets:
         services = (await self._api.list(SERVICES)).items
         return [s["metadata"]["namespace"] for s in services if s["metadata"]["name"] == service]
 
-    async def _ready(self, service: str, namespace: str) -> list[Object]:
+    async def _ready(self, service: str, namespace: str, version: int) -> list[Object]:
         selector = f"kubernetes.io/service-name={service}"
         slices = await self._api.list(ENDPOINTSLICES, namespace, label_selector=selector)
         return [
             each
             for piece in slices.items
-            if piece.get("addressType") == "IPv4"
+            if piece.get("addressType") == f"IPv{version}"
             for each in piece.get("endpoints") or ()
             if (each.get("conditions") or {}).get("ready", True)
         ]
@@ -325,11 +352,27 @@ class Targets:
             return None
 
 
-def address_of(status: ClusterStatus, machine: ComponentStatus) -> str:
-    """Return a machine's address; of a node with two routers, the one that both can reach."""
+def addresses_of(status: ClusterStatus, machine: ComponentStatus) -> tuple[str, ...]:
+    """Return a machine's address of each IP version.
+
+    Of a node with two routers, it is the one that both can reach.
+    """
     known = status["topology"]["machines"] if machine.get("rack") else ()
     own = (each.get("loopback") for each in known if each["name"] == machine["name"])
-    return str(next(own, None) or machine["ip"])
+    return tuple(filter(None, (str(next(own, None) or machine["ip"]), machine.get("ip6"))))
+
+
+def _split(label: str) -> tuple[str, str, str]:
+    """Split a target at the colon before its port; an IPv6 address needs brackets for a port."""
+    if label.startswith("["):
+        name, bracket, rest = label[1:].partition("]")
+        if bracket and ":" in name and address_or_none(name) is not None and rest[:1] in ("", ":"):
+            return name, rest[:1], rest[1:]
+    elif label.count(":") < 2:
+        return label.partition(":")
+    elif address_or_none(label) is not None:
+        return label, "", ""
+    raise UsageError(f"TO: {label!r} is not an IPv6 address such as fd00::1 or [fd00::1]:80")
 
 
 def _url(text: str) -> Destination:
@@ -340,12 +383,13 @@ def _url(text: str) -> Destination:
         raise UsageError(f"TO: {text!r} is not a valid URL: {error}") from None
     if parts.scheme not in DEFAULT_PORTS:
         raise UsageError(f"TO: {text!r} is not an http or https URL; use HOST:PORT")
-    if not _HOST.fullmatch(parts.hostname or "") or port == 0 or "@" in parts.netloc:
+    host = parts.hostname or ""
+    if not (_HOST.fullmatch(host) or address_or_none(host)) or port == 0 or "@" in parts.netloc:
         raise UsageError(f"TO: {text!r} is not a URL of the form {parts.scheme}://HOST[:PORT]/PATH")
     path = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
     return Destination(
         text,
-        parts.hostname or "",
+        host,
         port or DEFAULT_PORTS[parts.scheme],
         "tcp",
         parts.scheme,
@@ -357,8 +401,8 @@ def _of(wanted: Destination, kind: str, name: str, namespace: str) -> Destinatio
     return wanted._replace(kind=kind, name=name, namespace=namespace)
 
 
-def _addresses(pods: Sequence[Object]) -> tuple[str, ...]:
-    return tuple(ip for pod in pods if (ip := pod.get("status", {}).get("podIP")))
+def _cluster_ips(spec: Object) -> Sequence[str]:
+    return spec.get("clusterIPs") or (spec.get("clusterIP") or "",)
 
 
 def _balancer_addresses(found: Object) -> tuple[str, ...]:

@@ -54,21 +54,28 @@ async def trace(
     udp: bool = False,
     timeout_s: float | None = None,
     insecure: bool = False,
+    version: int = 0,
     transport: Connector = UNIX_SOCKETS,
 ) -> Traced:
-    """Probe ``target`` from a machine or a pod.
+    """Probe ``target`` from a machine or a pod; ``version`` chooses the IP version of a name.
 
     Raises UsageError for a name that matches nothing, PodwireError if the source is silent.
     """
     # An API server that hangs would delay the trace by a minute.
     why = why_down(status["controlplane"])
-    targets = Targets(cast("RestClient", _NoApi()) if why else api, status, namespace)
+    targets = Targets(cast("RestClient", _NoApi()) if why else api, status, namespace, version)
     try:
         client, wanted = await targets.client(source), await targets.target(target, udp=udp)
     except ApiUnreachableError:
         if why:
             raise PodwireError(f"only nodes and addresses can be traced: {why}") from None
         raise
+    client = client.of_version(targets.version)
+    if client.addresses and not client.ip:
+        raise UsageError(
+            f"FROM: {client.label} has no IPv{targets.version} address; "
+            "a cluster with '--ip-family dual' has both families"
+        )
     attempt, notes, reached = Attempt(client, wanted.destination), [], {client.node}
     probes: Sequence[Probed] = ()
     if client.ip:
@@ -80,6 +87,7 @@ async def trace(
         evidence = await gather(api, _with_only(status, reached), transport)
     else:
         evidence = await _evidence_of_failure(api, status, transport, attempt, reached)
+    evidence = evidence.of_version(targets.version)
     probes = [each._replace(exchange=judged(attempt, each.exchange, evidence)) for each in probes]
     exchanges = tuple(judged(attempt, each, evidence) for each in attempt.exchanges)
     attempt = replace(attempt, exchanges=exchanges)

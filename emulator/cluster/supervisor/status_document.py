@@ -102,7 +102,11 @@ def range_fields(spec: ClusterSpec) -> dict[str, str]:
         ("service_cidr", spec.service_cidrs),
     ):
         fields |= {name if each.version == 4 else f"{name}6": str(each) for each in ranges}
-    return fields if spec.families == (4,) else {"ip_family": spec.ip_family, **fields}
+    return (
+        fields
+        if spec.families == (4,)
+        else {"ip_family": spec.ip_family, "primary_family": f"ipv{spec.families[0]}", **fields}
+    )
 
 
 def ip6_field(ip6: int) -> dict[str, str]:

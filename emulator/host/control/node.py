@@ -187,7 +187,14 @@ class NodeClient(TypedClient):
         return cast("list[list[Step]]", steps)
 
     async def probe_lookup(
-        self, namespace: str, pod: str, name: str, *, hosts_only: bool, timeout_s: float
+        self,
+        namespace: str,
+        pod: str,
+        name: str,
+        *,
+        hosts_only: bool,
+        timeout_s: float,
+        version: int = 4,
     ) -> LookupOutcome | None:
         """Resolve a name as a pod's programs do.
 
@@ -199,6 +206,7 @@ class NodeClient(TypedClient):
             pod=pod,
             name=name,
             hosts_only=hosts_only,
+            **({} if version == 4 else {"version": version}),
             timeout_s=float(timeout_s),
         )
         return cast("LookupOutcome | None", outcome)

@@ -80,6 +80,8 @@ class Listener(TypedDict):
     protocol: str
     address: str
     port: int
+    # Only of a socket on ``::`` that does not accept IPv4.
+    v6only: NotRequired[bool]
 
 
 class Anomaly(TypedDict):
@@ -100,7 +102,8 @@ class Anomaly(TypedDict):
 class FilteredTraffic(TypedDict):
     """Traffic that the firewall of a namespace would drop or reject, whoever the peer is."""
 
-    # "incoming" connections to a pod's ``port``, its "outgoing" ones, or a node's "icmp" errors.
+    # "incoming" connections to a pod's ``port``, its "outgoing" ones, or a node's "icmp" errors;
+    # "ndp" is neighbor discovery.
     kind: str
     port: int
     rule: str
@@ -295,25 +298,32 @@ class Conversation(TypedDict):
     drops: int
 
 
-class NodeState(TypedDict):
-    """A node or client at one moment."""
+class VersionState(TypedDict):
+    """The part of a node's state that depends on the IP version."""
 
-    name: str
     # The root namespace is first.
     namespaces: list[NamespaceState]
-    # The state of each unit, as ``systemctl`` shows it.
-    daemons: dict[str, str]
     sessions: list[Session]
     # By protocol, the numbers of sessions that are up and of all; ``brief`` omits none here.
     session_counts: dict[str, list[int]]
     mismatches: list[Mismatch]
-    proxy: ProxyState
     # The ranges from which the node's pods get addresses.
     subnets: list[str]
     tunnels: list[Tunnel]
+    blocked: list[Blocked]
+
+
+class NodeState(VersionState):
+    """A node or client at one moment, with the kernel's state of the primary IP version."""
+
+    name: str
+    # Only in a cluster with IPv6: the state for "4" and "6", as far as the cluster has them.
+    versions: NotRequired[dict[str, VersionState]]
+    # The state of each unit, as ``systemctl`` shows it.
+    daemons: dict[str, str]
+    proxy: ProxyState
     # For each node that is not directly reachable, the node that forwards its packets.
     detours: dict[str, str]
-    blocked: list[Blocked]
     daemon_faults: list[DaemonFault]
     links: list[ImpairedLink]
     misconfigurations: list[Misconfigured]

@@ -116,6 +116,7 @@ class ClusterStatus(TypedDict):
     service_cidr: str
     # Only in a cluster with IPv6.
     ip_family: NotRequired[str]
+    primary_family: NotRequired[str]
     pod_cidr6: NotRequired[str]
     service_cidr6: NotRequired[str]
     # The time without a heartbeat after which a node becomes NotReady.

@@ -77,10 +77,7 @@ def header_of(packet: Packet) -> Header:
     if _has(packet, TCP, tcp.HEADER_LEN):
         flags = flag_letters(tcp.flags_of(packet.data, packet.header_len))
     elif _is_icmp(packet):
-        kind, code = _icmp(packet)
-        key = (packet.proto, kind)
-        name = _UNREACHABLE[key].get(code) if key in _UNREACHABLE else _MESSAGES.get(key)
-        flags = name or f"type {kind} code {code}"
+        flags = icmp_name(packet.proto, *_icmp(packet))
     return {
         "protocol": _PROTOCOLS.get(packet.proto, str(packet.proto)),
         "src": format_ip(packet.src),
@@ -93,6 +90,13 @@ def header_of(packet: Packet) -> Header:
         "tunnel": "",
         "vni": 0,
     }
+
+
+def icmp_name(proto: int, kind: int, code: int) -> str:
+    """Return the name of an ICMP or ICMPv6 message."""
+    key = (proto, kind)
+    name = _UNREACHABLE[key].get(code) if key in _UNREACHABLE else _MESSAGES.get(key)
+    return name or f"type {kind} code {code}"
 
 
 def _has(packet: Packet, proto: int, length: int) -> bool:

@@ -205,7 +205,14 @@ class Machines(ABC):
             yield packets
 
     async def trace(
-        self, api: RestClient, namespace: str, source: str, target: str, udp: bool, insecure: bool
+        self,
+        api: RestClient,
+        namespace: str,
+        source: str,
+        target: str,
+        udp: bool,
+        insecure: bool,
+        version: int = 0,
     ) -> Traced:
         """Send a probe and follow it through the nodes."""
         await self.check_working(source)
@@ -219,5 +226,6 @@ class Machines(ABC):
             namespace=namespace,
             udp=udp,
             insecure=insecure,
+            version=version,
             transport=self.transport,
         )

@@ -5,6 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
+from podwire.emulator.cluster.diagnosis.core.families import only
+
 if TYPE_CHECKING:
     from podwire.emulator.host.control.node_messages import Step
 
@@ -16,13 +18,21 @@ Result = Literal[
 
 
 class Client(NamedTuple):
-    """Where the probes start; ``pod`` is "" for a machine."""
+    """Where the probes start; ``pod`` is "" for a machine.
+
+    ``ip`` is the one of its ``addresses`` that has the IP version of the trace.
+    """
 
     label: str
     node: str
     ip: str
     pod: str = ""
     namespace: str = "default"
+    addresses: tuple[str, ...] = ()
+
+    def of_version(self, version: int) -> Client:
+        """Return the client with its address of an IP version, which may be ""."""
+        return self._replace(ip="".join(only(self.addresses or (self.ip,), version)[:1]))
 
 
 class Destination(NamedTuple):

@@ -17,6 +17,7 @@ from podwire.emulator.cluster.diagnosis.core.dns.clients import check_clients
 from podwire.emulator.cluster.diagnosis.core.dns.lookups import explain_lookup
 from podwire.emulator.cluster.diagnosis.core.dns.names import check_aliases
 from podwire.emulator.cluster.diagnosis.core.dns.server import check_server
+from podwire.emulator.cluster.diagnosis.core.families import version_of
 from podwire.emulator.cluster.diagnosis.core.finding import Depth
 from podwire.emulator.cluster.diagnosis.core.policies.drops import explain_drop
 from podwire.emulator.cluster.diagnosis.core.policies.ineffective import (
@@ -28,6 +29,7 @@ from podwire.emulator.cluster.diagnosis.core.routing import consequences
 from podwire.emulator.cluster.diagnosis.core.routing.reach import obstacles, survey
 from podwire.emulator.cluster.diagnosis.core.services.checks import check as check_services
 from podwire.emulator.cluster.diagnosis.core.services.explainer import explain as explain_services
+from podwire.emulator.cluster.diagnosis.core.services.other_family import explain_other_family
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -37,7 +39,19 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.diagnosis.core.finding import Finding
 
 
+_SILENT: Final = ("timeout", "unreachable")
+
+
 def _explain_lookup(attempt: Attempt, evidence: Evidence) -> Finding | None:
+    lookup = attempt.lookup
+    if lookup and lookup.error in _SILENT and lookup.servers:
+        # The name server may have another IP version than the target.
+        version = version_of(lookup.servers[0])
+        if version != evidence.version and version in evidence.versions:
+            queries = tuple(each for each in attempt.exchanges if each.purpose == "lookup")
+            client = attempt.client.of_version(version)
+            attempt = replace(attempt, client=client, exchanges=queries)
+            evidence = evidence.of_version(version)
     return explain_lookup(attempt, evidence, explain)
 
 
@@ -51,6 +65,7 @@ def _explain_in_fabric(attempt: Attempt, evidence: Evidence) -> Finding | None:
 
 # Each returns the cause of a failed or degraded attempt, or None if it is not in its layer.
 EXPLAINERS: Final[tuple[Callable[[Attempt, Evidence], Finding | None], ...]] = (
+    explain_other_family,
     explain_race,
     explain_duplicate,
     explain_reset,
@@ -74,6 +89,8 @@ CHECKS: Final[tuple[Callable[[Evidence], Iterable[Finding]], ...]] = (
     check_kernels,
     check_addresses,
 )
+# Cluster DNS has only the primary IP version.
+_OF_PRIMARY: Final = (check_server, check_clients, check_aliases)
 
 
 def explain(attempt: Attempt, evidence: Evidence) -> Finding | None:
@@ -93,24 +110,31 @@ def diagnose(evidence: Evidence) -> list[Finding]:
 
     Some may be transient; see ``lasting``.
     """
+    merged: dict[str, Finding] = {}
+    for version in evidence.versions:
+        for finding in _findings(evidence.of_version(version)):
+            known = merged.get(finding.cause, finding)
+            effects = tuple(dict.fromkeys((*known.effects, *finding.effects)))
+            merged[finding.cause] = replace(known, effects=effects)
+    # At one depth, what explains more comes first.
+    return sorted(merged.values(), key=lambda finding: (finding.depth, -len(finding.effects)))
+
+
+def _findings(evidence: Evidence) -> list[Finding]:
+    is_primary = evidence.version == evidence.versions[0]
+    checks = [each for each in CHECKS if is_primary or each not in _OF_PRIMARY]
     fabric, roots = survey(evidence)
     others: list[Finding] = []
     if fabric is not None:
         from podwire.emulator.cluster.diagnosis.core.fabric.balancers import unreachable_balancers
 
         others += unreachable_balancers(fabric)
-    for finding in (finding for check in CHECKS for finding in check(evidence)):
+    for finding in (finding for check in checks for finding in check(evidence)):
         if (root := consequences.root_of(finding, evidence, roots)) is not None:
             root.add_effects([finding.cause])
         else:
             others.append(finding)
-    merged: dict[str, Finding] = {}
-    for finding in (*(root.finding for root in roots), *others):
-        known = merged.get(finding.cause, finding)
-        effects = tuple(dict.fromkeys((*known.effects, *finding.effects)))
-        merged[finding.cause] = replace(known, effects=effects)
-    # At one depth, what explains more comes first.
-    return sorted(merged.values(), key=lambda finding: (finding.depth, -len(finding.effects)))
+    return [*(root.finding for root in roots), *others]
 
 
 def lasting(findings: Iterable[Finding], earlier: Iterable[Finding]) -> list[Finding]:

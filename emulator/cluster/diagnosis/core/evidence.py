@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from podwire.emulator.cluster.diagnosis.core import families
 from podwire.emulator.net.topology import Topology
 
 if TYPE_CHECKING:
@@ -31,6 +32,8 @@ class Evidence:
     for a custom resource.  It is empty if the API server is unavailable, and ``api_error`` has the
     reason.  ``nodes`` are the machines that responded, and ``silent`` has the reason for each other
     one.
+
+    Addresses, routes and rules are those of one IP ``version``; see ``of_version``.
     """
 
     network: str = ""
@@ -51,6 +54,33 @@ class Evidence:
     # lost one a sentence such as "machine c has not responded for 12 s".
     hosts: Mapping[str, str] = field(default_factory=dict)
     lost: Mapping[str, str] = field(default_factory=dict)
+    version: int = 4
+    # Only in a cluster with IPv6: the pod and Service ranges of each version, the primary one
+    # first, and the evidence from which each version's is projected.
+    ranges: Mapping[int, tuple[str, str]] = field(default_factory=dict)
+    origin: Evidence | None = field(default=None, repr=False)
+
+    @property
+    def versions(self) -> tuple[int, ...]:
+        """The IP versions of pods and Services, the primary one first."""
+        return (*self.ranges,) or (4,)
+
+    def of_version(self, version: int) -> Evidence:
+        """Return the cluster as another of its IP versions sees it."""
+        origin = self.origin or self
+        if version not in self.ranges or (self.origin and version == self.version):
+            return self
+        pod_cidr, service_cidr = self.ranges[version]
+        return replace(
+            origin,
+            version=version,
+            origin=origin,
+            pod_cidr=pod_cidr,
+            service_cidr=service_cidr,
+            topology=families.topology_in(origin.topology, version),
+            objects=families.objects_in(origin.objects, version),
+            nodes={name: families.node_in(each, version) for name, each in origin.nodes.items()},
+        )
 
     @cached_property
     def starting(self) -> frozenset[str]:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
+from podwire.emulator.net.addr import join_host_port
+
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
@@ -89,9 +91,9 @@ def place_of(step: Step) -> tuple[str, str]:
 
 def source_of(header: Header) -> str:
     """Return ``address:port``, or only the address for a protocol without ports."""
-    return f"{header['src']}:{header['sport']}" if header["sport"] else header["src"]
+    return join_host_port(header["src"], header["sport"]) if header["sport"] else header["src"]
 
 
 def destination_of(header: Header) -> str:
     """Return ``address:port``, or only the address for a protocol without ports."""
-    return f"{header['dst']}:{header['dport']}" if header["dport"] else header["dst"]
+    return join_host_port(header["dst"], header["dport"]) if header["dport"] else header["dst"]

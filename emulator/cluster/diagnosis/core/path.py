@@ -6,6 +6,7 @@ import itertools
 import re
 from typing import TYPE_CHECKING, Final, TypedDict
 
+from podwire.emulator.cluster.diagnosis.core.families import ANSWERS, DEFAULT_ROUTES, version_of
 from podwire.emulator.cluster.diagnosis.core.journey import (
     ROOT,
     destination_of,
@@ -233,7 +234,8 @@ class _Builder:
         """Return the kind and summary of the stage at which a packet is lost."""
         if step["event"] != "drop":
             if step["event"] == "neigh" and not step["mac"]:
-                return "wire", f"no ARP reply from {step['next_hop']} on {step['device']}"
+                answer = ANSWERS[version_of(step["next_hop"])]
+                return "wire", f"no {answer} from {step['next_hop']} on {step['device']}"
             hops = [s["next_hop"] for s in self._journey.steps if s["event"] == "neigh"]
             if step["event"] == "transmit":
                 target = f" for {hops[-1]}" if hops and _is_nic(step) else ""
@@ -373,7 +375,9 @@ def route_text(route: ChosenRoute) -> str:
     """Return a route as ``ip route`` prints it."""
     words = (
         "" if route["type"] == "unicast" else route["type"],
-        "default" if route["dst"] == "0.0.0.0/0" else route["dst"].removesuffix("/32"),
+        "default"
+        if route["dst"] in DEFAULT_ROUTES.values()
+        else route["dst"].removesuffix("/128" if ":" in route["dst"] else "/32"),
         route["via"] and f"via {route['via']}",
         route["device"] and f"dev {route['device']}",
         "" if route["table"] in ("main", "local") else f"table {route['table']}",

@@ -8,6 +8,7 @@ from podwire.emulator.cluster.client.trace_text import heading, last_seen
 from podwire.emulator.cluster.diagnosis.core.finding import Depth, Finding, Subject
 from podwire.emulator.cluster.diagnosis.core.journey import journey_of
 from podwire.emulator.cluster.diagnosis.core.path import duration
+from podwire.emulator.net.addr import join_host_port
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -49,26 +50,27 @@ def _last_hop(exchange: Exchange, pods: Mapping[str, str]) -> str:
 
 def _of_request(attempt: Attempt, failed: Exchange) -> tuple[str, str]:
     host, port = attempt.destination.host, failed.port
+    target = join_host_port(host, port)
     if failed.result == "tls-error" and "certificate" in failed.text:
         reason = failed.text.rpartition(": ")[2]
         return (
-            f"{attempt.client.label} does not trust the certificate of {host}:{port}: {reason}.",
+            f"{attempt.client.label} does not trust the certificate of {target}: {reason}.",
             "Give the client the certificate's authority, or skip the check with --insecure.",
         )
     if failed.result == "tls-error" and "wrong version number" in failed.text:
         return (
             f"Port {port} of {host} does not speak TLS; it replies in plain text, as HTTP does.",
-            f"Use http://{host}:{port}, or the server's TLS port.",
+            f"Use http://{target}, or the server's TLS port.",
         )
     if failed.result == "timeout":
         return (
-            f"{host}:{port} accepts connections, but there is {failed.text}: the server hangs, "
+            f"{target} accepts connections, but there is {failed.text}: the server hangs, "
             "or the data is lost on the way.",
             "Read the server's log with 'kubectl logs'; if the request is not there, use tcpdump.",
         )
     what = f"HTTP {failed.http_status}" if failed.http_status else failed.text
     return (
-        f"The network reaches {host}:{port}, but the server fails the request ({what}).",
+        f"The network reaches {target}, but the server fails the request ({what}).",
         "Read the server's log with 'kubectl logs'.",
     )
 

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.cluster.client import trace_text
 from podwire.emulator.cluster.diagnosis.core.path import duration, short_path
+from podwire.emulator.net.addr import join_host_port
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
@@ -38,8 +39,8 @@ def render(
     blocks = [[heading(attempt)]]
     if verbose:
         for each in attempt.exchanges:
-            port = f":{each.port}" if each.port else ""
-            title = f"== {each.purpose}, {each.protocol.upper()} {each.address}{port}: {each.text}"
+            to = join_host_port(each.address, each.port) if each.port else each.address
+            title = f"== {each.purpose}, {each.protocol.upper()} {to}: {each.text}"
             steps = trace_text.render(each.steps, pods)
             blocks.append([title, steps.rstrip("\n")] if each.steps else [title])
     path = short_path(attempt, pods)

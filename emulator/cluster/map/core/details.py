@@ -10,7 +10,8 @@ from podwire.emulator.cluster.map.core import actions
 from podwire.emulator.cluster.map.core.keys import finding_key
 from podwire.emulator.cluster.map.core.link_facts import nic_state, properties
 from podwire.emulator.cluster.map.core.scene.traffic import byte_rate
-from podwire.emulator.net.addr import format_ip
+from podwire.emulator.kube.client.meta import pod_ips
+from podwire.emulator.net.addr import format_ip, join_host_port
 from podwire.emulator.net.topology import MANAGEMENT
 
 if TYPE_CHECKING:
@@ -175,7 +176,7 @@ def _pod(pod: Object, evidence: Evidence) -> list[Json]:
     )
     facts = {
         "State": _phase(pod),
-        "Address": address,
+        "Address": ", ".join(pod_ips(pod)),
         "Node": pod["spec"].get("nodeName"),
         "Images": ", ".join(each["image"] for each in pod["spec"]["containers"]),
         "Labels": _pairs(meta.get("labels")),
@@ -193,7 +194,7 @@ def _service(service: Object, evidence: Evidence) -> list[Json]:
     spec = service["spec"]
     facts = {
         "Type": spec.get("type"),
-        "Cluster IP": spec.get("clusterIP"),
+        "Cluster IP": ", ".join(spec.get("clusterIPs") or ()) or spec.get("clusterIP"),
         "External": ", ".join(objects.external_addresses(service)) or spec.get("externalName"),
         "Selector": _pairs(spec.get("selector")),
     }
@@ -205,7 +206,7 @@ def _service(service: Object, evidence: Evidence) -> list[Json]:
     endpoints = (
         (
             objects.label(pods[each.ip]) if each.ip in pods else "",
-            f"{each.ip}:{each.port}",
+            join_host_port(each.ip, each.port),
             "Ready" if each.ready else "Not ready",
         )
         for each in objects.endpoints_of(service, None, evidence)

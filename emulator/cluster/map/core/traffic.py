@@ -181,27 +181,32 @@ class _Names:
         self._machines = {
             format_ip(ip): machine.name for ip, machine in evidence.topology.by_address.items()
         }
+        views = [evidence.of_version(version) for version in evidence.versions]
+        self._pods = {ip: pod for each in views for ip, pod in each.pods_by_address.items()}
+        self._owners = {ip: owner for each in views for ip, owner in each.owners.items()}
         self._services = {
             address: object_key("service", service)
-            for service in evidence.all("Service")
+            for each in views
+            for service in each.all("Service")
             for address in (service["spec"].get("clusterIP"), *objects.external_addresses(service))
         }
         self._node_ports = {
             (endpoint.ip, endpoint.port): object_key("service", service)
-            for service in evidence.all("Service")
+            for each in views
+            for service in each.all("Service")
             if any(port.get("nodePort") for port in objects.ports_of(service))
-            for endpoint in objects.endpoints_of(service, None, evidence)
+            for endpoint in objects.endpoints_of(service, None, each)
         }
 
     def _home(self, address: str) -> str:
         """Return the machine that has an address, or runs the pod that has it; else ""."""
-        if (pod := self._evidence.pods_by_address.get(address)) is not None:
+        if (pod := self._pods.get(address)) is not None:
             return objects.machine_of(pod["spec"].get("nodeName", ""), self._evidence)
-        owner = self._evidence.owners.get(address)
+        owner = self._owners.get(address)
         return self._machines.get(address) or (owner.node if owner else "")
 
     def _key(self, address: str) -> str:
-        if (pod := self._evidence.pods_by_address.get(address)) is not None:
+        if (pod := self._pods.get(address)) is not None:
             return object_key("pod", pod)
         if address in self._services:
             return self._services[address]
@@ -225,7 +230,7 @@ class _Names:
         client = self._evidence.topology.by_name.get(self._machines.get(each["client"], ""))
         if client is not None and client.kind == "server" and each["server"] in self._machines:
             return True
-        pod = self._evidence.pods_by_address.get(each["address"])
+        pod = self._pods.get(each["address"])
         if pod is None or self._key(each["client"]) != key("machine", self._home(each["address"])):
             return False
         named = {port.get("name"): port["containerPort"] for port in objects.container_ports(pod)}

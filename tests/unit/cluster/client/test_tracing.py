@@ -84,7 +84,7 @@ async def test_places_have_addresses(text: str, ip: str, port: int) -> None:
         ("pod:\N{SUPERSCRIPT TWO}", "is not a port"),
         ("pod:0", "is not a port"),
         ("pod:80/x", "use http://pod:80/x"),
-        ("[::1]:80", "only IPv4"),
+        ("[::1]80", "not an IPv6 address such as"),
         ("pod:" + "9" * 5000, "is not a port"),
         ("pod:", "is not a port"),
     ],

@@ -11,10 +11,11 @@ from podwire.emulator.cluster.diagnosis.core.datapath.places import (
     place_at,
     place_with,
 )
+from podwire.emulator.cluster.diagnosis.core.families import ANSWERS
 from podwire.emulator.cluster.diagnosis.core.finding import Depth
 from podwire.emulator.cluster.diagnosis.core.path import route_text
 from podwire.emulator.cluster.diagnosis.core.services.objects import listed
-from podwire.emulator.net.addr import parse_ip
+from podwire.emulator.net.addr import parse_address
 from podwire.emulator.net.topology import NIC
 
 if TYPE_CHECKING:
@@ -46,12 +47,12 @@ def duplicates(evidence: Evidence) -> dict[str, Finding]:
     """Describe each address that several machines have."""
     found = {}
     for address, owners in _on_nics(evidence).items():
-        rightful = evidence.topology.by_address.get(parse_ip(address))
+        rightful = evidence.topology.by_address.get(parse_address(address))
         name = max(owners, key=lambda each: (rightful is None or each != rightful.name, each))
         if len(owners) > 1 and (place := place_at(evidence, name)):
             cause = (
                 f"{listed(sorted(owners))} have the same address {address}, so clients reach "
-                "the one whose ARP reply they accepted"
+                f"the one whose {ANSWERS[evidence.version]} they accepted"
             )
             line = place.command(f"ip addr del {owners[name]}")
             remedy = f"Keep it on one machine: {line}"

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.cluster.diagnosis.core.datapath.places import place_at, place_with
 from podwire.emulator.cluster.diagnosis.core.finding import Depth
+from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.net.faults import DNS_RACE, INVALID_RESET, SNAT_RACE, VXLAN_CHECKSUM
 
 if TYPE_CHECKING:
@@ -23,7 +24,7 @@ _RETRY_S: Final = 1.0
 def describe(place: Place, anomaly: Anomaly, evidence: Evidence) -> Finding:
     """Return the cause of an anomaly."""
     kind, culprit, counter = anomaly["kind"], anomaly["culprit"], anomaly["counter"]
-    target = f"{anomaly['destination']}:{anomaly['port']}"
+    target = join_host_port(anomaly["destination"], anomaly["port"])
     rule = f"'{culprit}'" if culprit else "the NAT rule"
     show_rules = place.command("iptables -t nat -S")
     if kind == VXLAN_CHECKSUM:

@@ -85,13 +85,15 @@ def _of_any(place: Place, evidence: Evidence) -> Iterator[Finding | None]:
     if 0 < state["conntrack_max"] <= state["conntrack_count"]:
         yield settings.conntrack_full(place)
     yield from (anomalies.describe(place, each, evidence) for each in state["anomalies"])
+    yield settings.filtered_discovery(place)
     yield from _pod_firewall(place)
 
 
 def _pod_firewall(place: Place) -> Iterator[Finding]:
     by_rule: dict[str, list[FilteredTraffic]] = {}
     for each in () if place.is_machine else place.state["filtered"]:
-        by_rule.setdefault(each["rule"], []).append(each)
+        if each["kind"] != "ndp":
+            by_rule.setdefault(each["rule"], []).append(each)
     for rule, group in by_rule.items():
         ports = [each["port"] for each in group if each["port"]]
         traffic = [f"connections to its port{'s' * (len(ports) > 1)} {listed(ports)}"] * bool(ports)
@@ -138,7 +140,7 @@ def _of_machine(
         if device["mtu"] != mtus[device["name"]] and _is_comparable(device, evidence):
             yield devices.unequal_mtu(place, device, mtus[device["name"]])
     yield _black_hole(place, carriers, evidence)
-    if not is_router(evidence, place.node):
+    if not is_router(evidence, place.node) and evidence.version == 4:
         yield from addresses.filtered_sources(place, evidence)
     if not is_node(evidence, place.node):
         return
@@ -147,7 +149,7 @@ def _of_machine(
     yield settings.bridge_bypasses_rules(place)
     yield None if place.node in evidence.starting else routes.no_gateway(place, evidence)
     for route in place.state["routes"]:
-        is_specific = route["dst"] != routes.DEFAULT and route["table"] == "main"
+        is_specific = route["dst"] not in routes.DEFAULTS and route["table"] == "main"
         if is_specific and routes.may_be_stray(place, route, evidence):
             pods = (each for each in evidence.pods_by_address if is_in(each, route["dst"]))
             taken = (each for each in pods if routes.routes_to(place, each)[0] == route)

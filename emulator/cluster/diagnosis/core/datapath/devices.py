@@ -6,6 +6,7 @@ from collections import Counter
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.cluster.diagnosis.core.datapath.places import is_in, place_at, place_with
+from podwire.emulator.cluster.diagnosis.core.families import host_prefix
 from podwire.emulator.cluster.diagnosis.core.finding import Depth
 from podwire.emulator.cluster.diagnosis.core.services.objects import kubectl
 
@@ -72,7 +73,7 @@ def _unattached(pod: Place, machine: Place, veth: str, evidence: Evidence) -> Fi
     bridge = next((each["master"] for each in ports if each["master"]), "")
     gateways = {route["via"] for route in pod.state["routes"] if route["via"]}
     # A routed pod has a host address, and a bridged one shares a subnet with its gateway.
-    is_routed = any(f"{address}/32" in each["addresses"] for each in pod.state["devices"])
+    is_routed = any(host_prefix(address) in each["addresses"] for each in pod.state["devices"])
     if is_routed or not gateways:
         holes = (route for route in machine.state["routes"] if route["type"] == "blackhole")
         hole = next((route["dst"] for route in holes if is_in(address, route["dst"])), "")
@@ -134,8 +135,9 @@ def wrong_neighbour(place: Place, entry: Neighbour, evidence: Evidence) -> Findi
     if entry["mac"] in (real["mac"], *(each["mac"] for each in answering)):
         return None
     state = "permanent" if entry["state"] == "PERMANENT" else "stale"
+    table = "ARP" if place.version == 4 else "neighbor"
     cause = (
-        f"{place} has a {state} ARP entry with the wrong MAC address {entry['mac']} for "
+        f"{place} has a {state} {table} entry with the wrong MAC address {entry['mac']} for "
         f"{owner} ({ip}), which has {real['mac']}"
     )
     line, verb = f"ip neigh del {ip} dev {name}", "Delete"

@@ -37,6 +37,7 @@ if TYPE_CHECKING:
     Explainer = Callable[[Place, Step, Journey, Evidence], Finding | None]
 
 HEAL: Final = "Restore the link; this command ends all injected faults: podwire heal"
+_IGNORES_PINGS: Final = {4: "net.ipv4.icmp_echo_ignore_all", 6: "net.ipv6.icmp.echo_ignore_all"}
 _NODE_PORTS: Final = range(30000, 32768)
 # A pod network's chains begin with at least this much of its name.
 _CHAIN_PREFIX_LENGTH: Final = 4
@@ -58,7 +59,8 @@ def is_managed(rule: MatchedRule, evidence: Evidence) -> bool:
 def _removal(place: Place, rule: MatchedRule) -> str:
     table = "" if rule["table"] == "filter" else f" -t {rule['table']}"
     if rule["tool"] == "nftables":
-        return place.command(f"nft flush chain ip {rule['table']} {rule['chain']}")
+        family = "ip6" if place.version == 6 else "ip"
+        return place.command(f"nft flush chain {family} {rule['table']} {rule['chain']}")
     if not rule["number"]:
         return place.command(f"iptables{table} -P {rule['chain']} ACCEPT")
     return place.command(f"iptables{table} -D {rule['chain']} {rule['text']}")
@@ -195,7 +197,7 @@ def _no_socket(place: Place, drop: Step, journey: Journey, evidence: Evidence) -
 
 
 def _not_for_us(place: Place, drop: Step, *_: object) -> Finding | None:
-    name = "net.ipv4.icmp_echo_ignore_all"
+    name = _IGNORES_PINGS[place.version]
     if drop["header"]["flags"] != "echo request" or not place.state["sysctls"].get(name):
         return None
     cause = f"{place} receives the ping and ignores it, because {name} is 1"

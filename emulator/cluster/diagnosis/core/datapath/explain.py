@@ -12,6 +12,7 @@ from podwire.emulator.cluster.diagnosis.core.datapath import (
     drops,
     links,
     routes,
+    settings,
     tunnels,
 )
 from podwire.emulator.cluster.diagnosis.core.datapath.places import (
@@ -20,6 +21,7 @@ from podwire.emulator.cluster.diagnosis.core.datapath.places import (
     place_at,
     place_with,
 )
+from podwire.emulator.cluster.diagnosis.core.families import ANSWERS
 from podwire.emulator.cluster.diagnosis.core.finding import Depth, Finding
 from podwire.emulator.cluster.diagnosis.core.journey import ROOT, journey_of, place_of
 from podwire.emulator.cluster.diagnosis.core.path import route_text
@@ -38,8 +40,6 @@ if TYPE_CHECKING:
     from podwire.emulator.host.control.node_messages import Step
 
 _REJECTING_ROUTES: Final = ("blackhole", "unreachable", "prohibited")
-# What follows this in the step of a packet that waits for ARP is the reason why no reply comes.
-_ARP_REASON: Final = "ARP reply, "
 
 
 def explain_loss(attempt: Attempt, evidence: Evidence) -> Finding | None:
@@ -150,6 +150,7 @@ class _Loss:
         if end["rule"] is not None:
             return
         yield diversions.lost_address(self._address, evidence)
+        yield from self._filtered_discovery()
         yield from self._lossy_arp()
         yield self._unproxied_arp()
         yield self._between_machines()
@@ -217,8 +218,8 @@ class _Loss:
         device = self._place.device(end["device"])
         if end["reason"] == "device_down" and device and not device["up"]:
             yield devices.down(self._place, device["name"])
-        if _ARP_REASON in end["detail"]:
-            reason = end["detail"].partition(_ARP_REASON)[2]
+        # The step of a packet that waits for its neighbor ends with the reason for the silence.
+        if reason := end["detail"].partition(f"{ANSWERS[evidence.version]}, ")[2]:
             yield drops.broken_link(self._place, reason, end, evidence)
         if here is None or far is None or self._near == self._far:
             return
@@ -234,7 +235,7 @@ class _Loss:
         for place, route, address in self._routed():
             if not place.is_machine or address not in evidence.pods_by_address or far is None:
                 continue
-            if route["dst"] == routes.DEFAULT and is_node(evidence, place.node):
+            if route["dst"] in routes.DEFAULTS and is_node(evidence, place.node):
                 yield tunnels.lost_device(place, far)
                 yield self._missing(place, address)
             elif route["device"] == NIC and route["via"] and self._end["node"] == place.node:
@@ -247,6 +248,18 @@ class _Loss:
     def _missing(self, place: Place, address: str) -> Finding:
         is_reply = self._end["direction"] == "reply"
         return routes.missing(place, address, self._evidence, is_reply=is_reply)
+
+    def _filtered_discovery(self) -> Iterator[Finding | None]:
+        """Check the firewalls at both ends of an unanswered neighbor solicitation."""
+        asked = next((s for s in reversed(self._steps) if s["event"] == "neigh"), None)
+        place = asked and place_at(self._evidence, *place_of(asked))
+        if asked is None or place is None or asked["mac"]:
+            return
+        # Several machines can have the link-local gateway of a pod.
+        is_gateway = asked["next_hop"].startswith("fe80:") and not place.is_machine
+        evidence, hop = self._evidence, asked["next_hop"]
+        owner = place_at(evidence, place.node) if is_gateway else place_with(evidence, hop)
+        yield from map(settings.filtered_discovery, filter(None, (place, owner)))
 
     def _lossy_arp(self) -> Iterator[Finding | None]:
         """Check the qdiscs that an unanswered ARP request and its reply have to pass."""
@@ -289,7 +302,7 @@ class _Loss:
         if asked is None or asked["mac"] or not taken:
             return None
         place, route, _ = taken[-1]
-        if machine_with(self._evidence, route["via"]) or route["dst"] == routes.DEFAULT:
+        if machine_with(self._evidence, route["via"]) or route["dst"] in routes.DEFAULTS:
             return None
         cause = f"{place}'s route '{route_text(route)}' leads to a gateway that no machine has"
         remedy = f"Correct or remove it: {place.command(f'ip route del {route_text(route)}')}"
@@ -297,7 +310,7 @@ class _Loss:
 
 
 def _short(prefix: str) -> str:
-    return str(Prefix.parse(prefix))
+    return str(Prefix.parse_any(prefix))
 
 
 def as_clause(sentence: str) -> str:

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from podwire.emulator.cluster.diagnosis.core.finding import Finding, Subject
 from podwire.emulator.cluster.diagnosis.core.journey import ROOT
 from podwire.emulator.cluster.diagnosis.core.services.objects import kubectl, label, machine_of
-from podwire.emulator.net.addr import Prefix, parse_ip
+from podwire.emulator.net.addr import Prefix, parse_address
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -26,6 +27,7 @@ class Place:
     node: str
     state: NamespaceState
     pod: Object | None = None
+    version: int = 4
 
     def __str__(self) -> str:
         if self.pod is not None:
@@ -42,7 +44,11 @@ class Place:
         return next((each for each in self.state["devices"] if each["name"] == name), None)
 
     def command(self, line: str) -> str:
-        """Return the command with which a user runs ``line`` here."""
+        """Return the command with which a user runs ``line`` here, for this IP version."""
+        if self.version == 6:
+            line = re.sub(
+                r"^ip (?=route |rule )", "ip -6 ", re.sub(r"^iptables", "ip6tables", line)
+            )
         if self.pod is not None:
             return f"{kubectl('exec', self.pod)} -- {line}"
         enter = "" if self.is_machine else f"ip netns exec {self.state['name']} "
@@ -62,7 +68,8 @@ class Place:
 def _place(evidence: Evidence, node: str, state: NamespaceState) -> Place:
     addresses = (each for device in state["devices"] for each in device["addresses"])
     pods = (evidence.pods_by_address.get(each.partition("/")[0]) for each in addresses)
-    return Place(node, state, None if state["name"] == ROOT else next(filter(None, pods), None))
+    pod = None if state["name"] == ROOT else next(filter(None, pods), None)
+    return Place(node, state, pod, evidence.version)
 
 
 def places(evidence: Evidence) -> Iterator[Place]:
@@ -88,7 +95,7 @@ def machine_with(evidence: Evidence, address: str) -> str:
     """Return the machine that has an address, itself or in a pod, even if it is silent; or ""."""
     if owner := evidence.owners.get(address):
         return owner.node
-    if machine := evidence.topology.by_address.get(parse_ip(address)):
+    if machine := evidence.topology.by_address.get(parse_address(address)):
         return machine.name
     pod = evidence.pods_by_address.get(address)
     return machine_of(pod["spec"].get("nodeName", ""), evidence) if pod else ""
@@ -96,7 +103,7 @@ def machine_with(evidence: Evidence, address: str) -> str:
 
 def is_in(address: str, prefix: str) -> bool:
     """Whether an address is in a range, which may be ""."""
-    return bool(prefix) and parse_ip(address) in Prefix.parse(prefix)
+    return bool(prefix) and parse_address(address) in Prefix.parse_any(prefix)
 
 
 def is_router(evidence: Evidence, name: str) -> bool:

@@ -10,6 +10,7 @@ from podwire.emulator.cluster.diagnosis.core.datapath.places import (
     place_at,
     place_with,
 )
+from podwire.emulator.cluster.diagnosis.core.families import DEFAULT_ROUTES, only
 from podwire.emulator.cluster.diagnosis.core.finding import Depth
 from podwire.emulator.cluster.diagnosis.core.path import route_text
 from podwire.emulator.cluster.diagnosis.core.routing.machines import default_route
@@ -21,7 +22,7 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.diagnosis.core.finding import Finding
     from podwire.emulator.host.control.node_state import Route
 
-DEFAULT: Final = "0.0.0.0/0"
+DEFAULTS: Final = frozenset(DEFAULT_ROUTES.values())
 # The protocols of routes that no routing daemon maintains.
 _STATIC: Final = ("boot", "static")
 
@@ -50,7 +51,7 @@ def stray(place: Place, route: Route, address: str, evidence: Evidence) -> Findi
     is_main = route["table"] == "main"
     others = [each for each in routes_to(place, address) if each != route]
     if route["type"] == "unicast":
-        if not others or (is_main and others[0]["dst"] == DEFAULT):
+        if not others or (is_main and others[0]["dst"] in DEFAULTS):
             return None
         if (others[0]["via"], others[0]["device"]) == (route["via"], route["device"]):
             return None
@@ -100,7 +101,7 @@ def missing(place: Place, address: str, evidence: Evidence, *, is_reply: bool) -
         for machine in machines
         if machine is not None
         for route in routes_to(machine, address)[::-1]
-        if route["dst"] != DEFAULT
+        if route["dst"] not in DEFAULTS
     ]
     is_own, route = min(known, key=lambda each: each[0], default=(True, None))
     subnet = route["dst"] if route else address
@@ -149,8 +150,8 @@ def no_gateway(machine: Place, evidence: Evidence) -> Finding | None:
 def unproxied_gateway(machine: Place, evidence: Evidence) -> str:
     """Return a gateway of pods for which proxy ARP fails, because it needs a route; or ""."""
     pods = evidence.nodes[machine.node]["namespaces"][1:]
-    gateways = (each["via"] for pod in pods for each in pod["routes"] if each["dst"] == DEFAULT)
-    unowned = (each for each in gateways if each and each not in evidence.owners)
+    gateways = (each["via"] for pod in pods for each in pod["routes"] if each["dst"] in DEFAULTS)
+    unowned = (each for each in only(gateways, 4) if each not in evidence.owners)
     return next((each for each in unowned if not routes_to(machine, each)), "")
 
 

@@ -20,7 +20,7 @@ from podwire.emulator.kube.client.announcements import (
     announced_condition,
     uses_bgp,
 )
-from podwire.emulator.net.addr import format_ip, parse_ip
+from podwire.emulator.net.addr import format_ip, parse_address
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -41,7 +41,7 @@ def unreachable_balancers(fabric: Fabric) -> Iterator[Finding]:
         entries = items(service, "status", "loadBalancer", "ingress")
         if not endpoints_of(service, None, fabric.evidence):
             continue
-        for ip in (parse_ip(each["ip"]) for each in entries if "." in each.get("ip", "")):
+        for ip in (parse_address(each["ip"]) for each in entries if each.get("ip")):
             ends = (end for name in clients for end in fabric.walk(name, ip).dead_ends)
             router = next((end.path[-1] for end in ends if end.kind in _ENDS), "")
             if router and (root := silenced_by(fabric, router, service, ip)):

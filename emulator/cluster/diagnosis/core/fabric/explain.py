@@ -16,7 +16,7 @@ from podwire.emulator.cluster.diagnosis.core.routing.obstacle import listed
 from podwire.emulator.cluster.diagnosis.core.services import addresses
 from podwire.emulator.cluster.diagnosis.core.services.endpoints import why_no_endpoints
 from podwire.emulator.cluster.diagnosis.core.services.objects import external_addresses, punctuated
-from podwire.emulator.net.addr import parse_ip
+from podwire.emulator.net.addr import parse_address
 
 if TYPE_CHECKING:
     from podwire.emulator.cluster.diagnosis.core.attempt import Attempt
@@ -43,7 +43,7 @@ class _Loss:
         steps = journey.going(end["direction"])
         self._steps = steps[: steps.index(end) + 1]
         self._address = (end["outer"] or end["header"])["dst"]
-        self._ip = parse_ip(self._address)
+        self._ip = parse_address(self._address)
         self._target = fabric.topology.by_name.get(machine_with(self._evidence, self._address))
 
     def cause(self) -> Finding | None:
@@ -81,7 +81,7 @@ class _Loss:
         nic = fabric.nic(name, route["device"]) if route else None
         if route is None or nic is None:
             return None
-        far = fabric.neighbour(nic, parse_ip(route["via"]) if route["via"] else self._ip)
+        far = fabric.neighbour(nic, parse_address(route["via"]) if route["via"] else self._ip)
         if obstacle := fabric.blocking(Crossing(name, far, nic.segment)) if far else None:
             return obstacle.finding
         if not far and name in fabric.routers:

@@ -7,7 +7,8 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from podwire.emulator.cluster.diagnosis.core.routing.obstacle import Breaks
-from podwire.emulator.net.addr import Prefix, parse_ip
+from podwire.emulator.host.control.wants import FORWARDING_OF
+from podwire.emulator.net.addr import Prefix, parse_address
 from podwire.emulator.net.topology import MANAGEMENT
 
 if TYPE_CHECKING:
@@ -167,14 +168,14 @@ class Fabric:
             state = self.evidence.nodes.get(name)
             for route in state["namespaces"][0]["routes"] if state else ():
                 if route["table"] == "main":
-                    prefix = Prefix.parse(route["dst"])
+                    prefix = Prefix.parse_any(route["dst"])
                     hops = table.setdefault(prefix.length, {}).setdefault(prefix.network, [])
                     # A route of another protocol has a higher metric.
                     if not hops or hops[0]["protocol"] == route["protocol"]:
                         hops.append(route)
             self._tables[name] = dict(sorted(table.items(), reverse=True))
         for length, routes in self._tables[name].items():
-            if found := routes.get(ip >> 32 - length << 32 - length):
+            if found := routes.get(Prefix.of(ip, length).network):
                 return found
         return []
 
@@ -205,7 +206,7 @@ class Fabric:
         for route in routes:
             if (nic := self.nic(name, route["device"])) is None:
                 continue
-            far = self.neighbour(nic, parse_ip(route["via"]) if route["via"] else ip)
+            far = self.neighbour(nic, parse_address(route["via"]) if route["via"] else ip)
             if not far:
                 if device and route["via"] and route["via"] not in self.evidence.owners:
                     walk.dead_ends.append(DeadEnd("no-gateway", path, device, route))
@@ -226,6 +227,10 @@ class Fabric:
         """Apply a router's sysctls to a packet that arrives on a device."""
         name, source = path[-1], self.topology.by_name[path[0]]
         sysctls = self.evidence.nodes[name]["namespaces"][0]["sysctls"]
+        if self.evidence.version == 6:
+            # It has no rp_filter, and only one setting that enables forwarding.
+            is_lost = not is_own and not sysctls.get(FORWARDING_OF[6][0])
+            return DeadEnd("not-forwarding", path, device) if is_lost else None
         mode = max(sysctls.get(f"net.ipv4.conf.{each}.rp_filter", 0) for each in ("all", device))
         back = self.lookup(name, address_of(source)) if mode == 1 else []
         if back and all(each["device"] != device for each in back):
@@ -258,7 +263,7 @@ class Fabric:
         states = (self.evidence.nodes[name] for name in self.routers & self.evidence.nodes.keys())
         routes = (route for state in states for route in state["namespaces"][0]["routes"])
         static = {each["dst"] for each in routes if each["protocol"] not in ("bird", "kernel")}
-        return [Prefix.parse(each) for each in sorted(static)]
+        return [Prefix.parse_any(each) for each in sorted(static)]
 
     def address_pairs(self) -> Iterator[tuple[str, Machine, int]]:
         """Yield a sample of the sources, destinations and addresses that routers should connect."""

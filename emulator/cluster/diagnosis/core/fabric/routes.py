@@ -57,7 +57,7 @@ def dead_ends(fabric: Fabric) -> Iterator[Obstacle]:
 
 def _subnets(state: NodeState) -> list[Prefix]:
     """Return the subnets of a node's pods; a range such as "a-b" has no route."""
-    return [Prefix.parse(each) for each in state["subnets"] if "-" not in each]
+    return [Prefix.parse_any(each) for each in state["subnets"] if "-" not in each]
 
 
 def _pod_pairs(fabric: Fabric) -> Iterator[tuple[str, Machine, int]]:
@@ -69,7 +69,7 @@ def _pod_pairs(fabric: Fabric) -> Iterator[tuple[str, Machine, int]]:
                 routes = fabric.lookup(source, ip)
                 if (
                     routes
-                    and Prefix.parse(routes[0]["dst"]) == subnet
+                    and Prefix.parse_any(routes[0]["dst"]) == subnet
                     and name in fabric.topology.by_name
                 ):
                     yield source, fabric.topology.by_name[name], ip
@@ -140,7 +140,7 @@ def _prefix(fabric: Fabric, target: Machine, ip: int) -> Prefix:
     state = fabric.evidence.nodes.get(target.name)
     subnets = [nic.addresses[0].subnet for nic in fabric.nics(target.name)]
     subnets += _subnets(state) if state else ()
-    return next((each for each in subnets if ip in each), Prefix.of(ip, 32))
+    return next((each for each in subnets if ip in each), Prefix.single(ip))
 
 
 def _whom(fabric: Fabric, target: Machine, ip: int) -> str:
@@ -173,7 +173,7 @@ def missing(fabric: Fabric, router: str, target: Machine, ip: int) -> Finding:
     )
     state = fabric.evidence.nodes.get(router)
     lost = (each for each in (state["mismatches"] if state else ()) if each["kind"] == "route")
-    if wanted := next((each for each in lost if ip in Prefix.parse(each["subject"])), None):
+    if wanted := next((each for each in lost if ip in Prefix.parse_any(each["subject"])), None):
         cause += f"; {wanted['daemon']} has learned one, but the kernel lacks it"
         line = wanted["repair"] or f"systemctl restart {wanted['daemon']}"
         remedy = f"Restore it: {on_node(router, [line])}"
@@ -215,7 +215,7 @@ def loop(fabric: Fabric, routers: Sequence[str], target: Machine | None, ip: int
         if target and path[1:] and not fabric.topology.by_name[name].speaks_bgp:
             via = _via(fabric, path[0])
             if via != route["via"]:
-                prefixes = _prefix(fabric, target, ip), Prefix.parse(route["dst"])
+                prefixes = _prefix(fabric, target, ip), Prefix.parse_any(route["dst"])
                 line = f"ip route replace {max(prefixes, key=lambda each: each.length)} via {via}"
         remedy = f"Correct the route: {on_node(name, [line])}"
     return _finding("routing-loop", name, cause, remedy)

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.agents import networks
 from podwire.agents.networkpolicy.core.flows import End, Flow, distance
+from podwire.emulator.cluster.diagnosis.core.families import host_prefix
 from podwire.emulator.cluster.diagnosis.core.finding import Depth, Finding, Subject
 from podwire.emulator.cluster.diagnosis.core.policies.rules import DNS_PORT, applies, ruling_of
 from podwire.emulator.cluster.diagnosis.core.services.objects import (
@@ -155,7 +156,11 @@ def _translation(
             f"{ruling} allows the Service address {exchange.address}, but it is rewritten to "
             f"{end.ip} ({end.name}) before policies see the packet"
         )
-        remedy = "Select the Service's pods with a podSelector" if end.pod else f"Allow {end.ip}/32"
+        remedy = (
+            "Select the Service's pods with a podSelector"
+            if end.pod
+            else f"Allow {host_prefix(end.ip)}"
+        )
         return _finding("policy-service-address", ruling, cause, f"{remedy} on {flow.port_text}")
     as_sent = flow._replace(source=end_at(attempt.client.ip, flow.source.port, evidence))
     if attempt.client.ip != flow.source.ip and (ruling := _allowing(as_sent, evidence)):
@@ -171,7 +176,7 @@ def _masquerade(
         f"{ruling} allows {client.pod or client.node} ({client.ip}), but {source.name} replaced "
         f"the source with its own address {source.ip} before the policy saw it"
     )
-    finding = _finding("policy-masquerade", ruling, cause, f"Also allow {source.ip}/32")
+    finding = _finding("policy-masquerade", ruling, cause, f"Also allow {host_prefix(source.ip)}")
     for service in evidence.all("Service"):
         is_node_port = any(each.get("nodePort") == exchange.port for each in ports_of(service))
         is_external = is_node_port or exchange.address in external_addresses(service)

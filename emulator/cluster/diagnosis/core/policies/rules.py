@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.networkpolicy.core.flows import Miss, Ruling, distance, labels_text
+from podwire.emulator.cluster.diagnosis.core.families import DEFAULT_ROUTES, host_prefix, version_of
 from podwire.emulator.cluster.diagnosis.core.services.objects import kubectl, listed, similar
 from podwire.emulator.kube.apimachinery.labels import Requirement, from_label_selector
 from podwire.emulator.kube.apimachinery.objects import items, name_of, namespace_of
@@ -105,7 +106,7 @@ def _peer_misses(peer: Object, flow: Flow) -> Iterator[Miss]:
     wanted = f"{word} {which} in {where}"
     if end.pod is None:
         found = f"{end.name} is not on the pod network, so no selector matches it"
-        yield Miss(FAR, wanted, found, f"Add an ipBlock for {end.ip}/32")
+        yield Miss(FAR, wanted, found, f"Add an ipBlock for {host_prefix(end.ip)}")
         return
     of_pod, of_namespace = unmet(pods, end.labels), unmet(spaces, end.namespace_labels or {})
     is_foreign = spaces is None and end.namespace != flow.own.namespace
@@ -132,8 +133,17 @@ def _peer_misses(peer: Object, flow: Flow) -> Iterator[Miss]:
 
 def _block_misses(block: Object, end: End, word: str) -> Iterator[Miss]:
     cidr, found = block["cidr"], f"{end.name} has the address {end.ip}"
-    if not end.is_in(cidr):
-        remedy = f"Select {end.name} with a podSelector" if end.pod else f"Allow {end.ip}/32"
+    if (version := version_of(end.ip)) != version_of(cidr):
+        is_all = cidr in DEFAULT_ROUTES.values()
+        block_of_version = DEFAULT_ROUTES[version] if is_all else host_prefix(end.ip)
+        found += f", and an IPv{version_of(cidr)} ipBlock matches no IPv{version} address"
+        remedy = f"Add an ipBlock for {block_of_version}"
+        # A block of the right version is the likelier mistake, unless this one allows everything.
+        yield Miss(SLIP if is_all else FAR - 0.4, f"{word} {cidr}", found, remedy)
+    elif not end.is_in(cidr):
+        remedy = (
+            f"Select {end.name} with a podSelector" if end.pod else f"Allow {host_prefix(end.ip)}"
+        )
         yield Miss(FAR - 0.5 if end.pod else OTHER, f"{word} {cidr}", found, remedy)
     elif excepted := next(filter(end.is_in, items(block, "except")), None):
         remedy = f"Remove or narrow the exception {excepted}"

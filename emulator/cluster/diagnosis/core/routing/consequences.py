@@ -11,7 +11,7 @@ from podwire.emulator.cluster.diagnosis.core.routing.reach import (
     obstacles,
     why_unreachable,
 )
-from podwire.emulator.net.addr import parse_ip
+from podwire.emulator.net.addr import parse_address
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -52,7 +52,7 @@ def explain(attempt: Attempt, evidence: Evidence) -> Finding | None:
 def _machine_at(address: str, evidence: Evidence) -> str:
     if (pod := evidence.pods_by_address.get(address)) is not None:
         return str(pod["spec"].get("nodeName", ""))
-    machine = evidence.topology.by_address.get(parse_ip(address)) if address else None
+    machine = evidence.topology.by_address.get(parse_address(address)) if address else None
     return "" if machine is None else machine.name
 
 

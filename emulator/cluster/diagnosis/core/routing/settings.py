@@ -75,6 +75,6 @@ def _range_of(evidence: Evidence, node: str) -> str:
     for device in state["namespaces"][0]["devices"] if state and evidence.pod_cidr else ():
         for address in device["addresses"] if device["kind"] == "bridge" else ():
             subnet = Address.parse(address).subnet
-            if subnet.network in Prefix.parse(evidence.pod_cidr):
+            if subnet.network in Prefix.parse_any(evidence.pod_cidr):
                 return f"subnet {subnet}"
     return "address pool"

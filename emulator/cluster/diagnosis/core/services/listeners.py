@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.cluster.diagnosis.core.families import version_of
 from podwire.emulator.cluster.diagnosis.core.finding import Depth, Finding, Subject
 from podwire.emulator.cluster.diagnosis.core.services.objects import (
     about_service,
@@ -18,13 +19,14 @@ from podwire.emulator.cluster.diagnosis.core.services.objects import (
 from podwire.emulator.cluster.diagnosis.core.services.pods import why_not_ready
 from podwire.emulator.host.oci.core.references import STAND_IN_DIGEST
 from podwire.emulator.kube.apimachinery.objects import name_of
+from podwire.emulator.net.addr import join_host_port
 
 if TYPE_CHECKING:
     from podwire.emulator.cluster.diagnosis.core.evidence import Evidence, Object
     from podwire.emulator.cluster.diagnosis.core.services.objects import Endpoint
     from podwire.emulator.host.control.node_state import Listener
 
-_ANY_ADDRESS: Final = ("0.0.0.0", "::")
+_ANY_ADDRESS: Final = {4: "0.0.0.0", 6: "::"}
 
 
 def listeners_at(ip: str, evidence: Evidence) -> list[Listener]:
@@ -36,10 +38,15 @@ def listeners_at(ip: str, evidence: Evidence) -> list[Listener]:
 def is_closed(ip: str, port: int, protocol: str, evidence: Evidence) -> bool:
     """Whether a pod or machine has the address, and no socket that accepts the port."""
     return ip in evidence.owners and not any(
-        (each["protocol"], each["port"]) == (protocol, port)
-        and each["address"] in (*_ANY_ADDRESS, ip)
+        (each["protocol"], each["port"]) == (protocol, port) and _accepts(each, ip)
         for each in listeners_at(ip, evidence)
     )
+
+
+def _accepts(listener: Listener, ip: str) -> bool:
+    if listener["address"] == "::":
+        return version_of(ip) == 6 or not listener.get("v6only")
+    return listener["address"] in (ip, _ANY_ADDRESS[version_of(ip)])
 
 
 def _open_ports(ip: str, protocol: str, evidence: Evidence) -> list[int]:
@@ -86,12 +93,22 @@ def _server_problem(ip: str, port: int, protocol: str, evidence: Evidence) -> Fi
         for each in listeners_at(ip, evidence)
         if (each["protocol"], each["port"]) == (protocol, port)
     ]
+    version = version_of(ip)
+    other = 4 if version == 6 else 6
+    if _ANY_ADDRESS[other] in bound:
+        cause = (
+            f"The server in {_owner(ip, evidence)} listens on {_ANY_ADDRESS[other]} for "
+            f"IPv{other} only, so port {port} is closed on its IPv{version} address {ip}"
+        )
+        remedy = f"Make the server also listen on {join_host_port(_ANY_ADDRESS[version], port)}"
+        return _about_owner("listener-family", ip, cause, remedy, evidence)
     if bound:
         cause = (
             f"The server in {_owner(ip, evidence)} listens on {listed(bound)} only, "
             f"so port {port} is closed on its address {ip}"
         )
-        return _about_owner("listener-address", ip, cause, "Bind the server to 0.0.0.0", evidence)
+        remedy = f"Bind the server to {_ANY_ADDRESS[version]}"
+        return _about_owner("listener-address", ip, cause, remedy, evidence)
     pod = evidence.pods_by_address.get(ip)
     if pod and (image := missing_image(pod, port)):
         cause = (

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.cluster.diagnosis.core.finding import Depth, Finding, Subject
 from podwire.emulator.cluster.diagnosis.core.routing.reach import why_stale
 from podwire.emulator.cluster.diagnosis.core.services.objects import label
+from podwire.emulator.net.addr import join_host_port
 
 if TYPE_CHECKING:
     from podwire.emulator.cluster.diagnosis.core.attempt import Exchange
@@ -26,7 +27,7 @@ def former_endpoint(
     is_used = exchange.endpoint in evidence.pods_by_address or exchange.endpoint in evidence.owners
     effect = (
         f"{node} still sends Service {label(service)} to "
-        f"{exchange.endpoint}:{exchange.endpoint_port}, "
+        f"{join_host_port(exchange.endpoint, exchange.endpoint_port)}, "
         + ("which is no longer an endpoint" if is_used else "a pod that is gone")
     )
     return _with_effect(root, effect) if root else None
@@ -61,7 +62,8 @@ def not_translated(
                 f"The rule '{rule['text']}' ({rule['table']} {where}) on {node} bypasses "
                 f"kube-proxy's rules, so the address of Service {name} is not translated"
             )
-            remedy = f"Remove it: podwire exec {node} -- iptables -t {rule['table']} -D {where}"
+            tool = "ip6tables" if evidence.version == 6 else "iptables"
+            remedy = f"Remove it: podwire exec {node} -- {tool} -t {rule['table']} -D {where}"
             return _about_node("service-bypassed", node, cause, remedy)
     cause = f"No rule of kube-proxy on {node} matched Service {name}, although it has endpoints"
     remedy = (

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.emulator.cluster.diagnosis.core.datapath.places import is_router
+from podwire.emulator.cluster.diagnosis.core.families import host_prefix
 from podwire.emulator.cluster.diagnosis.core.services.addresses import (
     is_outside,
     is_within,
@@ -54,7 +55,7 @@ def source_not_allowed(frontend: Frontend, client: Client, address: str) -> Find
         f"The loadBalancerSourceRanges of Service {label(service)} allow only {listed(ranges)}; "
         f"{client.label} has the address {client.ip}"
     )
-    remedy = f"Add {client.ip}/32 to the ranges: {kubectl('edit', service, 'service')}"
+    remedy = f"Add {host_prefix(client.ip)} to the ranges: {kubectl('edit', service, 'service')}"
     return about_service("source-ranges", service, cause, remedy)
 
 

@@ -1,0 +1,122 @@
+"""What ``diagnose`` and ``trace`` say about IPv6."""
+
+from __future__ import annotations
+
+import asyncio
+import shlex
+from typing import TYPE_CHECKING, Any
+
+import pytest
+
+from podwire import UsageError
+from tests.support.cluster.diagnosis import CONVERGENCE_S, pod, service, sh
+
+if TYPE_CHECKING:
+    from podwire import Cluster
+
+
+async def set_scene(cluster: Cluster, *more: dict[str, Any]) -> str:
+    """Start a client and a server on two nodes; return the server's IPv6 address."""
+    client = pod("client", "node-0", "busybox", command=["sleep", "9999"])
+    both = service("both", "web", ipFamilyPolicy="PreferDualStack")
+    await cluster.apply([client, pod("web", "node-1", "traefik/whoami"), both, *more])
+    async with asyncio.timeout(CONVERGENCE_S):
+        while (await cluster.get("pod/client"))["status"]["phase"] != "Running" or (
+            await cluster.exec("client", "wget", "-T1", "-qO-", "both")
+        ).exit_code:
+            await asyncio.sleep(1)
+    await asyncio.sleep(3)  # of virtual time, for the other family
+    addresses = (await cluster.get("pod/web"))["status"]["podIPs"]
+    return next(each["ip"] for each in addresses if ":" in each["ip"])
+
+
+async def repair(cluster: Cluster, remedy: str) -> None:
+    """Run the command with which a remedy ends."""
+    words = shlex.split(remedy.partition(": ")[2])
+    at = words.index("--")
+    await sh(cluster, words[at - 1], shlex.join(words[at + 1 :]))
+
+
+@pytest.mark.parametrize(
+    "_",
+    [
+        pytest.param(0, marks=pytest.mark.podwire(nodes=2, time="virtual", **fields), id=name)
+        for name, fields in {
+            "flannel-ipv6": {"ip_family": "ipv6"},
+            "gossip": {"ip_family": "dual", "network": "gossip"},
+            "calico-ipv6": {"ip_family": "ipv6", "network": "calico"},
+            "calico-racks": {"ip_family": "dual", "network": "calico", "racks": 2},
+        }.items()
+    ],
+)
+async def test_a_healthy_cluster_has_no_findings(podwire_cluster: Cluster, _: int) -> None:
+    cluster = podwire_cluster
+    address = await set_scene(cluster)
+    assert await cluster.diagnose() == []
+    for target in ("both:80", "http://both/", f"http://[{address}]/", address, "node-1"):
+        traced = await cluster.trace("client", target, ip_version=6)
+        assert traced.delivered, str(traced)
+        assert not traced.cause
+    assert (await cluster.trace_matrix(ip_version=6)).ok
+
+
+@pytest.mark.podwire(nodes=2, time="virtual", ip_family="dual")
+async def test_faults_of_one_family(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    address = await set_scene(cluster, service("old", "web"))
+    assert await cluster.diagnose() == []
+    assert f"[{address}]:80" in str(await cluster.trace("client", "both:80", ip_version=6))
+    assert "fd00:" not in str(await cluster.trace("client", "both:80"))
+    assert "is IPv4 only" in (await cluster.trace("client", "old:80", ip_version=6)).cause
+    with pytest.raises(UsageError, match="is not an IPv4 address"):
+        await cluster.trace("client", f"[{address}]:80", ip_version=4)
+
+    subnet = address.rpartition(":")[0] + ":/64"
+    for node, command, words in (
+        ("node-1", "sysctl -w net.ipv6.conf.all.forwarding=0", "net.ipv6.conf.all.forwarding"),
+        ("node-0", f"ip route del {subnet}", subnet),
+        ("node-1", "ip6tables -I FORWARD -p tcp -j DROP", "firewall drops"),
+        ("node-1", "ip6tables -I INPUT -p icmpv6 -j DROP; ip -6 neigh flush dev cni0", "ICMPv6"),
+    ):
+        await sh(cluster, node, command)
+        traced = await cluster.trace("client", f"[{address}]:80")
+        assert not traced.delivered
+        assert words in traced.cause, str(traced)
+        assert any(words in each.cause for each in await cluster.diagnose()), command
+        over_ipv4 = await cluster.trace("client", "both:80")
+        assert over_ipv4.delivered
+        assert not over_ipv4.cause
+        await repair(cluster, traced.remedy)
+        await asyncio.sleep(5)
+        assert (await cluster.trace("client", "both:80", ip_version=6)).delivered, traced.remedy
+
+
+@pytest.mark.podwire(nodes=2, time="virtual", ip_family="dual", network="calico")
+async def test_mistakes_of_applications(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    old = pod("old", "node-1", "busybox", command=["httpd", "-f", "-p", "0.0.0.0:80"])
+    await set_scene(cluster, old)
+    assert (await cluster.trace("client", "old:80")).delivered
+    traced = await cluster.trace("client", "old:80", ip_version=6)
+    assert "listens on 0.0.0.0 for IPv4 only" in traced.cause
+
+    rule = {"from": [{"ipBlock": {"cidr": "0.0.0.0/0"}}]}
+    spec = {"podSelector": {"matchLabels": {"app": "web"}}, "ingress": [rule]}
+    head = {"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy"}
+    await cluster.apply([{**head, "metadata": {"name": "all"}, "spec": spec}])
+    await asyncio.sleep(5)
+    assert (await cluster.trace("client", "both:80")).delivered
+    traced = await cluster.trace("client", "both:80", ip_version=6)
+    assert "an IPv4 ipBlock matches no IPv6 address" in traced.cause
+    assert "::/0" in traced.remedy
+
+
+@pytest.mark.podwire(nodes=1, time="virtual", dns=False)
+async def test_a_cluster_without_ipv6_rejects_it(podwire_cluster: Cluster) -> None:
+    for target, message in (
+        ("[fd00::1]:80", "node-0 has no IPv6 address"),
+        ("fd00::1::2", "is not an IPv6 address such as"),
+        ("[10.0.0.1]:80", "is not an IPv6 address such as"),
+    ):
+        with pytest.raises(UsageError, match=message):
+            await podwire_cluster.trace("node-0", target)
