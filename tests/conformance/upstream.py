@@ -43,6 +43,7 @@ CLOUDS_ONLY: Final = (
 )
 
 PODS: Final = "test/e2e/common/pods.go"
+POLICIES: Final = "test/e2e/network/network_policy.go"
 DUAL_STACK: Final = "test/e2e/network/dual_stack.go"
 _CREATE: Final = "\n\n\t\tservice := createService(t.ServiceName, t.Namespace, t.Labels, "
 CHANGES: Final = (
@@ -51,6 +52,13 @@ CHANGES: Final = (
     (PODS, "kubelet.MaxContainerBackOff", "(300 * time.Second)"),
     # Service accounts had Secrets until Kubernetes 1.24.
     ("test/e2e/framework/util.go", "len(t.Secrets) > 0", 't.Name != ""'),
+    # These tests do not put an IPv6 address in brackets, which agnhost requires.
+    (POLICIES, "/agnhost connect %s:%d ", "/agnhost connect %s "),
+    (
+        POLICIES,
+        'exit 1", targetService.Spec.ClusterIP, targetPort,',
+        'exit 1", net.JoinHostPort(targetService.Spec.ClusterIP, fmt.Sprint(targetPort)),',
+    ),
     # Two families implied RequireDualStack in 1.20.  Today's API server rejects them without a
     # policy, and today's versions of these two tests set it.
     *(
