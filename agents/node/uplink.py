@@ -147,8 +147,12 @@ class Uplink:
             if entry.ip6:
                 self._table.add_ipv6(entry.ip6_number, entry.ip_number)
         self.peers.change(up, removed)
-        if self._config.ip6:
-            self._reported_ip6 |= {each.name: each.ip6_number for each in up if each.ip6}
+        for entry in up if self._config.ip6 else ():
+            if entry.ip6:
+                self._reported_ip6[entry.name] = entry.ip6_number
+                # Machines in different IPv4 subnets share the link if they share the IPv6 one.
+                if self._table.is_in_subnet(entry.ip6_number):
+                    self._table.join(entry.ip_number)
         self.on_peers(up, removed)
 
     async def close(self) -> None:

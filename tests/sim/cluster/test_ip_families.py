@@ -135,7 +135,12 @@ def test_flannel_with_direct_routes_and_ipv6_alone(tmp_path: Path) -> None:
         await expect(cluster, "node-0", "ip route | grep -c '^10\\.'", "^0\n")
 
     # As in kind, the API server has the address of a node.
-    file = {"network": {"backend": "host-gw"}, "controlPlane": {"ip": "172.17.4.202"}}
+    file: dict[str, Any] = {
+        "network": {"backend": "host-gw"},
+        "controlPlane": {"ip": "172.17.4.202"},
+    }
+    # Separate IPv4 subnets do not divide the IPv6 one.
+    file["nodes"] = [{"ip": "172.17.5.9/24"}, {"ip": "172.17.4.202/24"}]
     run(tmp_path, {"ipFamily": "ipv6", **file}, test)
 
 
