@@ -71,6 +71,7 @@ nav:
       - kind.md
       - commands.md
       - networks.md
+      - IPv6 and dual stack: ipv6.md
       - compare.md
       - faults.md
       - incidents.md

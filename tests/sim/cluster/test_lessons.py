@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 # The longest repair interval of any daemon in the lessons' clusters is Calico's resync (5 minutes).
 FAULT_MINUTES = (max(policy.RESYNC_S, tunnel.RESYNC_S) + 30) / 60
 # No resync sets a router's interface up or edits a DaemonSet, and these clusters cost more to run.
-SHORT_MINUTES = {"uplink": 0.25, "interface": 0.25}
+SHORT_MINUTES = {"uplink": 0.25, "interface": 0.25, "ipv6": 0.25}
 
 # What both ``trace`` and ``diagnose`` must say of each lesson's fault.
 CAUSES = {
@@ -36,6 +36,7 @@ CAUSES = {
     "conntrack": "conntrack table of node-1 is full",
     "uplink": "eth1",
     "interface": "eth0",
+    "ipv6": "node-1's firewall drops .*[Nn]eighbor",
 }
 
 
