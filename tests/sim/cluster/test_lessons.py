@@ -36,16 +36,16 @@ CAUSES = {
     "conntrack": "conntrack table of node-1 is full",
     "uplink": "eth1",
     "interface": "eth0",
-    "ipv6": "node-1's firewall drops .*[Nn]eighbor",
+    "ipv6": "node-1's firewall drops ICMPv6 neighbor discovery",
 }
 
 
 async def check_last_hint(lesson: Lesson, exercise: Exercise, cause: str) -> None:
     """Do what the last hint suggests on the broken cluster."""
     machines, api = exercise._machines, exercise._objects.client
-    ((source, target),) = re.findall(r"podwire trace (\S+) (\S+)", lesson.hints[-1])
+    ((version, source, target),) = re.findall(r"trace (?:-(6) )?(\S+) (\S+)", lesson.hints[-1])
     findings, _ = await settled_findings(api, machines.status, machines.transport)
-    traced = await machines.trace(api, "default", source, target, False, False)
+    traced = await machines.trace(api, "default", source, target, False, False, int(version or 0))
     assert not traced.delivered
     assert findings, traced.cause
     for said in (traced.cause, findings[0].cause):
