@@ -27,7 +27,7 @@ def directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 def test_every_built_in_lesson_is_listed_and_documented() -> None:
     assert {*catalog.DIRECTORY.iterdir()} == {*catalog.FILES.values()}
-    names = "overlay services dns policies bgp gossip mtu conntrack uplink interface"
+    names = "overlay services dns policies bgp gossip mtu conntrack uplink interface ipv6"
     assert " ".join(catalog.NAMES) == names
     for name in catalog.NAMES:
         lesson = parse(catalog.read_source(name), name)
