@@ -17,11 +17,11 @@ REDIRECT: Final = 5
 ECHO_REQUEST: Final = 8
 TIME_EXCEEDED: Final = 11
 PARAMETER_PROBLEM: Final = 12
-ERROR_TYPES: Final = frozenset(
+ERROR_TYPES: Final[frozenset[int]] = frozenset(
     (UNREACHABLE, SOURCE_QUENCH, REDIRECT, TIME_EXCEEDED, PARAMETER_PROBLEM)
 )
 # The reply type of each query: echo, timestamp, information and address mask.
-QUERY_REPLY: Final = {8: 0, 13: 14, 15: 16, 17: 18}
+QUERY_REPLY: Final[dict[int, int]] = {8: 0, 13: 14, 15: 16, 17: 18}
 REPLY_QUERY: Final = {reply: query for query, reply in QUERY_REPLY.items()}
 # The types that have an identifier.
 QUERY_TYPES: Final = frozenset((*QUERY_REPLY, *REPLY_QUERY))

@@ -24,9 +24,9 @@ NEIGHBOR_SOLICITATION: Final = 135
 NEIGHBOR_ADVERTISEMENT: Final = 136
 REDIRECT: Final = 137
 # Every type below 128 is an error, also those that are not assigned.
-ERROR_TYPES: Final = frozenset(range(128))
+ERROR_TYPES: Final[frozenset[int]] = frozenset(range(128))
 # The reply type of each query: echo and node information.
-QUERY_REPLY: Final = {ECHO_REQUEST: ECHO_REPLY, 139: 140}
+QUERY_REPLY: Final[dict[int, int]] = {ECHO_REQUEST: ECHO_REPLY, 139: 140}
 REPLY_QUERY: Final = {reply: query for query, reply in QUERY_REPLY.items()}
 QUERY_TYPES: Final = frozenset((*QUERY_REPLY, *REPLY_QUERY))
 # Multicast listener, neighbor and multicast router discovery, which conntrack does not track.

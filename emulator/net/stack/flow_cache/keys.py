@@ -9,9 +9,9 @@ from typing import Final
 
 from podwire.emulator.net.stack import gso
 from podwire.emulator.net.stack.packet import ICMP, ICMPV6, IPIP, TCP, UDP
-from podwire.emulator.net.wire import icmpv4, icmpv6
+from podwire.emulator.net.wire import icmpv4, icmpv6, tcp
 
-PLAIN_FLAGS: Final = (gso.ACK, gso.ACK | gso.PSH)
+PLAIN_FLAGS: Final = (tcp.ACK, tcp.ACK | tcp.PSH)
 # The outer header of IP in IP.
 IPIP_OUTER: Final = 20
 
