@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import errno
 import random
 import shutil
 import socket
@@ -69,8 +70,10 @@ class HostNetwork:
     """The host's loopback in the place of a pod's network."""
 
     async def create_server(
-        self, factory: Callable[[], asyncio.Protocol], host: str, port: int
+        self, factory: Callable[[], asyncio.Protocol], host: str, port: int, *, family: int
     ) -> asyncio.Server:
+        if family == socket.AF_INET6:
+            raise OSError(errno.EADDRNOTAVAIL, "the tests use only IPv4")
         return await asyncio.get_running_loop().create_server(factory, "127.0.0.1", port)
 
     async def open_connection(
