@@ -67,8 +67,8 @@ async def test_servers_clients_and_names(podwire_cluster: Cluster) -> None:
         return (await cluster.exec(where, "sh", "-c", f"{{ {script}; }} 2>&1")).stdout.strip()
 
     await run("musl", "until curl -6s web; do sleep 1; done")
-    ipv4, ipv6 = (await run("web", "hostname -i")).split()
-    own4, own6 = (await run("musl", "hostname -i")).split()
+    ipv4, ipv6 = (await run("web", "hostname -I")).split()
+    own4, own6 = (await run("musl", "hostname -I")).split()
     vip4, vip6 = (await run("musl", "dig +search +short web A web AAAA")).split()
 
     assert await run("musl", "dig +search +short each AAAA") == ipv6
@@ -107,6 +107,6 @@ async def test_servers_clients_and_names(podwire_cluster: Cluster) -> None:
     # nginx listens only where its configuration says.
     config = PROXY.replace("IPV6", ipv6)
     await run("glibc", f"echo '{config}' > /proxy.conf; nginx -c /proxy.conf > /dev/null 2>&1")
-    proxy4, proxy6 = (await run("glibc", "hostname -i")).split()
+    proxy4, proxy6 = (await run("glibc", "hostname -I")).split()
     assert await run("musl", f"curl -s [{proxy6}]:82/hostname [{proxy6}]:82/me") == f"web{own6}"
     assert "Connection refused" in await run("musl", f"nc -v {proxy4} 82")
