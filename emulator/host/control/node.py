@@ -206,7 +206,7 @@ class NodeClient(TypedClient):
             pod=pod,
             name=name,
             hosts_only=hosts_only,
-            **({} if version == 4 else {"version": version}),
+            version=version,
             timeout_s=float(timeout_s),
         )
         return cast("LookupOutcome | None", outcome)
@@ -346,5 +346,5 @@ class NodeClient(TypedClient):
 
     async def reset_connections(self, ip: int, died_at: float) -> None:
         """Reset the TCP connections to a node that died at this monotonic time."""
-        address: dict[str, Any] = {"ip6": format_ip(ip)} if ip > IP_MAX else {"ip": ip}
-        await self._call(NodeMethod.RESET_CONNECTIONS, **address, died_at=float(died_at))
+        ip4, ip6 = (0, format_ip(ip)) if ip > IP_MAX else (ip, "")
+        await self._call(NodeMethod.RESET_CONNECTIONS, ip=ip4, ip6=ip6, died_at=float(died_at))
