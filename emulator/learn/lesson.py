@@ -19,7 +19,7 @@ T = TypeVar("T")
 
 # The fields of the cluster file that a lesson may set: none of them reaches the host.
 CLUSTER_FIELDS: Final = (
-    *("nodes", "clients", "network", "ipFamily", "era", "rbac", "systemPods", "kubeProxy", "ipFamily"),
+    *("nodes", "clients", "network", "era", "rbac", "systemPods", "kubeProxy", "ipFamily"),
     *("racks", "spines", "zones", "routers", "links"),
 )
 # Of each kind: nodes, clients and routers.

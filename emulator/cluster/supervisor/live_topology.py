@@ -73,7 +73,9 @@ class LiveTopology:
 
     async def set_floating(self, call: Call) -> None:
         """Record the addresses that a machine announces; the latest claim of an address wins."""
-        self.claim(call.param("machine", str), (*map(parse_address, call.param("addresses", list)),))
+        self.claim(
+            call.param("machine", str), (*map(parse_address, call.param("addresses", list)),)
+        )
         self.update()
 
     def claim(self, machine: str, addresses: tuple[int, ...]) -> None:
