@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import PodwireError
@@ -13,7 +12,7 @@ from podwire.emulator.cluster.diagnosis.core import causes
 from podwire.emulator.cluster.diagnosis.gather import evidence_of, why_down
 from podwire.emulator.cluster.map.core import pace
 from podwire.emulator.cluster.map.core.frame import Observation
-from podwire.emulator.cluster.map.core.last_known import with_last_known
+from podwire.emulator.cluster.map.core.last_known import with_last_known, without_objects
 from podwire.emulator.cluster.map.core.snapshot import Snapshot, key
 from podwire.emulator.cluster.map.core.timers import timers
 from podwire.emulator.cluster.map.core.traffic import Traffic
@@ -251,7 +250,7 @@ class Poller:
     def _observe(self, status: ClusterStatus, interval_s: float) -> Observation:
         evidence, now = self._evidence(status), self._clock()
         # Old objects are drawn, but nothing is concluded from them.
-        current = replace(evidence, objects={}, dns_logs={}) if evidence.api_error else evidence
+        current = without_objects(evidence, evidence.api_error) if evidence.api_error else evidence
         found = causes.diagnose(current)
         last = self._events.last
         self._earlier += last.findings if last else ()

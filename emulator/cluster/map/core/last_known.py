@@ -17,6 +17,12 @@ if TYPE_CHECKING:
 LAST_KNOWN: Final = "Last known: "
 
 
+def without_objects(evidence: Evidence, api_error: str) -> Evidence:
+    """Return what is known without the API server, for each IP version."""
+    origin = evidence.origin and without_objects(evidence.origin, api_error)
+    return replace(evidence, objects={}, dns_logs={}, api_error=api_error, origin=origin)
+
+
 def with_last_known(
     findings: Sequence[Finding], evidence: Evidence, last: Snapshot | None
 ) -> list[Finding]:
@@ -26,7 +32,7 @@ def with_last_known(
     if last.evidence.api_error:
         kept = [each for each in last.findings if each.cause.startswith(LAST_KNOWN)]
     else:
-        blind = replace(last.evidence, objects={}, dns_logs={}, api_error=evidence.api_error)
+        blind = without_objects(last.evidence, evidence.api_error)
         visible = {(each.kind, each.node) for each in (diagnose(blind) if last.findings else ())}
         kept = [
             replace(each, cause=LAST_KNOWN + each.cause)
