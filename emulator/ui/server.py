@@ -143,7 +143,8 @@ class Handler:
             return self._source.live.frames(view)
         way = self._probes.find(probe)
         overlay = overlay_of(way, int(step) if step else None)
-        return self._source.live.frames(replace(view, pinned=way.pinned), overlay)
+        view = replace(view, pinned=way.pinned, version=way.version)
+        return self._source.live.frames(view, overlay)
 
 
 def _require(request: Request, method: str) -> None:

@@ -49,6 +49,7 @@ def _try_writing(path: Path) -> None:
 async def snapshot_for(traced: Traced, api: RestClient, status: ClusterStatus) -> Snapshot:
     """Return the whole cluster, of which a delivered trace has seen only a part."""
     evidence = await gather(api, status) if traced.delivered else traced.evidence
+    evidence = evidence.of_version(traced.evidence.version)
     # One look cannot tell a fault from a cluster that is still converging.
     return Snapshot(evidence, tuple(lasting(diagnose(evidence), filter(None, [traced.finding]))))
 

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.cluster.diagnosis.core.evidence import Evidence, Object
     from podwire.emulator.cluster.map.core.actions import Json
-    from podwire.emulator.cluster.map.core.snapshot import Snapshot
+    from podwire.emulator.cluster.map.core.snapshot import Flow, Snapshot
     from podwire.emulator.host.control.node_state import NamespaceState, Session
     from podwire.emulator.net.topology import Machine
 
@@ -259,11 +259,16 @@ def _routed_segment(name: str, snapshot: Snapshot, only: Collection[str] = ()) -
     ]
 
 
+def _server(flow: Flow) -> str:
+    name = flow.server.rpartition("/")[2]
+    return join_host_port(name, flow.port) if flow.port else name
+
+
 def _traffic(snapshot: Snapshot, selected: str) -> Json:
     rows = (
         (
             flow.client.rpartition("/")[2],
-            flow.server.rpartition("/")[2] + (f":{flow.port}" if flow.port else ""),
+            _server(flow),
             f"{flow.packets_per_s:g}",
             f"{flow.drops_per_s:g}",
         )

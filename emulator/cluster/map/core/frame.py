@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.commands import for_cluster
@@ -46,7 +46,7 @@ class Observation:
 
 def frame_of(seen: Observation, view: View, overlay: Overlay | None = None) -> Json:
     """Return the frame of a view, without what depends on the time or the server."""
-    snapshot = seen.snapshot
+    snapshot = replace(seen.snapshot, evidence=seen.snapshot.evidence.of_version(view.version))
     members = (
         layout(snapshot, view).groups.get(view.selected, ())
         if view.selected.startswith("group/")

@@ -73,3 +73,5 @@ class View:
     opened: str = ""
     # Machines and pods that must be drawn individually, such as those on a probe's path.
     pinned: frozenset[str] = frozenset()
+    # The IP version whose addresses and tunnels are shown; 0 for the primary one.
+    version: int = 0

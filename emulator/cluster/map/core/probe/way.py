@@ -55,6 +55,7 @@ class Way(NamedTuple):
     legs: tuple[Leg, ...]
     target: str = ""
     cause: str = ""
+    version: int = 4
 
     @property
     def pinned(self) -> frozenset[str]:
@@ -97,7 +98,7 @@ def way_of(traced: Traced) -> Way:
         legs.append(
             Leg(kind, summary, distinct, service, dropped, is_at_client, stage["direction"])
         )
-    return Way(tuple(legs), _target(traced), traced.cause)
+    return Way(tuple(legs), _target(traced), traced.cause, evidence.version)
 
 
 def _stops(

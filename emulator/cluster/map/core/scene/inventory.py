@@ -9,6 +9,7 @@ from podwire.emulator.cluster.diagnosis.core.routing.obstacle import sides
 from podwire.emulator.cluster.diagnosis.core.services.objects import has_finished, machine_of
 from podwire.emulator.cluster.diagnosis.core.services.pods import is_ready
 from podwire.emulator.cluster.map.core.snapshot import key
+from podwire.emulator.net.addr import join_host_port
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -210,6 +211,7 @@ def _service(name: str, service: Object, endpoints: Mapping[str, bool]) -> Servi
     meta, spec = service["metadata"], service.get("spec", {})
     address = spec.get("externalName") or spec.get("clusterIP", "")
     ports = ",".join(dict.fromkeys(str(each["port"]) for each in spec.get("ports") or ()))
-    address = ":".join(filter(None, ("headless" if address == "None" else address, ports)))
+    host = "headless" if address == "None" else address
+    address = join_host_port(host, ports) if host and ports else host or ports
     is_system = meta.get("namespace") == "kube-system" or name == "service/default/kubernetes"
     return Service(name, meta["name"], address, endpoints, is_system)
