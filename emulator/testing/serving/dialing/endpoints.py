@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextvars
 import functools
+import ipaddress
 import socket
 import ssl
 from asyncio import sslproto
@@ -81,6 +82,13 @@ async def open_datagram(
     return transport, protocol
 
 
+def _is_any_ipv6(host: str) -> bool:
+    try:
+        return ipaddress.IPv6Address(host).is_unspecified
+    except ValueError:
+        return False
+
+
 class PodServer(asyncio.AbstractServer):
     """The listening sockets of one ``create_server`` call of served code."""
 
@@ -112,8 +120,8 @@ class PodServer(asyncio.AbstractServer):
 
         network, given = self._instance.network, self._options.get("family", 0)
         for host in hosts:
-            # Alone, :: accepts both families; a socket without a host serves only its own.
-            is_separate = host == "::" and (len(hosts) > 1 or given == socket.AF_INET6)
+            # asyncio sets IPV6_V6ONLY, which a pod's network does for a socket without a host.
+            is_separate = given != socket.AF_INET and _is_any_ipv6(host)
             family = socket.AF_INET6 if is_separate else given
             listener = await network.create_server(
                 accept, None if is_separate else host, port, family=family, backlog=self._backlog
