@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import dataclasses
+import sys
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents import networks
@@ -23,6 +24,7 @@ from podwire.emulator.cli.lifecycle.up import (
     read_file,
 )
 from podwire.emulator.cluster.spec.cluster_file import load_spec
+from podwire.emulator.cluster.spec.conflicts import pool_overlap
 from podwire.emulator.cluster.spec.plan import make_plan, preferred_range
 from podwire.emulator.cluster.state.directory import ClusterDirectory
 from podwire.emulator.cluster.state.home import cluster_directory
@@ -93,6 +95,8 @@ def cluster_plan(args: argparse.Namespace) -> ClusterPlan:
             is_open=args.open,
             ip_family=args.ip_family,
         )
+    if overlap := pool_overlap(spec):
+        print(f"podwire: warning: {overlap}", file=sys.stderr, flush=True)
     plan = make_plan(spec, cluster_directory(spec.name), preferred_range(spec.name))
     if args.server is not None:
         host, port = _server(args.server, plan.api_port)

@@ -51,6 +51,18 @@ def check_conflicts(spec: ClusterSpec) -> None:
     spec.network.check_capacity(len(spec.nodes))
 
 
+def pool_overlap(spec: ClusterSpec) -> str:
+    """Describe a ``loadBalancerPool`` that overlaps the range of pods or Services; "" if none does.
+
+    It is no part of ``check_conflicts``, because a stored cluster with such a pool must still open.
+    """
+    ranges = address_ranges(spec.network, spec.service_cidrs, spec.segment, None)
+    for pool, (name, prefix) in itertools.product(spec.balancer_pools, ranges):
+        if name != "nodeNetwork.cidr" and pool.overlaps(prefix):
+            return f"loadBalancerPool: {pool} overlaps {name} {prefix}; choose a range outside it"
+    return ""
+
+
 def _check_nodes(spec: ClusterSpec) -> None:
     names: dict[str, int] = {}
     addresses = dict.fromkeys((spec.gateway, spec.gateway6), "nodeNetwork.gateway")

@@ -92,7 +92,10 @@ class Fields:
         value = self.get(name, default)
         self.declare(name, type="string")
         if not isinstance(value, str):
-            raise UsageError(f"{self.path(name)}: expected a string, found {type_name(value)}")
+            hint = "" if isinstance(value, dict | list) else "; put it in quotes"
+            raise UsageError(
+                f"{self.path(name)}: expected a string, found {type_name(value)}{hint}"
+            )
         return value
 
     def choice(self, name: str, default: str, known: tuple[str, ...]) -> str:

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.agents.networks import is_known
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.replace_file import replace_file
+from podwire.emulator.cluster.spec.conflicts import pool_overlap
 from podwire.emulator.cluster.state.contents import RECORD, REJECTION, ROSTER
 from podwire.emulator.cluster.state.directory import DISPOSABLE, PKI
 from podwire.emulator.cluster.state.home import home
@@ -144,6 +145,10 @@ def open_directory(
     if before_changes is not None and before_changes.nodes == wanted.nodes:
         stored = before_changes
     start, found = choose_start(stored, wanted, fresh=fresh)
+    overlap = pool_overlap(wanted)
+    is_inherited = isinstance(stored, Traces) or (stored and pool_overlap(stored) == overlap)
+    if overlap and not (start is Start.RESUMED and is_inherited):
+        raise UsageError(overlap)
     if start is Start.RESUMED:
         directory.reopen(wanted.components())
         if is_member(path):
@@ -152,7 +157,7 @@ def open_directory(
             f"Cluster {name!r} resumes with all its objects, as after a reboot: pods restart at "
             "their addresses.\n'podwire up --fresh' starts empty."
         )
-        return start, said
+        return start, f"{said}\nWarning: {overlap}." if overlap else said
     said = ""
     if start is Start.ASIDE:
         aside = move_aside(directory)

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from podwire.agents.kubelet.logs import LogOptions, read_log
 from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.cluster.spec.conflicts import pool_overlap
 from podwire.emulator.cluster.virtual.cluster import VirtualCluster
 from podwire.emulator.cluster.virtual.unsupported import check_supported
 from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork
@@ -46,6 +47,8 @@ class Simulated(Machines):
     def __init__(self, spec: ClusterSpec) -> None:
         """Raise UsageError for settings that virtual time cannot honour."""
         check_supported(spec)
+        if overlap := pool_overlap(spec):
+            raise UsageError(overlap)
         self._spec = spec
         self._cluster: VirtualCluster | None = None
         self._folder: Path | None = None

@@ -11,8 +11,11 @@ import aiohttp
 import pytest
 from aiohttp import web
 
+from podwire import Cluster
+from podwire.emulator.base.errors import UsageError
+
 if TYPE_CHECKING:
-    from podwire import Cluster
+    from pathlib import Path
 
 SERVICE = {
     "apiVersion": "v1",
@@ -47,6 +50,11 @@ async def call_six(request: web.Request) -> web.Response:
     for host in ("127.0.0.1", "::1"):
         (await asyncio.open_connection(host, 81))[1].close()
     server.close()
+    server = await asyncio.start_server(lambda _, writer: writer.close(), "::", 82)
+    (await asyncio.open_connection("::1", 82))[1].close()
+    with pytest.raises(ConnectionRefusedError):
+        await asyncio.open_connection("127.0.0.1", 82)
+    server.close()
     ((family, *_, address),) = await loop.getaddrinfo("six", 80, type=socket.SOCK_STREAM)
     assert (family, address[1:]) == (socket.AF_INET6, (80, 0, 0))
     return web.json_response([seen, *await asyncio.to_thread(blocking), families])
@@ -71,3 +79,10 @@ async def test_served_code_listens_and_connects_over_ipv6(podwire_cluster: Clust
                 async with session.get(f"http://{host}/") as response:
                     assert await response.json() == [ipv6, ipv6, ipv4, ["AF_INET", "AF_INET6"]]
         assert any(ipv6 in str(packet) for packet in packets)
+
+
+def test_a_pool_inside_the_service_range_is_rejected(tmp_path: Path) -> None:
+    file = tmp_path / "cluster.yaml"
+    file.write_text("{ipFamily: dual, loadBalancerPool: 'fd00:10:96::/120'}")
+    with pytest.raises(UsageError, match="fd00:10:96::/120 overlaps serviceCIDR"):
+        Cluster(file=file, time="virtual")

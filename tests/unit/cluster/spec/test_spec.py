@@ -82,6 +82,7 @@ def test_nodes_can_be_named_and_addressed() -> None:
         ("nodes: [{name: A}]", "'A' is not a valid node name"),
         ("nodes: [{ip: 172.17.4.1}]", "172.17.4.1 is already nodeNetwork.gateway"),
         ("nodes: [{kubelet: false}]", "at least 1 node with a kubelet"),
+        ("era: 2018", "era: expected a string, found 2018; put it in quotes"),
         ("nodeNames: ip", "nodeNames: 'ip' is not one of hostname, address"),
         ("nodes: [{ip: 10.9.9.9}]", "is not in nodeNetwork"),
         ("nodes: [{ip: 172.17.4.9/33}]", r"nodes\[0\].ip: /33 is not a prefix length"),

@@ -170,6 +170,36 @@ def test_another_cluster_moves_the_stored_one_aside(
     assert [entry.name for entry in tmp_path.iterdir()] == ["c-old"]
 
 
+@pytest.mark.parametrize(
+    ("pool", "field"),
+    [
+        ("10.3.5.0/24", "serviceCIDR"),
+        ("10.2.5.0/24", "network.podCIDR"),
+        ("fd00:10:96::/120", "serviceCIDR"),
+        ("fd00:10:244::/48", "network.podCIDR"),
+    ],
+)
+def test_only_a_stored_cluster_may_keep_a_pool_that_overlaps(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, pool: str, field: str
+) -> None:
+    monkeypatch.setenv("PODWIRE_HOME", str(tmp_path))
+    request = Request(f"loadBalancerPool: '{pool}'", ip_family="dual")
+    spec, message = request.spec(), f"loadBalancerPool: {pool} overlaps {field}"
+    directory = ClusterDirectory("c")
+    directory.acquire(spec.components())
+    database = directory.path / "etcd" / "wal"
+    database.mkdir(parents=True)
+    for stored, fresh in ((Request(ip_family="dual"), False), (Request(), False), (request, True)):
+        write_record(directory.path, Record(stored, 99))
+        with pytest.raises(UsageError, match=message):
+            open_directory(directory, spec, fresh=fresh)
+        assert database.exists()
+    start, said = open_directory(directory, spec, fresh=False)
+    assert start is Start.RESUMED
+    assert f"Warning: {message}" in said
+    directory.remove()
+
+
 def test_volumes_of_a_cluster_that_cannot_be_continued_need_fresh(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
