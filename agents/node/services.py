@@ -41,11 +41,12 @@ if TYPE_CHECKING:
     from podwire.agents.node.uplink import Uplink
     from podwire.agents.pod_network import DaemonEnv, NodeNetwork
     from podwire.agents.router.speakers import RouterSpeakers
-    from podwire.emulator.host.linux.host_namespaces import HostNamespaces
+    from podwire.emulator.host.linux.host_namespaces import HostNamespace, HostNamespaces
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.net.faults import ProcessFault
     from podwire.emulator.net.stack.kernel import Kernel
+    from podwire.emulator.net.stack.netns import NetNs
 
     RunNetwork = Callable[[DaemonEnv], Coroutine[Any, Any, None]]
 
@@ -381,6 +382,10 @@ class Services:
 
             self._host_namespaces = HostNamespaces(self._kernel, self._env.child("programs").log)
         return self._host_namespaces
+
+    def host_namespace_of(self, ns: NetNs) -> HostNamespace | None:
+        """Return the host network namespace that backs ``ns``, if real programs have joined it."""
+        return None if self._host_namespaces is None else self._host_namespaces.find(ns)
 
     def close(self) -> None:
         """Release the host network namespaces."""

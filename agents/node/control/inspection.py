@@ -9,15 +9,22 @@ from podwire.agents.node.control.blocked import blocked
 from podwire.agents.node.control.kernel_state import brief_state, namespace_state
 from podwire.agents.node.control.mismatches import mismatches
 from podwire.agents.node.control.versions import wants_of_version
+from podwire.emulator.net.addr import format_ip
 from podwire.emulator.net.faults import DNS_PODS
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from podwire.agents.node.services import Services
-    from podwire.emulator.host.control.node_state import NodeState, PortImpairment, VersionState
+    from podwire.emulator.host.control.node_state import (
+        NamespaceState,
+        NodeState,
+        PortImpairment,
+        VersionState,
+    )
     from podwire.emulator.host.control.wants import Wants
     from podwire.emulator.net.stack.kernel import Kernel
+    from podwire.emulator.net.stack.netns import NetNs
 
 
 def inspect(name: str, kernel: Kernel, services: Services, *, brief: bool = False) -> NodeState:
@@ -61,7 +68,7 @@ def _of_version(
     return {
         "namespaces": [brief_state(kernel.root, version)]
         if brief
-        else [namespace_state(ns, version) for ns in (kernel.root, *others)],
+        else [_namespace(ns, services, version) for ns in (kernel.root, *others)],
         "sessions": daemon_state.notable_sessions(sessions) if brief else sessions,
         "session_counts": daemon_state.count_sessions(sessions),
         "mismatches": mismatches(kernel.root, wants, name_of),
@@ -69,6 +76,18 @@ def _of_version(
         "tunnels": daemon_state.tunnels_of(kernel.root, wants, name_of),
         "blocked": blocked(services, kernel, machines, node_ports, version),
     }
+
+
+def _namespace(ns: NetNs, services: Services, version: int) -> NamespaceState:
+    state = namespace_state(ns, version)
+    if 6 in services.config.families and (host := services.host_namespace_of(ns)):
+        from podwire.emulator.host.linux.real_connections import listening
+
+        state["real_listeners"] = [
+            {"protocol": "tcp", "address": format_ip(ip), "port": port}
+            for ip, port in listening(host.network)
+        ]
+    return state
 
 
 def _dns_port(kernel: Kernel) -> PortImpairment:

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.agents.node.control.anomalies import anomalies
 from podwire.agents.node.control.filtered import filtered
 from podwire.emulator.net.addr import V6, format_ip, format_mac, is_link_local
+from podwire.emulator.net.stack.devices.tunnel import Vxlan
 from podwire.emulator.net.stack.sock.tcp_state import State
 
 if TYPE_CHECKING:
@@ -73,7 +74,7 @@ def _devices(ns: NetNs, version: int) -> list[Device]:
     # Link-local IPv6 addresses are not unique, and no daemon configures them.
     for address in (each for each in ns.addrs(version) if not is_link_local(each.ip)):
         addresses.setdefault(address.dev, []).append(f"{format_ip(address.ip)}/{address.length}")
-    return [
+    found: list[Device] = [
         {
             "name": link.name,
             "kind": link.kind,
@@ -99,6 +100,10 @@ def _devices(ns: NetNs, version: int) -> list[Device]:
         }
         for link in ns.links()
     ]
+    for each in found:
+        if isinstance(device := ns.devices[each["name"]], Vxlan):
+            each["mtu_limit"] = device.mtu_limit()
+    return found
 
 
 def _qdisc_effect(ns: NetNs, device: str) -> str:

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.agents.node.control.route_mismatches import Difference, route_differences
 from podwire.emulator.host.control.wants import one_command
 from podwire.emulator.net.addr import format_ip, format_mac, ip_version
+from podwire.emulator.net.stack.devices.tunnel import Vxlan
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
@@ -78,7 +79,11 @@ def _device(ns: NetNs, wants: Wants, wanted: WantedDevice, lost: set[str]) -> It
         repair = wants.restart if wants.vteps else f"{change} address {mac}"
         yield differs("mac", mac, format_mac(link.mac), repair)
     if wanted.mtu and link.mtu != wanted.mtu:
-        yield differs("mtu", str(wanted.mtu), str(link.mtu), f"{change} mtu {wanted.mtu}")
+        mtu = differs("mtu", str(wanted.mtu), str(link.mtu), f"{change} mtu {wanted.mtu}")
+        if isinstance(device := ns.devices[name], Vxlan) and wanted.mtu > device.mtu_limit():
+            reason = f"the MTU of {device.lower} allows at most {device.mtu_limit()}"
+            mtu = mtu._replace(repair="", reason=reason)
+        yield mtu
     if wanted.master and wanted.master not in lost:
         hairpin = [f"brctl hairpin {wanted.master} {name} on"] * wanted.hairpin
         if link.master != wanted.master:
@@ -160,6 +165,4 @@ def _nftables(ns: NetNs, wants: Wants) -> Iterator[Difference]:
         ruleset = ns.netfilter.of(6 if name.startswith("ip6 ") else 4).nftables
         table = None if ruleset is None else ruleset.tables.get(name.removeprefix("ip6 "))
         if table is None or table.foreign_changes:
-            yield Difference(
-                "rules", name, f"rules in the nftables table {name}", "", wants.restart
-            )
+            yield Difference("rules", name, "nftables rules", "", wants.restart)

@@ -42,6 +42,8 @@ DEFAULT_PORTS: Final = {"http": 80, "https": 443}
 _INGRESS: Final = ("ingress", "ingresses", "ing")
 # A host name that is safe in an HTTP header and in a DNS question.
 _HOST: Final = re.compile(r"(?=.{1,253}$)[\w-]{1,63}(\.[\w-]{1,63})*\.?", re.ASCII)
+# An IPv6 address that is followed by %DEVICE, also in brackets or in a URL.
+_SCOPED: Final = re.compile(r"(\w+://\[|\[)?[0-9a-f]*:[0-9a-f]*:[0-9a-f:.]*%", re.IGNORECASE)
 MAX_ALIASES: Final = 8
 # In place of the rules or paths of an Ingress that has only a default backend.
 _DEFAULT: Final[tuple[Object, ...]] = ({},)
@@ -102,6 +104,11 @@ class Targets:
 
     async def target(self, label: str, *, udp: bool) -> Target:
         """Return the target; without addresses and a kind, nothing in the API matches it."""
+        if _SCOPED.match(label):
+            raise UsageError(
+                f"TO: {label!r} has a scope, which trace does not support; "
+                "use an address that is not link-local"
+            )
         if "://" in label:
             if udp:
                 raise UsageError("TO: a URL cannot be probed with UDP; use HOST:PORT")

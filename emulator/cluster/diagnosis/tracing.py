@@ -14,9 +14,10 @@ from podwire.emulator.cluster.diagnosis.core.causes import explain
 from podwire.emulator.cluster.diagnosis.core.finding import Depth, Finding, Subject
 from podwire.emulator.cluster.diagnosis.core.routing.settings import unconnected_pods
 from podwire.emulator.cluster.diagnosis.core.services.explainer import judged
+from podwire.emulator.cluster.diagnosis.core.services.objects import external_addresses
 from podwire.emulator.cluster.diagnosis.core.services.pods import why_not_ready
 from podwire.emulator.cluster.diagnosis.core.suspects import suspects
-from podwire.emulator.cluster.diagnosis.gather import gather, why_down
+from podwire.emulator.cluster.diagnosis.gather import gather, versions_of, why_down
 from podwire.emulator.cluster.diagnosis.probing import Options, Prober
 from podwire.emulator.cluster.diagnosis.sender import Sender
 from podwire.emulator.cluster.diagnosis.targets import Targets
@@ -24,6 +25,7 @@ from podwire.emulator.cluster.diagnosis.traced import Traced
 from podwire.emulator.cluster.faults.targets import laptop_hint
 from podwire.emulator.host.control.transport import UNIX_SOCKETS
 from podwire.emulator.kube.client.errors import ApiUnreachableError
+from podwire.emulator.net.addr import address_or_none, format_ip, is_port
 from podwire.emulator.net.faults import SLOW, Incident, LinkFault, ProcessFault
 
 if TYPE_CHECKING:
@@ -70,6 +72,10 @@ async def trace(
         if why:
             raise PodwireError(f"only nodes and addresses can be traced: {why}") from None
         raise
+    if targets.version == 6 and 6 not in versions_of(status):
+        raise UsageError(
+            "tracing IPv6 needs a cluster with IPv6; start one with '--ip-family dual'"
+        )
     client = client.of_version(targets.version)
     if client.addresses and not client.ip:
         raise UsageError(
@@ -88,6 +94,8 @@ async def trace(
     else:
         evidence = await _evidence_of_failure(api, status, transport, attempt, reached)
     evidence = evidence.of_version(targets.version)
+    if not Traced(attempt, probes, {}, None).delivered:
+        _check_brackets(target, evidence)
     probes = [each._replace(exchange=judged(attempt, each.exchange, evidence)) for each in probes]
     exchanges = tuple(judged(attempt, each, evidence) for each in attempt.exchanges)
     attempt = replace(attempt, exchanges=exchanges)
@@ -178,6 +186,23 @@ def _without_address(attempt: Attempt, evidence: Evidence) -> Finding | None:
         f"See 'kubectl describe pod {subject.name} -n {subject.namespace}'.",
         subject,
     )
+
+
+def _check_brackets(target: str, evidence: Evidence) -> None:
+    """Raise UsageError if an unknown IPv6 address is a known one followed by a port."""
+    head, _, port = target.rpartition(":")
+    whole, meant = address_or_none(target), address_or_none(head)
+    if whole is None or meant is None or not is_port(port):
+        return
+    known = {*evidence.owners, *evidence.pods_by_address}
+    known.update(map(format_ip, evidence.topology.by_address))
+    for service in evidence.all("Service"):
+        known.update((service["spec"].get("clusterIP") or "", *external_addresses(service)))
+    if format_ip(meant) in known and format_ip(whole) not in known:
+        raise UsageError(
+            f"TO: nothing has the address {target}; for port {port} of {head}, "
+            f"write '[{head}]:{port}'"
+        )
 
 
 async def _check_that_it_exists(

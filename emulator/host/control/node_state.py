@@ -17,6 +17,8 @@ class Device(TypedDict):
     carrier: bool
     mac: str
     mtu: int
+    # Only of a VXLAN device: the largest MTU that its lower device allows.
+    mtu_limit: NotRequired[int]
     addresses: list[str]
     # The bridge of which it is a port, or "".
     master: str
@@ -120,6 +122,8 @@ class NamespaceState(TypedDict):
     neighbours: list[Neighbour]
     fdb: list[ForwardingEntry]
     listeners: list[Listener]
+    # Only in a cluster with IPv6: the TCP listeners of real programs, whose ``v6only`` is unknown.
+    real_listeners: NotRequired[list[Listener]]
     # Whether it is a pod with rules that can send connections to another port, as for a sidecar.
     redirects: bool
     # The number of dropped packets, by ``DropReason``.

@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 Key = tuple[int, int, int, int]
 
 _ESTABLISHED: Final = "01"
+_LISTEN: Final = "0A"
 # The kernel answers immediately, unless the socket is gone or it has just sent a challenge ACK.
 CHALLENGES: Final = 2
 CHALLENGE_TIMEOUT_S: Final = 0.6
@@ -32,11 +33,20 @@ CHALLENGE_TIMEOUT_S: Final = 0.6
 
 def established(network: int) -> list[Key]:
     """Return the TCP connections in the network namespace with this descriptor."""
+    return _sockets(network, _ESTABLISHED)
+
+
+def listening(network: int) -> list[tuple[int, int]]:
+    """Return the addresses and ports of its listening TCP sockets."""
+    return [each[:2] for each in _sockets(network, _LISTEN)]
+
+
+def _sockets(network: int, state: str) -> list[Key]:
     for pid in programs_in((os.fstat(network).st_ino,), "net"):
         with contextlib.suppress(OSError):  # it has exited
             tables = sorted(Path(f"/proc/{pid}/net").glob("tcp*"))
             rows = [line.split() for each in tables for line in each.read_text().splitlines()[1:]]
-            ends = [(_end(row[1]), _end(row[2])) for row in rows if row[3] == _ESTABLISHED]
+            ends = [(_end(row[1]), _end(row[2])) for row in rows if row[3] == state]
             if tables:
                 return [(*local, *remote) for local, remote in ends]
     return []

@@ -74,6 +74,8 @@ async def test_a_real_program_has_the_ipv6_address_of_its_pod() -> None:
                 await asyncio.sleep(0.01)
             assert (len(datagram.data), datagram.source.ip) == (5000, parse_address(POD))
 
+            assert real_connections.listening(host_ns.network) == [(V6, 80)]
+
             data = random.Random(1).randbytes(500_000)
             reader, writer = await node.open_connection(POD, 80)
             writer.write(data)

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from podwire import UsageError
+from podwire.emulator.kube.client.resource import SERVICES
 from tests.support.cluster.diagnosis import CONVERGENCE_S, pod, service, sh
 
 if TYPE_CHECKING:
@@ -70,6 +71,8 @@ async def test_faults_of_one_family(podwire_cluster: Cluster) -> None:
     assert "is IPv4 only" in (await cluster.trace("client", "old:80", ip_version=6)).cause
     with pytest.raises(UsageError, match="is not an IPv4 address"):
         await cluster.trace("client", f"[{address}]:80", ip_version=4)
+    with pytest.raises(UsageError, match=rf"write '\[{address}\]:80'"):
+        await cluster.trace("client", f"{address}:80")
 
     subnet = address.rpartition(":")[0] + ":/64"
     for node, command, words in (
@@ -82,7 +85,8 @@ async def test_faults_of_one_family(podwire_cluster: Cluster) -> None:
         traced = await cluster.trace("client", f"[{address}]:80")
         assert not traced.delivered
         assert words in traced.cause, str(traced)
-        assert any(words in each.cause for each in await cluster.diagnose()), command
+        causes = [each.cause for each in await cluster.diagnose()]
+        assert any(words in each and "IPv6" in each for each in causes), causes
         over_ipv4 = await cluster.trace("client", "both:80")
         assert over_ipv4.delivered
         assert not over_ipv4.cause
@@ -109,12 +113,100 @@ async def test_mistakes_of_applications(podwire_cluster: Cluster) -> None:
     traced = await cluster.trace("client", "both:80", ip_version=6)
     assert "an IPv4 ipBlock matches no IPv6 address" in traced.cause
     assert "::/0" in traced.remedy
+    (found,) = await cluster.diagnose()
+    assert "allows ingress from 0.0.0.0/0 but has no IPv6 ipBlock" in found.cause
+    more = {**spec, "ingress": [{"from": [{"ipBlock": {"cidr": "::/0"}}]}]}
+    await cluster.apply([{**head, "metadata": {"name": "more"}, "spec": more}])
+    assert await cluster.diagnose() == []
+
+
+@pytest.mark.podwire(nodes=2, time="virtual", ip_family="dual")
+async def test_remedies_keep_a_tunnel_within_its_mtu(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    await set_scene(cluster)
+    rule = "OUTPUT -p icmpv6 --icmpv6-type packet-too-big -j DROP"
+    await sh(cluster, "node-0", f"ip6tables -I {rule}")
+    for mtu, start in ((1430, "Let ICMPv6 pass: "), (1300, "Raise the MTU: ")):
+        await sh(cluster, "node-0", f"ip link set flannel-v6.1 mtu {mtu}")
+        traced = await cluster.trace("client", "http://both/", ip_version=6)
+        for remedy in (traced.remedy, (await cluster.diagnose())[0].remedy):
+            assert remedy.startswith(start)
+            assert ("mtu 1430; and let ICMPv6 pass" in remedy) == (mtu < 1430)
+    await sh(cluster, "node-0", "ip link set eth0 mtu 1400")
+    found = await cluster.diagnose()
+    assert any("eth0 allows at most 1330" in each.cause for each in found)
+    assert not any("mtu 1430" in each.remedy or "IPv4" in each.cause for each in found)
+
+
+@pytest.mark.podwire(nodes=2, time="virtual", ip_family="dual")
+async def test_findings_name_their_family(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    await set_scene(cluster)
+    rule = "INPUT -p udp --dport 8472 -j DROP"
+    for tool, families in (("ip6tables", ["IPv6"]), ("iptables", ["IPv4", "IPv6"])):
+        await sh(cluster, "node-0", f"{tool} -I {rule}")
+        assert [each.cause[:4] for each in await cluster.diagnose()] == families
+    await sh(cluster, "node-0", f"iptables -D {rule}; ip6tables -D {rule}")
+    await sh(cluster, "node-0", "ip6tables -t nat -F")
+    (found,) = await cluster.diagnose()
+    assert found.cause.startswith("IPv6: node-0's table nat (ip6tables) lacks")
+    await repair(cluster, found.remedy)
+    # One device serves both families.
+    veth = (await sh(cluster, "node-1", "ip -o link show master cni0")).split()[1].split("@")[0]
+    await sh(cluster, "node-1", f"ip link set {veth} nomaster")
+    causes = [each.cause for each in await cluster.diagnose() if veth in each.cause]
+    assert len(causes) == 1
+    assert "IPv" not in causes[0]
+
+
+@pytest.mark.podwire(nodes=2, time="virtual", ip_family="dual")
+async def test_services_whose_endpoints_have_one_family(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    await set_scene(cluster, service("manual", selector=None, ipFamilyPolicy="RequireDualStack"))
+    for target in ("kubernetes:443", "kube-dns.kube-system:53"):
+        traced = await cluster.trace("client", target, ip_version=6)
+        assert "only the cluster's primary family" in traced.cause
+        assert traced.remedy == "Connect to it over IPv4."
+
+    web = (await cluster.get("pod/web"))["status"]["podIP"]
+    subsets = [{"addresses": [{"ip": web}], "ports": [{"port": 80}]}]
+    head = {"apiVersion": "v1", "kind": "Endpoints", "metadata": {"name": "manual"}}
+    await cluster.apply([{**head, "subsets": subsets}])
+    api = cluster._api.client
+    for policy, is_dual in (("PreferDualStack", True), ("SingleStack", False)):
+        await api.patch(SERVICES, "default", "kubernetes", {"spec": {"ipFamilyPolicy": policy}})
+        await asyncio.sleep(5)
+        traced = await cluster.trace("client", "kubernetes:443", ip_version=6)
+        assert ("no IPv6 endpoints" in traced.cause) == is_dual
+        assert ("SingleStack" in traced.remedy) == is_dual
+    traced = await cluster.trace("client", "manual:80", ip_version=6)
+    assert "no IPv6 endpoints" in traced.cause
+    assert [each.cause for each in await cluster.diagnose()] == [traced.cause]
+
+
+@pytest.mark.podwire(nodes=1, time="virtual", ip_family="ipv6", dns=False)
+async def test_a_probe_that_is_refused_for_its_family(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    server = {
+        "command": ["httpd", "-f", "-p", "0.0.0.0:80"],
+        "ports": [{"name": "http", "containerPort": 80}],
+        "readinessProbe": {"tcpSocket": {"port": "http"}, "periodSeconds": 1},
+    }
+    await cluster.apply([pod("old", "node-0", "busybox", **server), service("old")])
+    await asyncio.sleep(15)
+    traced = await cluster.trace("node-0", "service/old:80")
+    for found in (traced, (await cluster.diagnose())[0]):
+        assert "is refused, because the server listens on 0.0.0.0 for IPv4 only" in found.cause
+        assert "[::]:80" in found.remedy
 
 
 @pytest.mark.podwire(nodes=1, time="virtual", dns=False)
 async def test_a_cluster_without_ipv6_rejects_it(podwire_cluster: Cluster) -> None:
     for target, message in (
-        ("[fd00::1]:80", "node-0 has no IPv6 address"),
+        ("[fd00::1]:80", "needs a cluster with IPv6"),
+        ("fe80::1%eth0", "has a scope"),
+        ("[fe80::1%eth0]:80", "has a scope"),
+        ("http://[fe80::1%25eth0]/", "has a scope"),
         ("fd00::1::2", "is not an IPv6 address such as"),
         ("[10.0.0.1]:80", "is not an IPv6 address such as"),
     ):

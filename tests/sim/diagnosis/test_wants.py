@@ -190,6 +190,7 @@ async def test_other_backends(tmp_path: Path, fields: str, tunnel: str, flush: s
         await sh(cluster, "node-0", flush)
         found = (await state_of(cluster, "node-0"))["mismatches"]
         assert ("kube-proxy", "rules") in [(each["daemon"], each["kind"]) for each in found]
+        assert not any("table " in each["wanted"] for each in found), "the subject names the table"
         for each in found:
             await sh(cluster, "node-0", each["repair"])
         await asyncio.sleep(2)

@@ -19,6 +19,7 @@ from podwire.emulator.cluster.diagnosis.core.dns.names import check_aliases
 from podwire.emulator.cluster.diagnosis.core.dns.server import check_server
 from podwire.emulator.cluster.diagnosis.core.families import version_of
 from podwire.emulator.cluster.diagnosis.core.finding import Depth
+from podwire.emulator.cluster.diagnosis.core.policies.blocks import check_blocks
 from podwire.emulator.cluster.diagnosis.core.policies.drops import explain_drop
 from podwire.emulator.cluster.diagnosis.core.policies.ineffective import (
     check_policies,
@@ -86,11 +87,15 @@ CHECKS: Final[tuple[Callable[[Evidence], Iterable[Finding]], ...]] = (
     check_services,
     check_policies,
     check_ports,
+    check_blocks,
     check_kernels,
     check_addresses,
 )
 # Cluster DNS has only the primary IP version.
 _OF_PRIMARY: Final = (check_server, check_clients, check_aliases)
+_PER_VERSION: Final = (Depth.FIREWALL, Depth.KERNEL, Depth.SESSION)
+# A device serves both versions, even if only one of them reports its fault.
+_OF_DEVICES: Final = ("mtu", "device-down", "pod-detached", "bridge-missing", "hairpin-off")
 
 
 def explain(attempt: Attempt, evidence: Evidence) -> Finding | None:
@@ -110,14 +115,35 @@ def diagnose(evidence: Evidence) -> list[Finding]:
 
     Some may be transient; see ``lasting``.
     """
-    merged: dict[str, Finding] = {}
+    merged: dict[tuple[str, str], Finding] = {}
+    versions: dict[tuple[str, str], set[int]] = {}
+    is_dual = len(evidence.versions) > 1
     for version in evidence.versions:
         for finding in _findings(evidence.of_version(version)):
-            known = merged.get(finding.cause, finding)
+            # Each version has its own firewall, so equal rules in both are two faults.
+            is_rule = is_dual and finding.depth is Depth.FIREWALL
+            key = finding.cause, finding.remedy if is_rule else ""
+            known = merged.get(key, finding)
             effects = tuple(dict.fromkeys((*known.effects, *finding.effects)))
-            merged[finding.cause] = replace(known, effects=effects)
+            merged[key] = replace(known, effects=effects)
+            versions.setdefault(key, set()).add(version)
+    # What is a root cause in one version can be an effect in the other.
+    consequent = {effect for each in merged.values() for effect in each.effects}
+    found = [
+        _with_family(each, versions[key]) if is_dual and each.cause not in consequent else each
+        for key, each in merged.items()
+    ]
     # At one depth, what explains more comes first.
-    return sorted(merged.values(), key=lambda finding: (finding.depth, -len(finding.effects)))
+    return sorted(found, key=lambda finding: (finding.depth, -len(finding.effects)))
+
+
+def _with_family(finding: Finding, versions: set[int]) -> Finding:
+    """Name the IP version of a fault that only one of two versions has."""
+    family = f"IPv{min(versions)}"
+    is_shared = len(versions) > 1 or finding.kind in _OF_DEVICES
+    if is_shared or finding.depth not in _PER_VERSION or family in finding.cause:
+        return finding
+    return replace(finding, cause=f"{family}: {finding.cause}")
 
 
 def _findings(evidence: Evidence) -> list[Finding]:

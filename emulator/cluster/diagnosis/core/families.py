@@ -19,6 +19,8 @@ Object = dict[str, Any]
 # By IP version: what resolves a neighbor, and the destination of a default route.
 ANSWERS: Final = {4: "ARP reply", 6: "neighbor advertisement"}
 DEFAULT_ROUTES: Final = {4: "0.0.0.0/0", 6: "::/0"}
+# The address on which a server accepts all connections of a version.
+ANY_ADDRESS: Final = {4: "0.0.0.0", 6: "::"}
 
 
 def version_of(address: str) -> int:

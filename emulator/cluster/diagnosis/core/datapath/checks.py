@@ -114,12 +114,14 @@ def _black_hole(place: Place, carriers: Sequence[Device], evidence: Evidence) ->
     name, mtu = small[0]["name"], small[0]["mtu"]
     cause = (
         f"Packets over {mtu} bytes are dropped at {place}'s {name}, and {place}'s firewall drops "
-        "the ICMP error that reports it, so large transfers hang"
+        f"the {devices.ICMP_NAMES[place.version]} error that reports it, so large transfers hang"
     )
-    line = f"ip link set {name} mtu {max(needed, devices.usual_mtus(evidence)[name])}"
-    remedy = (
-        f"Raise the MTU: {place.command(line)}; and let ICMP pass: {place.command(rule['repair'])}"
-    )
+    if small[0]["kind"] in devices.TUNNELS:
+        higher = devices.higher_tunnel_mtu(place, small[0], evidence)
+    else:
+        higher = max(needed, devices.usual_mtus(evidence)[name])
+    remedy = f"Raise the MTU: {place.command(f'ip link set {name} mtu {higher}')}" if higher else ""
+    remedy = devices.with_icmp_allowed(remedy, place.version, place.command(rule["repair"]))
     return place.finding("mtu-black-hole", Depth.FIREWALL, cause, remedy)
 
 

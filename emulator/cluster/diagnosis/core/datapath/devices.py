@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from podwire.emulator.host.control.node_state import Device, NamespaceState, Neighbour
 
 TUNNELS: Final = ("vxlan", "ipip")
+ICMP_NAMES: Final = {4: "ICMP", 6: "ICMPv6"}
 
 
 def down(place: Place, name: str) -> Finding:
@@ -157,6 +158,23 @@ def usual_mtus(evidence: Evidence) -> dict[str, int]:
     return {name: max((n, mtu) for mtu, n in each.items())[1] for name, each in counts.items()}
 
 
+def higher_tunnel_mtu(place: Place, tunnel: Device, evidence: Evidence) -> int:
+    """Return the MTU to which a tunnel should be raised; 0 if it should not or cannot be."""
+    name, mtu = tunnel["name"], tunnel["mtu"]
+    if not place.is_machine:
+        return 0
+    mismatches = evidence.nodes[place.node]["mismatches"]
+    wanted = (int(e["wanted"]) for e in mismatches if (e["aspect"], e["subject"]) == ("mtu", name))
+    intended = next(wanted, 0) or usual_mtus(evidence).get(name, 0)
+    possible = min(intended, tunnel.get("mtu_limit", intended))
+    return possible if possible > mtu else 0
+
+
+def with_icmp_allowed(remedy: str, version: int, command: str) -> str:
+    """Add the command that unblocks ICMP errors to the remedy for an MTU, which may be ""."""
+    return f"{f'{remedy}; and let' if remedy else 'Let'} {ICMP_NAMES[version]} pass: {command}"
+
+
 def carriers(root: NamespaceState) -> list[Device]:
     """Return a machine's NIC, tunnels and bridges that are in use."""
     used = {route["device"] for route in root["routes"]}
@@ -177,4 +195,6 @@ def unequal_mtu(place: Place, device: Device, usual: int) -> Finding:
         f"{min(mtu, usual)} bytes can be lost while small ones pass"
     )
     remedy = f"Make the MTUs equal: {place.command(f'ip link set {name} mtu {usual}')}"
+    if usual > (limit := device.get("mtu_limit", usual)):
+        remedy = f"First raise the MTU of {place}'s uplink, which limits {name} to {limit}."
     return place.finding("mtu", Depth.KERNEL, cause, remedy)

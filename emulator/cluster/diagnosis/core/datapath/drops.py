@@ -124,17 +124,23 @@ def _too_big(place: Place, drop: Step, journey: Journey, evidence: Evidence) -> 
         remedy = f"Restore the MTU: {place.command(f'ip link set {nic.name} mtu {nic.mtu}')}"
         if nic.mtu <= limit:
             remedy = "Raise the link's 'mtu' in the cluster file, or lower the pod network's MTU"
+    elif device is not None and device["kind"] in devices.TUNNELS:
+        higher = devices.higher_tunnel_mtu(place, device, evidence)
+        line = f"ip link set {device['name']} mtu {higher}"
+        remedy = f"Raise the MTU: {place.command(line)}" if higher else ""
     elif device is not None:
         usual = devices.usual_mtus(evidence).get(device["name"], 0) if place.is_machine else 0
         line = f"ip link set {device['name']} mtu {usual if usual > limit else length}"
         remedy = f"Raise the MTU: {place.command(line)}"
     lost = next((step for step in journey.errors if step["event"] == "drop"), None)
     blocker = lost and place_at(evidence, *place_of(lost))
+    icmp = devices.ICMP_NAMES[place.version]
     if lost and blocker and lost["rule"]:
-        cause += f", and {blocker}'s firewall drops the ICMP error that reports it"
-        remedy += f"; and let ICMP pass: {_removal(blocker, lost['rule'])}"
+        cause += f", and {blocker}'s firewall drops the {icmp} error that reports it"
+        remedy = devices.with_icmp_allowed(remedy, place.version, _removal(blocker, lost["rule"]))
     elif not journey.errors:
-        cause += " without an ICMP error"
+        cause += f" without an {icmp} error"
+    remedy = remedy or f"Let the {icmp} errors reach the sender, or lower its MTU to {limit}"
     return place.finding("mtu", Depth.KERNEL, f"{cause}, so large transfers hang", remedy)
 
 

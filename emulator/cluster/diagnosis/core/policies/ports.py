@@ -14,7 +14,7 @@ from podwire.emulator.cluster.diagnosis.core.services.objects import (
     protocol_of,
     subject,
 )
-from podwire.emulator.kube.apimachinery.objects import items, namespace_of
+from podwire.emulator.kube.apimachinery.objects import items
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -36,17 +36,12 @@ def check_ports(evidence: Evidence) -> Iterator[Finding]:
                 pod = evidence.pods_by_address.get(endpoint.ip)
                 if pod is None or not is_closed(endpoint.ip, number, protocol, evidence):
                     continue
-                selecting = [each for each in policies if _selects(each, pod)]
+                selecting = [each for each in policies if rules.selects(each, pod)]
                 if any(_may_allow(each, protocol, endpoint.port) for each in selecting):
                     continue
                 for policy in selecting:
                     if _may_allow(policy, protocol, number):
                         yield _wrong_port(policy, service, number, endpoint.port)
-
-
-def _selects(policy: Object, pod: Object) -> bool:
-    unmet = rules.unmet(policy["spec"].get("podSelector"), pod["metadata"].get("labels") or {})
-    return namespace_of(policy) == namespace_of(pod) and not unmet
 
 
 def _may_allow(policy: Object, protocol: str, number: int) -> bool:

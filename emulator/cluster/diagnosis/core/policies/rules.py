@@ -65,6 +65,12 @@ def directions(policy: Object) -> list[str]:
     return [each.lower() for each in types]
 
 
+def selects(policy: Object, pod: Object) -> bool:
+    """Whether a policy is for a pod, in either direction."""
+    terms = unmet(policy["spec"].get("podSelector"), pod["metadata"].get("labels") or {})
+    return namespace_of(policy) == namespace_of(pod) and not terms
+
+
 def covers(policy: Object, flow: Flow) -> bool:
     """Whether a policy is for the namespace and direction of a flow, whichever pods it selects."""
     return namespace_of(policy) == flow.own.namespace and flow.direction in directions(policy)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.cluster.diagnosis.core.datapath.places import is_router
+from podwire.emulator.cluster.diagnosis.core.families import version_of
 from podwire.emulator.cluster.diagnosis.core.finding import Depth, Finding, Subject
 from podwire.emulator.cluster.diagnosis.core.routing.obstacle import (
     MAX_NAMES,
@@ -94,7 +95,9 @@ def _obstacle(evidence: Evidence, name: str, group: Sequence[Mismatch]) -> Obsta
     first, *others = sorted(group, key=lambda each: each["daemon"] != "kube-proxy")
     key, daemon = first["aspect"] or first["kind"], first["daemon"]
     peers = frozenset(each["peer"] for each in group) - {""}
-    pod = evidence.pods_by_address.get(first["pod"], {}).get("metadata", {})
+    # A pod's device is known by one of its addresses, in both versions.
+    view = evidence.of_version(version_of(first["pod"])) if first["pod"] else evidence
+    pod = view.pods_by_address.get(first["pod"], {}).get("metadata", {})
     pod_name = pod.get("name", first["pod"])
     breaks, consequence = Breaks.PODS, "its pods and those on other nodes cannot communicate"
     if is_router(evidence, name):

@@ -24,6 +24,7 @@ from podwire.emulator.cluster.diagnosis.core.services.objects import (
     slices_of,
     subject,
 )
+from podwire.emulator.cluster.diagnosis.core.services.other_family import endpoints_of_other_family
 from podwire.emulator.cluster.diagnosis.core.services.pods import TRANSIENT, why_not_ready
 from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
 
@@ -82,6 +83,8 @@ def _no_selector(service: Object, port: Object | None, evidence: Evidence) -> Fi
     if any(items(each, "endpoints") for each in slices):
         cause = f"Service {name} has no selector, and none of its manual endpoints is marked ready"
         return about_service("endpoints-not-ready", service, cause, "Mark an endpoint as ready")
+    if found := endpoints_of_other_family(service, evidence):
+        return found
     cause = f"Service {name} has no selector and no endpoints"
     remedy = f"Add a selector, or create an EndpointSlice: {kubectl('edit', service, 'service')}"
     return about_service("no-selector", service, cause, remedy)

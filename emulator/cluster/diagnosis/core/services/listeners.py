@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
-from podwire.emulator.cluster.diagnosis.core.families import version_of
+from podwire.emulator.cluster.diagnosis.core.families import ANY_ADDRESS, version_of
 from podwire.emulator.cluster.diagnosis.core.finding import Depth, Finding, Subject
 from podwire.emulator.cluster.diagnosis.core.services.objects import (
     about_service,
@@ -26,8 +26,6 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.diagnosis.core.services.objects import Endpoint
     from podwire.emulator.host.control.node_state import Listener
 
-_ANY_ADDRESS: Final = {4: "0.0.0.0", 6: "::"}
-
 
 def listeners_at(ip: str, evidence: Evidence) -> list[Listener]:
     """Return the listeners in the network namespace that has an address."""
@@ -46,7 +44,7 @@ def is_closed(ip: str, port: int, protocol: str, evidence: Evidence) -> bool:
 def _accepts(listener: Listener, ip: str) -> bool:
     if listener["address"] == "::":
         return version_of(ip) == 6 or not listener.get("v6only")
-    return listener["address"] in (ip, _ANY_ADDRESS[version_of(ip)])
+    return listener["address"] in (ip, ANY_ADDRESS[version_of(ip)])
 
 
 def _open_ports(ip: str, protocol: str, evidence: Evidence) -> list[int]:
@@ -95,19 +93,19 @@ def _server_problem(ip: str, port: int, protocol: str, evidence: Evidence) -> Fi
     ]
     version = version_of(ip)
     other = 4 if version == 6 else 6
-    if _ANY_ADDRESS[other] in bound:
+    if ANY_ADDRESS[other] in bound:
         cause = (
-            f"The server in {_owner(ip, evidence)} listens on {_ANY_ADDRESS[other]} for "
+            f"The server in {_owner(ip, evidence)} listens on {ANY_ADDRESS[other]} for "
             f"IPv{other} only, so port {port} is closed on its IPv{version} address {ip}"
         )
-        remedy = f"Make the server also listen on {join_host_port(_ANY_ADDRESS[version], port)}"
+        remedy = f"Make the server also listen on {join_host_port(ANY_ADDRESS[version], port)}"
         return _about_owner("listener-family", ip, cause, remedy, evidence)
     if bound:
         cause = (
             f"The server in {_owner(ip, evidence)} listens on {listed(bound)} only, "
             f"so port {port} is closed on its address {ip}"
         )
-        remedy = f"Bind the server to {_ANY_ADDRESS[version]}"
+        remedy = f"Bind the server to {ANY_ADDRESS[version]}"
         return _about_owner("listener-address", ip, cause, remedy, evidence)
     pod = evidence.pods_by_address.get(ip)
     if pod and (image := missing_image(pod, port)):
@@ -122,7 +120,7 @@ def _server_problem(ip: str, port: int, protocol: str, evidence: Evidence) -> Fi
         return _about_owner("stand-in", ip, cause, remedy, evidence)
     problem = why_not_ready(pod, evidence) if pod else None
     # A failing probe does not close a port.
-    return problem if problem and problem.kind not in ("pod-probe", "pod-gate") else None
+    return problem if problem and not problem.kind.startswith(("pod-probe", "pod-gate")) else None
 
 
 def missing_image(pod: Object, port: int) -> str:

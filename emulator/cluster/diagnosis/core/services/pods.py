@@ -6,6 +6,7 @@ import re
 import shlex
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.cluster.diagnosis.core.families import ANY_ADDRESS, version_of
 from podwire.emulator.cluster.diagnosis.core.finding import Depth, Finding
 from podwire.emulator.cluster.diagnosis.core.services.objects import (
     condition,
@@ -18,6 +19,8 @@ from podwire.emulator.cluster.diagnosis.core.services.objects import (
     subject,
 )
 from podwire.emulator.kube.apimachinery.objects import dig, items
+from podwire.emulator.kube.client.meta import pod_ips
+from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.net.faults import ProcessFault
 
 if TYPE_CHECKING:
@@ -202,7 +205,36 @@ def _probe_failure(
         probe, output = spec.get(f"{kind}Probe") or probe, ""
     state = "keeps being restarted" if was_killed and kind != "readiness" else "is not ready"
     text = f"{state}: its {kind} probe {_probe_target(probe)} {_probe_result(output)}"
+    if "connection refused" in output and (wrong := _other_family(pod, spec, probe, evidence)):
+        return "pod-probe-family", f"{text}, because {wrong[0]}", wrong[1]
     return "pod-probe", text, f"Correct the {kind}Probe of container {spec['name']}, or the server"
+
+
+def _other_family(
+    pod: Object, spec: Object, probe: Object, evidence: Evidence
+) -> tuple[str, str] | None:
+    """Return the cause and the remedy if the server lacks the IP version of a probe."""
+    action = probe.get("httpGet") or probe.get("tcpSocket") or probe.get("grpc")
+    owner = evidence.owners.get(dig(pod, "status", "podIP") or "")
+    if not action or action.get("host") or owner is None:
+        return None
+    named = {each.get("name"): each["containerPort"] for each in items(spec, "ports")}
+    port = named.get(action["port"], action["port"])
+    # Probes use the primary address, whichever version is being examined.
+    ip = pod_ips(pod)[0]
+    version, other = (6, 4) if version_of(ip) == 6 else (4, 6)
+    listeners = *owner.namespace["listeners"], *owner.namespace.get("real_listeners", ())
+    bound = [e for e in listeners if (e["protocol"], e["port"]) == ("tcp", port)]
+    addresses = {each["address"] for each in bound}
+    if ANY_ADDRESS[other] not in addresses or addresses & {ip, ANY_ADDRESS[version]}:
+        return None
+    if any(each["address"] == "::" and not each.get("v6only") for each in bound):
+        return None
+    return (
+        f"the server listens on {ANY_ADDRESS[other]} for IPv{other} only and the kubelet "
+        f"connects to {ip}",
+        f"Make the server also listen on {join_host_port(ANY_ADDRESS[version], port)}",
+    )
 
 
 def _probe_target(probe: Object) -> str:
