@@ -19,6 +19,8 @@ from podwire.emulator.net.wire import tcp
 from podwire.emulator.net.wire.tcp_segment import SEQ_MASK
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from podwire.agents.node.control.probes import Probe
     from podwire.emulator.net.stack.kernel import Kernel
     from podwire.emulator.net.stack.netns import NetNs
@@ -78,7 +80,7 @@ async def send(
         while clock() < until:
             await asyncio.sleep(min(pause, max(until - clock(), FIRST_POLL_S)))
             pause *= 2
-            if any(map(_is_answer, trace.steps)):
+            if any(map(_is_answer, trace.steps)) or _is_rejected_locally(trace.steps):
                 return size + headers, True
             if not connection.connected:
                 return 0, True
@@ -89,6 +91,14 @@ def _is_answer(step: TraceStep) -> bool:
     # A server that has not received the handshake's ACK repeats its SYN,ACK.
     is_handshake = step.header["flags"] == "S."
     return step.event == "deliver" and step.direction != "request" and not is_handshake
+
+
+def _is_rejected_locally(steps: Sequence[TraceStep]) -> bool:
+    """Whether the sender's own route is too small, which its socket learns without a packet."""
+    return any(
+        step.event == "drop" and step.mtu and step.outer is None and step.netns == steps[0].netns
+        for step in steps
+    )
 
 
 def _find(kernel: Kernel, number: int) -> TcpConnection | None:

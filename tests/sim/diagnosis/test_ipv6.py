@@ -68,6 +68,8 @@ async def test_faults_of_one_family(podwire_cluster: Cluster) -> None:
     assert await cluster.diagnose() == []
     assert f"[{address}]:80" in str(await cluster.trace("client", "both:80", ip_version=6))
     assert "fd00:" not in str(await cluster.trace("client", "both:80"))
+    # The pod's MSS exceeds the MTU of the node's tunnel.
+    assert (await cluster.trace("node-0", "both:80", ip_version=6)).delivered
     assert "is IPv4 only" in (await cluster.trace("client", "old:80", ip_version=6)).cause
     with pytest.raises(UsageError, match="is not an IPv4 address"):
         await cluster.trace("client", f"[{address}]:80", ip_version=4)
