@@ -61,12 +61,12 @@ async def getent(ctx: ShellContext, argv: list[str]) -> int:
 
 async def _entry(ctx: ShellContext, database: str, key: str) -> tuple[str, list[str]]:
     """Look a key up in a database of hosts; raises socket.gaierror."""
-    version, has_ipv6 = _VERSIONS[database], ctx.ns.sockets.has_ipv6()
+    version = _VERSIONS[database]
     if database == "hosts":
         # It asks for one family after the other, and prints IPv6 if there is any.
         name, found = await look_up(ctx, key, options="single-request-reopen")
         return name, [each for each in found if ":" in each] or found
-    if version == 6 and not has_ipv6:
+    if version == 6 and not ctx.ns.sockets.has_ipv6():
         raise socket.gaierror  # AI_ADDRCONFIG
     if address_or_none(key) is not None:
         name, found = key, await resolve_all(ctx, key, version=4 if version == 4 else 0)
