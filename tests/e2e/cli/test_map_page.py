@@ -169,7 +169,9 @@ async def test_a_click_partitions_a_link_and_shows_the_command(
     await page.click(".faults button")
     await page.until(f"{found('[data-outcome=done] code')}.textContent.includes('podwire heal')")
     await page.until(HEALTHY)
-    cluster.node("node-0", "ping", "-c1", "172.17.4.202")
+    # The ARP request from before the repair can still fail, and takes a waiting ping with it.
+    ping = ("node-0", "ping", "-c1", "172.17.4.202")
+    await until(lambda: cluster.node(*ping, check=False).code == 0, "node-1 answers")
 
 
 async def test_a_click_crashes_a_node(page: Page, cluster: Podwire) -> None:

@@ -53,7 +53,7 @@ def test_a_damaged_query_is_answered_or_ignored(data: bytes) -> None:
     if isinstance(request, bytes):
         assert request[:2] == data[:2]
         return
-    handling = server.server.ports["0.0.0.0", 53].answer(request)
+    handling = server.server.ports["::", 53].answer(request)
     try:
         exchange = next(handling)
         while True:
