@@ -54,7 +54,7 @@ def check_conflicts(spec: ClusterSpec) -> None:
 def pool_overlap(spec: ClusterSpec) -> str:
     """Describe a ``loadBalancerPool`` that overlaps the range of pods or Services; "" if none does.
 
-    It is no part of ``check_conflicts``, because a stored cluster with such a pool must still open.
+    It is only a warning, because earlier releases accepted such a pool.
     """
     ranges = address_ranges(spec.network, spec.service_cidrs, spec.segment, None)
     for pool, (name, prefix) in itertools.product(spec.balancer_pools, ranges):

@@ -60,7 +60,7 @@ DESCRIPTIONS: Final = {
     "nodePortRange": "The range of NodePorts, within 1024-65535.",
     "loadBalancerPool": (
         "The address range for Services of type LoadBalancer to which no IPAddressPool applies, "
-        "or `none`. It must not overlap `serviceCIDR` or `network.podCIDR`. Nodes, pods and "
+        "or `none`. An overlap with the pod or Service range draws a warning. Nodes, pods and "
         "clients reach these addresses; `podwire status` shows how to reach them from the host. In "
         "the `modern` era, the default is the last /25 of `nodeNetwork.cidr`, if that network "
         "is /23 or larger and no machine has an address in the /25. For IPv6, it is `::ff:0/112` "

@@ -146,9 +146,7 @@ def open_directory(
         stored = before_changes
     start, found = choose_start(stored, wanted, fresh=fresh)
     overlap = pool_overlap(wanted)
-    is_inherited = isinstance(stored, Traces) or (stored and pool_overlap(stored) == overlap)
-    if overlap and not (start is Start.RESUMED and is_inherited):
-        raise UsageError(overlap)
+    warning = f"\nWarning: {overlap}." if overlap else ""
     if start is Start.RESUMED:
         directory.reopen(wanted.components())
         if is_member(path):
@@ -157,7 +155,7 @@ def open_directory(
             f"Cluster {name!r} resumes with all its objects, as after a reboot: pods restart at "
             "their addresses.\n'podwire up --fresh' starts empty."
         )
-        return start, f"{said}\nWarning: {overlap}." if overlap else said
+        return start, said + warning
     said = ""
     if start is Start.ASIDE:
         aside = move_aside(directory)
@@ -169,7 +167,7 @@ def open_directory(
             f"  podwire down --name {aside}    removes it"
         )
     directory.make(wanted.components())
-    return start, said
+    return start, (said + warning).lstrip()
 
 
 def move_aside(directory: ClusterDirectory) -> str:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import shutil
+import warnings
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from podwire.agents.kubelet.logs import LogOptions, read_log
@@ -48,7 +49,7 @@ class Simulated(Machines):
         """Raise UsageError for settings that virtual time cannot honour."""
         check_supported(spec)
         if overlap := pool_overlap(spec):
-            raise UsageError(overlap)
+            warnings.warn(overlap, RuntimeWarning, stacklevel=2)
         self._spec = spec
         self._cluster: VirtualCluster | None = None
         self._folder: Path | None = None

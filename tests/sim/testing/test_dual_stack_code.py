@@ -12,7 +12,6 @@ import pytest
 from aiohttp import web
 
 from podwire import Cluster
-from podwire.emulator.base.errors import UsageError
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -81,8 +80,8 @@ async def test_served_code_listens_and_connects_over_ipv6(podwire_cluster: Clust
         assert any(ipv6 in str(packet) for packet in packets)
 
 
-def test_a_pool_inside_the_service_range_is_rejected(tmp_path: Path) -> None:
+def test_a_pool_inside_the_service_range_draws_a_warning(tmp_path: Path) -> None:
     file = tmp_path / "cluster.yaml"
     file.write_text("{ipFamily: dual, loadBalancerPool: 'fd00:10:96::/120'}")
-    with pytest.raises(UsageError, match="fd00:10:96::/120 overlaps serviceCIDR"):
+    with pytest.warns(RuntimeWarning, match="fd00:10:96::/120 overlaps serviceCIDR"):
         Cluster(file=file, time="virtual")

@@ -179,7 +179,7 @@ def test_another_cluster_moves_the_stored_one_aside(
         ("fd00:10:244::/48", "network.podCIDR"),
     ],
 )
-def test_only_a_stored_cluster_may_keep_a_pool_that_overlaps(
+def test_a_pool_that_overlaps_draws_a_warning(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, pool: str, field: str
 ) -> None:
     monkeypatch.setenv("PODWIRE_HOME", str(tmp_path))
@@ -189,14 +189,11 @@ def test_only_a_stored_cluster_may_keep_a_pool_that_overlaps(
     directory.acquire(spec.components())
     database = directory.path / "etcd" / "wal"
     database.mkdir(parents=True)
-    for stored, fresh in ((Request(ip_family="dual"), False), (Request(), False), (request, True)):
-        write_record(directory.path, Record(stored, 99))
-        with pytest.raises(UsageError, match=message):
-            open_directory(directory, spec, fresh=fresh)
-        assert database.exists()
-    start, said = open_directory(directory, spec, fresh=False)
-    assert start is Start.RESUMED
-    assert f"Warning: {message}" in said
+    write_record(directory.path, Record(request, 99))
+    for fresh in (False, True):
+        start, said = open_directory(directory, spec, fresh=fresh)
+        assert (start is Start.RESUMED) != fresh
+        assert f"Warning: {message}" in said
     directory.remove()
 
 
