@@ -71,7 +71,7 @@ ALIASES: Final = {
     events: ("Event",),
     faults: ("Fault",),
     topology: ("Kind", "Role", "State"),
-    programs: ("Program", "AsgiApp", "Message", "StreamHandler"),
+    programs: ("Program", "AsgiApp", "WsgiApp", "Message", "StreamHandler"),
     schedule: ("Timetable",),
 }
 # Methods that only Podwire itself calls, although their names have no underscore.

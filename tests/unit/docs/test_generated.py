@@ -91,6 +91,14 @@ def test_every_type_in_the_api_reference_can_be_imported(files: dict[str, str]) 
     assert all(hasattr(podwire, name) for name in podwire.__all__)
 
 
+def test_every_public_type_alias_is_listed_as_an_alias(files: dict[str, str]) -> None:
+    """A ``Callable[...]`` is callable, but ``inspect.signature`` of it depends on the Python."""
+    aliases = {name for name in podwire.__all__ if typing.get_origin(getattr(podwire, name))}
+    listed = re.findall(r"^(\w+) = ", section(files["docs/python-api.md"], "Type aliases"), re.M)
+    assert "WsgiApp" in aliases
+    assert aliases <= set(listed)
+
+
 def test_the_extension_reference_has_fields_and_methods(files: dict[str, str]) -> None:
     page = files["docs/extension-api.md"]
     assert "def read(fields: Fields, pod_cidr: Prefix)" in section(page, "Network.read")
