@@ -7,15 +7,18 @@ method, nor a constant that is ``Final``.
 
 from __future__ import annotations
 
+import ast
 import hashlib
+import importlib.util
 import os
+import shlex
 import shutil
 import subprocess
 import sys
 import sysconfig
 import tempfile
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NoReturn
 
 from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
@@ -35,20 +38,18 @@ COMPILED: Final = (
 )
 # Among those: text, and errors.py, for mypyc derives no class from OSError.
 LEFT_OUT: Final = ("__init__.py", "arguments.py", "command.py", "render.py", "errors.py")
-# All that they import; mypy need not read the rest.
-READ: Final = (
-    "base/errors.py",
-    "base/owner.py",
-    "net/addr.py",
-    "net/faults.py",
-    "net/wire/*.py",
-    "net/stack/**/*.py",
-)
 # What the libraries were compiled from, in the format of sha256sum; podwire doctor reads it.
 RECORD: Final = EMULATOR / f"net/stack/compiled.{sysconfig.get_config_var('SOABI')}.sha256"
+# The exit code of SETUP if mypyc rejects the sources, before any C is compiled.
+REJECTED: Final = 3
+USE_PURE: Final = (
+    "The pure Python packet path needs no compilation: unset HATCH_BUILD_HOOK_ENABLE_CUSTOM, or "
+    "set PODWIRE_PACKET_PATH=pure for Docker Compose (docker build: --build-arg PACKET_PATH=pure)."
+)
+# mypy reads only the copied inputs: an installed Podwire must not supply a missing one.
 # The headers take longer to parse than most modules, so the C files are joined into a few units.
 # With hidden symbols, calls between them are direct.
-SETUP: Final = """
+SETUP: Final = f"""
 import os, sys
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -58,16 +59,23 @@ from setuptools.command.build_ext import build_ext
 
 UNITS = 8
 jobs, level, *sources = sys.argv[1:]
-modules = mypycify(sources, opt_level=level, debug_level="0", multi_file=True,
-                   group_name="podwire.emulator.net.stack.compiled")
+os.environ.pop("MYPYPATH", None)
+try:
+    modules = mypycify(["--no-site-packages", "--config-file=", *sources], opt_level=level,
+                       debug_level="0", multi_file=True,
+                       group_name="podwire.emulator.net.stack.compiled")
+except SystemExit as error:
+    if isinstance(error.code, str):
+        print(error.code, file=sys.stderr)
+    sys.exit({REJECTED})
 library = modules[0]
 library.include_dirs += [".", "build/podwire/emulator/net/stack"]
 library.extra_compile_args = [*library.extra_compile_args, "-fvisibility=hidden", "-fno-plt"]
 generated = sorted((each for each in library.sources if "__native_" in each), key=os.path.getsize)
 library.sources = [each for each in library.sources if each not in generated]
-units = [f"unit{number}.c" for number in range(UNITS)]
+units = [f"unit{{number}}.c" for number in range(UNITS)]
 for number, unit in enumerate(units):
-    Path(unit).write_text("".join(f'#include "{each}"\\n' for each in generated[number::UNITS]))
+    Path(unit).write_text("".join(f'#include "{{each}}"\\n' for each in generated[number::UNITS]))
 
 class Parallel(build_ext):
     def build_extensions(self):
@@ -78,20 +86,45 @@ class Parallel(build_ext):
             library.extra_objects += pool.map(compile_unit, units)
         super().build_extensions()
 
-setup(packages=[], ext_modules=modules, cmdclass={"build_ext": Parallel},
+setup(packages=[], ext_modules=modules, cmdclass={{"build_ext": Parallel}},
       script_args=["-q", "build_ext", "-i", "-j", jobs])
 """
 
 
-def sources() -> list[Path]:
+def sources(source: Path = SOURCE) -> list[Path]:
     """The modules to compile, with the paths that they have in a wheel."""
-    found = (path for pattern in COMPILED for path in sorted(SOURCE.glob(pattern)))
-    return [EMULATOR / path.relative_to(SOURCE) for path in found if path.name not in LEFT_OUT]
+    found = (path for pattern in COMPILED for path in sorted(source.glob(pattern)))
+    return [EMULATOR / path.relative_to(source) for path in found if path.name not in LEFT_OUT]
 
 
 def inputs(source: Path = SOURCE) -> list[Path]:
-    """The files that the compiler reads, relative to ``source``."""
-    return sorted({path.relative_to(source) for each in READ for path in source.glob(each)})
+    """The compiled modules and all that they import, transitively, relative to ``source``."""
+    found: set[Path] = set()
+    pending = [path.relative_to(EMULATOR) for path in sources(source)]
+    while pending:
+        path = pending.pop()
+        if path not in found and (source / path).is_file():
+            found.add(path)
+            # The two top packages stay empty, because they import the whole of Podwire.
+            for module in (path.parent, *_imports(source, path)):
+                if module.parts:
+                    pending += [module.with_suffix(".py"), module / "__init__.py"]
+                    pending += [package / "__init__.py" for package in module.parents[:-1]]
+    return sorted(found)
+
+
+def _imports(source: Path, path: Path) -> list[Path]:
+    """The names below ``source`` that a module imports anywhere, as paths without a suffix."""
+    names: list[str] = []
+    package = ".".join((EMULATOR / path).parent.parts)
+    for node in ast.walk(ast.parse((source / path).read_bytes(), source / path)):
+        if isinstance(node, ast.Import):
+            names += [alias.name for alias in node.names]
+        elif isinstance(node, ast.ImportFrom):
+            base = importlib.util.resolve_name("." * node.level + (node.module or ""), package)
+            names += [base, *(f"{base}.{alias.name}" for alias in node.names)]
+    paths = (Path(*name.split(".")) for name in names)
+    return [each.relative_to(EMULATOR) for each in paths if each.is_relative_to(EMULATOR)]
 
 
 def record(source: Path = SOURCE) -> str:
@@ -102,20 +135,39 @@ def record(source: Path = SOURCE) -> str:
     )
 
 
-def compile_in(folder: Path, optimization: int = 2) -> list[Path]:
+def compile_in(folder: Path, optimization: int = 2, source: Path = SOURCE) -> list[Path]:
     """Compile a copy of the sources in an empty folder; returns the results, relative to it."""
-    for path in inputs():
+    _check_tools()
+    for path in inputs(source):
         copy = folder / EMULATOR / path
         copy.parent.mkdir(parents=True, exist_ok=True)
-        shutil.copyfile(SOURCE / path, copy)
+        shutil.copyfile(source / path, copy)
     (folder / RECORD).write_text(record(folder / EMULATOR))
-    for package in (EMULATOR, EMULATOR.parent, EMULATOR / "base", EMULATOR / "net"):
+    for package in (EMULATOR, EMULATOR.parent):
         (folder / package / "__init__.py").touch()
-    options = (len(os.sched_getaffinity(0)), optimization, *sources())
+    options = (len(os.sched_getaffinity(0)), optimization, *sources(source))
     command = [sys.executable, "-c", SETUP, *map(str, options)]
-    if subprocess.run(command, cwd=folder, check=False).returncode:
-        sys.exit("podwire: mypyc failed, see above; it needs a C compiler and Python's headers")
+    code = subprocess.run(command, cwd=folder, check=False).returncode
+    if code == REJECTED:
+        _fail("mypyc found errors in the Python sources; correct the lines listed above")
+    if code:
+        _fail(f"the build of the C extensions failed with exit code {code}; see its output above")
     return [RECORD, *(path.relative_to(folder) for path in (folder / EMULATOR).rglob("*.so"))]
+
+
+def _check_tools() -> None:
+    """Exit if the C compiler or Python's headers are missing, before mypyc's long analysis."""
+    compiler = shlex.split(os.environ.get("CC") or sysconfig.get_config_var("CC"))[0]
+    header = Path(sysconfig.get_path("include"), "Python.h")
+    install = "on Debian and Ubuntu, run 'sudo apt install gcc libc6-dev python3-dev'"
+    if shutil.which(compiler) is None:
+        _fail(f"the C compiler {compiler!r} was not found; {install}")
+    if not header.exists():
+        _fail(f"Python's header {header} is missing; {install}")
+
+
+def _fail(reason: str) -> NoReturn:
+    sys.exit(f"podwire: cannot compile the packet path: {reason}.\n{USE_PURE}")
 
 
 def compile_in_place() -> None:

@@ -14,13 +14,15 @@ from podwire.emulator.net.stack import kernel
 if TYPE_CHECKING:
     from pathlib import Path
 
+SOURCE = "import podwire.emulator.net.addr\n"
+
 
 @pytest.fixture
 def emulator(tmp_path: Path) -> Path:
     """The package's directory in a checkout, with two sources."""
     (tmp_path / "emulator/net/stack").mkdir(parents=True)
     for name in ("hatch_build.py", "emulator/net/stack/kernel.py", "emulator/net/addr.py"):
-        (tmp_path / name).write_text("LIMIT = 1\n")
+        (tmp_path / name).write_text(SOURCE)
     return tmp_path / "emulator"
 
 
@@ -64,9 +66,9 @@ def test_libraries_are_stale_when_the_content_of_a_source_changes(
     emulator: Path, name: str
 ) -> None:
     add_libraries(emulator)
-    (emulator / name).write_text("LIMIT = 1\n")
+    (emulator / name).write_text(SOURCE)
     assert packet_path.describe(emulator)[0]
-    (emulator / name).write_text("LIMIT = 2\n")
+    (emulator / name).write_text(f"{SOURCE}LIMIT = 2\n")
     is_well, text = packet_path.describe(emulator)
     assert not is_well
     assert text.startswith(f"compiled, but stale: {name} changed")
