@@ -69,7 +69,7 @@ def command_line(arguments: Sequence[str]) -> str:
 
 
 def _options(cluster: str, namespace: str = "default") -> list[str]:
-    name = [] if cluster == "podwire" else ["--name", cluster]
+    name = ["--name", cluster]
     return name if namespace == "default" else [*name, "-n", namespace]
 
 

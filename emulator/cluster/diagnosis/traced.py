@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import asdict, dataclass, field, replace
 from typing import TYPE_CHECKING, Any
 
-from podwire.emulator.base.commands import for_cluster
+from podwire.emulator.base.commands import with_name
 from podwire.emulator.cluster.client.trace_text import last_seen
 from podwire.emulator.cluster.diagnosis.core.evidence import Evidence
 from podwire.emulator.cluster.diagnosis.core.finding import Depth
@@ -101,9 +101,7 @@ class Traced:
 
     def in_cluster(self, name: str) -> Traced:
         """Return the trace with suggested commands that act on the named cluster."""
-        cause, remedy, *notes = (
-            for_cluster(e, name) for e in (self.cause, self.remedy, *self.notes)
-        )
+        cause, remedy, *notes = (with_name(e, name) for e in (self.cause, self.remedy, *self.notes))
         finding = self.finding and replace(self.finding, cause=cause, remedy=remedy)
         return replace(self, finding=finding, notes=notes)
 

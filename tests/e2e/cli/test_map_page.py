@@ -307,7 +307,7 @@ async def test_a_probe_agrees_with_trace(page: Page, cluster: Podwire, tmp_path:
     await page.click(item("pod/default/client"))
     await page.click(".probe-ends button:first-child")
     await page.type("#probe-target", "far:80")
-    await page.shows("podwire trace client far:80")
+    await page.shows(f"podwire trace --name {cluster.name} client far:80")
     await until(lambda: traced(cluster, "far:80")["answer"]["ok"])
     await page.click("#probe-send")
     await page.shows("Delivered")

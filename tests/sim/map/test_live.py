@@ -143,17 +143,18 @@ def test_flows_have_the_rates_and_drops_of_real_packets():
                 )
                 await sh(cluster, "client", "! curl -s -m 2 web")
                 assert flow(frame, "tcp")["drops_per_s"] > 0
+                heal = f"podwire heal --name {frame['cluster']}"
                 async with cluster.cut("node-0", "node-1"):
                     await sh(cluster, "client", f"! ping -q -c 10 -i 0.2 -W 1 {address}")
                     assert flow(frame, "icmp")["drops_per_s"] > 1
                     command = frame["faults"][0]["action"]["command"]
-                    assert command == "podwire heal node-0 node-1"
+                    assert command == f"{heal} node-0 node-1"
                 for fault, state in ((cluster.hang, "hangs"), (cluster.crash, "has crashed")):
                     async with fault("w1"):
                         await asyncio.sleep(3)
                         (shown,) = frame["faults"]
                         assert shown["text"] == f"pod/w1 {state}"
-                        assert shown["action"]["command"] == "podwire heal pod/w1"
+                        assert shown["action"]["command"] == f"{heal} pod/w1"
 
     podwire.run(main, time="virtual")
 

@@ -53,7 +53,8 @@ def test_the_token_is_a_header_or_a_subprotocol_but_no_cookie() -> None:
 
 def test_commands_are_quoted_and_name_the_cluster() -> None:
     body = json.dumps({"verb": "cut", "targets": ["app in (a)", "$b"]}).encode()
-    assert command_line(action_arguments(body, "podwire")) == "podwire cut 'app in (a)' '$b'"
+    command = command_line(action_arguments(body, "podwire"))
+    assert command == "podwire cut --name podwire 'app in (a)' '$b'"
     probe = {"source": "a", "target": "http://b/?x&y", "udp": True, "namespace": "shop"}
     command = command_line(probe_request(json.dumps(probe).encode()).arguments("lab"))
     assert command == f"podwire trace --name lab -n shop --udp a {shlex.quote('http://b/?x&y')}"

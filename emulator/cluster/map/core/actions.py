@@ -5,7 +5,6 @@ from __future__ import annotations
 import shlex
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.emulator.base.commands import DEFAULT_CLUSTER
 from podwire.emulator.cluster.map.core.scene.fabric.tiers import neighbors
 from podwire.emulator.net.faults import MACHINE, LinkFault, ProcessFault
 
@@ -29,7 +28,7 @@ def action(label: str, verb: str, *targets: str) -> Json:
 def add_commands(frame: Json, cluster: str) -> None:
     """Give each action of a frame the command that does the same to this cluster."""
     offered = frame["details"]["actions"] if frame["details"] else ()
-    name = () if cluster == DEFAULT_CLUSTER else ("--name", cluster)
+    name = ("--name", cluster)
     for each in (*offered, *(fault["action"] for fault in frame["faults"])):
         request = each["request"]
         each["command"] = shlex.join(("podwire", request["verb"], *name, *request["targets"]))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.base.commands import for_cluster
+from podwire.emulator.base.commands import with_name
 from podwire.emulator.cluster.diagnosis.core.services import objects
 from podwire.emulator.cluster.map.core import actions
 from podwire.emulator.cluster.map.core.keys import finding_key
@@ -61,7 +61,7 @@ def details(
     else:
         return None
     problems = (
-        (f.cause, for_cluster(f.remedy, cluster))
+        (f.cause, with_name(f.remedy, cluster))
         for f in snapshot.findings
         if finding_key(f) == selected
     )
@@ -98,7 +98,7 @@ def _machine(machine: Machine, evidence: Evidence, cluster: str) -> list[Json]:
     state = evidence.nodes.get(name)
     facts: dict[str, object] = {
         "Kind": machine.kind,
-        "State": for_cluster(evidence.silent.get(name, machine.state), cluster),
+        "State": with_name(evidence.silent.get(name, machine.state), cluster),
         "Address": _address(machine),
         "Runs on": machine.runs_on,
         "Machine": evidence.hosts.get(name, ""),

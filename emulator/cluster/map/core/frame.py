@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.base.commands import for_cluster
+from podwire.emulator.base.commands import with_name
 from podwire.emulator.cluster.diagnosis.core.services import objects
 from podwire.emulator.cluster.map.core import actions
 from podwire.emulator.cluster.map.core.details import details
@@ -55,6 +55,7 @@ def frame_of(seen: Observation, view: View, overlay: Overlay | None = None) -> J
     evidence = snapshot.evidence
     nodes = len(evidence.topology.of_kind("node"))
     frame = {
+        "cluster": seen.cluster,
         "network": evidence.network,
         "heading": _heading(evidence),
         "summary": f"{_counted(nodes, 'node')}, {_counted(len(snapshot.findings), 'finding')}",
@@ -65,9 +66,9 @@ def frame_of(seen: Observation, view: View, overlay: Overlay | None = None) -> J
         "findings": [
             {
                 "kind": each.kind,
-                "cause": for_cluster(each.cause, seen.cluster),
-                "remedy": for_cluster(each.remedy, seen.cluster),
-                "effects": [for_cluster(text, seen.cluster) for text in each.effects[:MAX_EFFECTS]],
+                "cause": with_name(each.cause, seen.cluster),
+                "remedy": with_name(each.remedy, seen.cluster),
+                "effects": [with_name(text, seen.cluster) for text in each.effects[:MAX_EFFECTS]],
                 "key": finding_key(each),
             }
             for each in snapshot.findings[:MAX_FINDINGS]
@@ -84,7 +85,7 @@ def frame_of(seen: Observation, view: View, overlay: Overlay | None = None) -> J
         "details": details(snapshot, view.selected, seen.cluster, members),
         "faults": actions.faults(evidence.topology),
         "interval_s": seen.interval_s,
-        "stale": for_cluster(seen.stale, seen.cluster),
+        "stale": with_name(seen.stale, seen.cluster),
     }
     actions.add_commands(frame, seen.cluster)
     return frame

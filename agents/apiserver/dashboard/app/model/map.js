@@ -31,6 +31,7 @@
  * @property {{key: string, title: string, tables: DetailTable[], actions: Action[]} | null} details
  * @property {{text: string, action: Action}[]} faults
  * @property {boolean} can_act
+ * @property {string} cluster
  */
 
 /** The layers, in the order of their keys 1 to 4. */

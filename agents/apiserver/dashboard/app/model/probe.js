@@ -20,9 +20,10 @@ const quoted = (word) =>
   /^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", `'"'"'`)}'`;
 
 /** Returns the command that sends the same probe. */
-export function commandOf({ source, target, udp, namespace }) {
+export function commandOf({ source, target, udp, namespace }, cluster) {
   const options = [udp ? ["--udp"] : [], namespace === DEFAULT_NAMESPACE ? [] : ["-n", namespace]];
-  return ["podwire", "trace", source, target, ...options.flat()].map(quoted).join(" ");
+  const words = ["podwire", "trace", "--name", cluster, source, target, ...options.flat()];
+  return words.map(quoted).join(" ");
 }
 
 /** Returns the name and the namespace in the key of a pod or a Service, otherwise null. */

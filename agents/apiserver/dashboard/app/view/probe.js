@@ -63,6 +63,7 @@ class ProbePanel {
   #isQueued = false;
   #sent = "";
   #canAct = false;
+  #cluster = "";
   #hasFrame = false;
   #signal;
   #show;
@@ -117,12 +118,16 @@ class ProbePanel {
     this.#drawProbe();
   }
 
-  /** @param {{can_act: boolean, endpoints: {sources: Endpoint[], targets: Endpoint[]}}} frame */
-  update({ can_act: canAct, endpoints }) {
+  /**
+   * @param {{can_act: boolean, cluster: string,
+   *   endpoints: {sources: Endpoint[], targets: Endpoint[]}}} frame
+   */
+  update({ can_act: canAct, cluster, endpoints }) {
     // After a reload, the URL names a probe whose stages this page no longer has.
     if (!this.#hasFrame && !kept && currentRoute().query.probe) this.#clear();
     this.#hasFrame = true;
     this.#canAct = canAct;
+    this.#cluster = cluster;
     this.#fields.source.offer(endpoints.sources);
     this.#fields.target.offer(endpoints.targets);
     this.#drawForm();
@@ -245,9 +250,9 @@ class ProbePanel {
   #drawForm() {
     const asked = this.#request();
     const isComplete = Boolean(asked.source && asked.target);
-    // The server's command also names the cluster.
+    const typed = isComplete ? commandOf(asked, this.#cluster) : "";
     const isSent = !isComplete || JSON.stringify(asked) === this.#sent;
-    setText(this.#command, kept && isSent ? kept.command : isComplete ? commandOf(asked) : "");
+    setText(this.#command, kept && isSent ? kept.command : typed);
     setText(this.#send, this.#isSending ? "Probing…" : "Send probe");
     this.#send.disabled = !this.#canAct;
     const hint = this.#canAct
