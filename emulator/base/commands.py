@@ -1,18 +1,33 @@
-"""Makes the ``podwire`` commands that a message suggests act on the cluster that it is about."""
+"""The cluster that ``podwire`` commands act on, including the commands that a message suggests."""
 
 from __future__ import annotations
 
+import os
 import re
 from typing import Final
 
 DEFAULT_CLUSTER: Final = "podwire"
-# Without arguments, as in "(podwire crash)", a fault's command is only mentioned.
+# Set by "podwire env": the cluster of the commands that name none.
+CLUSTER_VARIABLE: Final = "PODWIRE_CLUSTER"
+# Without arguments, as in "(podwire crash)", a fault's command is only mentioned.  So is "up",
+# unless the message advises starting a cluster.
 _COMMAND: Final = (
     r"\bpodwire (?!(?:cut|impair|crash|poweroff|hang|slow)[)'])"
     r"(?:exec|shell|trace|diagnose|status|logs|capture|env|kubeconfig|kubectl|calicoctl|ui"
-    r"|cut|impair|crash|poweroff|hang|slow|incident|heal|join|stop|start|down|nodes (?:add|remove))"
+    r"|cut|impair|crash|poweroff|hang|slow|incident|heal|join|stop|start|down|nodes (?:add|remove)"
+    r"|machines(?: remove| token|(?='))|(?<=one with 'podwire )up|up(?= --fresh|' with its))"
     r"\b(?! --name| --help|:)"
 )
+
+
+def selected_cluster() -> str:
+    """Return the name that a command without ``--name`` uses in this shell; it may be invalid."""
+    return os.environ.get(CLUSTER_VARIABLE) or DEFAULT_CLUSTER
+
+
+def needs_name(cluster: str) -> bool:
+    """Return False if both this shell and a new one use the cluster without ``--name``."""
+    return not cluster == selected_cluster() == DEFAULT_CLUSTER
 
 
 def with_name(text: str, cluster: str) -> str:
@@ -21,5 +36,5 @@ def with_name(text: str, cluster: str) -> str:
 
 
 def for_cluster(text: str, cluster: str) -> str:
-    """Add ``--name`` to the commands in a text, unless the cluster is the default one."""
-    return text if cluster == DEFAULT_CLUSTER else with_name(text, cluster)
+    """Add ``--name`` to the commands in a text, if they need it; for terminal output."""
+    return with_name(text, cluster) if needs_name(cluster) else text

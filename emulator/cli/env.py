@@ -1,4 +1,4 @@
-"""podwire env: after ``eval "$(podwire env)"``, kubectl, etcdctl and curl use the cluster."""
+"""podwire env: after ``eval "$(podwire env)"``, Podwire and other clients use the cluster."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ import shlex
 from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
+from podwire.emulator.base.commands import CLUSTER_VARIABLE
 from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async
 from podwire.emulator.cluster.state.contents import KUBECTL_CACHE
 
@@ -49,6 +50,7 @@ def client_environment(status: ClusterStatus, environ: Mapping[str, str]) -> dic
         "KUBECONFIG": status["kubeconfig"],
         "ETCDCTL_API": "3",
         "ETCDCTL_ENDPOINTS": ",".join(etcd["endpoints"]),
+        CLUSTER_VARIABLE: status["name"],
     }
     # kubectl caches the API's kinds by server address, which an earlier cluster may have had.
     if os.path.basename(environ.get("KUBECACHEDIR") or KUBECTL_CACHE) == KUBECTL_CACHE:

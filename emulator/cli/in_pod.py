@@ -32,6 +32,7 @@ def run_kubectl(args: argparse.Namespace, name: str, verb: str, *words: str) -> 
     # Commands on nodes need none of this, and are to start quickly.
     import asyncio
 
+    from podwire.emulator.base.commands import for_cluster
     from podwire.emulator.base.errors import PodwireError
     from podwire.emulator.cli import kubectl
     from podwire.emulator.cluster.client.pod_names import locate_pod, node_of
@@ -60,10 +61,10 @@ def run_kubectl(args: argparse.Namespace, name: str, verb: str, *words: str) -> 
     namespace, pod = run_async(locate())
     at = words.index("--") if "--" in words else len(words)
     argv = [verb, "--namespace", namespace, *words[:at], pod, *words[at:]]
-    code = kubectl.run(argparse.Namespace(name=args.name, builtin=True, argv=argv))
+    code = kubectl.run(argparse.Namespace(name=args.name, is_named=True, builtin=True, argv=argv))
     if code and verb == "exec":
         with contextlib.suppress(ApiError, ApiUnreachableError, PodwireError, OSError):
             if run_async(runs_host_program(namespace, pod)):
-                hint = f"podwire join -n {namespace} {pod} -- COMMAND"
+                hint = for_cluster(f"podwire join -n {namespace} {pod} -- COMMAND", args.name)
                 print(f"pod {pod} runs a host program; use '{hint}'", file=sys.stderr)
     return code

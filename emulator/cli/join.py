@@ -7,6 +7,7 @@ import sys
 from typing import TYPE_CHECKING
 
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.cli.selection import add_name_option
 from podwire.emulator.cluster.client.joining import join
 from podwire.emulator.host.linux.program import (
     NOT_EXECUTABLE,
@@ -25,7 +26,7 @@ if TYPE_CHECKING:
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--name", default="podwire", help="name of the cluster (default: podwire)")
+    add_name_option(parser)
     parser.add_argument(
         "-n", "--namespace", default="default", help="namespace of the pod (default: default)"
     )

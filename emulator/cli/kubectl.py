@@ -5,17 +5,19 @@ from __future__ import annotations
 import argparse
 import json
 import os
+import re
 import signal
 import sys
+from pathlib import Path
 from typing import Final, NamedTuple, NoReturn
 
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cli.env import client_environment
-from podwire.emulator.cli.running_cluster import run_async
+from podwire.emulator.cli.running_cluster import add_name_option, run_async
 from podwire.emulator.cluster.client.kubectl_lookup import find_kubectl
 from podwire.emulator.cluster.client.status import check_api_server, fetch_status, lost_machines
+from podwire.emulator.cluster.state.home import home
 
-DEFAULT_NAME: Final = "podwire"
 # Set for the user's kubectl, which may be a wrapper that runs "podwire kubectl" again.
 CALLER_VARIABLE: Final = "PODWIRE_KUBECTL_CALLER"
 # A plugin of kubectl may run "podwire kubectl" with other arguments.  A program that is nested this
@@ -26,6 +28,7 @@ MAX_COMPARED_CHARACTERS: Final = 4096
 # The words of kubectl commands that need no API server, and of those that reach a pod's node.
 _OFFLINE: Final = frozenset(("config", "completion", "help", "--help", "-h", "--client"))
 _TO_KUBELET: Final = frozenset(("attach", "cp", "exec", "logs", "port-forward"))
+_KIND_CONTEXT: Final = re.compile(r"^current-context: kind-(\S+)$", re.MULTILINE)
 
 
 class _Caller(NamedTuple):
@@ -43,7 +46,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "passed to kubectl, including a later --name. 'podwire kubectl help' shows kubectl's "
         "help."
     )
-    parser.add_argument("--name", help=f"name of the cluster (default: {DEFAULT_NAME})")
+    add_name_option(parser)
     parser.add_argument(
         "--builtin", action="store_true", help="run the built-in kubectl even if one is installed"
     )
@@ -68,8 +71,7 @@ def run(args: argparse.Namespace) -> int:
     arguments = "\0".join(args.argv)
     caller = _caller()
     programs = [] if caller is None else caller.programs
-    default = DEFAULT_NAME if caller is None else caller.cluster
-    name = default if args.name is None else args.name
+    name = args.name
     skip = [each for each in programs if programs.count(each) >= MAX_NESTING]
     if caller is not None and caller.arguments in arguments:
         # A wrapper has passed the arguments on, perhaps with more.
@@ -110,7 +112,7 @@ def _cluster_variables(name: str, args: argparse.Namespace) -> dict[str, str]:
     try:
         status = run_async(fetch_status(name))
     except UsageError as error:
-        if args.name is None and any(word.partition("=")[0] == "--name" for word in args.argv):
+        if not args.is_named and any(word.partition("=")[0] == "--name" for word in args.argv):
             raise UsageError(
                 f"{error}; the cluster's name must come first: 'podwire kubectl --name NAME ...'"
             ) from None
@@ -124,7 +126,27 @@ def _cluster_variables(name: str, args: argparse.Namespace) -> dict[str, str]:
         check_api_server(status)
     for lost in lost_machines(status) if _TO_KUBELET & {*args.argv} else ():
         print(f"podwire: warning: {lost}; its pods are unreachable", file=sys.stderr)
+    _warn_about_other_cluster(name, Path(status["kubeconfig"]), is_named=args.is_named)
     return client_environment(status, os.environ)
+
+
+def _warn_about_other_cluster(name: str, kubeconfig: Path, *, is_named: bool) -> None:
+    """Warn if the shell's KUBECONFIG, or the context of the cluster's, is another cluster's."""
+    first = Path(os.environ.get("KUBECONFIG", "").partition(os.pathsep)[0]).absolute()
+    if not is_named and first.parent.parent == home() and first.parent.name != name:
+        print(
+            f"podwire: warning: using cluster {name!r}, although KUBECONFIG belongs to "
+            f"{first.parent.name!r}; select one with --name or 'podwire env'",
+            file=sys.stderr,
+        )
+    # 'podwire kind create cluster' switches the context of the file in KUBECONFIG, as kind does.
+    found = _KIND_CONTEXT.search(kubeconfig.read_text(errors="replace"))
+    if found and name not in (found[1], f"kind-{found[1]}"):
+        print(
+            f"podwire: warning: the current context of {kubeconfig} is cluster {found[1]!r}; "
+            f"switch back with 'podwire kubectl --name {name} config use-context {name}'",
+            file=sys.stderr,
+        )
 
 
 def _replace_process(program: str, argv: list[str], environment: dict[str, str]) -> NoReturn:

@@ -6,8 +6,9 @@ import asyncio
 import sys
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.base.commands import with_name
+from podwire.emulator.base.commands import CLUSTER_VARIABLE, with_name
 from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.cli.selection import shell_cluster
 from podwire.emulator.cluster.spec.names import check_cluster_name
 from podwire.emulator.cluster.state.directory import ClusterDirectory
 from podwire.emulator.learn import catalog, progress, text
@@ -36,13 +37,13 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument(
         "--name",
-        default=text.DEFAULT_CLUSTER,
-        help=f"name of the lesson's cluster (default: {text.DEFAULT_CLUSTER})",
+        help=f"name of the lesson's cluster (default: ${CLUSTER_VARIABLE} if that is a lesson's, "
+        f"or {text.DEFAULT_CLUSTER})",
     )
 
 
 def run(args: argparse.Namespace) -> int:
-    cluster = args.name
+    cluster = text.implied_cluster(shell_cluster()) if args.name is None else args.name
     check_cluster_name(cluster)
     if args.what == "verify":
         return _verify(args.lessons or catalog.NAMES)

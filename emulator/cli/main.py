@@ -222,13 +222,24 @@ def _run(arguments: list[str]) -> int:
     if chosen != "doctor":  # which reports it among its findings
         check_variable()
     args.command_line = arguments
+    if option := getattr(args, "cluster_option", None):
+        return _run_on_cluster(subcommand, args, option)
+    return subcommand.run(args)
+
+
+def _run_on_cluster(subcommand: Subcommand, args: argparse.Namespace, option: str) -> int:
+    """Run a subcommand on the cluster that ``option`` names, or else on the shell's."""
+    from podwire.emulator.cli.running_cluster import with_lost_machines
+    from podwire.emulator.cli.selection import shell_cluster
+
+    args.is_named = getattr(args, option) is not None
+    cluster = getattr(args, option) if args.is_named else shell_cluster()
+    setattr(args, option, cluster)
     try:
         return subcommand.run(args)
     except PodwireError as error:
-        if getattr(args, "selects_cluster", False) and error.args == (str(error),):
-            from podwire.emulator.cli.running_cluster import with_lost_machines
-
-            error.args = (for_cluster(with_lost_machines(error, args.name), args.name),)
+        if error.args == (str(error),):
+            error.args = (for_cluster(with_lost_machines(error, cluster), cluster),)
         raise
 
 

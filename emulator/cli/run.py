@@ -9,6 +9,7 @@ import sys
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.cli.selection import add_name_option
 from podwire.emulator.cluster.client.program_keeper import CLIENT_VARIABLES, Keeper, Pod
 from podwire.emulator.cluster.client.program_pods import (
     LABEL,
@@ -36,9 +37,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--name", required=True, metavar="POD", help="name of the pod and of its Service"
     )
-    parser.add_argument(
-        "--cluster", default="podwire", help="name of the cluster (default: podwire)"
-    )
+    add_name_option(parser, "cluster")
     parser.add_argument(
         "-n", "--namespace", default="default", help="namespace of the pod (default: default)"
     )

@@ -1,4 +1,4 @@
-"""The option ``--name``, shared by the subcommands that operate on a running cluster."""
+"""Shared by the subcommands that operate on a running cluster."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from podwire.emulator.base.commands import for_cluster
 from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.cli.selection import add_name_option as add_name_option
 from podwire.emulator.cluster.client import status
 from podwire.emulator.cluster.state.contents import ROSTER
 from podwire.emulator.cluster.state.home import cluster_directory
@@ -22,12 +23,6 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 _NAMES_LOST: Final = re.compile(r"machine \S+ has not responded")
-
-
-def add_name_option(parser: argparse.ArgumentParser) -> None:
-    """Add ``--name``, which selects the cluster."""
-    parser.add_argument("--name", default="podwire", help="name of the cluster (default: podwire)")
-    parser.set_defaults(selects_cluster=True)
 
 
 def show(args: argparse.Namespace, text: str) -> None:

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import os
 import re
 import shlex
 import textwrap
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.base.commands import with_name
+from podwire.emulator.base.commands import selected_cluster, with_name
+from podwire.emulator.cluster.state.contents import LESSON
+from podwire.emulator.cluster.state.home import cluster_directory
 from podwire.emulator.learn.lesson import Apply
 
 if TYPE_CHECKING:
@@ -20,9 +23,15 @@ DEFAULT_CLUSTER: Final = "lesson"
 _PLAIN_COMMAND: Final = re.compile(r"[\w./:,@%+-]+( [\w./:=,@%+ -]*)?")
 
 
+def implied_cluster(selected: str) -> str:
+    """Return the cluster of ``podwire learn`` without ``--name``: never one of the user's own."""
+    return selected if os.path.exists(cluster_directory(selected) / LESSON) else DEFAULT_CLUSTER
+
+
 def learn_command(action: str, cluster: str) -> str:
     """The command line of an action of ``podwire learn``."""
-    return f"podwire learn {action}" + ("" if cluster == DEFAULT_CLUSTER else f" --name {cluster}")
+    is_implied = cluster == implied_cluster(selected_cluster()) == DEFAULT_CLUSTER
+    return f"podwire learn {action}" + ("" if is_implied else f" --name {cluster}")
 
 
 def introduction(lesson: Lesson, cluster: str) -> str:

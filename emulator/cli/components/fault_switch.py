@@ -20,7 +20,7 @@ import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NoReturn
 
-from podwire.emulator.base.commands import DEFAULT_CLUSTER, for_cluster
+from podwire.emulator.base.commands import DEFAULT_CLUSTER, with_name
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.state.switches import mark_stopped, short_address
 from podwire.emulator.cluster.supervisor.slowness import MIN_RUN_S, RUNS_FOR
@@ -163,7 +163,7 @@ class FaultSwitch:
                 _send(client, self._state())
                 return
             cluster = DEFAULT_CLUSTER if self._directory is None else self._directory.name
-            self._log.warning("%s", for_cluster(fault.with_remedy(), cluster))
+            self._log.warning("%s", with_name(fault.with_remedy(), cluster))
             if fault.kind == CRASH:
                 self._kill_children()
                 self._close_sockets(client)

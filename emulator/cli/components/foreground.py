@@ -21,8 +21,10 @@ from podwire.emulator.cli.lifecycle.up import (
     add_ip_family_option,
     add_open_option,
     name_file_in_errors,
+    name_override,
     read_file,
 )
+from podwire.emulator.cli.selection import DEFAULTS
 from podwire.emulator.cluster.spec.cluster_file import load_spec
 from podwire.emulator.cluster.spec.conflicts import pool_overlap
 from podwire.emulator.cluster.spec.plan import make_plan, preferred_range
@@ -56,7 +58,7 @@ def add_cluster_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--cluster",
         metavar="NAME",
-        help="name of the cluster (default: the cluster file's, or podwire)",
+        help=f"name of the cluster (default: the cluster file's, {DEFAULTS})",
     )
     parser.add_argument(
         "--network",
@@ -85,10 +87,11 @@ def cluster_plan(args: argparse.Namespace) -> ClusterPlan:
     text = read_file(args.file)
     # A component restarts by executing its command again, and then needs the password.
     endpoints, access = _endpoints(args.etcd_endpoints), etcd_access(args, keeps_variable=True)
+    name = name_override(args.cluster, args.file, text)
     with name_file_in_errors(args.file):
         spec = load_spec(
             text,
-            name=args.cluster,
+            name=name,
             network=args.network,
             etcd_endpoints=endpoints,
             etcd_access=access,

@@ -15,6 +15,7 @@ import tempfile
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from podwire.emulator.base.commands import selected_cluster
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.go_duration import parse_duration_s
 from podwire.emulator.cli.kind import clusters, kubeconfig
@@ -167,6 +168,7 @@ def _add_delete(subcommands: argparse._SubParsersAction[argparse.ArgumentParser]
     group = _group(subcommands, "delete", "delete clusters")
     one = _add(group, "cluster", "delete a cluster", _delete_one)
     _add_name(one)
+    one.set_defaults(name=None)
     several = _add(group, "clusters", "delete several clusters", _delete_several)
     several.add_argument(
         "-A", "--all", action="store_true", help="delete all clusters that 'podwire kind' created"
@@ -181,8 +183,16 @@ def _add_delete(subcommands: argparse._SubParsersAction[argparse.ArgumentParser]
 
 
 def _delete_one(args: argparse.Namespace) -> int:
-    log(args, f'Deleting cluster "{args.name}" ...')
-    _delete(args, args.name)
+    name = (os.environ.get("KIND_CLUSTER_NAME") or None) if args.name is None else args.name
+    if name is None:
+        name, selected = DEFAULT_NAME, selected_cluster()
+        if name != selected and {name, selected} <= {*_clusters(args)}:
+            raise UsageError(
+                f'this shell uses cluster "{selected}", but kind\'s default is "{name}"; choose '
+                "the one to delete with --name"
+            )
+    log(args, f'Deleting cluster "{name}" ...')
+    _delete(args, name)
     return 0
 
 

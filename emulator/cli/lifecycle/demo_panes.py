@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
+from podwire.emulator.base.commands import CLUSTER_VARIABLE
 from podwire.emulator.base.control_frames import MAX_UNIX_PATH
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cli.env import client_environment
@@ -58,12 +59,13 @@ printf '%s\\n' "$1"; trap : INT; "${SHELL:-/bin/sh}"; exec "$2" -S "$3" kill-ser
 class Tmux:
     """The private tmux server of one session."""
 
-    def __init__(self, scratch: Path) -> None:
+    def __init__(self, scratch: Path, cluster: str) -> None:
         self.command = [shutil.which("tmux") or "tmux", "-S", str(scratch / SOCKET)]
         # Inside another session, tmux would refuse to attach.
         self._environment = {
             name: value for name, value in os.environ.items() if name not in ("TMUX", "TMUX_PANE")
         }
+        self._environment[CLUSTER_VARIABLE] = cluster
 
     def run(self, *arguments: str, check: bool = True) -> str:
         """Run one tmux command and return its output; raises PodwireError if it fails."""
@@ -107,7 +109,7 @@ def run_session(name: str, network: str, nodes: int, *, detach: bool) -> int:
     spec = load_spec(text, name=name, network=network)
     plan = make_plan(spec, cluster_directory(name), preferred_range(name))
     scratch = _make_scratch()
-    tmux, cleaner = Tmux(scratch), None
+    tmux, cleaner = Tmux(scratch, name), None
     print(f"starting cluster {name!r} in tmux", flush=True)
     try:
         (scratch / "cluster.yaml").write_text(text)
@@ -187,6 +189,8 @@ def _add_shell(tmux: Tmux, status: ClusterStatus) -> None:
     variables = client_environment(status, os.environ)
     # Where this installation has the command ``podwire``.
     variables["PATH"] = os.pathsep.join((os.path.dirname(sys.executable), *os.get_exec_path()))
+    for name, value in variables.items():  # for the panes that the user opens
+        tmux.run("set-environment", "-g", name, value)
     assignments = [f"{name}={value}" for name, value in variables.items()]
     shell = ("/bin/sh", "-c", _SHELL, "sh", _suggestions(status), tmux.command[0], tmux.command[2])
     tmux.run("set-option", "-g", "mouse", "on")
@@ -224,7 +228,7 @@ def _start_cleaner(plan: ClusterPlan, scratch: Path) -> subprocess.Popen[bytes]:
 def clean_up(name: str, scratch: Path, etcd_url: str) -> None:
     """Wait for the end of the session, whose components die of SIGHUP, and remove its files."""
     # Nothing signals this channel: the command returns when the server exits.
-    Tmux(scratch).run("wait-for", "end", check=False)
+    Tmux(scratch, name).run("wait-for", "end", check=False)
     directory, deadline = ClusterDirectory(name), time.monotonic() + END_TIMEOUT_S
     while directory.is_running() and time.monotonic() < deadline:
         time.sleep(POLL_S)

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cli.lifecycle.other_machines import OtherMachines
-from podwire.emulator.cli.running_cluster import add_name_option, run_async
+from podwire.emulator.cli.running_cluster import add_name_option, run_async, show
 from podwire.emulator.cluster.client.ending import DOWN_TIMEOUT_S, stop
 from podwire.emulator.cluster.spec.names import check_cluster_name
 from podwire.emulator.cluster.state.contents import own_entries, user_entries
@@ -35,7 +35,7 @@ def run(args: argparse.Namespace) -> int:
     directory.remove_kept_logs()
     print(f"cluster {args.name!r} {result}")
     if note := machines.after_down(was_running=was_running):
-        print(note)
+        show(args, note)
     if kept := user_entries(directory.path):
         more = f" and {len(kept) - 1} more" if len(kept) > 1 else ""
         print(f"kept in {directory.path} because Podwire did not create it: {kept[0]}{more}")

@@ -8,6 +8,7 @@ import sys
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.commands import for_cluster
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cli.lifecycle.health import write_fault
 from podwire.emulator.cluster.client.faults import injector_of
@@ -101,7 +102,8 @@ class Removal:
         root = self._root(name)
         for volume in self._volumes.pop(name, ()):
             if root is not None or volume.needs_node:
-                print(f"warning: {describe_volume(volume, name, root)}", file=sys.stderr)
+                warning = for_cluster(describe_volume(volume, name, root), self._status["name"])
+                print(f"warning: {warning}", file=sys.stderr)
         for pod in self._unconfirmed.pop(name, ()):
             await _delete_stopped(self._client, pod)
         try:

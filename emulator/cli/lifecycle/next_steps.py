@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from podwire.emulator.base.commands import needs_name
+
 if TYPE_CHECKING:
     from podwire.emulator.cluster.spec.cluster_file import ClusterSpec
     from podwire.emulator.cluster.spec.plan import ClusterPlan
@@ -54,7 +56,7 @@ def _router_steps(plan: ClusterPlan, name: str) -> str:
 def next_steps(plan: ClusterPlan, lifetime: Lifetime, took_s: float) -> str:
     from podwire.emulator.cluster.client import kubectl_lookup
 
-    name = "" if plan.spec.name == "podwire" else f" --name {plan.spec.name}"
+    name = f" --name {plan.spec.name}" if needs_name(plan.spec.name) else ""
     network = plan.spec.network
     on_node = hints = joining = ""
     ip = "ip" if plan.spec.families == (4,) else "ip -6"

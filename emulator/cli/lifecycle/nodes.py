@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import argparse
 import asyncio
 import sys
 from typing import TYPE_CHECKING, Final
@@ -10,11 +9,13 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cli.lifecycle.health import write_fault
 from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async
+from podwire.emulator.cli.selection import repeat_name_option
 from podwire.emulator.cluster.client.faults import failed_servers
 from podwire.emulator.cluster.client.status import supervisor_of
 from podwire.emulator.net.addr import format_ip, parse_address
 
 if TYPE_CHECKING:
+    import argparse
     from collections.abc import Coroutine
 
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
@@ -59,11 +60,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     remove.add_argument(
         "--force", action="store_true", help="remove the nodes without evicting their pods first"
     )
-    for action in (add, remove):
-        # Also after the action, where people put it; the parser above has the default.
-        action.add_argument(
-            "--name", default=argparse.SUPPRESS, help="name of the cluster (default: podwire)"
-        )
+    repeat_name_option(add)
+    repeat_name_option(remove)
 
 
 def run(args: argparse.Namespace) -> int:

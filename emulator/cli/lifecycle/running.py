@@ -12,6 +12,7 @@ import time
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final, NoReturn
 
+from podwire.emulator.base.commands import for_cluster, with_name
 from podwire.emulator.base.imports import importing
 from podwire.emulator.base.interrupts import interrupts_deferred
 from podwire.emulator.base.open_files import check_limit
@@ -132,7 +133,7 @@ def run_cluster(
         if said:
             # 'podwire start | head -1' has read enough, but wants the cluster.
             with contextlib.suppress(BrokenPipeError):
-                print(said, flush=True)
+                print(for_cluster(said, spec.name), flush=True)
         with interrupts_deferred(), importing("podwire.emulator.cluster.supervisor.launch"):
             from podwire.emulator.cluster.supervisor.launch import prepare
 
@@ -192,7 +193,7 @@ def run_plan(
     where = "" if plan.runs_servers else " on this machine"
     print(f"cluster {plan.spec.name!r} is down{where}" + (f": {end.reason}" if end.reason else ""))
     if end.is_kept:
-        print(how_to_go_on(directory.path))
+        print(for_cluster(how_to_go_on(directory.path), directory.name))
     return 0
 
 
@@ -203,7 +204,7 @@ def _show_logs(folder: Path, stop: threading.Event) -> None:
         new = logs.read()
         lines = list(itertools.islice(new, MAX_LINES_PER_POLL))
         if more := sum(1 for _ in new):
-            lines.append(f"… {more} more lines, see 'podwire logs'")
+            lines.append(with_name(f"… {more} more lines, see 'podwire logs'", folder.parent.name))
         text = "".join(f"{line}\n" for line in lines).encode()
         # Not with sys.stderr: while a stopped terminal blocks the write, its lock would be held.
         with contextlib.suppress(OSError):

@@ -242,7 +242,7 @@ def _print_table(status: ClusterStatus, components: list[ComponentStatus]) -> No
     routers = router_lines(entry for entry in components if "as" in entry)
     network = (*routers, *bgp_lines(components), *_network(topology))
     for line in (*network, *services, *_lifetime(status)):
-        print(line)
+        print(for_cluster(line, status["name"]))
 
 
 def _network(topology: Topology) -> Iterator[str]:

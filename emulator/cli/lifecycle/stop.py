@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from podwire.emulator.cli.lifecycle.down import end_cluster
 from podwire.emulator.cli.lifecycle.other_machines import OtherMachines
-from podwire.emulator.cli.running_cluster import add_name_option
+from podwire.emulator.cli.running_cluster import add_name_option, show
 from podwire.emulator.cluster.spec.names import check_cluster_name
 from podwire.emulator.cluster.state.directory import ClusterDirectory
 from podwire.emulator.cluster.state.stored import has_state, how_to_go_on
@@ -28,7 +28,7 @@ def run(args: argparse.Namespace) -> int:
     was_running = end_cluster(directory, keep=True)
     result = f"is stopped{machines.where}" if was_running else "is not running"
     hint = f": {how_to_go_on(directory.path)}" if has_state(directory.path) else ""
-    print(f"cluster {args.name!r} {result}{hint}")
+    show(args, f"cluster {args.name!r} {result}{hint}")
     if was_running and (note := machines.after_stop()):
         print(note)
     return 0

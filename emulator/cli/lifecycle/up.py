@@ -10,13 +10,15 @@ import time
 from typing import TYPE_CHECKING, Any
 
 from podwire.agents import networks
+from podwire.emulator.base.commands import DEFAULT_CLUSTER, selected_cluster
 from podwire.emulator.base.eras import ERAS
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.textfile import read_text_file
 from podwire.emulator.base.imports import importing
 from podwire.emulator.cli.components.etcd_access import add_etcd_access_options, etcd_access
 from podwire.emulator.cli.lifecycle.running import add_lifetime_options, run_cluster
-from podwire.emulator.cluster.spec.cluster_file import CONTROL_TRAFFIC
+from podwire.emulator.cli.selection import DEFAULTS, shell_cluster
+from podwire.emulator.cluster.spec.cluster_file import CONTROL_TRAFFIC, has_name
 from podwire.emulator.cluster.spec.ip_families import IP_FAMILIES
 from podwire.emulator.cluster.spec.request import Request, with_absolute_files
 
@@ -39,7 +41,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         help=f"use a built-in cluster file instead: {', '.join(networks.PRESETS)}",
     )
     parser.add_argument(
-        "--name", help="name of the cluster (default: the cluster file's, or podwire)"
+        "--name", help=f"name of the cluster (default: the cluster file's, {DEFAULTS})"
     )
     parser.add_argument(
         "--nodes", type=int, metavar="N", help="number of nodes (default: the cluster file's, or 3)"
@@ -222,7 +224,7 @@ def request_of(args: argparse.Namespace) -> tuple[Request, ClusterSpec]:
     endpoints = tuple(filter(None, (args.etcd_endpoints or "").split(",")))
     request = Request(
         text,
-        args.name,
+        name_override(args.name, args.file, text),
         args.nodes,
         args.network,
         args.pod_cidr,
@@ -251,6 +253,16 @@ def request_of(args: argparse.Namespace) -> tuple[Request, ClusterSpec]:
         request = with_listen(request, name, args.listen, args.machine, fresh=args.fresh)
     with name_file_in_errors(args.file):
         return request, request.spec()
+
+
+def name_override(option: str | None, path: str | None, text: str | None) -> str | None:
+    """Return the option's name, None if the cluster file has one, or else the shell's cluster."""
+    if option or selected_cluster() == DEFAULT_CLUSTER:
+        return option
+    with name_file_in_errors(path):
+        if has_name(text):
+            return None
+    return shell_cluster()
 
 
 def read_file(path: str | None) -> str | None:

@@ -2,20 +2,12 @@
 
 from __future__ import annotations
 
-import argparse
 from typing import TYPE_CHECKING
 
 from podwire.emulator.base.errors import UsageError
 
 if TYPE_CHECKING:
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus, MachineStatus
-
-
-def repeat_name_option(parser: argparse.ArgumentParser) -> None:
-    """Accept ``--name`` after the action, too; the subcommand's parser has the default."""
-    parser.add_argument(
-        "--name", default=argparse.SUPPRESS, help="name of the cluster (default: podwire)"
-    )
 
 
 def machines_in(status: ClusterStatus) -> list[MachineStatus]:

@@ -9,6 +9,7 @@ import sys
 import time
 from typing import TYPE_CHECKING, Any, NoReturn
 
+from podwire.emulator.base.commands import for_cluster
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.textfile import read_text_file
 from podwire.emulator.base.interrupts import interrupts_deferred
@@ -59,7 +60,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         action="store_true",
         help="run in the background, and return when this machine's nodes are ready",
     )
-    parser.set_defaults(ttl=None, with_parent=False)
+    # The first machine names the cluster, regardless of the one that this shell has selected.
+    parser.set_defaults(ttl=None, with_parent=False, cluster_option=None)
 
 
 def _images(text: str) -> dict[str, Any]:
@@ -157,18 +159,18 @@ def _token(file: str | None) -> str:
 
 def _check_offer(args: argparse.Namespace, offer: Offer) -> None:
     """Raise UsageError if this machine cannot run the cluster, as without its pod network."""
-    if args.name not in ("podwire", offer.cluster):
+    if args.name not in (None, "podwire", offer.cluster):
         raise UsageError(f"--name: the cluster at {args.address} is called {offer.cluster!r}")
     offer.request._replace(machine="").spec()
 
 
 def _warn_about_options(args: argparse.Namespace, offer: Offer, plan: ClusterPlan) -> None:
     if args.nodes not in (None, len(plan.nodes)):
-        print(
+        warning = (
             f"podwire: --nodes has no effect: this machine returns with the {len(plan.nodes)} it "
-            "had; use 'podwire nodes add' or 'podwire nodes remove'",
-            file=sys.stderr,
+            "had; use 'podwire nodes add' or 'podwire nodes remove'"
         )
+        print(for_cluster(warning, offer.cluster), file=sys.stderr)
     if offer.has_real_images and "source" not in args.images and plan.nodes:
         print(
             "podwire: the cluster uses real images, which this machine runs only with --images",

@@ -6,8 +6,9 @@ import sys
 from typing import TYPE_CHECKING
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cli.machines.common import machines_in, repeat_name_option
+from podwire.emulator.cli.machines.common import machines_in
 from podwire.emulator.cli.running_cluster import fetch_status, run_async
+from podwire.emulator.cli.selection import repeat_name_option
 
 if TYPE_CHECKING:
     import argparse

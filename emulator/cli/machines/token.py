@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cli.machines.common import repeat_name_option
+from podwire.emulator.cli.selection import repeat_name_option
 from podwire.emulator.cluster.spec.names import check_cluster_name
 from podwire.emulator.cluster.state.contents import PKI
 from podwire.emulator.cluster.state.home import cluster_directory

@@ -38,7 +38,7 @@ async def status_of_components(
         if has_state(directory):
             raise UsageError(f"cluster {name!r} is not running: {how_to_go_on(directory)}")
         raise UsageError(
-            f"no process of cluster {name!r} responds; start a cluster with 'podwire up'"
+            f"no process of cluster {name!r} responds; start a new one with 'podwire up'"
         )
     counted = {"restarts": 0, "last_exit": ""}
     plane_path = sockets / "controlplane.sock"

@@ -11,6 +11,7 @@ import asyncio
 import os
 from typing import TYPE_CHECKING, Final, cast
 
+from podwire.emulator.base.commands import CLUSTER_VARIABLE, DEFAULT_CLUSTER, selected_cluster
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.open_files import allow_connections
 from podwire.emulator.cluster.spec.names import LAPTOP, check_cluster_name
@@ -54,7 +55,10 @@ def directory_of(name: str) -> Path:
         hint = f" (logs of its last run: {kept})" if kept.exists() else ""
         if others := running_clusters()[:MAX_NAMED]:
             hint += f" (running: {', '.join(others)}; select one with --name)"
-        raise UsageError(f"no cluster {name!r} is running{hint}; start one with 'podwire up'")
+        hint += "; start one with 'podwire up'"
+        if name == selected_cluster() != DEFAULT_CLUSTER:
+            hint += f", or unset {CLUSTER_VARIABLE}, which selects it"
+        raise UsageError(f"no cluster {name!r} is running{hint}")
     return directory
 
 

@@ -383,6 +383,12 @@ def _declare_custom_fields(top: Fields, etcd: Fields) -> None:
     etcd.declare("endpoints", type="array", items=endpoint)
 
 
+def has_name(text: str | None) -> bool:
+    """Return whether a cluster file names its cluster; raises UsageError if it is not YAML."""
+    document = _document(text) if text else {}
+    return isinstance(document, dict) and document.get("name") is not None
+
+
 def _document(text: str) -> Any:
     try:
         # Without a cluster file the parser is a tenth of the command's imports.

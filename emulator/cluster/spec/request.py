@@ -115,7 +115,7 @@ class Record(NamedTuple):
                 raise UsageError(
                     f"cluster {name!r} was stored by a newer version of Podwire (format "
                     f"{version}, this version reads {FORMAT}): use that version, or start an "
-                    "empty cluster with 'podwire up --fresh'"
+                    f"empty cluster with 'podwire up --name {name} --fresh'"
                 )
             asked = {**DEFAULTS, **found, "name": name}
             for field in ("etcd_endpoints", "changed_nodes"):

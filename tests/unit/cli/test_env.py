@@ -15,6 +15,7 @@ from podwire.emulator.cluster.state.contents import (
 )
 
 STATUS = {
+    "name": "lab",
     "directory": "/home/it's me",
     "kubeconfig": "/home/it's me/kubeconfig",
     "etcd": {"endpoints": ["http://127.40.0.51:2379", "https://etcd.example:2379"], "user": "root"},
