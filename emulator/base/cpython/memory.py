@@ -7,9 +7,12 @@ import functools
 import gc
 import os
 import sys
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.cpython.tuning import is_enabled
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
 
 # asyncio allocates a receive buffer of 256 KiB per TLS connection.  A node keeps half a dozen
 # watches open and the API server of 100 nodes a thousand, all with little traffic; longer data (a
@@ -58,13 +61,19 @@ def trim() -> None:
     # A component has frozen its imports; in other processes a collection can take a second.
     if gc.get_freeze_count():
         gc.collect()
-    if not is_enabled():
-        return
+    if is_enabled() and (malloc_trim := load_malloc_trim()) is not None:
+        malloc_trim(0)
+
+
+@functools.cache
+def load_malloc_trim() -> Callable[[int], object] | None:
+    """Return glibc's function, if there is one; call it before forking processes that trim."""
     # Imported late: most processes never free much, and a build without libffi lacks it.
     with contextlib.suppress(ImportError, AttributeError):
         import ctypes
 
-        ctypes.CDLL(None).malloc_trim(0)
+        return ctypes.CDLL(None).malloc_trim
+    return None
 
 
 @functools.cache

@@ -19,6 +19,7 @@ from podwire.agents.kubeproxy.core.ruleset import NodeConfig as ProxyNode
 from podwire.agents.kubeproxy.iptables import first_rules
 from podwire.emulator.base.cpython.code_layout import FEW_NODES, move_code_together
 from podwire.emulator.base.cpython.immortal import make_all_immortal
+from podwire.emulator.base.cpython.memory import load_malloc_trim
 from podwire.emulator.base.cpython.profile_file import ProfileFile
 from podwire.emulator.base.cpython.profile_recorder import ProfileRecorder
 from podwire.emulator.base.cpython.tuning import is_enabled
@@ -132,6 +133,8 @@ def share_code(network: Network) -> None:
         default_registry().resolve(image)
     for command in SHARED_COMMANDS:
         node_commands().find(command)
+    if is_enabled():
+        load_malloc_trim()
     # Last, because imports can invalidate these caches.
     for abstract, others in UNRELATED:
         for other in others:

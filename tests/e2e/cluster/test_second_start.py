@@ -6,6 +6,7 @@ import os
 import shutil
 import subprocess
 import sys
+import textwrap
 from pathlib import Path
 
 import pytest
@@ -77,6 +78,22 @@ def test_nodes_of_later_clusters_take_less_memory_and_import_nothing(home: Path)
     assert node_with_a_pod(podwire, FEW_NODES + 1) < first - 1024
     assert imports.read_text() == ""
     assert file.stat().st_mtime_ns == written.st_mtime_ns
+
+
+def test_an_idle_node_imports_nothing_to_return_its_memory() -> None:
+    """A node does that every 10 s at most, so the test above sees it only on a slow host."""
+    code = """
+        import sys
+        from podwire.emulator.base.cpython.memory import trim
+        from podwire.emulator.cluster.components.preload import share_code
+        from podwire.emulator.cluster.spec.cluster_file import load_spec
+
+        share_code(load_spec("").network)
+        shared = set(sys.modules)
+        trim()
+        assert set(sys.modules) == shared, set(sys.modules) - shared
+    """
+    subprocess.run([sys.executable, "-c", textwrap.dedent(code)], check=True)
 
 
 @pytest.mark.skipif(not has_immortals(), reason="needs Python 3.12")
