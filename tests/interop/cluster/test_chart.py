@@ -114,7 +114,8 @@ def test_it_passes_lint_and_matches_this_release(helm: Helm) -> None:
     assert done.returncode == 0, done.stdout
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
     chart = yaml.safe_load((ROOT / "chart/Chart.yaml").read_text())
-    assert chart["version"] == chart["appVersion"] == project["version"]
+    assert chart["appVersion"] == project["version"]
+    assert chart["version"] == project["version"].replace(".dev", "-dev")
     schema = json.loads((ROOT / "chart/values.schema.json").read_text())
     assert set(schema["properties"]["network"]["enum"]) == {"", *networks.NAMES}
 
