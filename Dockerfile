@@ -5,7 +5,8 @@
 # BASE may be any image with Python 3.11 or newer and the venv module.
 #
 # The packet path is compiled to C.  If BASE has no C compiler, the build stage installs one with
-# apt-get, apk or dnf.  --build-arg PACKET_PATH=pure needs none, and gives a slower image.
+# apt-get, apk or dnf.  --build-arg PACKET_PATH=pure needs none, and gives a slower image; it is
+# the default of compose.yaml.  --build-arg MYPYC_OPT_LEVEL=0 compiles faster, to slower code.
 #
 # To use a private package index, pass pip's variables: --build-arg PIP_INDEX_URL=https://...,
 # PIP_EXTRA_INDEX_URL, PIP_TRUSTED_HOST.  To trust a private CA, save its PEM certificate as
@@ -18,15 +19,17 @@ ARG PIP_INDEX_URL
 ARG PIP_EXTRA_INDEX_URL
 ARG PIP_TRUSTED_HOST
 # Install dependencies first: they change less often than the code.  The build tools get a separate
-# environment, which stays in this stage.
+# environment, which stays in this stage.  Both packet paths share this layer, so it has no mypyc.
 COPY requirements.lock requirements-build.lock *.crt ./
 RUN if ls ./*.crt >/dev/null 2>&1; then \
       cat "${PIP_CERT:-/etc/ssl/certs/ca-certificates.crt}" ./*.crt >authorities.pem 2>/dev/null; \
       export PIP_CERT=$PWD/authorities.pem; \
     fi \
- && python3 -m venv venv tools \
+ && python3 -m venv venv \
+ && python3 -m venv --without-pip tools \
  && venv/bin/pip install --no-cache-dir --disable-pip-version-check --require-hashes -r requirements.lock \
- && tools/bin/pip install --no-cache-dir --disable-pip-version-check --require-hashes -r requirements-build.lock
+ && sed -E '/^(ast-serialize|librt|mypy|setuptools)==/,/[^\\]$/d' requirements-build.lock >pure.lock \
+ && venv/bin/pip --python tools install --no-cache-dir --disable-pip-version-check --no-compile --require-hashes -r pure.lock
 ARG PACKET_PATH=compiled
 RUN case "$PACKET_PATH" in \
       pure) exit 0 ;; \
@@ -51,13 +54,17 @@ RUN case "$PACKET_PATH" in \
         "Choose a BASE that has them, or build the slower, pure Python packet path with" \
         "--build-arg PACKET_PATH=pure (Docker Compose: PODWIRE_PACKET_PATH=pure)." >&2; \
       exit 1; }
+RUN [ "$PACKET_PATH" = compiled ] || exit 0; \
+    [ ! -e authorities.pem ] || export PIP_CERT=$PWD/authorities.pem; \
+    venv/bin/pip --python tools install --no-cache-dir --disable-pip-version-check --no-compile --require-hashes -r requirements-build.lock
 COPY pyproject.toml hatch_build.py README.md LICENSE ./
 COPY podwire podwire
 COPY emulator emulator
 COPY agents agents
 COPY etcd etcd
+ARG MYPYC_OPT_LEVEL
 RUN if [ "$PACKET_PATH" = compiled ]; then export HATCH_BUILD_HOOK_ENABLE_CUSTOM=1; fi \
- && tools/bin/pip wheel --no-cache-dir --disable-pip-version-check --no-deps --no-build-isolation -w dist . \
+ && tools/bin/python -m hatchling build -t wheel -d dist \
  && venv/bin/pip install --no-cache-dir --disable-pip-version-check --no-deps --no-index dist/*.whl
 
 FROM ${BASE}

@@ -45,7 +45,8 @@ services:
       context: .
       args:
         BASE: ${PODWIRE_BASE:-python:3.13-slim}
-        PACKET_PATH: ${PODWIRE_PACKET_PATH:-compiled}
+        PACKET_PATH: ${PODWIRE_PACKET_PATH:-pure}
+        MYPYC_OPT_LEVEL: ${MYPYC_OPT_LEVEL:-}
         PIP_INDEX_URL: ${PIP_INDEX_URL:-}
         PIP_EXTRA_INDEX_URL: ${PIP_EXTRA_INDEX_URL:-}
         PIP_TRUSTED_HOST: ${PIP_TRUSTED_HOST:-}

@@ -166,6 +166,14 @@ def _check_tools() -> None:
         _fail(f"Python's header {header} is missing; {install}")
 
 
+def _optimization() -> int:
+    """The C compiler's optimization level; 0 compiles several times faster."""
+    level = os.environ.get("MYPYC_OPT_LEVEL") or "2"
+    if level not in ("0", "1", "2", "3"):
+        _fail(f"MYPYC_OPT_LEVEL is {level!r}; use 0, 1, 2 or 3")
+    return int(level)
+
+
 def _fail(reason: str) -> NoReturn:
     sys.exit(f"podwire: cannot compile the packet path: {reason}.\n{USE_PURE}")
 
@@ -173,7 +181,7 @@ def _fail(reason: str) -> NoReturn:
 def compile_in_place() -> None:
     """Put the libraries beside their sources, in place of this Python's earlier ones."""
     with tempfile.TemporaryDirectory(prefix="podwire-mypyc-") as folder:
-        results = compile_in(Path(folder))
+        results = compile_in(Path(folder), _optimization())
         # Never overwritten: a running cluster has them mapped.
         for old in list(SOURCE.rglob(f"*{sysconfig.get_config_var('EXT_SUFFIX')}")):
             old.unlink()
@@ -189,7 +197,7 @@ class CompiledWheel(BuildHookInterface):
         if version == "editable":
             compile_in_place()
             return
-        results = compile_in(self._folder)
+        results = compile_in(self._folder, _optimization())
         build_data["force_include"] |= {str(self._folder / each): str(each) for each in results}
         build_data |= {"pure_python": False, "infer_tag": True}
 
