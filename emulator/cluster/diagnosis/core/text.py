@@ -16,8 +16,6 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.diagnosis.core.path import Stage
 
 _PROTOCOLS: Final = {"tcp": "TCP", "udp": "UDP", "icmp": "ping"}
-# Longer names do not widen the column of the other lines.
-_MAX_PLACE_WIDTH: Final = 24
 
 
 def render(
@@ -60,7 +58,7 @@ def heading(attempt: Attempt) -> str:
 
 def _lines(stages: Sequence[Stage], hidden_comments: str) -> Iterator[str]:
     places = ["" if _is_between(each) else _place(each) for each in stages]
-    width = min(max(map(len, places), default=0), _MAX_PLACE_WIDTH)
+    width = max(map(len, places), default=0)
     kinds = max((len(each["kind"]) for each in stages), default=0)
     for stage, place in zip(stages, places, strict=True):
         mark, rule = "✗" if stage["dropped"] else " ", stage["rule"]
