@@ -5,11 +5,11 @@ from __future__ import annotations
 import functools
 import shutil
 import sys
-from difflib import get_close_matches
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cli.suggestions import closest
 from podwire.emulator.cluster.state.home import image_directory
 from podwire.emulator.host.oci.core.references import Reference, familiar
 from podwire.emulator.host.oci.notices import warn
@@ -95,8 +95,8 @@ def _all(registry: ImageRegistry) -> Iterable[Image]:
 
 def _unknown(name: str) -> str:
     """What to do about a name that is neither an image nor an action."""
-    close = get_close_matches(name, ACTIONS, n=1)
-    hint = f"; did you mean 'podwire images {close[0]}'?" if close else ""
+    close = closest(name, ACTIONS)
+    hint = f"; did you mean 'podwire images {close}'?" if close else ""
     return f"unknown image {name!r}: 'podwire images' lists all images{hint}"
 
 

@@ -54,13 +54,13 @@ def run(args: argparse.Namespace) -> int:
         )
     if args.what is None:
         return _list(cluster)
-    if args.what not in _ACTIONS:
+    if args.what not in ACTIONS:
         return _start(cluster, args.what)
     if (current := progress.load(cluster)) is None:
         raise UsageError(
             f"no lesson is running in cluster {cluster!r}; 'podwire learn' lists the lessons"
         )
-    return _ACTIONS[args.what](cluster, current)
+    return ACTIONS[args.what](cluster, current)
 
 
 def _list(cluster: str) -> int:
@@ -176,7 +176,7 @@ def _verify(names: tuple[str, ...]) -> int:
     return code
 
 
-_ACTIONS: Final = {
+ACTIONS: Final = {
     "show": _show,
     "hint": _hint,
     "check": _check,

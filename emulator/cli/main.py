@@ -12,13 +12,18 @@ import gc
 import importlib
 import os
 import sys
-from typing import Final, NoReturn, Protocol, TextIO, cast
+from typing import TYPE_CHECKING, Final, NoReturn, Protocol, TextIO, cast
 
 from podwire.agents import networks
 from podwire.emulator.base.commands import for_cluster
 from podwire.emulator.base.cpython.tuning import check_variable
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.interrupts import interrupts_deferred
+from podwire.emulator.cli import overview
+from podwire.emulator.cli.overview import SUBCOMMANDS
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Mapping
 
 # The disk or the quota is full: the user must make room, so no traceback is shown.
 _DISK_FULL: Final = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
@@ -30,15 +35,21 @@ class _Parser(argparse.ArgumentParser):
     def error(self, message: str) -> NoReturn:
         self.exit(2, f"{self.prog}: {message} (see '{self.prog} --help')\n")
 
+    def format_help(self) -> str:
+        return overview.help_page() if self.prog == "podwire" else super().format_help()
 
-# The modules of the subcommands that are in a subpackage.
+
+# The modules of the subcommands that are in a subpackage.  Only the module of the subcommand that
+# runs is imported, to start fast.
 _MODULES: Final = {
     **{name: f"lifecycle.{name}" for name in ("up", "down", "start", "stop", "status", "nodes")},
     **{name: f"lifecycle.{name}" for name in ("demo", "doctor")},
     **{name: f"faults.{name}" for name in ("cut", "impair", "incident", "reset", "heal")},
     **dict.fromkeys(("crash", "poweroff", "hang", "slow"), "faults.fail"),
     **{name: f"components.{name}" for name in ("etcd", "controlplane", "node")},
+    "list": "lifecycle.listing",
     "machines": "machines.command",
+    "completion": "completion.script",
 }
 
 # Subcommands that run a command, which follows "--".
@@ -54,52 +65,6 @@ class Subcommand(Protocol):
     def add_arguments(self, parser: argparse.ArgumentParser) -> None: ...
 
     def run(self, args: argparse.Namespace) -> int: ...
-
-
-# Verb → its one-line help.  Only the module of the subcommand that runs is imported, to start fast.
-# Pod networks have subcommands too, and other packages can add some.
-SUBCOMMANDS: Final = {
-    "up": "start a cluster",
-    "down": "stop a cluster and remove its files",
-    "stop": "stop a cluster and keep its files",
-    "start": "resume a stopped cluster",
-    "status": "show the components of a cluster and its active faults",
-    "kubeconfig": "print the path of the cluster's kubeconfig",
-    "env": "print the shell variables with which kubectl and etcdctl use the cluster",
-    "kubectl": "run kubectl against the cluster: the installed one, or else the built-in one",
-    "exec": "run a command on a node or client",
-    "shell": "open a shell on a node or client",
-    "join": "run a host program in the network of a pod or node",
-    "run": "run a host program as a pod",
-    "trace": "send one probe packet and show every hop it takes",
-    "diagnose": "list the problems of a cluster's network, the most likely root cause first",
-    "ui": "open the dashboard and its live map of the network in a browser",
-    "capture": "capture the packets of an interface to a pcapng file",
-    "cut": "partition nodes, clients or pods, or drop a percentage of their packets",
-    "impair": "add latency, loss, a rate limit or other impairments to a link",
-    "crash": "kill nodes, programs or pods: they reset connections and stay down until healed",
-    "poweroff": "power off nodes: they stop responding, and stay down until healed",
-    "hang": "freeze nodes, programs or pods: they stop responding, and resume when healed",
-    "slow": "delay the responses of nodes, programs or pods until they are healed",
-    "incident": "give nodes a well-known kernel bug, such as the race behind 5-second DNS lookups",
-    "reset": "reset the established TCP connections of pods or nodes",
-    "heal": "undo the faults of cut, impair, crash, poweroff, hang, slow and incident",
-    "nodes": "add nodes to a running cluster, or remove them",
-    "machines": "list the machines of a cluster, join it from another machine, or remove one",
-    "doctor": "check that the host meets Podwire's requirements",
-    "images": "list, load, pull and remove the images that pods can run",
-    "logs": "print the logs of a cluster's components",
-    "demo": "run a short demonstration on a temporary cluster",
-    "learn": "repair a broken cluster in a guided lesson",
-    "kind": "manage clusters with kind's command line and configuration files",
-    "compare": "run one failure scenario on several pod networks and compare the results",
-    **networks.VERBS,
-    "etcd": "run only etcd, in this terminal",
-    "controlplane": "run only the control plane, in this terminal",
-    "node": "run only one node, in this terminal",
-    "schema": "print the JSON Schema of the cluster file, for editors",
-    "version": "print the version",
-}
 
 
 def main(argv: list[str] | None = None) -> int:
@@ -138,38 +103,44 @@ def _null_output() -> TextIO:
     return open(os.devnull, "w")
 
 
-def _top_parser() -> tuple[_Parser, argparse._SubParsersAction[_Parser]]:
-    parser = _Parser(
-        prog="podwire",
-        description="Emulate a Kubernetes cluster and its network, packet by packet, without root.",
-    )
+def _parser_of(loaded: Mapping[str, Subcommand], *, lists_all: bool) -> argparse.ArgumentParser:
+    """Return a parser with the arguments of ``loaded``; ``lists_all`` adds the others' names."""
+    parser = _Parser(prog="podwire", description=overview.DESCRIPTION)
     parser.add_argument("-V", "--version", action="store_true", help=SUBCOMMANDS["version"])
-    return parser, parser.add_subparsers(dest="verb", metavar="SUBCOMMAND")
-
-
-def _add_subcommand(
-    commands: argparse._SubParsersAction[_Parser], name: str, subcommand: Subcommand | None
-) -> None:
-    """Add a built-in subcommand; without ``subcommand``, only its name and its one-line help."""
-    text = SUBCOMMANDS[name]
-    sub = commands.add_parser(name, help=text, description=f"{text[0].upper()}{text[1:]}.")
-    if subcommand is not None:
-        subcommand.add_arguments(sub)
+    commands = parser.add_subparsers(dest="verb", metavar="SUBCOMMAND")
+    texts = {**SUBCOMMANDS, **overview.plugin_subcommands()} if lists_all else SUBCOMMANDS
+    for name in texts if lists_all else loaded:
+        text = SUBCOMMANDS.get(name)
+        description = text and f"{text[0].upper()}{text[1:]}."
+        inner = commands.add_parser(name, help=texts.get(name), description=description)
+        if name in loaded:
+            loaded[name].add_arguments(inner)
+    return parser
 
 
 def complete_parser() -> argparse.ArgumentParser:
     """Return a parser with the arguments of all built-in subcommands, for the CLI reference."""
-    parser, commands = _top_parser()
-    for name in SUBCOMMANDS:
-        _add_subcommand(commands, name, _load(name, None))
-    return parser
+    return _parser_of(_load_all(SUBCOMMANDS), lists_all=False)
+
+
+def _load_all(names: Iterable[str]) -> dict[str, Subcommand]:
+    return {name: found for name in names if (found := _load(name, None)) is not None}
+
+
+def _complete() -> None:
+    """Respond to a shell's request for completions, and exit."""
+    from podwire.emulator.cli.completion import request
+
+    loaded = _load_all(request.typed_words()[1:2])
+    request.respond(_parser_of(loaded, lists_all=not loaded))
 
 
 def _run(arguments: list[str]) -> int:
     # Imports create thousands of objects but no garbage: looking for it would take a tenth of the
     # start.
     gc.disable()
-    parser, commands = _top_parser()
+    if not arguments and "_ARGCOMPLETE" in os.environ:
+        _complete()
     if arguments[:1] == ["help"]:
         arguments = [*arguments[1:2], "--help"]
     elif arguments[:1] in (["-V"], ["--version"]):
@@ -177,27 +148,18 @@ def _run(arguments: list[str]) -> int:
     chosen = next((word for word in arguments if not word.startswith("-")), None)
     with interrupts_deferred():
         subcommand = None if chosen is None else _load(chosen, arguments)
+    # Creating the parsers of all subcommands would take longer than many a subcommand.
+    loaded = {} if chosen is None or subcommand is None else {chosen: subcommand}
+    parser = _parser_of(loaded, lists_all=chosen is None)
     if subcommand is None and chosen is not None:
         parser.error(_explain_unknown(chosen, arguments))
-    # The help and some errors list all subcommands.  Otherwise the parsers of the others are left
-    # out: making them would take longer than many a subcommand.
-    is_alone = subcommand is not None and arguments[0] == chosen
-    for name in SUBCOMMANDS:
-        if name == chosen or not is_alone:
-            _add_subcommand(commands, name, subcommand if name == chosen else None)
-    if chosen is not None and chosen not in SUBCOMMANDS and subcommand is not None:
-        subcommand.add_arguments(commands.add_parser(chosen))
-    elif not is_alone:
-        for name, text in networks.verbs_of_packages().items():
-            if name not in SUBCOMMANDS:
-                commands.add_parser(name, help=text)
     command: list[str] = []
-    if chosen == "kubectl" and is_alone:
+    if arguments[:1] == ["kubectl"]:
         from podwire.emulator.cli.kubectl import split_arguments
 
         # argparse must not see kubectl's flags.
         own, command = split_arguments(arguments[1:])
-        arguments = [chosen, *own]
+        arguments = ["kubectl", *own]
     elif chosen in _COMMANDS and "--" in arguments:
         # argparse would also drop the dashes within the command.
         at = arguments.index("--") + 1
@@ -217,7 +179,7 @@ def _run(arguments: list[str]) -> int:
         before = args.argv[:-1]
         args.argv = [*before, "--", *command] if before else command
     if args.verb is None or subcommand is None:
-        parser.print_help(sys.stderr)
+        print(overview.FIRST_STEPS, file=sys.stderr)
         return 2
     if chosen != "doctor":  # which reports it among its findings
         check_variable()
@@ -249,11 +211,9 @@ def _explain_unknown(name: str, arguments: list[str]) -> str:
         return (
             f"'{arguments[0]}' must follow the subcommand, as in 'podwire status {arguments[0]} …'"
         )
-    from difflib import get_close_matches
+    from podwire.emulator.cli.suggestions import for_unknown_subcommand
 
-    known = (*SUBCOMMANDS, *networks.verbs_of_packages())
-    close = get_close_matches(name, known, n=1)
-    return f"unknown subcommand '{name}'" + (f"; did you mean '{close[0]}'?" if close else "")
+    return f"unknown subcommand {name!r}{for_unknown_subcommand(name)}"
 
 
 def module_of(name: str) -> str:

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.cli.machines.common import machines_in
 from podwire.emulator.cli.running_cluster import fetch_status, run_async
+from podwire.emulator.cli.tables import aligned
 
 if TYPE_CHECKING:
     import argparse
@@ -26,8 +27,7 @@ def run(args: argparse.Namespace) -> int:
 def render(machines: Sequence[MachineStatus]) -> str:
     """Return the table, followed by a line for each lost machine and each kind of drop."""
     rows = [HEADINGS, *(_row(machine, machines[0]["name"]) for machine in machines)]
-    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    lines = ["   ".join(map(str.ljust, row, widths)).rstrip() for row in rows]
+    lines = aligned(rows)
     notes = [machine["lost"] for machine in machines if machine["lost"]]
     notes += (
         f"{count} datagram{'s' * (count != 1)} for machine {machine['name']} dropped: {reason}"

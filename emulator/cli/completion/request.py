@@ -1,0 +1,111 @@
+"""Responds to a shell's request for completions.  It only reads files, and contacts no cluster."""
+
+from __future__ import annotations
+
+import glob
+import os
+from typing import TYPE_CHECKING, Final
+
+import argcomplete
+
+from podwire.agents import networks
+from podwire.emulator.base.commands import selected_cluster
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cluster.spec.names import ROLES, SPANNING_ROLES
+from podwire.emulator.cluster.state.home import cluster_directory
+from podwire.emulator.cluster.state.inventory import cluster_names
+from podwire.emulator.cluster.state.sockets import CONTROL_SUFFIX, RUN
+
+if TYPE_CHECKING:
+    import argparse
+    from collections.abc import Iterable
+
+# The metavars of arguments, by what they name.
+_NODES: Final = ("NODE", "POD|NODE", "FROM", "TO[:PORT]", "NAME[,NAME…]", "COMPONENT")
+_FILES: Final = ("FILE", "DIR", "DIRECTORY", "cluster.yaml")
+# Their --name is that of a pod, a node or an etcd member.
+_OTHER_NAME: Final = ("run", "node", "etcd")
+# These accept etcd and the control plane in the place of a node.
+_WITH_SERVERS: Final = (
+    "status",
+    "logs",
+    "cut",
+    "impair",
+    "crash",
+    "poweroff",
+    "hang",
+    "slow",
+    "heal",
+)
+
+
+def typed_words() -> list[str]:
+    """Return the complete words in front of the cursor, starting with the program."""
+    return argcomplete.split_line(os.environ["COMP_LINE"], int(os.environ["COMP_POINT"]))[3]
+
+
+def respond(parser: argparse.ArgumentParser) -> None:
+    """Send the completions to the shell, and exit."""
+    argcomplete.autocomplete(parser, always_complete_options=False, default_completer=_Values())
+
+
+class _Values(argcomplete.completers.BaseCompleter):
+    """Completes the arguments that have no ``choices``."""
+
+    def __call__(
+        self,
+        *,
+        prefix: str,
+        action: argparse.Action,
+        parser: argparse.ArgumentParser,
+        parsed_args: argparse.Namespace,
+    ) -> Iterable[str]:
+        if action.metavar in _FILES or action.dest == "argv":
+            return _files(prefix)
+        try:
+            values = _values(action, parser.prog.removeprefix("podwire "), parsed_args)
+        except (UsageError, OSError):  # a message would garble the line that is being edited
+            return ()
+        # Only the last item of a comma-separated list is incomplete.
+        head = prefix[: prefix.rfind(",") + 1]
+        return [head + value for value in values]
+
+
+def _values(action: argparse.Action, command: str, args: argparse.Namespace) -> Iterable[str]:
+    is_kind = command.startswith("kind ")
+    if action.dest == "cluster" or (
+        action.dest in ("name", "names") and command not in _OTHER_NAME
+    ):
+        if not is_kind:
+            return cluster_names()
+        from podwire.emulator.cli.kind import kubeconfig, ownership
+
+        return ownership.kind_clusters(kubeconfig.paths(None))
+    is_node = action.metavar in _NODES and command != "nodes add"
+    if is_node or (is_kind and action.dest == "nodes"):
+        sockets = cluster_directory(getattr(args, "name", None) or selected_cluster()) / RUN
+        names = {each.stem for each in sockets.glob(f"*{CONTROL_SUFFIX}")}
+        servers = ("etcd", "controlplane") if names and command in _WITH_SERVERS else ()
+        return [*sorted(names - {*ROLES, *SPANNING_ROLES}), *servers]
+    if action.dest == "incident":
+        from podwire.emulator.net.faults import INCIDENTS
+
+        return INCIDENTS
+    if command == "learn":
+        from podwire.emulator.cli.learn import ACTIONS
+        from podwire.emulator.learn.catalog import NAMES
+
+        return (*NAMES, *ACTIONS, "verify") if action.dest == "what" else NAMES
+    if command == "images":
+        from podwire.emulator.cli import images
+
+        return () if args.image else images.ACTIONS
+    known = {"network": networks.NAMES, "networks": networks.NAMES, "preset": networks.PRESETS}
+    return known.get(action.dest, ())
+
+
+def _files(prefix: str) -> list[str]:
+    # Older versions of argcomplete's FilesCompleter pass the prefix to bash without quoting it.
+    expanded = os.path.expanduser(prefix)
+    paths = sorted(glob.glob(f"{glob.escape(expanded)}*"))
+    return [prefix + path[len(expanded) :] + "/" * os.path.isdir(path) for path in paths]

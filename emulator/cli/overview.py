@@ -1,0 +1,102 @@
+"""The subcommands by task, and the help pages that list them; imports none of their modules."""
+
+from __future__ import annotations
+
+import argparse
+from typing import Final
+
+from podwire.agents import networks
+
+DESCRIPTION: Final = "Emulate a Kubernetes cluster and its network, packet by packet, without root."
+FIRST_STEPS: Final = f"""\
+{DESCRIPTION}
+
+First steps:
+  podwire up --detach          # start a cluster with three nodes
+  eval "$(podwire env)"        # use it in this shell
+  podwire kubectl get nodes    # run kubectl, even if it is not installed
+
+'podwire demo' gives a guided tour, and 'podwire --help' lists all subcommands."""
+
+# Task → subcommand → its one-line help.
+GROUPS: Final = {
+    "Learn and experiment": {
+        "demo": "run a short demonstration on a temporary cluster",
+        "learn": "repair a broken cluster in a guided lesson",
+        "compare": "run one failure scenario on several pod networks and compare the results",
+    },
+    "Manage clusters": {
+        "up": "start a cluster",
+        "list": "list the running and stopped clusters",
+        "stop": "stop a cluster and keep its files",
+        "start": "resume a stopped cluster",
+        "down": "stop a cluster and remove its files",
+        "nodes": "add nodes to a running cluster, or remove them",
+        "machines": "list the machines of a cluster, join it from another machine, or remove one",
+        "images": "list, load, pull and remove the images that pods can run",
+        "kind": "manage clusters with kind's command line and configuration files",
+    },
+    "Use a cluster": {
+        "env": "print the variables that select a cluster for podwire, kubectl and etcdctl",
+        "kubeconfig": "print the path of the cluster's kubeconfig",
+        "kubectl": "run kubectl against the cluster: the installed one, or else the built-in one",
+        **networks.VERBS,
+        "exec": "run a command on a node or client",
+        "shell": "open a shell on a node or client",
+        "join": "run a host program in the network of a pod or node",
+        "run": "run a host program as a pod",
+    },
+    "Inspect and diagnose": {
+        "status": "show the components of a cluster and its active faults",
+        "ui": "open the dashboard and its live map of the network in a browser",
+        "trace": "send one probe packet and show every hop it takes",
+        "diagnose": "list the problems of a cluster's network, the most likely root cause first",
+        "logs": "print the logs of a cluster's components",
+        "capture": "capture the packets of an interface to a pcapng file",
+    },
+    "Inject faults": {
+        "cut": "partition nodes, clients or pods, or drop a percentage of their packets",
+        "impair": "add latency, loss, a rate limit or other impairments to a link",
+        "crash": "kill nodes, programs or pods: they reset connections and stay down until healed",
+        "poweroff": "power off nodes: they stop responding, and stay down until healed",
+        "hang": "freeze nodes, programs or pods: they stop responding, and resume when healed",
+        "slow": "delay the responses of nodes, programs or pods until they are healed",
+        "incident": "give nodes a well-known kernel bug, such as the 5-second DNS lookup race",
+        "reset": "reset the established TCP connections of pods or nodes",
+        "heal": "undo the faults of cut, impair, crash, poweroff, hang, slow and incident",
+    },
+    "Run one component": {
+        "etcd": "run only etcd, in this terminal",
+        "controlplane": "run only the control plane, in this terminal",
+        "node": "run only one node, in this terminal",
+    },
+    "Set up Podwire": {
+        "doctor": "check that the host meets Podwire's requirements",
+        "completion": "print the completion script for bash, zsh or fish",
+        "schema": "print the JSON Schema of the cluster file, for editors",
+        "version": "print the version",
+    },
+}
+SUBCOMMANDS: Final = {name: text for group in GROUPS.values() for name, text in group.items()}
+
+
+def plugin_subcommands() -> dict[str, str]:
+    """Return the subcommands that other packages add, with their packages."""
+    found = networks.verbs_of_packages()
+    return {name: text for name, text in found.items() if name not in SUBCOMMANDS}
+
+
+def help_page() -> str:
+    """Return the text of ``podwire --help``."""
+    # argparse cannot group subcommands, so they are formatted as positional arguments.
+    page = argparse.ArgumentParser(
+        usage="podwire [-h] [-V] SUBCOMMAND ...",
+        description=DESCRIPTION,
+        epilog="'podwire SUBCOMMAND --help' shows the options of a subcommand.",
+    )
+    page.add_argument("-V", "--version", action="store_true", help=SUBCOMMANDS["version"])
+    for title, texts in {**GROUPS, "From other packages": plugin_subcommands()}.items():
+        group = page.add_argument_group(title)
+        for name, text in texts.items():
+            group.add_argument(name, help=text)
+    return page.format_help()
