@@ -26,6 +26,7 @@ def test_each_component_has_a_pane_and_the_end_leaves_nothing(home: Path) -> Non
     odd.mkdir()
     podwire = Podwire(odd, name_with_free_block("t"))
     podwire.env |= {"TMUX_TMPDIR": str(odd), "TMUX": f"{odd}/outer,1,0", "SHELL": "/bin/sh"}
+    podwire.env["PODWIRE_CLUSTER"] = "outer"
     options = ("--tmux", "--detach", "--nodes", "2", "--network", "calico")
     out = podwire.podwire("demo", *options).out
     tmux = shlex.split(out.splitlines()[-1])[1:-1]
@@ -38,6 +39,11 @@ def test_each_component_has_a_pane_and_the_end_leaves_nothing(home: Path) -> Non
         screen = [*tmux, "capture-pane", "-p", "-J"]
         wait_for("the shell has the kubeconfig", lambda: "found-2" in podwire.run(screen).out)
         assert f"podwire poweroff --name {podwire.name} node-1" in podwire.run(screen).out
+        podwire.run([*tmux, "send-keys", 'echo "in $PODWIRE_CLUSTER"', "Enter"])
+        wait_for("the shell's selection", lambda: f"in {podwire.name}" in podwire.run(screen).out)
+        for_new_panes = podwire.run([*tmux, "show-environment", "-g"]).out.splitlines()
+        assert f"PODWIRE_CLUSTER={podwire.name}" in for_new_panes
+        assert f"KUBECONFIG={status['kubeconfig']}" in for_new_panes
         podwire.podwire("hang", "node-1")
         podwire.run([*tmux, "send-keys", "exit", "Enter"])
         wait_for("all files are removed", lambda: not [*odd.iterdir()])
