@@ -115,7 +115,6 @@ def test_no_proxy_of_10000_nodes_fits_into_a_variable() -> None:
     nodes = [{"underlay": f"127.200.{n // 254}.{n % 254}", "remote_pid": 1} for n in range(10_000)]
     status: Any = {
         "name": "lab",
-        "name": "lab",
         "directory": "",
         "kubeconfig": "",
         "etcd": {"endpoints": []},
