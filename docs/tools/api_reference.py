@@ -209,7 +209,8 @@ def _signature(function: Callable[..., Any], name: str) -> str:
             parts.append("*")
         stars = {"VAR_POSITIONAL": "*", "VAR_KEYWORD": "**"}.get(parameter.kind.name, "")
         default = "" if parameter.default is parameter.empty else f" = {parameter.default!r}"
-        if " at 0x" in default:  # the address differs between runs
+        # An address differs between runs, and a quote would end the string below.
+        if " at 0x" in default or '"' in default:
             default = " = ..."
         if parameter.name != "self":
             parts.append(f"{stars}{parameter.name}: {parameter.annotation}{default}")
