@@ -49,9 +49,10 @@ claim.bind((f"127.{sys.argv[1]}.0.1", 8470))
 print(flush=True)
 sys.stdin.read()
 """
-OTHER_RELEASE = """
-import importlib.metadata, runpy
-importlib.metadata.version = lambda name: "0.0.1"
+OTHER_PROTOCOL = """
+import runpy
+from podwire.emulator.cluster.multihost.link import protocol
+protocol.PROTOCOL = 99
 runpy.run_module("podwire", run_name="__main__")
 """
 
@@ -159,7 +160,9 @@ def test_a_rejected_machine_changes_nothing(cluster: Cluster) -> None:
     roster, join = stored(a, "roster.json"), ["machines", "join", a.ip, "--detach"]
     wrong = c.run(["env", f"PODWIRE_TOKEN={'x' * 32}", *PODWIRE, *join], check=False)
     assert_rejected(wrong, "token")
-    assert_rejected(c.run([sys.executable, "-c", OTHER_RELEASE, *join], check=False), "0.0.1")
+    assert_rejected(
+        c.run([sys.executable, "-c", OTHER_PROTOCOL, *join], check=False), "protocol 99"
+    )
     block = str(stored(a, "cluster.json")["block"])
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
     with c.spawn([sys.executable, "-c", HOLD_RANGE, block], **pipes) as holder:

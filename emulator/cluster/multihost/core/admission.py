@@ -118,11 +118,6 @@ class Admission:
     def admit(self, roster: Roster, applicant: Member, count: int | None) -> Roster:
         """Add a machine with ``count`` nodes; one that returns keeps the nodes that it had."""
         check_machine_name(applicant.name)
-        if applicant.release != roster.first.release:
-            raise UsageError(
-                f"this machine runs Podwire {applicant.release[:40]}, and the cluster "
-                f"{roster.first.release}; install the same release on all machines"
-            )
         if applicant.name == roster.first.name:
             raise UsageError(
                 f"{applicant.name!r} is the name of the first machine; choose another with "

@@ -5,13 +5,20 @@ from __future__ import annotations
 from typing import Any, NotRequired, TypedDict
 
 
-class Application(TypedDict):
+class Greeting(TypedDict):
+    """The fields that every protocol has in HELLO and APPLICATION; see ``link/protocol.py``."""
+
+    protocol: NotRequired[int]
+    version: NotRequired[str]
+    release: str
+
+
+class Application(Greeting):
     """The request of a machine that has proved that it knows the token."""
 
     machine: str
     # None: as many as it had before, or the default for a new machine.
     nodes: int | None
-    release: str
     # The port at which it accepts direct links; 0 if it accepts none.
     port: int
     # A certificate signing request for its links, and one for its kubelets, in PEM.

@@ -47,6 +47,7 @@ class Member:
     address: str
     # The SHA-256 hash of its only valid certificate, in hexadecimal.
     fingerprint: str
+    # Its version when it joined; for the first machine, the ``release`` of its greeting.
     release: str
     # Selects the loopback addresses that are reserved for nodes added to it later.
     slot: int = 0

@@ -19,6 +19,7 @@ from podwire.emulator.cluster.multihost.core.admission import (
 from podwire.emulator.cluster.multihost.core.roster import Member
 from podwire.emulator.cluster.multihost.first.presence import Presence
 from podwire.emulator.cluster.multihost.link.dialing import format_address
+from podwire.emulator.cluster.multihost.link.protocol import version_in
 from podwire.emulator.cluster.multihost.plans import shared_request, supervisor_socket
 from podwire.emulator.cluster.spec.names import LAPTOP
 from podwire.emulator.cluster.spec.plan import spare_hosts
@@ -107,7 +108,7 @@ class Deciding:
             authority = self._supervisor.plan.pki / MACHINE_CA
             return self._welcome({MACHINE_CA: authority.read_bytes()})
         address = _direct_address(host, application["port"])
-        applicant = Member(name, (), address, "", application["release"])
+        applicant = Member(name, (), address, "", version_in(application))
         while True:
             known = self._keeper.roster.by_name.get(name)
             if known is not None:

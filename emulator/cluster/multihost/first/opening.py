@@ -11,6 +11,7 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.multihost.core.admission import Admission
 from podwire.emulator.cluster.multihost.core.roster import Member
 from podwire.emulator.cluster.multihost.link.identity import Identity, ensure_token
+from podwire.emulator.cluster.multihost.link.protocol import greeting
 from podwire.emulator.cluster.multihost.plans import plan_of, read_roster, write_roster
 from podwire.emulator.cluster.spec.plan import describe_range
 from podwire.emulator.cluster.spec.request import Record
@@ -45,7 +46,7 @@ def prepare_first(spec: ClusterSpec, directory: ClusterDirectory, request: Reque
     name = request.machine if stored is None else stored.first.name
     Helper(functools.partial(_make_identity, path / PKI, name)).finish()
     identity = Identity.load(path / PKI)
-    first = Member(request.machine, (), request.listen, identity.fingerprint, identity.release)
+    first = Member(request.machine, (), request.listen, identity.fingerprint, greeting()["release"])
     admission = Admission(spec, loopback_range)
     roster = admission.found(first) if stored is None else admission.resume(stored, first)
     adopt_token(path / PKI)

@@ -17,6 +17,7 @@ from podwire.emulator.cluster.multihost.link.channel import ENROLL_S, HANDSHAKE_
 from podwire.emulator.cluster.multihost.link.frames import MAX_NOTE_BYTES, Kind, encode_goodbye
 from podwire.emulator.cluster.multihost.link.identity import NONCE_BYTES, new_context, prove
 from podwire.emulator.cluster.multihost.link.link import Link
+from podwire.emulator.cluster.multihost.link.protocol import greeting
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
@@ -82,7 +83,7 @@ async def dial(
             reason = f"machine {identity.name} does not expect this certificate of machine {name}"
             channel.close(encode_goodbye(reason, is_final=True))
             raise Rejected(reason)
-        channel.send(Kind.HELLO, {"release": identity.release})
+        channel.send(Kind.HELLO, greeting())
         await channel.expect(Kind.HELLO)
     link = Link(channel, name, fingerprint, is_dialer=True)
     channel.hand_over(link, on_link)

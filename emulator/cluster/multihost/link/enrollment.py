@@ -21,8 +21,8 @@ from podwire.emulator.cluster.multihost.link.identity import (
     MACHINE_CA,
     Identity,
     fingerprint,
-    release,
 )
+from podwire.emulator.cluster.multihost.link.protocol import greeting
 from podwire.emulator.cluster.state.authority import Authority
 from podwire.emulator.cluster.state.credentials import NODE
 
@@ -54,9 +54,9 @@ def make_application(pki: Path, machine: str, nodes: int | None, port: int) -> A
     """Create the keys that are missing, and request certificates for them."""
     pki.mkdir(mode=0o700, parents=True, exist_ok=True)
     return {
+        **greeting(),
         "machine": machine,
         "nodes": nodes,
-        "release": release(),
         "port": port,
         "request": _make_request(pki / f"{MACHINE}.key"),
         "kubelet_request": _make_request(pki / "kubelet.key"),

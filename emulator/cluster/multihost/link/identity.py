@@ -7,7 +7,6 @@ interchangeable.
 from __future__ import annotations
 
 import contextlib
-import functools
 import hashlib
 import hmac
 import re
@@ -33,17 +32,6 @@ MIN_TOKEN_CHARS: Final = 22
 MAX_TOKEN_CHARS: Final = 256
 
 
-@functools.cache
-def release() -> str:
-    """The release of this program; all machines of a cluster must have the same."""
-    import importlib.metadata
-
-    try:
-        return importlib.metadata.version("podwire")
-    except importlib.metadata.PackageNotFoundError:
-        return "unknown"
-
-
 def fingerprint_of_der(der: bytes) -> str:
     return hashlib.sha256(der).hexdigest()
 
@@ -59,7 +47,6 @@ class Identity:
 
     name: str
     fingerprint: str
-    release: str
     client: ssl.SSLContext
     server: ssl.SSLContext
 
@@ -84,7 +71,7 @@ class Identity:
             raise UsageError(
                 f"{pki}: cannot load this machine's certificate ({error}); join the cluster again"
             ) from None
-        return cls(str(name.value), fingerprint(pem), release(), client, server)
+        return cls(str(name.value), fingerprint(pem), client, server)
 
 
 def new_context(protocol: int) -> ssl.SSLContext:

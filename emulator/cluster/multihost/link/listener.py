@@ -24,6 +24,7 @@ from podwire.emulator.cluster.multihost.link.frames import (
 )
 from podwire.emulator.cluster.multihost.link.identity import NONCE_BYTES, prove
 from podwire.emulator.cluster.multihost.link.link import Link
+from podwire.emulator.cluster.multihost.link.protocol import check_greeting, greeting
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -167,8 +168,8 @@ class Listener:
                 f"the certificate of machine {name} is not valid: the machine was removed, or "
                 "another one has joined under its name"
             )
-        self._check_release(name, hello["release"])
-        channel.send(Kind.HELLO, {"release": self._identity.release})
+        check_greeting(hello, name, self._identity.name)
+        channel.send(Kind.HELLO, greeting())
         link = Link(channel, name, fingerprint, is_dialer=False)
         channel.hand_over(link, self._callbacks.on_link)
 
@@ -188,8 +189,8 @@ class Listener:
         self._unauthenticated.pop(asyncio.current_task(), None)
         channel.send(Kind.PROOF, {"proof": prove(token, "first", nonces, server)})
         application = await channel.expect(Kind.APPLICATION, machine=str, release=str)
-        # First, since another release may send other fields.
-        self._check_release(application["machine"], application["release"])
+        # First, since another protocol may send other fields.
+        check_greeting(application, application["machine"], self._identity.name)
         check_fields(application, nodes=int | None, port=int, request=bytes, kubelet_request=bytes)
         if not 0 <= application["port"] < 1 << 16 or (application["nodes"] or 0) < 0:
             raise WireError("the port or the number of nodes is out of range")
@@ -198,10 +199,3 @@ class Listener:
         channel.send(Kind.WELCOME, welcome, MAX_NOTE_BYTES)
         # A large welcome may need longer than a closed connection lingers.
         await channel.expect(Kind.GOODBYE)
-
-    def _check_release(self, machine: str, release: str) -> None:
-        if release != self._identity.release:
-            raise Rejected(
-                f"machine {machine} runs release {release}, but machine {self._identity.name} runs "
-                f"{self._identity.release}; install the same release on all machines"
-            )

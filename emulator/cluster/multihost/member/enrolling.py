@@ -16,7 +16,7 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.replace_file import replace_file
 from podwire.emulator.cluster.multihost.core.roster import DEFAULT_PORT
 from podwire.emulator.cluster.multihost.link.dialing import enroll, format_address, parse_address
-from podwire.emulator.cluster.multihost.link.identity import release
+from podwire.emulator.cluster.multihost.link.protocol import greeting
 from podwire.emulator.cluster.multihost.member.welcome import FILES, MACHINE_CA, read_welcome
 from podwire.emulator.cluster.multihost.plans import plan_of, read_roster, write_roster
 from podwire.emulator.cluster.spec.request import Record
@@ -60,9 +60,9 @@ class Applicant(NamedTuple):
 def inquire(applicant: Applicant) -> Offer:
     """Wait for the first machine, and return its description of the cluster; raises UsageError."""
     inquiry: Application = {
+        **greeting(),
         "machine": applicant.machine,
         "nodes": applicant.nodes,
-        "release": release(),
         "port": 0,
         "request": b"",
         "kubelet_request": b"",
@@ -82,7 +82,7 @@ async def _send(applicant: Applicant, application: Application) -> Offer:
             await asyncio.sleep(pause_s)
             pause_s = min(pause_s * 2, RETRY_MAX_S)
         else:
-            return read_welcome(welcome, release(), applicant.images)
+            return read_welcome(welcome, applicant.images)
 
 
 def _describe(error: OSError) -> str:

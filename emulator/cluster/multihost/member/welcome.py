@@ -46,18 +46,11 @@ class Offer(NamedTuple):
     has_real_images: bool
 
 
-def read_welcome(welcome: Mapping[str, Any], release: str, images: Mapping[str, Any]) -> Offer:
+def read_welcome(welcome: Mapping[str, Any], images: Mapping[str, Any]) -> Offer:
     """Validate a ``Welcome``; ``images`` are the image settings of this machine's ``join``.
 
     Raises UsageError.
     """
-    # First, since another release may describe a cluster differently.
-    match welcome.get("roster"):
-        case {"members": [{"release": str(theirs)}, *_]} if theirs != release:
-            raise UsageError(
-                f"this machine runs Podwire {release}, and the cluster {theirs[:40]}; install the "
-                "same release on all machines"
-            )
     try:
         return _read(welcome, images)
     except (UsageError, KeyError, TypeError, ValueError, AttributeError) as error:

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.multihost.core.reports import Reports, difference, merged
+from podwire.emulator.cluster.multihost.link.protocol import version
 from podwire.emulator.cluster.multihost.sharing.peers import RETRY_S
 from podwire.emulator.host.control.sharing import SharingClient
 
@@ -72,6 +73,7 @@ class Exchange:
             "boot": os.urandom(8).hex(),
             "serial": 0,
             "is_whole": True,
+            "version": version(),
             "processes": {},
         }
         self._outboxes: dict[_Outbox, str] = {}

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from podwire.emulator.cluster.multihost.link.protocol import version
 from podwire.emulator.cluster.spec.names import LAPTOP, SPANNING_ROLES
 from podwire.emulator.cluster.supervisor.component_state import ComponentState
 from podwire.emulator.cluster.supervisor.joining import SERVERS
@@ -141,11 +142,13 @@ class RemoteView:
     def _machine(self, name: str, own: Mapping[str, ComponentState]) -> MachineStatus:
         peers = self._peers
         member, link = peers.roster.by_name[name], peers.links.get(name)
+        report = self._reports.by_machine.get(name)
+        reported = None if report is None else report.get("version")
         problems = (link and link.get("problem"), *self._stopped_roles(name, own))
         return {
             "name": name,
             "address": member.address,
-            "release": member.release,
+            "release": version() if name == peers.own else reported or member.release,
             "nodes": 0,
             "nodes_ready": 0,
             "control": peers.address(name),

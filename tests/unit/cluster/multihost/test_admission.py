@@ -96,7 +96,6 @@ def test_the_documented_ranges_fit_10000_nodes() -> None:
 @pytest.mark.parametrize(
     ("options", "applicant", "count", "message"),
     [
-        ({}, machine("b", "2.0"), 1, "runs Podwire 2.0, and the cluster 1.0"),
         ({}, machine("a"), 1, "name of the first machine"),
         ({}, machine("../b"), 1, "not a valid machine name"),
         ({}, machine("b\n"), 1, "not a valid machine name"),

@@ -11,12 +11,10 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.multihost.member.welcome import read_welcome
 from podwire.etcd.core.access import NO_ACCESS
 
-RELEASE = "1.2.3"
-
 
 def roster(machine: str = "a", **node: str) -> dict[str, Any]:
     nodes = [{"name": "node-0", "ip": "172.17.0.201", "host": "127.40.1.1", **node}]
-    first = {"name": machine, "nodes": nodes, "address": "", "fingerprint": "", "release": RELEASE}
+    first = {"name": machine, "nodes": nodes, "address": "", "fingerprint": "", "release": "1"}
     return {"revision": 1, "members": [first]}
 
 
@@ -58,12 +56,7 @@ def welcome(**fields: Any) -> dict[str, Any]:
 )
 def test_an_invalid_welcome_is_rejected(fields: dict[str, Any]) -> None:
     with pytest.raises(UsageError, match=r"^the first machine sent an invalid response: .*$"):
-        read_welcome(welcome(**fields), RELEASE, {})
-
-
-def test_another_release_is_named_before_its_description_is_read() -> None:
-    with pytest.raises(UsageError, match=r"runs Podwire 2\.0, and the cluster 1\.2\.3"):
-        read_welcome(welcome(spec={"format": 9}), "2.0", {})
+        read_welcome(welcome(**fields), {})
 
 
 @pytest.mark.parametrize("own", [{}, {"source": "local", "hostPaths": ["/srv"]}])
@@ -76,7 +69,7 @@ def test_only_the_members_own_options_open_its_host(own: dict[str, Any]) -> None
     }
     sent = {"format": 1, "block": 40, "text": json.dumps(file), "is_open": True}
     sent |= {"images": {"hostPaths": ["/etc"]}, "etcd_access": {"cacert": "/etc/ca.crt"}}
-    offer = read_welcome(welcome(spec=sent), RELEASE, own)
+    offer = read_welcome(welcome(spec=sent), own)
     spec = offer.request._replace(machine="b").spec()
     assert offer.has_real_images
     assert (spec.image_source, spec.host_paths) == (("local", ("/srv",)) if own else ("", ()))

@@ -12,7 +12,7 @@ from cryptography.exceptions import InvalidSignature
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.tls.certificates import has_names
-from podwire.emulator.cluster.multihost.link import listener
+from podwire.emulator.cluster.multihost.link import dialing, enrollment, listener, protocol
 from podwire.emulator.cluster.multihost.link.dialing import Rejected, dial, enroll, parse_address
 from podwire.emulator.cluster.multihost.link.enrollment import install_files
 from podwire.emulator.cluster.multihost.link.frames import HEADER, Kind
@@ -52,7 +52,11 @@ async def test_a_member_gets_certificates_and_no_key(first, tmp_path):
     ("change", "line"),
     [
         ({"token": "x" * 32}, "wrong token"),
-        ({"release": "0.0.1"}, "machine b runs release 0.0.1, but machine a runs"),
+        (
+            {"protocol": 99, "version": "9.0", "port": "a field of protocol 99"},
+            "machine b runs Podwire 9.0 with protocol 99, but machine a runs",
+        ),
+        ({"protocol": "1"}, "with protocol '1', but"),
         ({"request": b"nonsense"}, "invalid certificate signing request"),
         ({"port": "80"}, "'port' of a message is missing or invalid"),
         ({"nodes": -1}, "out of range"),
@@ -90,10 +94,33 @@ async def test_a_proof_is_useless_to_a_server_in_the_middle(first, tmp_path):
             await enroll(server.sockets[0].getsockname(), first.token, first.application())
 
 
-async def test_a_removed_machine_and_another_release_cannot_link(first, caplog):
+@pytest.mark.parametrize(
+    "greeting",
+    [{"release": "0.2.0"}, {"release": "9.0", "version": "9.0", "protocol": protocol.PROTOCOL}],
+    ids=["unnumbered", "another version"],
+)
+async def test_any_version_with_the_same_protocol_joins_and_links(first, monkeypatch, greeting):
+    monkeypatch.setattr(dialing, "greeting", lambda: greeting)
+    monkeypatch.setattr(enrollment, "greeting", lambda: greeting)
+    near, far = await first.dial(await first.join())
+    assert (near.peer, far.peer) == ("a", "b")
+
+
+async def test_the_next_protocol_and_unnumbered_machines_reject_each_other(first, monkeypatch):
     identity = await first.join()
-    with pytest.raises(Rejected, match=r"runs release 0\.0\.1"):
-        await first.dial(dataclasses.replace(identity, release="0.0.1"))
+    monkeypatch.setattr(protocol, "PROTOCOL", 2)
+    assert protocol.greeting()["release"] == protocol.version()
+    monkeypatch.setattr(dialing, "greeting", lambda: {"release": "0.2.0"})
+    with pytest.raises(Rejected, match=r"runs Podwire 0\.2\.0 with protocol 1, .* protocol 2;"):
+        await first.dial(identity)
+
+
+async def test_a_removed_machine_and_another_protocol_cannot_link(first, caplog, monkeypatch):
+    identity = await first.join()
+    with monkeypatch.context() as patch:
+        patch.setattr(dialing, "greeting", lambda: protocol.greeting() | {"protocol": 99})
+        with pytest.raises(Rejected, match="with protocol 99, but machine a"):
+            await first.dial(identity)
     first.known.clear()
     with pytest.raises(Rejected, match=r"machine b is not valid: the machine was removed"):
         await first.dial(identity)
