@@ -2,6 +2,8 @@
 
 ``etcd-N``, ``cluster-N`` and ``images-N`` hold data in version N of their formats, with the commit
 that wrote it; a later release with the same format adds its commit to the directory's name.
+``machines-N`` holds the homes of two machines of one cluster, and ``protocol-N.json`` the messages
+between machines.
 ``interface-N`` lists what release N of the product offers.
 ``python -m tests.released.write`` writes new folders.
 """

@@ -3,19 +3,24 @@
 from __future__ import annotations
 
 import contextlib
+import io
 import os
 import subprocess
 import sys
 import tarfile
+import tempfile
 import time
 import tomllib
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
+
+import pytest
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
 THIS: Path = Path(__file__).parents[2]
+CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
 # A start takes a second, but much longer on a busy machine.
 DEADLINE_S = 60.0
 # Reduces a home to a thirtieth: etcd's log is preallocated with zeros.
@@ -36,11 +41,24 @@ class Checkout:
             **{name: value for name, value in os.environ.items() if not name.startswith("ETCD")},
             "HOME": str(room),  # kubectl's caches must not outlive the cluster they describe
             # What clusters learn of their own code is the same for all homes.
-            "XDG_CACHE_HOME": os.environ.get("XDG_CACHE_HOME") or str(Path.home() / ".cache"),
+            "XDG_CACHE_HOME": str(CACHE),
             "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
             "PODWIRE_HOME": str(self.home),
             "PYTHONPATH": str(path),
         }
+        if path != THIS:
+            self.env["PYTHONPATH"] += f"{os.pathsep}{self._write_metadata()}"
+
+    def _project(self) -> dict[str, Any]:
+        return dict(tomllib.loads((self.path / "pyproject.toml").read_text())["project"])
+
+    def _write_metadata(self) -> Path:
+        """Return a folder that gives the checkout its own version, and not the installed one."""
+        version = self._project()["version"]
+        info = self.room / "metadata" / f"podwire-{version}.dist-info"
+        info.mkdir(parents=True, exist_ok=True)
+        (info / "METADATA").write_text(f"Name: podwire\nVersion: {version}\n")
+        return info.parent
 
     def commit(self) -> str:
         """The checked out commit; AssertionError if there are changes or another checkout runs."""
@@ -55,8 +73,7 @@ class Checkout:
         return self.run(*self._python(program))
 
     def _python(self, program: str, *words: str) -> list[str]:
-        project = tomllib.loads((self.path / "pyproject.toml").read_text())["project"]
-        module, _, function = project["scripts"]["podwire"].partition(":")
+        module, _, function = self._project()["scripts"]["podwire"].partition(":")
         # -P: do not import from the current folder, which may be another checkout.
         code = f"from {module} import {function} as main\n{program}"
         return [sys.executable, "-P", "-c", code, *words]
@@ -90,6 +107,25 @@ class Checkout:
         finally:
             process.terminate()
             process.wait(DEADLINE_S)
+
+
+def export(commit: str) -> Path:
+    """Return a cached folder with a commit's source; skip the test if Git does not have it."""
+    folder = CACHE / "podwire-test-peers" / f"podwire-{commit}"
+    if folder.is_dir():
+        return folder
+    paths = ("pyproject.toml", "podwire", "emulator", "agents", "etcd")
+    try:
+        git = ("git", "-C", str(THIS), "archive", commit, *paths)
+        source = subprocess.run(git, capture_output=True, check=True).stdout
+    except (FileNotFoundError, subprocess.CalledProcessError):
+        pytest.skip(f"needs git, and commit {commit[:8]} in the repository's history")
+    folder.parent.mkdir(parents=True, exist_ok=True)
+    with tempfile.TemporaryDirectory(dir=folder.parent) as scratch:
+        with tarfile.open(fileobj=io.BytesIO(source)) as archive:
+            archive.extractall(Path(scratch, "source"), filter="data")
+        Path(scratch, "source").rename(folder)
+    return folder
 
 
 def wait_until(what: str, condition: Callable[[], object]) -> None:

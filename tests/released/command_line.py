@@ -30,8 +30,8 @@ def parser(*words):
         return found.args[0]
 
 def verbs(parser):
-    (found,) = (each for each in parser._actions if isinstance(each, argparse._SubParsersAction))
-    return found.choices
+    found = (each for each in parser._actions if isinstance(each, argparse._SubParsersAction))
+    return {name: inner for each in found for name, inner in each.choices.items()}
 
 def describe(action):
     told = {"takes": "nothing" if action.nargs == 0 else action.nargs or "one"}
@@ -41,14 +41,19 @@ def describe(action):
         told["choices"] = {str(each): True for each in action.choices}
     return told
 
-found = {}
-for verb in verbs(parser()):
+def add(verb, parser):
     found[verb] = {}
     place = 0
-    for action in verbs(parser(verb))[verb]._actions:
+    for action in parser._actions:
         place += not action.option_strings
         for name in action.option_strings or [f"argument {place}"]:
             found[verb][name] = describe(action)
+    for name, inner in verbs(parser).items():
+        add(f"{verb} {name}", inner)
+
+found = {}
+for verb in verbs(parser("--help")):
+    add(verb, verbs(parser(verb))[verb])
 print(json.dumps(found))
 """
 

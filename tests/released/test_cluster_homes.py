@@ -16,7 +16,7 @@ from tests.released.checkout import THIS, Checkout, unpack, wait_until
 from tests.released.control_socket import unknown
 from tests.released.etcd_state import EtcdReader
 from tests.released.kube_objects import lacks, objects
-from tests.released.write import cluster_state
+from tests.released.write import NETWORKS, cluster_state
 from tests.support.terminals import block
 
 if TYPE_CHECKING:
@@ -30,10 +30,12 @@ pytestmark = [
     ),
 ]
 
-HOMES = [
+ALL_HOMES = [
     pytest.param(file.parent, id=f"{file.parts[-3]}-{file.parts[-2]}")
     for file in sorted(Path(__file__).parent.glob("cluster-*/*/home.tar.xz"))
 ]
+# The other homes resume only with ``podwire up``, in test_up_on_homes.py.
+HOMES = [each for each in ALL_HOMES if each.values[0].name in NETWORKS]
 NODES = ("node-0", "node-1")
 BLOCK = block()
 ETCD = f"{BLOCK}.0.51:2379"

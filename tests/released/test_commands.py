@@ -14,7 +14,7 @@ import pytest
 from tests.released.checkout import DEADLINE_S, THIS, Checkout
 from tests.released.control_socket import unknown
 from tests.released.kube_objects import api, no_longer_offered
-from tests.released.write import cluster
+from tests.released.write import RACKS, cluster, json_outputs
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 pytestmark = pytest.mark.e2e
 
 HERE = Path(__file__).parent
-FLAGS = {"flannel": (), "calico": ("--preset", "calico")}
+FLAGS = {"flannel": (), "calico": ("--preset", "calico"), "racks": RACKS}
 SESSIONS = [
     pytest.param((network, each / f"commands-{network}.txt"), id=f"{each.name}-{network}")
     for network in FLAGS
@@ -64,6 +64,14 @@ def running(
     checkout.env["PATH"] = f"{checkout.room}:{checkout.env['PATH']}"
     with cluster(checkout, *FLAGS[network]) as kubectl:
         yield Running(checkout, commands, kubectl)
+
+
+def test_json_output_has_every_field(running: Running) -> None:
+    """It runs first, while the cluster is as new as the one that was recorded."""
+    for file in running.commands.parent.glob("json-fields.json"):
+        now = json_outputs(running.checkout)
+        for command, fields in json.loads(file.read_text()).items():
+            assert not {*fields} - {*now[command]}, command
 
 
 def test_every_command_ends_as_it_did(running: Running) -> None:

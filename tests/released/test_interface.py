@@ -42,15 +42,20 @@ def product(tmp_path: Path) -> Checkout:
     return Checkout(THIS, tmp_path)
 
 
+@pytest.fixture(scope="module")
+def options(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Any]:
+    return command_line(Checkout(THIS, tmp_path_factory.mktemp("pw")))
+
+
 def listed(path: Path) -> list[str]:
     """The lines of a file that are no comments."""
     lines = path.read_text().splitlines()
     return [line for line in lines if line and not line.startswith("#")]
 
 
-def test_every_verb_takes_what_it_took(interface: Path, product: Checkout) -> None:
+def test_every_verb_takes_what_it_took(interface: Path, options: dict[str, Any]) -> None:
     before: dict[str, Any] = json.loads((interface / "command-line.json").read_text())
-    refused = list(no_longer_works(command_line(product), before))
+    refused = list(no_longer_works(options, before))
     assert not refused, "\n".join(refused)
 
 

@@ -12,7 +12,7 @@ import pytest
 
 from tests.released.checkout import THIS, Checkout, unpack, wait_until
 from tests.released.kube_objects import lacks, objects
-from tests.released.test_cluster_homes import CHANGING, HOMES, WELCOME
+from tests.released.test_cluster_homes import ALL_HOMES, CHANGING, WELCOME
 from tests.support.harness import Podwire
 
 pytestmark = [
@@ -25,6 +25,8 @@ pytestmark = [
 # Earlier releases gave pods other addresses after a reboot, and nodes get others of this host if
 # another cluster has those that they had.
 ADDRESSES = (".subsets[", ".endpoints[", ".cni.projectcalico.org/", ".podwire.dev/underlay")
+# A VXLAN device gets a random MAC address at each boot.
+ADDRESSES += (".flannel.alpha.coreos.com/backend-data", ".flannel.alpha.coreos.com/backend-v6-data")
 POD_SUBNETS = "podwire.dev/pod-subnets"
 CALICO_BLOCK = re.compile(r"/calico/ipam/v2/host/([^/]+)/ipv4/block/(.+)-(\d+)")
 
@@ -44,7 +46,7 @@ def take_calico_subnets(folder: Path, stored: dict[str, Any]) -> dict[str, set[s
     return blocks
 
 
-@pytest.mark.parametrize("folder", HOMES)
+@pytest.mark.parametrize("folder", ALL_HOMES)
 def test_up_continues_a_stored_cluster(folder: Path, tmp_path: Path) -> None:
     cluster = Podwire(tmp_path / "home", folder.name)
     cluster.dns = True
@@ -76,10 +78,15 @@ def test_up_continues_a_stored_cluster(folder: Path, tmp_path: Path) -> None:
         (node, *_) = cluster.status()["nodes"]
 
         def page() -> str:
-            return cluster.node(node["name"], "curl", "-s", "-m2", url).out
+            return cluster.node(node["name"], "curl", "-s", "-m2", url, check=False).out
 
         url = f"http://{node['ip']}:30080"
         wait_until(f"{url} answers", lambda: WELCOME in page())
+        if service := before.get("Service/shop/web6"):
+            url = f"http://[{service['spec']['clusterIP']}]"
+            wait_until(f"{url} answers", lambda: WELCOME in page())
+        if "racks" in folder.name:
+            assert "spine-0" in cluster.podwire("trace", "node-0", "node-1").out
         # From now on it is known how it was made.
         cluster.podwire("stop")
         assert "resumes with all" in cluster.podwire("start").out

@@ -1,14 +1,18 @@
 """Writes the folders of stored data and interfaces, by running a given commit.
 
     python -m tests.released.write etcd CHECKOUT tests/released/etcd-2
-    python -m tests.released.write cluster CHECKOUT tests/released/cluster-2
+    python -m tests.released.write cluster CHECKOUT tests/released/cluster-2 [NAME ...]
+    python -m tests.released.write machines CHECKOUT tests/released/machines-2
     python -m tests.released.write images CHECKOUT tests/released/images-2
-    python -m tests.released.write interface CHECKOUT tests/released/interface-3
+    python -m tests.released.write interface CHECKOUT tests/released/interface-4
 
 CHECKOUT is a folder with a checkout of the commit, run with this Python's packages; kubectl must be
 installed.  Tests find the new folder by themselves.  Everything is made by the command line and by
 HTTP, so that it works whatever the modules of the commit are called.  Keys, certificates and tokens
 in the data are those of clusters that lived for this only.
+
+NAME selects among the clusters.  ``machines`` needs root.  For ``interface``, first write
+``replay/scenario.py`` in the folder.
 """
 
 from __future__ import annotations
@@ -18,27 +22,37 @@ import contextlib
 import functools
 import json
 import os
+import re
 import shutil
 import signal
 import socket
+import subprocess
+import sys
 import tempfile
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from tests.released.checkout import Checkout, pack, wait_until
 from tests.released.command_line import command_line
+from tests.released.documented_names import documented_names
 from tests.released.etcd_state import EtcdReader
 from tests.released.etcd_story import HIDDEN, ROOT, fill_log, fill_snapshot, trigger_snapshot
+from tests.released.json_fields import json_fields
 from tests.released.kube_objects import api, objects
+from tests.released.machines import install, join, start_web, until_web_responds
+from tests.support.machines import Hosts
 from tests.support.programs import image_archives as archives
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
     from tests.released.kube_objects import Kubectl
+    from tests.support.machines import Host
 
 INPUTS = Path(__file__).parent / "inputs"
 NETWORKS = ("flannel", "calico", "gossip", "weave")
+CLUSTERS = (*NETWORKS, "flannel-dual", "gossip-dual", "calico-racks")
+RACKS = ("--network", "calico", "--racks", "2", "--nodes", "2", "--ip-family", "dual")
 IMAGES = ("shop:1", "registry.example/acme/tool:2")
 SHORTEST_LEASE_S = 600
 
@@ -48,9 +62,13 @@ def main() -> None:
     parser.add_argument("what", choices=tuple(WRITERS))
     parser.add_argument("checkout", type=Path)
     parser.add_argument("folder", type=Path)
+    parser.add_argument("clusters", nargs="*", metavar="NAME")
     args = parser.parse_args()
+    if args.clusters and (args.what != "cluster" or not {*args.clusters} <= {*CLUSTERS}):
+        parser.error(f"only 'cluster' takes names, which are among {', '.join(CLUSTERS)}")
+    selected = [functools.partial(write_cluster, name) for name in args.clusters]
     args.folder.mkdir(parents=True, exist_ok=args.what == "interface")
-    for write in WRITERS[args.what]:
+    for write in selected or WRITERS[args.what]:
         with tempfile.TemporaryDirectory(prefix="pw-") as room:
             checkout = Checkout(args.checkout.resolve(), Path(room))
             (args.folder / "commit.txt").write_text(checkout.commit() + "\n")
@@ -129,6 +147,8 @@ def write_cluster(network: str, checkout: Checkout, release: Path) -> None:
         kubectl("wait", "-n", "shop", "--for=condition=Complete", "job/opening", "--timeout=60s")
     elif network == "calico":
         kubectl("apply", "-f", str(INPUTS / "calico.yaml"))
+    elif network.endswith("-dual"):
+        kubectl("apply", "-f", str(INPUTS / "dual-stack.yaml"))
     for workload in ("deployment/web", "daemonset/cleaner"):
         kubectl("rollout", "status", "-n", "shop", workload, "--timeout=60s")
     kubectl("wait", "-n", "shop", "--for=condition=Ready", "pod", "-l", "app", "--timeout=60s")
@@ -138,11 +158,51 @@ def write_cluster(network: str, checkout: Checkout, release: Path) -> None:
     os.kill(roles[0]["pid"], signal.SIGKILL)
     wait_until("all processes ended", lambda: not any(_lives(role["pid"]) for role in roles))
     home = checkout.home / network
-    pack(checkout.home, folder / "home.tar.xz")
+    pack_home(checkout, checkout.home, folder / "home.tar.xz")
     with serving(checkout, home / "etcd") as address:
         etcd = EtcdReader(address)
         write_json(folder / "etcd.json", cluster_state(etcd, etcd.revisions()[1]))
     shutil.rmtree(home)
+
+
+def write_machines(checkout: Checkout, folder: Path) -> None:
+    """Write the homes of a first machine and of one that joined it, after a power loss."""
+    with Hosts() as hosts:
+        a, b = hosts.add("a"), hosts.add("b")
+        for host in (a, b):
+            install(host, checkout)
+        a.podwire("up", str(INPUTS / "machines-cluster.yaml"), "--listen", a.ip, "--detach")
+        join(b, a)
+        start_web(a, "node-1")
+        until_web_responds(a, "node-0")
+        wait_until("the nodes report their shares of the range", lambda: _is_range_split(a))
+        write_json(folder / "objects.json", objects(lambda *argv: a.kubectl(*argv).out), levels=1)
+        listed = a.podwire("machines", "-o", "json").out.replace(str(a.home), "HOME")
+        write_json(folder / "machines.json", json.loads(listed), levels=1)
+        for host in (a, b):
+            host.kill()
+        for host in (a, b):
+            shutil.rmtree(host.disk / ".kube", ignore_errors=True)  # kubectl's cache
+            pack_home(checkout, host.disk, folder / f"{host.hostname}.tar.xz")
+
+
+def _is_range_split(host: Host) -> bool:
+    nodes = host.get("nodes")["items"]
+    shares = [each["metadata"]["annotations"].get("podwire.dev/pod-subnets", "") for each in nodes]
+    return all(shares) and len({share.rpartition("-")[2] for share in shares}) == len(nodes)
+
+
+def pack_home(checkout: Checkout, home: Path, archive: Path) -> None:
+    """Archive a home; raises AssertionError if it has a path or the name of this host."""
+    paths = (checkout.path, Path(sys.prefix), Path(tempfile.gettempdir(), "pw-"))
+    pattern = "|".join(re.escape(str(path)) for path in paths)
+    name = rf"|(?<![\w+/-]){re.escape(socket.gethostname())}(?![\w+/-])"
+    for file in filter(Path.is_file, home.rglob("*")):
+        # A short name occurs by chance in binary files.
+        wanted = pattern + name if file.suffix in (".json", ".log") else pattern
+        found = re.search(wanted.encode(), file.read_bytes())
+        assert found is None, f"{file} contains {found[0]!r}"
+    pack(home, archive)
 
 
 def cluster_state(etcd: EtcdReader, revision: int) -> dict[str, Any]:
@@ -176,8 +236,42 @@ def write_images(checkout: Checkout, folder: Path) -> None:
 def write_interface(checkout: Checkout, folder: Path) -> None:
     """Write what the program itself can list; the rest of the folder is written by hand."""
     write_json(folder / "command-line.json", command_line(checkout))
-    with cluster(checkout, "--network", "calico", "--nodes", "1") as kubectl:
+    names = "\n".join(dict.fromkeys(documented_names(checkout.path)))
+    (folder / "python-names.txt").write_text(f"# See interface-1 for the syntax.\n{names}\n")
+    with cluster(checkout, *RACKS) as kubectl:
+        write_json(folder / "json-fields.json", json_outputs(checkout))
         write_json(folder / "api.json", api(kubectl), levels=1)
+    fail_scenario(checkout, folder / "replay")
+    (replay,) = checkout.room.glob(".podwire-replays/*.yaml")
+    shutil.copy(replay, folder / "replay/replay.yaml")
+
+
+def json_outputs(checkout: Checkout) -> dict[str, list[str]]:
+    """Return the fields that subcommands print for a cluster with the options ``RACKS``."""
+
+    def fields(command: str) -> list[str]:
+        argv = checkout.argv(*command.split(), "-o", "json")
+        done = subprocess.run(argv, env=checkout.env, capture_output=True, text=True, check=False)
+        assert done.returncode in (0, 1), done.stderr
+        return json_fields(json.loads(done.stdout))
+
+    found = {command: fields(command) for command in ("status", "trace node-0 node-1")}
+    checkout.podwire("exec", "node-1", "--", "sysctl", "-w", "net.ipv4.ip_forward=0")
+    found["diagnose"] = fields("diagnose")
+    checkout.podwire("exec", "node-1", "--", "sysctl", "-w", "net.ipv4.ip_forward=1")
+    return found
+
+
+def fail_scenario(checkout: Checkout, folder: Path, *options: str) -> str:
+    """Run a copy of a folder's ``scenario.py`` with pytest; it must fail.  Returns the output."""
+    shutil.copy(folder / "scenario.py", checkout.room)
+    command = [sys.executable, "-m", "pytest", "-p", "podwire.pytest_plugin", "scenario.py"]
+    env = {**checkout.env, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
+    done = subprocess.run(
+        [*command, *options], cwd=checkout.room, env=env, capture_output=True, text=True
+    )
+    assert done.returncode == 1, done.stdout + done.stderr
+    return done.stdout
 
 
 @contextlib.contextmanager
@@ -193,7 +287,8 @@ def cluster(checkout: Checkout, *flags: str) -> Iterator[Kubectl]:
 
 WRITERS: dict[str, tuple[Callable[[Checkout, Path], None], ...]] = {
     "etcd": (write_etcd,),
-    "cluster": tuple(functools.partial(write_cluster, network) for network in NETWORKS),
+    "cluster": tuple(functools.partial(write_cluster, network) for network in CLUSTERS),
+    "machines": (write_machines,),
     "images": (write_images,),
     "interface": (write_interface,),
 }

@@ -1,0 +1,7 @@
+# test: "scenario.py::test_two_blocks"
+# seed: 0
+# time_limit: 609
+# chaos() block 1
+- {at: 0s, for: 1s, cut: [node-1, node-0]}
+# chaos() block 2
+- {at: 0s, for: 1s, cut: [node-1, node-0]}

@@ -1,0 +1,54 @@
+"""Describes the messages between machines: ``python -m tests.released.protocol`` records them."""
+
+from __future__ import annotations
+
+import dataclasses
+import enum
+from pathlib import Path
+from typing import Any
+
+from podwire.emulator.base import control_methods as methods
+from podwire.emulator.cluster.multihost.core import messages, reports, roster
+from podwire.emulator.cluster.multihost.gateway.core import envelope, services
+from podwire.emulator.cluster.multihost.link import frames
+from podwire.emulator.cluster.multihost.link.protocol import PROTOCOL
+from podwire.emulator.cluster.multihost.member.welcome import FILES
+from podwire.emulator.cluster.spec import request
+from podwire.emulator.host.control import node_messages, sharing
+from tests.released.write import write_json
+
+RECORD = Path(__file__).with_name(f"protocol-{PROTOCOL}.json")
+_TYPES = (
+    *(frames.Kind, services.Service, roster.RosterNode, roster.Member, request.Request),
+    *(messages.Application, messages.Welcome, reports.Process, reports.Report, sharing.Update),
+    *(methods.NodeMethod, methods.NodeUpgrade, methods.SupervisorMethod, methods.SharingMethod),
+    *(node_messages.NodeAddress, node_messages.PodReport, node_messages.FaultMessage),
+)
+
+
+def describe() -> dict[str, list[str]]:
+    """Return the fields of each message, and samples of the binary formats."""
+    header = envelope.Envelope(envelope.REPLY, ("127.1.2.3", 4), ("127.5.6.7", 8), 9, "b").emit()
+    return {
+        **{each.__name__: _fields(each) for each in _TYPES},
+        "files": sorted(FILES),
+        "record format": [str(request.FORMAT)],
+        "datagram": [frames.encode_datagram(header, b"payload").hex()],
+        "goodbye": [frames.encode_goodbye("reason").hex()],
+    }
+
+
+def _fields(kind: Any) -> list[str]:
+    if issubclass(kind, enum.Enum):
+        return sorted(str(v.value) if type(v.value) is str else f"{v.name}={v.value}" for v in kind)
+    if dataclasses.is_dataclass(kind):
+        return [f"{each.name}: {each.type}" for each in dataclasses.fields(kind)]
+    return [f"{name}: {_source(each)}" for name, each in kind.__annotations__.items()]
+
+
+def _source(annotation: Any) -> str:
+    return str(getattr(annotation, "__forward_arg__", annotation))
+
+
+if __name__ == "__main__":
+    write_json(RECORD, describe())

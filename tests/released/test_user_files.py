@@ -1,0 +1,41 @@
+"""Lessons and replay files that were written for released versions still have their effect."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from podwire.emulator.learn import lesson
+from podwire.emulator.testing.search.replay_file import read_replay
+from tests.released.checkout import THIS, Checkout
+from tests.released.write import fail_scenario
+
+HERE = Path(__file__).parent
+LESSONS = sorted(HERE.glob("interface-*/lessons/*.yaml"))
+REPLAYS = sorted(HERE.glob("interface-*/replay/replay.yaml"))
+
+pytestmark = pytest.mark.e2e
+
+
+def name_of(path: Path) -> str:
+    return str(path.relative_to(HERE))
+
+
+@pytest.mark.parametrize("file", LESSONS, ids=name_of)
+def test_a_lesson_is_read(file: Path) -> None:
+    assert lesson.parse(file.read_text(), file.name).checks
+
+
+def test_the_documented_lesson_can_be_solved(tmp_path: Path) -> None:
+    file = HERE / "interface-3/lessons/forwarding.yaml"
+    Checkout(THIS, tmp_path).podwire("learn", "verify", str(file))
+
+
+@pytest.mark.parametrize("file", REPLAYS, ids=name_of)
+def test_a_replay_file_repeats_its_faults_and_its_failure(file: Path, tmp_path: Path) -> None:
+    assert read_replay(str(file)).text() == file.read_text()
+    out = fail_scenario(Checkout(THIS, tmp_path), file.parent, f"--podwire-replay={file}")
+    assert "assert [True, True] != [True, True]" in out
+    schedule = file.read_text()[file.read_text().index("# chaos() block 1") :]
+    assert f"{schedule}\nReplay this run:" in out
