@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -30,6 +29,16 @@ async def active_faults(status: ClusterStatus) -> Sequence[ActiveFault]:
     from podwire.emulator.cluster.client.faults import injector_of
 
     return (await injector_of(status).state()).active
+
+
+async def with_all_faults(status: ClusterStatus) -> ClusterStatus:
+    """Add the faults of links and programs to the topology, if no supervisor has done so."""
+    if status["supervisor"] is not None:
+        return status
+    faults = [each.to_json() for each in await active_faults(status)]
+    completed = status.copy()
+    completed["topology"] = {**status["topology"], "faults": faults + status["topology"]["faults"]}
+    return completed
 
 
 async def follow(supervisor: SupervisorClient) -> AsyncGenerator[events.Event]:
@@ -59,6 +68,4 @@ async def events_of(cluster: str) -> AsyncGenerator[events.Event]:
 
 
 async def _assembled(status: ClusterStatus) -> Topology:
-    """Return the topology of separately started components; add link and program faults."""
-    topology = Topology.from_json(status["topology"])
-    return replace(topology, faults=(*await active_faults(status), *topology.faults))
+    return Topology.from_json((await with_all_faults(status))["topology"])

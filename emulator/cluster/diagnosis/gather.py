@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.agents import networks
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.client.status import HANGING_AFTER_S, machines_of
+from podwire.emulator.cluster.client.topology import with_all_faults
 from podwire.emulator.cluster.diagnosis.core.evidence import Evidence
 from podwire.emulator.host.control.node import NodeClient, OutdatedNodeError
 from podwire.emulator.host.control.transport import UNIX_SOCKETS
@@ -80,7 +81,7 @@ async def gather(
     )
     named = {machine["name"]: state for machine, state in zip(machines, states, strict=True)}
     logs = await dns_logs(api, objects.get("Pod", ()))
-    return evidence_of(status, named, objects, api_error, logs)
+    return evidence_of(await with_all_faults(status), named, objects, api_error, logs)
 
 
 def evidence_of(

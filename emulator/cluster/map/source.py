@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.client.status import fetch_status
+from podwire.emulator.cluster.client.topology import with_all_faults
 from podwire.emulator.cluster.map.core.query import parse_view
 from podwire.emulator.cluster.map.live import LiveMap
 from podwire.emulator.kube.client.config import KubeConfig
@@ -56,7 +57,7 @@ class MapSource:
     async def _status(self) -> ClusterStatus:
         status = await fetch_status(self.cluster)
         await self.api(status)
-        return status
+        return await with_all_faults(status)
 
 
 def view_of(query: Mapping[str, Sequence[str]]) -> View:
