@@ -11,7 +11,6 @@ import contextlib
 import datetime
 import json
 import sys
-from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.commands import for_cluster
@@ -24,7 +23,6 @@ from podwire.emulator.cluster.client.topology import active_faults, events_of
 from podwire.emulator.cluster.state.contents import ROSTER
 from podwire.emulator.cluster.state.directory import ClusterDirectory
 from podwire.emulator.cluster.state.sockets import CONTROL_SUFFIX, ETCD_SOCKET
-from podwire.emulator.cluster.state.switches import stopped_components
 from podwire.emulator.host.control.gateway import GatewayClient, lost_text
 from podwire.emulator.kube.apimachinery.times import human_duration
 from podwire.emulator.net import events
@@ -142,8 +140,6 @@ async def _status(args: argparse.Namespace) -> ClusterStatus:
             value["unmatched"] = [*each.unmatched]
     if status["supervisor"] is None:
         status["topology"]["faults"][:0] = [each.to_json() for each in active]
-        if stopped := _stopped_machines(status):
-            status["stopped"] = stopped
     return status
 
 
@@ -161,16 +157,6 @@ async def _checked(args: argparse.Namespace, status: ClusterStatus) -> ClusterSt
         if lost(later := await fetch_status(args)) - lost(status):
             return await _checked(args, later)
     return status
-
-
-def _stopped_machines(status: ClusterStatus) -> list[ComponentStatus]:
-    """Return entries for the separately started machines that no longer have a control socket."""
-    listed = {"controlplane", *(entry["name"] for entry in machines_of(status))}
-    return [
-        {"name": name, "pid": 0, "ready": False, "restarts": 0, "last_exit": "stopped"}
-        for name in stopped_components(Path(status["directory"]))
-        if name not in listed
-    ]
 
 
 def _ready(entry: ComponentStatus) -> str:

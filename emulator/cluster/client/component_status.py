@@ -11,7 +11,12 @@ from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.open_files import allow_connections
 from podwire.emulator.cluster.state.sockets import CONTROL_SUFFIX
 from podwire.emulator.cluster.state.stored import has_state, how_to_go_on
-from podwire.emulator.cluster.state.switches import ask, find_etcd_switch, switch_of
+from podwire.emulator.cluster.state.switches import (
+    ask,
+    find_etcd_switch,
+    stopped_components,
+    switch_of,
+)
 from podwire.emulator.cluster.supervisor.lifetime import Lifetime
 from podwire.emulator.cluster.supervisor.live_topology import with_state
 from podwire.emulator.cluster.supervisor.status_document import topology_fields
@@ -29,7 +34,10 @@ if TYPE_CHECKING:
 async def status_of_components(
     name: str, directory: Path, sockets: Path, timeout_s: float
 ) -> ClusterStatus:
-    """Query every control socket; a component whose socket does not answer has died."""
+    """Query every control socket; a component whose socket does not answer has died.
+
+    A node that has died or was stopped is listed until its Node object is deleted.
+    """
     paths = _control_sockets(sockets)
     allow_connections(len(paths))
     requests = (_request(path, switch_of(directory, path.stem), timeout_s) for path in paths)
@@ -43,6 +51,14 @@ async def status_of_components(
     counted = {"restarts": 0, "last_exit": ""}
     plane_path = sockets / "controlplane.sock"
     plane = responses.pop(plane_path, None) or {}
+    stopped = {*stopped_components(directory)} - {"controlplane", *(path.stem for path in paths)}
+    absent = stopped | {path.stem for path, response in responses.items() if not response}
+    deleted = set[str]()
+    if absent and plane.get("ready"):
+        addresses = {response.get("ip", "") for response in responses.values() if response}
+        deleted = await _deleted_nodes(absent, addresses, directory / "kubeconfig", timeout_s)
+        # Clients never have a Node object.
+        deleted -= {each.name for each in Topology.from_json(plane["topology"]).of_kind("client")}
     nodes = [
         {
             "name": path.stem,
@@ -55,6 +71,7 @@ async def status_of_components(
             "control": str(path),
         }
         for path, response in responses.items()
+        if path.stem not in deleted
     ]
     nodes.sort(key=lambda node: (not node["ip"], parse_ip(node["ip"]) if node["ip"] else 0))
     endpoints: list[str] = []
@@ -87,7 +104,29 @@ async def status_of_components(
         "routers": [node for node in nodes if node["name"] in routers],
         **topology_fields(topology),
     }
+    if names := sorted(stopped - deleted):
+        entry = {"pid": 0, "ready": False, **counted, "last_exit": "stopped"}
+        document["stopped"] = [{"name": name, **entry} for name in names]
     return cast("ClusterStatus", document)
+
+
+async def _deleted_nodes(
+    absent: set[str], addresses: set[str], kubeconfig: Path, timeout_s: float
+) -> set[str]:
+    """Return the absent nodes that certainly have no Node object; others have ``addresses``."""
+    # Importing the client takes longer than all the rest of most commands.
+    from podwire.emulator.kube.client.config import KubeConfig
+    from podwire.emulator.kube.client.resource import NODES
+    from podwire.emulator.kube.client.rest import RestClient
+
+    try:
+        async with asyncio.timeout(timeout_s), RestClient(KubeConfig.from_file(kubeconfig)) as api:
+            nodes = await api.list(NODES)
+    except (PodwireError, OSError):
+        return set()
+    names = {node["metadata"]["name"] for node in nodes.items} - addresses
+    # With "nodeNames: ip", an object that is named by an address may be any absent node's.
+    return set() if any(name.replace(".", "").isdigit() for name in names) else absent - names
 
 
 async def _etcd_process(endpoints: list[str], timeout_s: float) -> dict[str, Any]:

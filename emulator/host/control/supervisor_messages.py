@@ -140,7 +140,7 @@ class ClusterStatus(TypedDict):
     # Added by ``podwire status``: problems of the host, and the injected faults.
     faults: NotRequired[list[str]]
     cuts: NotRequired[list[dict[str, Any]]]
-    # Added by ``podwire status``: separately started nodes and clients that were stopped.
+    # Separately started nodes that were stopped, until their Node objects are deleted.
     stopped: NotRequired[list[ComponentStatus]]
 
 
