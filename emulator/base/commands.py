@@ -9,6 +9,11 @@ from typing import Final
 DEFAULT_CLUSTER: Final = "podwire"
 # Set by "podwire env": the cluster of the commands that name none.
 CLUSTER_VARIABLE: Final = "PODWIRE_CLUSTER"
+# How to restart a cluster, however it was started.
+RESTART: Final = (
+    "restart it with 'podwire stop' and 'podwire start' (separately started components: in their "
+    "terminals or containers)"
+)
 # Without arguments, as in "(podwire crash)", a fault's command is only mentioned.  So is "up",
 # unless the message advises starting a cluster.
 _COMMAND: Final = (
@@ -38,3 +43,10 @@ def with_name(text: str, cluster: str) -> str:
 def for_cluster(text: str, cluster: str) -> str:
     """Add ``--name`` to the commands in a text, if they need it; for terminal output."""
     return with_name(text, cluster) if needs_name(cluster) else text
+
+
+def log_of(component: str, *, is_supervised: bool) -> str:
+    """Return where a component's log is; only a supervised cluster has log files."""
+    if is_supervised:
+        return f"podwire logs {component}"
+    return f"the terminal or container of {component}"

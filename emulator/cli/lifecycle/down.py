@@ -53,7 +53,8 @@ def end_cluster(directory: ClusterDirectory, *, keep: bool = False) -> bool:
     if not (directory.supervisor_socket.exists() or directory.is_held_by_up()):
         raise UsageError(
             f"the components of cluster {name!r} were started separately; stop each one in its "
-            "terminal (Ctrl-C), then run 'podwire down' to remove their files"
+            "terminal (Ctrl-C), then run 'podwire down' to remove their files; for containers, "
+            "run 'docker compose down'"
         )
     try:
         run_async(stop(directory, keep=keep))

@@ -19,6 +19,8 @@ ABI: Final[str] = sysconfig.get_config_var("SOABI")
 RECORD: Final = f"net/stack/compiled.{ABI}.sha256"
 LIBRARY: Final = f"net/stack/compiled__mypyc.{ABI}.so"
 ENABLE: Final = "HATCH_BUILD_HOOK_ENABLE_CUSTOM=1"
+# The environment that the Dockerfile creates; its containers cannot change it.
+IMAGE_PREFIX: Final = "/opt/podwire/venv"
 NEEDS: Final = "needs a C compiler and Python's headers"
 
 
@@ -74,6 +76,9 @@ def _stale(emulator: Path) -> str:
 
 
 def _commands(root: Path) -> _Commands:
+    if sys.prefix == IMAGE_PREFIX:
+        rebuild = "PODWIRE_PACKET_PATH={} docker compose up -d --build"
+        return _Commands(rebuild.format("compiled"), rebuild.format("pure"))
     python = shlex.quote(sys.executable)
     has_pip = importlib.util.find_spec("pip") is not None
     install = f"{python} -m pip install" if has_pip else f"uv pip install --python {python}"

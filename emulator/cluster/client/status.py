@@ -149,7 +149,9 @@ def _fault_error(fault: str, component: str) -> PodwireError:
     return PodwireError(ProcessFault(fault, component).with_remedy())
 
 
-async def check_node(node: ComponentStatus, transport: Connector = UNIX_SOCKETS) -> None:
+async def check_node(
+    node: ComponentStatus, transport: Connector = UNIX_SOCKETS, *, is_supervised: bool = True
+) -> None:
     """Raise PodwireError if a node does not answer, with the reason."""
     name = node["name"]
     if lost := node.get("lost"):
@@ -165,6 +167,11 @@ async def check_node(node: ComponentStatus, transport: Connector = UNIX_SOCKETS)
         ):
             await client.netns()
     except TimeoutError:
+        if not is_supervised:
+            raise PodwireError(
+                f"{name} has not responded for {HANGING_AFTER_S:.0f} s: its process is stopped or "
+                "stuck; resume or restart it in its terminal or container"
+            ) from None
         pid = node.get("remote_pid") or node["pid"]
         process = f"{pid} on machine {node['machine']}" if "remote_pid" in node else pid
         raise PodwireError(
@@ -184,7 +191,7 @@ async def node_socket(cluster: str, node: str, *, hint: str = "") -> str:
     nodes = machines_of(status)
     for entry in nodes:
         if entry["name"] == node:
-            await check_node(entry)
+            await check_node(entry, is_supervised=status["supervisor"] is not None)
             # The supervisor tells the laptop about nodes that were added since its last command.
             if node != LAPTOP or entry not in status["clients"] or status["supervisor"] is None:
                 return str(entry["control"])

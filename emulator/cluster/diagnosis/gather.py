@@ -96,7 +96,8 @@ def evidence_of(
     ``states`` has each machine's state, or why it does not respond.
     """
     components = [status["controlplane"], status["etcd"], *machines_of(status)]
-    named, versions = states.items(), versions_of(status)
+    stopped = {each["name"]: "its process was stopped" for each in status.get("stopped", ())}
+    named, versions = {**states, **stopped}.items(), versions_of(status)
     ranges = {
         4: (status.get("pod_cidr") or "", status.get("service_cidr") or ""),
         6: (status.get("pod_cidr6", ""), status.get("service_cidr6", "")),
@@ -113,6 +114,7 @@ def evidence_of(
         nodes={name: state for name, state in named if not isinstance(state, str)},
         slow={each["name"]: each["pause_s"] for each in components if each.get("pause_s")},
         healable=frozenset(each["name"] for each in components if each.get("fault")),
+        is_supervised=status["supervisor"] is not None,
         hosts={each["name"]: each["machine"] for each in components if "machine" in each},
         lost={each["name"]: each["lost"] for each in status.get("machines", ()) if each["lost"]},
         silent={name: state for name, state in named if isinstance(state, str)},

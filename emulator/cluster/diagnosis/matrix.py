@@ -56,6 +56,7 @@ async def trace_matrix(
     if version not in versions_of(status) and not (nodes and version == 4):
         raise UsageError(f"the cluster has no IPv{version}; start one with '--ip-family dual'")
     machines = {each["name"]: each for each in machines_of(status)}
+    is_supervised = status["supervisor"] is not None
     notes = []
     if nodes:
         sources = [
@@ -103,6 +104,7 @@ async def trace_matrix(
             if node not in machines:
                 raise PodwireError(f"{node} is not a machine of this cluster")
             async with turns:
+                await check_node(machines[node], transport, is_supervised=is_supervised)
                 return await _row(machines[node], ip, targets, timeout_s or TIMEOUT_S, transport)
         except OutdatedNodeError:
             raise
@@ -123,7 +125,6 @@ async def _row(
     timeout_s: float,
     transport: Connector,
 ) -> dict[str, str]:
-    await check_node(machine, transport)
     async with NodeClient(machine["control"], transport) as node:
         plans = [
             await node.probe_plan(ip, address, each.port)

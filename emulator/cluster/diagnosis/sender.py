@@ -51,6 +51,7 @@ class Sender:
         self._hosts = {name: each.get("machine", "") for name, each in self._machines.items()}
         self._offsets: dict[str, Offset] = {}
         self._transport = transport
+        self._is_supervised = status["supervisor"] is not None
         self._stack = contextlib.AsyncExitStack()
         self.nodes: dict[str, NodeClient] = {}
         # Why some machines cannot take part, by their names.
@@ -93,7 +94,7 @@ class Sender:
     async def _connect(self, name: str) -> None:
         machine = self._machines[name]
         try:
-            await check_node(machine, self._transport)
+            await check_node(machine, self._transport, is_supervised=self._is_supervised)
             if not machine["ready"]:
                 raise PodwireError(f"{name} is not running; see 'podwire status'")
             node = NodeClient(machine["control"], self._transport)

@@ -184,8 +184,9 @@ class Injector(Planner):
                 else:
                     healing.result()
         except TimeoutError:
+            logs = "'podwire logs'" if self._status["supervisor"] else "each terminal or container"
             raise PodwireError(
-                f"{', '.join(names)}: not ready within {START_TIMEOUT_S:.0f} s; see 'podwire logs'"
+                f"{', '.join(names)}: not ready within {START_TIMEOUT_S:.0f} s; see {logs}"
             ) from None
         finally:
             healing.cancel()

@@ -90,7 +90,8 @@ def available(names: Collection[str]) -> str:
 
 def laptop_hint(name: str) -> str:
     """Return how to start the laptop if this unknown name means it, otherwise ""."""
-    return "; start the laptop with 'podwire exec laptop -- true'" if name == "laptop" else ""
+    hint = "; in a cluster of 'podwire up', start the laptop with 'podwire exec laptop -- true'"
+    return hint if name == "laptop" else ""
 
 
 class Resolver:

@@ -126,6 +126,8 @@ def test_links_are_cut_and_healed_without_a_supervisor(terminals: Terminals) -> 
     podwire.podwire("cut", "node-0", "node-1")
     assert podwire.node("node-0", *ping, check=False).code == 1
     assert "node-0 ↔ node-1 is cut" in podwire.podwire("status").out
+    remedy = f"podwire heal --name {podwire.name} node-0 node-1"
+    assert remedy in podwire.podwire("diagnose", check=False).out
     assert podwire.podwire("heal").out == "healed: node-0 ↔ node-1 is cut\n"
     assert podwire.node("node-0", *ping).code == 0
 
@@ -216,6 +218,9 @@ def test_ctrl_c_ends_each_role_and_leaves_no_socket(terminals: Terminals) -> Non
     assert [node["name"] for node in podwire.status()["nodes"]] == ["node-0"]
     assert re.search(r"node-1 .* no +0 +stopped", podwire.podwire("status").out)
     assert podwire.podwire("status", "node-1", check=False).code == 1
+    assert "the terminal or container of node-1" in podwire.podwire("diagnose", check=False).out
+    podwire.kubectl("delete", "node", "node-1")
+    assert "node-1" not in podwire.podwire("status").out
     assert terminals.interrupt("controlplane") == 0
     status = podwire.status()
     assert not status["up"]

@@ -36,3 +36,9 @@ def test_text_and_json() -> None:
     (shown,) = json.loads(json.dumps(report.as_json(findings, evidence)))["findings"]
     assert (shown["depth"], shown["subject"]["name"]) == ("machine", "node-1")
     assert report.as_text([], evidence) == "No problems found; checked 1 machine."
+
+
+def test_without_a_supervisor_the_log_is_in_the_terminal_or_container() -> None:
+    evidence = Evidence(silent={"node-1": "connection refused"}, is_supervised=False)
+    (finding,) = causes.diagnose(evidence)
+    assert finding.remedy.endswith(": the terminal or container of node-1")

@@ -50,6 +50,8 @@ class Evidence:
     slow: Mapping[str, float] = field(default_factory=dict)
     # The machines that ``podwire heal`` would restore.
     healable: frozenset[str] = frozenset()
+    # False if the components were started separately, in terminals or containers.
+    is_supervised: bool = True
     # Only in a cluster on many real machines: the one that runs each node or server, and for each
     # lost one a sentence such as "machine c has not responded for 12 s".
     hosts: Mapping[str, str] = field(default_factory=dict)

@@ -61,6 +61,14 @@ def test_an_installation_is_told_to_reinstall_from_the_sources(emulator: Path) -
     assert packet_path.ENABLE not in text
 
 
+def test_a_container_is_advised_to_rebuild_its_image(
+    emulator: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(sys, "prefix", packet_path.IMAGE_PREFIX)
+    text = packet_path.describe(emulator)[1]
+    assert text.endswith(": PODWIRE_PACKET_PATH=compiled docker compose up -d --build")
+
+
 @pytest.mark.parametrize("name", ["net/stack/kernel.py", "net/addr.py"])
 def test_libraries_are_stale_when_the_content_of_a_source_changes(
     emulator: Path, name: str

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.commands import log_of
 from podwire.emulator.cluster.diagnosis.core.datapath.places import is_router
 from podwire.emulator.cluster.diagnosis.core.families import version_of
 from podwire.emulator.cluster.diagnosis.core.finding import Depth, Finding, Subject
@@ -119,7 +120,8 @@ def _obstacle(evidence: Evidence, name: str, group: Sequence[Mismatch]) -> Obsta
     if not repairs and pod:
         remedy = f"Recreate the pod: kubectl delete pod -n {pod['namespace']} {pod_name}"
     elif not repairs:
-        remedy = f"Check {daemon}'s settings and the node's log: podwire logs {name}"
+        log = log_of(name, is_supervised=evidence.is_supervised)
+        remedy = f"Check {daemon}'s settings and the node's log: {log}"
     finding = Finding(
         f"{first['kind']}-mismatch",
         Depth.KERNEL,

@@ -5,6 +5,7 @@ from __future__ import annotations
 from itertools import product
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.commands import log_of
 from podwire.emulator.cluster.diagnosis.core.finding import Depth, Finding, Subject
 from podwire.emulator.cluster.diagnosis.core.routing.obstacle import (
     API_SERVER,
@@ -67,7 +68,8 @@ def failed_machines(evidence: Evidence) -> Iterator[Obstacle]:
         cause = f"{label} {_STATES.get(state, 'does not respond')}, so {consequence}."
         remedy = f"Restore it: podwire heal {name}"
         if state not in _STATES or name not in evidence.healable:
-            remedy = f"Start or resume its process; its log may say why: podwire logs {name}"
+            log = log_of(name, is_supervised=evidence.is_supervised)
+            remedy = f"Start or resume its process; its log may say why: {log}"
         effects = (reason,) if state not in _STATES else ()
         subject = Subject("Machine", name)
         finding = Finding("machine-down", Depth.MACHINE, cause, remedy, subject, effects, name)

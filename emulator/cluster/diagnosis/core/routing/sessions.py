@@ -93,7 +93,8 @@ def failed_sessions(
                 finding = replace(
                     finding,
                     cause=f"{peer} is not running, so its {protocol} sessions are down.",
-                    remedy=f"Start it with 'podwire node --name {peer}' and its earlier options",
+                    remedy=f"Start its container, or repeat 'podwire node --name {peer}' with its "
+                    "earlier options",
                 )
             elif disabled := {at for (at, _), each in own.items() if each["error"] == DISABLED}:
                 commands = (on_node(at, ["birdc enable all"]) for at in sorted(disabled))
