@@ -1,11 +1,23 @@
 # The workload of docs/getting-started.md: a web server and a client on different nodes.
+# The nodes are node-0 and node-1 with "podwire up", and kube-0 and kube-1 with Docker Compose.
 apiVersion: v1
 kind: Pod
 metadata:
   name: web
   labels: {app: web}
 spec:
-  nodeName: node-1
+  affinity:
+    nodeAffinity:
+      requiredDuringSchedulingIgnoredDuringExecution:
+        nodeSelectorTerms:
+        - matchExpressions:
+          - {key: kubernetes.io/hostname, operator: In, values: [node-1, kube-1]}
+      # With additional nodes, Docker Compose has a node-1 too.
+      preferredDuringSchedulingIgnoredDuringExecution:
+      - weight: 100
+        preference:
+          matchExpressions:
+          - {key: kubernetes.io/hostname, operator: In, values: [kube-1]}
   containers:
   - name: nginx
     image: nginx
@@ -25,7 +37,12 @@ kind: Pod
 metadata:
   name: client
 spec:
-  nodeName: node-0
+  affinity:
+    nodeAffinity:
+      requiredDuringSchedulingIgnoredDuringExecution:
+        nodeSelectorTerms:
+        - matchExpressions:
+          - {key: kubernetes.io/hostname, operator: In, values: [node-0, kube-0]}
   containers:
   - name: curl
     image: curlimages/curl
