@@ -97,11 +97,33 @@ services:
     ports:
       - "${PODWIRE_HOST:-127.0.0.1}:30081:30080"
 
+  # The dashboard and its map; "docker compose exec ui podwire ui" prints the URL with the token.
+  # It is published only on loopback, whatever PODWIRE_HOST is.  The address follows the subnet, so
+  # that projects do not collide: 127.0.0.1 by default, 127.10.11.1 with PODWIRE_SUBNET=10.11.
+  ui:
+    <<: *role
+    pull_policy: never
+    depends_on:
+      controlplane: {condition: service_healthy}
+    command:
+      - ui
+      - --address=${PODWIRE_SUBNET:-10.10}.64.102
+      - --port=6480
+      - --published=127.${PODWIRE_SUBNET:-0.0}.1:${PODWIRE_UI_PORT:-6480}
+    volumes:
+      - cluster:/var/lib/podwire
+    networks:
+      segment: {ipv4_address: "${PODWIRE_SUBNET:-10.10}.64.102"}
+    ports:
+      - "127.${PODWIRE_SUBNET:-0.0}.1:${PODWIRE_UI_PORT:-6480}:6480"
+
   # Additional nodes, named node-1, node-2 and so on: docker compose up -d --scale node=5
   node:
     <<: *node
     scale: ${PODWIRE_NODES:-0}
+    # With these, "up" returns only when all services are ready, even if the scale is 0.
     depends_on:
+      ui: {condition: service_healthy}
       kube-0: {condition: service_healthy}
       kube-1: {condition: service_healthy}
     networks: [segment]

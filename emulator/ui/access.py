@@ -24,22 +24,23 @@ HOW_TO_OPEN: Final = "open the URL that 'podwire ui' printed, including its toke
 
 @dataclass(frozen=True)
 class Access:
-    """The checks of a server on ``port``; each raises StatusError."""
+    """The checks of a server that browsers reach at ``host:port``; each raises StatusError."""
 
     port: int
     token: str = field(repr=False)
+    host: str = ADDRESS
 
     @property
     def url(self) -> str:
         """The URL of the Network page, with the token."""
-        return f"http://{ADDRESS}:{self.port}/ui/?token={self.token}#/network"
+        return f"http://{self.host}:{self.port}/ui/?token={self.token}#/network"
 
     def check_site(self, headers: Mapping[str, str]) -> None:
         """Reject other host names (DNS rebinding) and requests from pages of other origins."""
         host = headers.get("Host", "").lower()
         name, _, port = host.partition(":")
-        if name not in (ADDRESS, "localhost") or (port or "80") != str(self.port):
-            text = f"forbidden: the Host header must be {ADDRESS}:{self.port}"
+        if name not in (self.host, "localhost") or (port or "80") != str(self.port):
+            text = f"forbidden: the Host header must be {self.host}:{self.port}"
             raise StatusError(403, "Forbidden", text)
         if headers.get("Origin", f"http://{host}") != f"http://{host}":
             raise StatusError(403, "Forbidden", "forbidden: the request is from another origin")

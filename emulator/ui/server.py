@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import errno
 import functools
 import logging
 import os
@@ -162,16 +163,23 @@ def _failure(error: StatusError) -> web.Response:
 
 
 @contextlib.asynccontextmanager
-async def serving(cluster: str, port: int) -> AsyncGenerator[Access]:
-    """Serve on a loopback port, 0 for a free one; raises PodwireError if it is unavailable."""
+async def serving(
+    cluster: str, port: int, address: str = ADDRESS, published: tuple[str, int] | None = None
+) -> AsyncGenerator[Access]:
+    """Serve on a port, 0 for a free one; raises PodwireError if it is unavailable.
+
+    ``published`` is the address that browsers use, if it is forwarded to this port.
+    """
     try:
-        listener = socket.create_server((ADDRESS, port))
+        listener = socket.create_server((address, port))
     except OSError as error:
+        option = "--address" if error.errno == errno.EADDRNOTAVAIL else "--port"
         raise PodwireError(
-            f"cannot listen on {ADDRESS}:{port}: {os.strerror(error.errno or 0)}; "
-            "choose another --port, or omit it"
+            f"cannot listen on {address}:{port}: {os.strerror(error.errno or 0)}; "
+            f"choose another {option}, or omit it"
         ) from None
-    access = Access(listener.getsockname()[1], secrets.token_hex(TOKEN_BYTES))
+    host, port = published or listener.getsockname()
+    access = Access(port, secrets.token_hex(TOKEN_BYTES), host)
     handler = Handler(cluster, access)
     # aiohttp quotes malformed requests in its log, and they may contain the token.
     silent = logging.getLogger(__name__)

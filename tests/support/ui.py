@@ -23,8 +23,9 @@ TIMEOUT_S = 60.0
 class Ui:
     """A running ``podwire ui``; ``url`` is what it printed."""
 
-    def __init__(self, process: subprocess.Popen[str], url: str) -> None:
+    def __init__(self, process: subprocess.Popen[str] | None, url: str) -> None:
         self.process = process
+        self.host = URL(url).host
         self.url = url
         self.port = URL(url).port
         self.token = URL(url).query["token"]
@@ -36,7 +37,7 @@ class Ui:
         """Send a request with the token, unless ``headers`` replace it."""
         usual = {"Authorization": f"Bearer {self.token}", "Content-Type": "application/json"}
         data = None if body is None else json.dumps(body)
-        connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=TIMEOUT_S)
+        connection = http.client.HTTPConnection(self.host, self.port, timeout=TIMEOUT_S)
         with contextlib.closing(connection):
             connection.request(method, path, data, {**usual, **(headers or {})})
             with connection.getresponse() as response:

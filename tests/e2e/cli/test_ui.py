@@ -6,6 +6,9 @@ import json
 import os
 import shlex
 import signal
+import socket
+import subprocess
+import sys
 from typing import TYPE_CHECKING
 
 import aiohttp
@@ -191,3 +194,46 @@ def test_ctrl_c_ends_it_while_a_page_is_open(cluster: Podwire) -> None:
         "podwire: the dashboard has stopped; the cluster is still running"
     ]
     assert ui.token not in errors
+
+
+def test_a_published_server_hands_its_url_to_later_commands(cluster: Podwire) -> None:
+    """The test plays the port forwarder, by sending the published address as the Host."""
+    with socket.create_server(("127.0.0.2", 0)) as free:
+        port = free.getsockname()[1]
+    options = ("--address=127.0.0.2", f"--port={port}", "--published=127.0.0.3:81")
+    command = [sys.executable, "-m", "podwire", "ui", "--name", cluster.name, *options]
+    with subprocess.Popen(
+        command, env=cluster.env, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
+    ) as service:
+        try:
+            assert service.stdout is not None
+            log = service.stdout.readline()
+            assert "serving the dashboard at 127.0.0.3:81" in log
+            url = cluster.podwire("ui").out.strip()
+            assert url.startswith("http://127.0.0.3:81/ui/?token=")
+            ui = Ui(service, url.replace("127.0.0.3:81", f"127.0.0.2:{port}"))
+            assert ui.ask("GET", "/version", None, {"Host": "127.0.0.3:81"})[0] == 200
+            assert ui.ask("GET", "/version")[0] == 403
+            second = cluster.podwire("ui", "--published=127.0.0.3:82", check=False)
+            assert (second.code, "already running" in second.err) == (2, True)
+        finally:
+            service.kill()
+        assert ui.token not in log + service.stdout.read()
+    # The socket that the killed service left does not keep another server from starting.
+    with running_ui(cluster) as own:
+        assert own.host == "127.0.0.1"
+
+
+@pytest.mark.parametrize(
+    ("option", "error"),
+    [
+        ("--address=127.0.0.2", "--address needs --published"),
+        ("--published=192.0.2.1:6480", "--published must be a loopback address and a port"),
+        ("--published=127.0.0.1", "--published must be a loopback address and a port"),
+        ("--published=127.example.test:6480", "--published: "),
+    ],
+)
+def test_the_server_is_published_only_on_loopback(home: Path, option: str, error: str) -> None:
+    done = Podwire(home, "absent").podwire("ui", option, check=False)
+    assert done.code == 2
+    assert error in done.err

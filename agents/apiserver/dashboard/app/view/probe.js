@@ -257,7 +257,8 @@ class ProbePanel {
     this.#send.disabled = !this.#canAct;
     const hint = this.#canAct
       ? "Type or choose both ends, or select them on the map. Without a port, the probe is a ping."
-      : "This map is read-only. Run the command in a terminal, or open the map with podwire ui.";
+      : "This map is read-only. Run the command in a terminal, or open the map with podwire ui " +
+        "(Docker Compose: docker compose exec ui podwire ui).";
     setText(this.#hint, hint);
     this.#hint.hidden = Boolean(kept);
   }

@@ -68,5 +68,7 @@ export const READ_ONLY = tree(
   { class: "soft hint" },
   "This map is read-only. Open it with ",
   tree("code", {}, "podwire ui"),
-  " to enable actions.",
+  " to enable actions. With Docker Compose, run ",
+  tree("code", {}, "docker compose exec ui podwire ui"),
+  ".",
 );
