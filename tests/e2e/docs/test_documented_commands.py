@@ -42,12 +42,6 @@ NOT_RUN: Final = {
     "pip install .": "tests/e2e/packaging/test_installing.py",
     "make demo": "tests/e2e/docs/test_demo.py",
     "make test": "it runs this test",
-    "docker compose up -d --build": "tests/e2e/packaging/test_compose.py",
-    "docker compose exec -T controlplane podwire kubeconfig --raw > kubeconfig": (
-        "tests/e2e/packaging/test_compose.py"
-    ),
-    "export KUBECONFIG=$PWD/kubeconfig": "tests/e2e/packaging/test_compose.py",
-    "kubectl get nodes -o wide": "tests/e2e/packaging/test_compose.py",
 }
 # What a reader without kubectl gets; --builtin hides the one that is installed here.
 BUILTIN_KUBECTL: Final = 'kubectl() { podwire kubectl --builtin "$@"; }'
@@ -108,6 +102,8 @@ def test_the_commands_do_what_the_page_shows(page: str, kubectl: str, shell: She
         pytest.skip("kubectl is not installed")
     transcript = ""
     for step in read(page).steps:
+        if step.commands[0].startswith("docker compose up"):
+            continue  # tests/compose runs this block
         output = ""
         for command in step.commands:
             if without_comment(command) in NOT_RUN:

@@ -1,6 +1,6 @@
 """compose.yaml without an engine: its services on machines of their own, joined by short frames.
 
-test_compose.py does the same with a real engine, where one runs.
+tests/compose does the same with a real engine.
 """
 
 from __future__ import annotations

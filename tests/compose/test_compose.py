@@ -1,0 +1,262 @@
+"""compose.yaml on a real Docker engine.  Run these tests with ``tests/compose/run``.
+
+On the host's engine, every project has its own name, addresses and image, so that it leaves the
+user's projects alone.  On the private engine, the first project uses the default addresses.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+from typing import TYPE_CHECKING, Final
+
+import pytest
+
+from tests.compose.project import BUILD_TIMEOUT_S, TIMEOUT_S, Project, copy_tree
+from tests.support.harness import wait_for
+from tests.support.ui import Ui
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator
+    from pathlib import Path
+
+# The host part of each node's address.
+NODES: Final = {"kube-0": "68.222", "kube-1": "95.205"}
+IS_PRIVATE: Final = "PODWIRE_TEST_PRIVATE_ENGINE" in os.environ
+FIRST: Final = {} if IS_PRIVATE else {"PODWIRE_SUBNET": "10.29", "PODWIRE_HOST": "127.0.0.29"}
+SECOND: Final = {"PODWIRE_SUBNET": "10.30", "PODWIRE_HOST": "127.0.0.30"}
+
+pytestmark = [pytest.mark.e2e, pytest.mark.timeout(2 * BUILD_TIMEOUT_S)]
+
+
+@pytest.fixture(scope="module")
+def clone(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    directory = tmp_path_factory.mktemp("clone")
+    copy_tree(directory)
+    return directory
+
+
+@pytest.fixture(scope="module")
+def project(clone: Path) -> Iterator[Project]:
+    """The default project after the README's commands; tests restore what they change."""
+    with Project(clone, "first", **FIRST).started() as started:
+        yield started
+
+
+@pytest.fixture
+def healed(project: Project) -> Iterator[None]:
+    """Keep the faults of a failed test from delaying the next ones."""
+    yield
+    project.podwire("heal")
+
+
+def wait_until(what: str, condition: Callable[[], object]) -> None:
+    wait_for(what, condition, within_s=TIMEOUT_S, every_s=1.0)
+
+
+def wait_for_connection(project: Project) -> None:
+    trace = ("trace", "client", "web:80")
+    wait_until("client reaches web", lambda: project.podwire(*trace, check=False).code == 0)
+
+
+def dashboard(project: Project) -> Ui:
+    return Ui(None, project.podwire("ui").out.strip())
+
+
+def packet_path(project: Project) -> str:
+    """Return doctor's report; other checks fail, because containers cannot create namespaces."""
+    report = project.podwire("doctor", check=False).out
+    return re.findall(r"ok +packet path +(.*\n.*)", report)[0]
+
+
+def check_readme_commands(project: Project, network: str) -> None:
+    """Check the output of the README's commands, and the cluster that they started."""
+    output = project.transcript
+    assert set(re.findall(r"^(\S+) +Ready", output, re.MULTILINE)) == set(NODES)
+    assert re.search(r"send +kube-0/client .* delivery +kube-1/web ", output, re.DOTALL)
+    code, version = Ui(None, output.splitlines()[-1]).ask("GET", "/version")
+    assert (code, version["major"]) == (200, "1")
+    assert json.loads(project.podwire("status", "-o", "json").out)["network"] == network
+    addresses = [f"{project.subnet}.{host}:30080" for host in NODES.values()]
+    for address in (*addresses, f"{project.host}:30080", f"{project.host}:30081"):
+        wait_until(f"{address} serves the page", lambda at=address: project.serves_page(at))
+
+
+def test_the_readme_commands_start_flannel_with_the_pure_image(project: Project) -> None:
+    check_readme_commands(project, "flannel")
+    report = packet_path(project)
+    assert report.startswith("pure Python\n")
+    assert report.endswith("PODWIRE_PACKET_PATH=compiled docker compose up -d --build")
+
+
+def test_no_container_has_any_privilege(project: Project) -> None:
+    for service in ("etcd", "controlplane", "ui", *NODES):
+        found = project.container(service)
+        host = found["HostConfig"]
+        assert not host["Privileged"]
+        assert not host["CapAdd"]
+        assert host["CapDrop"] == ["ALL"]
+        assert host["ReadonlyRootfs"]
+        assert found["Config"]["User"] == "65534:65534"
+        expected = dashboard(project).host if service == "ui" else project.host
+        for bindings in (host["PortBindings"] or {}).values():
+            assert [binding["HostIp"] for binding in bindings] == [expected]
+
+
+def test_the_host_deploys_pods_and_reaches_them(project: Project) -> None:
+    project.kubectl("create", "deployment", "shop", "--image=nginx:1.7.9", "--replicas=2")
+    project.kubectl("create", "service", "nodeport", "shop", "--tcp=80:80", "--node-port=30090")
+    project.kubectl("rollout", "status", "deployment/shop", f"--timeout={TIMEOUT_S}s")
+    for host in NODES.values():
+        address = f"{project.subnet}.{host}:30090"
+        wait_until(f"{address} serves the page", lambda at=address: project.serves_page(at))
+
+
+def test_pods_of_two_containers_reach_each_other(project: Project) -> None:
+    ip = project.pod("client")["status"]["podIP"]
+    assert "ttl=62" in project.kubectl("exec", "web", "--", "ping", "-c1", "-W60", ip).out
+    # The control sockets are in the shared volume, so every container reaches every node.
+    routes = project.podwire("exec", "kube-1", "--", "ip", "route", service="kube-0").out
+    assert "10.10.64.0/19 dev eth0 proto kernel scope link src 10.10.95.205" in routes
+
+
+def test_the_map_needs_the_token_and_its_own_origin(project: Project) -> None:
+    ui = dashboard(project)
+    assert (ui.host, ui.port) == ("127.0.0.1" if IS_PRIVATE else "127.10.29.1", 6480)
+    assert ui.ask("GET", "/api/v1/nodes")[0] == 200
+    assert ui.ask("GET", "/api/v1/nodes", None, {"Authorization": ""})[0] == 401
+    for headers in (
+        {"Host": "example.test:6480"},
+        {"Host": f"{project.subnet}.64.102:6480"},
+        {"Origin": "http://example.test"},
+    ):
+        assert ui.ask("GET", "/api/v1/nodes", None, headers)[0] == 403
+    log = project.compose("logs", "ui").out
+    assert "'podwire ui' prints its URL" in log
+    assert ui.token not in log
+
+
+def test_the_map_is_published_on_loopback_even_if_the_other_ports_are_not(clone: Path) -> None:
+    public = Project(clone, "public", PODWIRE_HOST="0.0.0.0", PODWIRE_UI_PORT="7000")
+    services = json.loads(public.compose("config", "--format", "json").out)["services"]
+    assert [port["host_ip"] for port in services["controlplane"]["ports"]] == ["0.0.0.0"]
+    (port,) = services["ui"]["ports"]
+    assert (port["host_ip"], int(port["published"])) == ("127.0.0.1", 7000)
+    assert "--published=127.0.0.1:7000" in services["ui"]["command"]
+
+
+@pytest.mark.usefixtures("healed")
+def test_the_map_cuts_probes_and_heals(project: Project) -> None:
+    ui = dashboard(project)
+    probe = {"source": "client", "target": f"{project.pod('web')['status']['podIP']}:80"}
+
+    def is_delivered() -> bool:
+        code, result = ui.ask("POST", "/podwire/probes", probe)
+        assert code == 200, result
+        return bool(result["trace"]["answer"]["ok"])
+
+    assert ui.ask("POST", "/podwire/actions", {"verb": "cut", "targets": [*NODES]})[0] == 200
+    assert not is_delivered()
+    (fault,) = ui.ask("GET", "/podwire/map")[1]["faults"]
+    assert fault["text"] == "kube-0 ↔ kube-1 is cut"
+    assert ui.ask("POST", "/podwire/actions", {"verb": "heal", "targets": [*NODES]})[0] == 200
+    wait_until("the probe is delivered", is_delivered)
+
+
+@pytest.mark.usefixtures("healed")
+@pytest.mark.parametrize(
+    ("fault", "cause", "remedy"),
+    [
+        ("cut kube-0 kube-1", "The link between kube-0 and kube-1 is cut", "heal kube-0 kube-1"),
+        ("impair client web --loss 100", "The link default/client ↔ default/web is cut", "heal"),
+        ("hang kube-1", "kube-1 hangs", "heal kube-1"),
+        ("crash kube-1", "kube-1 has crashed", "heal kube-1"),
+    ],
+    ids=["cut", "impair", "hang", "crash"],
+)
+def test_the_remedy_of_a_fault_repairs_it(
+    project: Project, fault: str, cause: str, remedy: str
+) -> None:
+    project.podwire(*fault.split())
+    report = project.podwire("diagnose", check=False).out
+    assert re.search(rf"{cause}.*\n(?: +Effect.*\n)* +Remedy: .*podwire {remedy}\n", report)
+    assert "healed" in project.podwire(*remedy.split()).out
+    wait_for_connection(project)
+
+
+def test_scaled_nodes_leave_the_status_when_they_are_deleted(project: Project) -> None:
+    def listed() -> set[str]:
+        return set(re.findall(r"^(node-\d+) ", project.podwire("status").out, re.MULTILINE))
+
+    project.compose("up", "-d", "--scale", "node=2")
+    names = {"node/node-1", "node/node-2"}
+    wait_until(
+        "the new nodes are registered",
+        lambda: names <= {*project.kubectl("get", "nodes", "-o", "name").out.split()},
+    )
+    project.kubectl("wait", "--for=condition=Ready", f"--timeout={TIMEOUT_S}s", *names)
+    # A killed node leaves its sockets behind, and a stopped one removes them.
+    project.run("docker", "kill", project.compose("ps", "-q", "node").out.split()[0])
+    project.compose("up", "-d")
+    assert project.compose("ps", "-q", "node").out == ""
+    assert listed() == {"node-1", "node-2"}
+    project.kubectl("delete", *names)
+    assert listed() == set()
+    assert "node-" not in project.podwire("diagnose", check=False).out
+
+
+@pytest.mark.parametrize("command", ["kill", "stop"])
+def test_a_node_is_diagnosed_and_comes_back_with_its_subnet(project: Project, command: str) -> None:
+    before = project.pod("web")["status"]["podIP"]
+    project.compose(command, "kube-1")
+    assert project.podwire("status", "kube-1", check=False).code == 1
+    for arguments in (["diagnose"], ["trace", "client", f"{before}:80"]):
+        report = project.podwire(*arguments, check=False).out
+        assert "the terminal or container of kube-1" in report
+        assert "podwire logs" not in report
+    project.compose("up", "-d")
+    # "up" returns when the node is ready.
+    assert project.container("kube-1")["State"]["Health"]["Status"] == "healthy"
+    wait_for_connection(project)
+    assert project.pod("web")["status"]["podIP"].rsplit(".", 1)[0] == before.rsplit(".", 1)[0]
+
+
+def test_a_second_project_has_its_own_map(project: Project, clone: Path) -> None:
+    with Project(clone, "calico", PODWIRE_NETWORK="calico", **SECOND).started() as second:
+        check_readme_commands(second, "calico")
+        first_map, second_map = dashboard(project), dashboard(second)
+        assert second_map.host == "127.10.30.1"
+        other_token = {"Authorization": f"Bearer {first_map.token}"}
+        assert second_map.ask("GET", "/version", None, other_token)[0] == 401
+        assert f"{second.subnet}.{NODES['kube-0']}" in second.podwire("status", "kube-0").out
+
+
+def test_a_cluster_outlives_down_but_not_its_volumes(project: Project) -> None:
+    """This is the last test of ``project``."""
+    project.compose("down")
+    project.compose("up", "-d")
+    assert project.kubectl("get", "pod", "web", "-o", "name").out == "pod/web\n"
+    assert dashboard(project).ask("GET", "/api/v1/namespaces/default/pods/web")[0] == 200
+    project.compose("down", "--volumes")
+    label = f"label=com.docker.compose.project={project.name}"
+    for kind in (["ps", "-a"], ["volume", "ls"], ["network", "ls"]):
+        assert project.run("docker", *kind, "-q", "--filter", label).out == ""
+
+
+@pytest.mark.parametrize("network", ["gossip", "weave"])
+def test_the_readme_commands_start_another_network(clone: Path, network: str) -> None:
+    with Project(clone, network, PODWIRE_NETWORK=network, **SECOND).started() as started:
+        check_readme_commands(started, network)
+
+
+def test_the_readme_commands_start_the_compiled_image(clone: Path) -> None:
+    """The build stage has no installed Podwire, and no compiler until it installs one."""
+    variables = {"PODWIRE_PACKET_PATH": "compiled", "MYPYC_OPT_LEVEL": "0", **SECOND}
+    with Project(clone, "compiled", **variables).started() as started:
+        check_readme_commands(started, "flannel")
+        assert packet_path(started).startswith("compiled\n")
+        program = "from podwire.emulator.net.stack import kernel; print(kernel.__file__)"
+        assert started.compose("exec", "-T", "kube-0", "python3", "-c", program).out.endswith(
+            ".so\n"
+        )
