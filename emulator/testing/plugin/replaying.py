@@ -101,7 +101,7 @@ def _section(
         cluster_seed = None if cluster_seed == plan.seed else cluster_seed
         path = _save(item, Replay(steps, item.nodeid, plan.seed, cluster_seed, limit_s).text())
     # pytest 6 has no ``path``.
-    module = getattr(item, "path", None) or vars(item)["fspath"]
+    module = getattr(item, "path", None) or item.fspath
     file = os.path.relpath(module, item.config.invocation_params.dir)
     command = shlex.join(["pytest", f"{file}::{item.nodeid.partition('::')[2]}", OPTION, path])
     hidden = len(steps) - MAX_SHOWN_FAULTS
