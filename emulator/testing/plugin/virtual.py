@@ -68,7 +68,11 @@ class VirtualTest:
     def call(self) -> None:
         """Run the test once, or once for each example of Hypothesis."""
         __tracebackhide__ = True
+        if not hasattr(pytest, "version_tuple") and self.item.instance is not None:
+            # pytest 6 creates the instance of a test's class only after ``__init__`` has run.
+            self._test = getattr(self.item.instance, self.item.originalname)
         if inspect.iscoroutinefunction(self._test):
+            self._function = self._test
             self._call_once()
             return
         if "explore" in self.settings.options:
