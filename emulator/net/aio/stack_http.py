@@ -13,7 +13,7 @@ import sys
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from aiohttp import ClientConnectorError, HttpVersion, HttpVersion11, hdrs, web
+from aiohttp import ClientConnectorError, HttpVersion, HttpVersion11, __version__, hdrs, web
 from aiohttp.client_exceptions import ClientConnectorCertificateError, ClientConnectorDNSError
 from aiohttp.client_exceptions import ClientConnectorSSLError as ConnectorSSLError
 from aiohttp.connector import BaseConnector
@@ -22,6 +22,7 @@ from aiohttp.helpers import ceil_timeout
 from podwire.emulator.base.tls.webhooks import trusting
 from podwire.emulator.base.usage import current_usage
 from podwire.emulator.net.addr import join_host_port
+from podwire.emulator.net.aio.host_network import HostNetwork
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable
@@ -82,6 +83,14 @@ class StackConnector(BaseConnector):
         super().__init__(loop=network.loop, **options)
         self._network = network
         self._ssl = ssl
+
+    def _close(self, **options: Any) -> Any:
+        # These versions may not wait for TLS to shut down: a loop that ends would leak the sockets.
+        if __version__.startswith(("3.11.", "3.12.")) and isinstance(self._network, HostNetwork):
+            for protocol, _ in (each for idle in self._conns.values() for each in idle):
+                if protocol.transport is not None:
+                    protocol.transport.abort()
+        return super()._close(**options)
 
     def _context(self, req: ClientRequest) -> ssl.SSLContext | None:
         if not req.is_ssl():
