@@ -1,7 +1,7 @@
 """The pytest plugin: fixtures that provide clusters; see docs/testing.md.
 
 pytest loads this module in every run where Podwire is installed.  It therefore imports Podwire
-lazily, and needs only pytest 6.2 and pluggy 0.13, the oldest versions that run on Python 3.11.
+lazily, and needs only pytest 6.2.5 and pluggy 0.13, the oldest that run on Python 3.11.
 """
 
 from __future__ import annotations
@@ -198,6 +198,23 @@ def pytest_fixture_setup(fixturedef: Any, request: pytest.FixtureRequest) -> Gen
     _observe_teardown(request)
     with virtual.fixtures.intercept(fixturedef, request) if virtual else contextlib.nullcontext():
         yield
+    if fixturedef.argname == "event_loop" and _uses_cluster(request.node):
+        request.addfinalizer(functools.partial(_drain_loop, fixturedef.cached_result))
+
+
+def _uses_cluster(node: object) -> bool:
+    return not _FIXTURES.isdisjoint(getattr(node, "fixturenames", ()))
+
+
+def _drain_loop(result: Any) -> None:
+    """End a loop's tasks and connections, which pytest-asyncio before 1.0 can leave open."""
+    import asyncio
+
+    loop = result and result[0]
+    if isinstance(loop, asyncio.AbstractEventLoop) and not loop.is_closed():
+        if tasks := [task for task in asyncio.all_tasks(loop) if task.cancel()]:
+            loop.run_until_complete(asyncio.wait(tasks))
+        loop.run_until_complete(loop.shutdown_asyncgens())
 
 
 @pytest.hookimpl(trylast=True)
@@ -285,11 +302,10 @@ def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> Generator[None]:
 
 def _needs_event_loop(item: pytest.Function) -> bool:
     """pytest-asyncio skips tests without a marker, unless its mode is ``auto``."""
-    fixtures = getattr(item, "fixturenames", ())
     return (
-        not _FIXTURES.isdisjoint(fixtures)
+        _uses_cluster(item)
         and inspect.iscoroutinefunction(item.obj)
-        and "anyio_backend" not in fixtures
+        and "anyio_backend" not in item.fixturenames
         and not any(item.get_closest_marker(name) for name in _FRAMEWORKS)
     )
 
@@ -427,7 +443,7 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any, None]:
 def _observe_teardown(request: Any) -> None:
     """Describe the cluster when the teardown of a fixture fails: pytest reports that too late."""
     item = request.node
-    if not _FIXTURES.isdisjoint(getattr(item, "fixturenames", ())):
+    if _uses_cluster(item):
         add = request.addfinalizer
         request.addfinalizer = lambda finalizer: add(functools.partial(_finalize, item, finalizer))
 
