@@ -1,16 +1,21 @@
-"""The plugin is loaded by every pytest next to Podwire, also by old ones that never use it."""
+"""The plugin is loaded by every pytest next to Podwire, also by old ones that never use it.
+
+``tests/lowest/run`` runs these tests with old versions of pytest and pluggy.
+"""
 
 from __future__ import annotations
 
 import os
 import subprocess
 import sys
-from pathlib import Path
+from typing import TYPE_CHECKING
 
 import pytest
 
+if TYPE_CHECKING:
+    from pathlib import Path
+
 pytestmark = pytest.mark.e2e
-CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
 # Old versions rewrite assertions with classes that Python has deprecated since.
 OPTIONS = ("-p", "podwire.pytest_plugin", "-p", "no:cacheprovider", "--assert=plain")
 
@@ -67,33 +72,28 @@ async def test_virtual(node):
 """
 
 
-def run_pytest(version: str, directory: Path, home: Path, *options: str) -> str:
-    """Return the output of that version of pytest, which must report failed tests."""
-    env = {**os.environ, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "PODWIRE_HOME": str(home)}
-    if version != pytest.__version__:
-        packages = CACHE / f"podwire-test-peers/pytest-{version}"
-        if not packages.is_dir():
-            pytest.skip(f"pytest {version} is not in {packages}: .ci/run installs it")
-        env["PYTHONPATH"] = str(packages)
+def run_pytest(directory: Path, *options: str) -> str:
+    """Return the output of pytest, which must report failed tests."""
+    home = str(directory / "home")
+    env = {**os.environ, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "PODWIRE_HOME": home}
     command = [sys.executable, "-m", "pytest", *OPTIONS, "--strict-markers", *options]
     done = subprocess.run(command, cwd=directory, env=env, capture_output=True, text=True)
     assert done.returncode == pytest.ExitCode.TESTS_FAILED, done.stdout + done.stderr
-    assert f"pytest-{version}," in done.stdout
+    assert f"pytest-{pytest.__version__}," in done.stdout
     return done.stdout
 
 
-@pytest.mark.parametrize("version", ["6.2.5", "7.2.2", pytest.__version__])
-def test_a_run_that_does_not_use_it_is_unchanged(version: str, tmp_path: Path, home: Path) -> None:
+def test_a_run_that_does_not_use_it_is_unchanged(tmp_path: Path) -> None:
     (tmp_path / "test_unrelated.py").write_text(UNRELATED)
     # Python 3.12 warns that old versions lack a method for unittest.
     warnings = ("-W", "error", "-W", "ignore:TestResult has no addDuration")
-    out = run_pytest(version, tmp_path, home, *warnings, "--doctest-modules")
+    out = run_pytest(tmp_path, *warnings, "--doctest-modules")
     assert "1 failed, 2 passed, 1 skipped in" in out
 
 
-def test_the_fixtures_work_with_the_oldest_pytest(tmp_path: Path, home: Path) -> None:
+def test_the_fixtures_work_without_other_plugins(tmp_path: Path) -> None:
     (tmp_path / "test_user.py").write_text(USER)
-    out = run_pytest("6.2.5", tmp_path, home)
+    out = run_pytest(tmp_path)
     assert "1 failed, 1 passed in" in out
     assert "on purpose" in out
     assert "- podwire: " in out
