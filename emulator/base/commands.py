@@ -49,4 +49,4 @@ def log_of(component: str, *, is_supervised: bool) -> str:
     """Return where a component's log is; only a supervised cluster has log files."""
     if is_supervised:
         return f"podwire logs {component}"
-    return f"the terminal or container of {component}"
+    return f"see the terminal or container of {component}"
