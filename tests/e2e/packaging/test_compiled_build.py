@@ -95,6 +95,13 @@ def test_a_failure_of_the_c_compiler_is_not_blamed_on_the_sources(tmp_path: Path
     assert "the build of the C extensions failed" in build_error(tmp_path)
 
 
+def test_an_unknown_optimization_level_is_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("MYPYC_OPT_LEVEL", "fast")
+    monkeypatch.setenv("CC", "absent-cc")
+    with pytest.raises(SystemExit, match="MYPYC_OPT_LEVEL is 'fast'; use 0, 1, 2 or 3"):
+        hatch_build.compile_in_place()
+
+
 def test_a_missing_compiler_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("CC", "absent-cc -pthread")
     assert "the C compiler 'absent-cc' was not found" in build_error(tmp_path)
