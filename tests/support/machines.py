@@ -168,10 +168,9 @@ class Host(Podwire):
         """Run a subcommand.  ``up`` starts no cluster DNS unless ``dns`` is set."""
         without = ["--no-dns"] if verb == "up" and not self.dns else []
         words = [verb, *without, *argv]
-        starts_machine = verb in ("up", "start") or words[:2] == ["machines", "join"]
         is_benchmark = "PYTEST_CURRENT_TEST" not in os.environ
         imports_others = self.env.get("PYTHONPATH") != os.environ.get("PYTHONPATH")
-        if starts_machine or is_benchmark or imports_others:
+        if is_benchmark or imports_others:
             return self.run([sys.executable, "-m", "podwire", *words], check=check, stdin=stdin)
         assert self._init is not None, f"{self.hostname} is not running"
         ended = WARM_PODWIRE.run(words, self.env, stdin, COMMAND_TIMEOUT_S, beside=self._pid)
