@@ -23,6 +23,17 @@ if TYPE_CHECKING:
 CHROMIUM: Final = next(
     filter(None, map(shutil.which, ("chromium", "chromium-browser", "google-chrome"))), ""
 )
+# Chromium renders parts of its own window as web pages, even when headless, and starts processes
+# for pages that may come.  That doubles the CPU time of its start.
+UNUSED_FEATURES: Final = (
+    "InitialWebUI",
+    "PreloadTopChromeWebUI",
+    "SpareRendererForSitePerProcess",
+    "WebUIOmniboxAimPopup",
+    "WebUIOmniboxFullPopup",
+    "WebUIOmniboxPopup",
+    "WebUIReloadButton",
+)
 ARGUMENTS: Final = (
     "--headless=new",
     "--remote-debugging-port=0",
@@ -31,7 +42,11 @@ ARGUMENTS: Final = (
     "--disable-dev-shm-usage",
     "--disable-background-networking",
     "--disable-component-update",
+    "--disable-extensions",
+    f"--disable-features={','.join(UNUSED_FEATURES)}",
     "--disable-sync",
+    # Without a GPU, the map's animated flows would be drawn in software 60 times a second.
+    "--force-prefers-reduced-motion",
     "--no-first-run",
     "--no-proxy-server",
 )
