@@ -102,13 +102,23 @@ def test_clients_do_not_ask_the_proxy_for_the_cluster(
         assert proxy.asked == [f"GET {url} HTTP/1.1"]
         proxy.asked.clear()
         point = f'eval "$({shlex.join(command(podwire))})"'
+        podwire.env = once = environment_after(podwire, point)
+        podwire.env = environment_after(podwire, point)
         for argv in clients:
-            done = podwire.run(["sh", "-c", f"{point}; {point}; {shlex.join(argv)}"])
-            assert done.out != "", argv
+            assert podwire.run(argv).out != "", argv
         assert proxy.asked == []
         outside = ["curl", "-s", "--max-time", "10", "http://elsewhere.example/"]
-        podwire.run(["sh", "-c", f"{point}; {shlex.join(outside)}"], check=False)
+        podwire.env = once
+        podwire.run(outside, check=False)
         assert proxy.asked == ["GET http://elsewhere.example/ HTTP/1.1"]
+
+
+def environment_after(podwire: Podwire, script: str) -> dict[str, str]:
+    """Return the variables that a shell passes to its commands after it has run ``script``."""
+    entries = podwire.run(["sh", "-c", f"{script}; env -0"]).out.split("\0")[:-1]
+    variables = dict(entry.split("=", 1) for entry in entries)
+    assert variables["KUBECONFIG"] == str(podwire.home / podwire.name / "kubeconfig")
+    return variables
 
 
 def command(podwire: Podwire) -> list[str]:
