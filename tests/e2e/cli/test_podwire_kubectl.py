@@ -47,6 +47,9 @@ def cluster(home: Path) -> Iterator[Podwire]:
 
 
 def kubectl(cluster: Podwire, *argv: str, **options: Any) -> Any:
+    if argv[0] == "--builtin":
+        return cluster.podwire("kubectl", *argv, **options)
+    # It executes another program, whose exit code the warm process could not report.
     return cluster.run([*KUBECTL, "--name", cluster.name, *argv], **options)
 
 
