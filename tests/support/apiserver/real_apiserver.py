@@ -8,6 +8,7 @@ import json
 import os
 import ssl
 import subprocess
+import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
@@ -24,6 +25,8 @@ if TYPE_CHECKING:
 BINARY: Final = CACHE / "podwire-test-peers/kubernetes-server/bin/kube-apiserver"
 ETCD: Final = os.environ.get("PODWIRE_TEST_ETCD", "")
 START_S: Final = 180
+# Well below the time after which either server closes an idle connection.
+MAX_IDLE_S: Final = 10
 
 
 def why_missing() -> str:
@@ -50,14 +53,18 @@ class Client:
         self._connection = http.client.HTTPSConnection(
             "127.0.0.1", port, timeout=60, context=context
         )
+        self._used_at = time.monotonic()
 
     def send(self, method: str, path: str, body: Any = None) -> Response:
         """One request; a PATCH is a JSON merge patch."""
         media = "application/merge-patch+json" if method == "PATCH" else "application/json"
         headers = {"Authorization": f"Bearer {TOKEN}", "Content-Type": media}
+        if time.monotonic() - self._used_at > MAX_IDLE_S:
+            self._connection.close()  # the request opens a new one
         self._connection.request(method, path, None if body is None else json.dumps(body), headers)
         response = self._connection.getresponse()
         data = response.read()
+        self._used_at = time.monotonic()
         is_json = response.headers.get_content_type() == "application/json"
         warnings = tuple(response.headers.get_all("Warning") or ())
         return Response(response.status, json.loads(data) if is_json else data, warnings)
