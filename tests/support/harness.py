@@ -43,6 +43,10 @@ class Podwire:
         self.dns = False
         self.home = home
         self.name = name
+        # False runs each subcommand in a new interpreter.
+        self.is_warm = True
+        # Directories with plugins, for the subcommands that the warm process runs.
+        self.import_path: list[str] = []
         self.env = {
             **os.environ,
             "PODWIRE_HOME": str(home),
@@ -82,10 +86,13 @@ class Podwire:
         """A verb of podwire on this cluster, which has no DNS unless ``dns`` is set."""
         without = ["--no-dns"] if verb == "up" and not self.dns else []
         words = [verb, "--name", self.name, *without, *argv]
-        if self.env.get("PYTHONPATH") != os.environ.get("PYTHONPATH"):  # it may import others
+        imports_others = self.env.get("PYTHONPATH") != os.environ.get("PYTHONPATH")
+        if imports_others or not self.is_warm:
             return self.run([sys.executable, "-m", "podwire", *words], check=check, stdin=stdin)
-        code, out, err = WARM_PODWIRE.run(words, self.env, stdin, COMMAND_TIMEOUT_S)
-        return self._checked(Done(["podwire", *words], code, out, err), check=check)
+        ended = WARM_PODWIRE.run(
+            words, self.env, stdin, COMMAND_TIMEOUT_S, import_path=self.import_path
+        )
+        return self._checked(Done(["podwire", *words], *ended), check=check)
 
     def node(self, node: str, *argv: str, check: bool = True) -> Done:
         """A command on a node."""

@@ -53,13 +53,15 @@ class WarmPodwire:
         stderr: int,
         *,
         beside: int = 0,
+        import_path: Sequence[str] = (),
     ) -> Running:
         """Start ``podwire WORDS`` with these file descriptors as its standard streams.
 
-        With ``beside``, it runs in the namespaces of the process with that ID.
+        With ``beside``, it runs in the namespaces of the process with that ID.  It also finds the
+        packages in the directories of ``import_path``.
         """
         ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-        request = msgpack.packb([list(words), dict(env), os.getcwd(), beside])
+        request = msgpack.packb([list(words), dict(env), os.getcwd(), beside, list(import_path)])
         with theirs:
             socket.send_fds(self._server(), [b"."], [theirs.fileno()])
             socket.send_fds(ours, [request], [stdin, stdout, stderr])
@@ -74,13 +76,16 @@ class WarmPodwire:
         timeout_s: float,
         *,
         beside: int = 0,
+        import_path: Sequence[str] = (),
     ) -> tuple[int, str, str]:
         """Run ``podwire WORDS`` and return its exit code and output, as subprocess.run does."""
         deadline = time.monotonic() + timeout_s
         streams = [os.pipe() for _ in range(3)]
         (their_in, our_in), (our_out, their_out), (our_err, their_err) = streams
         try:
-            running = self.start(words, env, their_in, their_out, their_err, beside=beside)
+            running = self.start(
+                words, env, their_in, their_out, their_err, beside=beside, import_path=import_path
+            )
         finally:
             for number in (their_in, their_out, their_err):
                 os.close(number)
@@ -223,13 +228,14 @@ def _run(connection: socket.socket) -> None:
         signal.signal(signal.SIGCHLD, signal.SIG_DFL)
         connection.settimeout(_REQUEST_S)
         request, streams, _, _ = socket.recv_fds(connection, _MAX_REQUEST, 3)
-        words, env, folder, beside = msgpack.unpackb(request)
+        words, env, folder, beside, import_path = msgpack.unpackb(request)
         for target, number in enumerate(streams):
             os.dup2(number, target)
             os.close(number)
         os.environ.clear()
         os.environ.update(env)
         sys.argv = ["podwire", *words]
+        sys.path += import_path
         connection.send(msgpack.packb([os.getpid()]))
         if beside:
             _enter_namespaces(beside)

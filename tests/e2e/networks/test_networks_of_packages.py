@@ -27,7 +27,7 @@ ALL = "node-0\nnode-1\nnode-2\n"
 
 
 def podwire_with(home: Path, name: str, *path: Path) -> Podwire:
-    """The command line where packages along ``path`` are found."""
+    """Return a command line whose new processes find the packages in ``path``."""
     podwire = Podwire(home, f"{name}{os.getpid()}")
     before = podwire.env.get("PYTHONPATH", "")
     podwire.env["PYTHONPATH"] = ":".join([*filter(None, [before]), *map(str, (ROOT, *path))])
@@ -37,7 +37,8 @@ def podwire_with(home: Path, name: str, *path: Path) -> Podwire:
 @contextlib.contextmanager
 def cluster_of(home: Path, network: str, *path: Path) -> Iterator[Podwire]:
     """Three nodes of a network that is found along ``path``."""
-    podwire = podwire_with(home, network[0], *path)
+    podwire = Podwire(home, f"{network[0]}{os.getpid()}")
+    podwire.import_path = [*map(str, (ROOT, *path))]
     podwire.podwire("up", "--network", network, "--nodes", "3", "--detach")
     try:
         podwire.env["KUBECONFIG"] = podwire.podwire("kubeconfig").out.strip()

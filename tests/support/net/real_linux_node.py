@@ -51,6 +51,8 @@ def main() -> None:
     home = Path(tempfile.mkdtemp(prefix="pw-"))
     podwire = Podwire(home, "real")
     podwire.env["KUBECONFIG"] = str(home / "real" / "kubeconfig")
+    # New processes: the few subcommands take less time than the start of a warm process.
+    podwire.is_warm = False
     processes: list[subprocess.Popen[bytes]] = []
 
     def start(*argv: str) -> subprocess.Popen[bytes]:
@@ -140,6 +142,8 @@ def namespace_of(process: subprocess.Popen[bytes]) -> int:
 
 
 def is_ready(podwire: Podwire) -> bool:
+    if not os.path.exists(podwire.env["KUBECONFIG"]):
+        return False
     done = podwire.kubectl(
         "get", "node", "node-0", "-o", "jsonpath={.status.conditions[*].status}", check=False
     )
