@@ -11,9 +11,11 @@ install = index=$(INDEX); $(BIN)/uv pip install --quiet --python $(BIN)/python \
 # Tests start many processes: without bytecode each of them would compile everything anew.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: demo test thorough lint types contracts suite suite-parallel suite-serial coverage unit setup \
-  torture conformance clients bench bench-figures bench-quick compiled pure wheel clean wording docs docs-serve generate \
-  python-types dashboard-types screenshots test-chart test-compiled
+.PHONY: setup demo test test-all test-rest test-compose test-compiled test-lowest test-chart thorough unit \
+  gate-checks gate-unit gate-property gate-clusters \
+  rest-concurrent rest-suite rest-builds rest-serial \
+  lint wording types python-types dashboard-types contracts coverage torture conformance clients \
+  docs docs-serve generate screenshots bench bench-figures bench-quick compiled pure wheel clean
 
 setup: $(VENV)/.installed
 
@@ -38,51 +40,96 @@ demo: setup
 
 # Every step runs even if an earlier one fails, and any failure fails the target.
 STEPS = $(MAKE) --no-print-directory --keep-going
-PATHS = tests examples
+CONCURRENT_STEPS = $(STEPS) --jobs --output-sync=target
 HYPOTHESIS_PROFILE ?= brief
-# One worker per CPU.  Tests of one file share a cluster, so a file stays on one worker.
-WORKERS = $(shell nproc)
-PYTEST = $(BIN)/python -m pytest --hypothesis-profile $(HYPOTHESIS_PROFILE)
-BY_FILE = --dist loadfile --no-loadscope-reorder
-PARALLEL = -n $(WORKERS) --maxprocesses 8 $(BY_FILE)
-# Additional workers, which run only the files that mostly wait for timers.
-WAITING_WORKERS = 1
-WAITING_FILES = tests/support/scheduling/waiting_files.txt
-# And those with a low priority, which run only the files that do not depend on speed.
-BACKGROUND_WORKERS = 1
-BACKGROUND_FILES = tests/support/scheduling/background_files.txt
-SCHEDULED = $(PYTEST) -p tests.support.scheduling.plugin
-ALL_WORKERS = --waiting-workers $(WAITING_WORKERS) --waiting-files=$(WAITING_FILES) \
-  --background-workers $(BACKGROUND_WORKERS) --background-files=$(BACKGROUND_FILES) \
-  -n $$(($(WORKERS) + $(WAITING_WORKERS) + $(BACKGROUND_WORKERS))) --maxprocesses 8 $(BY_FILE)
+PYTEST = $(BIN)/python -m pytest --quiet --hypothesis-profile $(HYPOTHESIS_PROFILE)
+CPUS = $(shell nproc)
+# $(call workers,N): the tests of a file share a cluster, so they stay on one worker.  A worker that
+# dies fails the run and is not replaced, because xdist would run its last test again.
+workers = -n $$(($(1) > 1 ? $(1) : 0)) --maxprocesses 8 --dist loadfile --no-loadscope-reorder \
+  --max-worker-restart 0
 
-# The static checks use the CPU time that the parallel tests leave, and end before the serial ones.
-CHECKS = lint types contracts docs $(MORE_CHECKS)
+# The gate: five minutes on two cores.  Tiers are paths, so a worker imports only the tests of its tier.
+GATE_CHECKS = lint python-types contracts docs
+GATE_UNIT = tests/unit
+GATE_PROPERTY = tests/property
+# Whole clusters: each pod network and kind of fault, both tutorials, standalone components, the
+# pytest plugin and the released interface.
+GATE_CLUSTERS = \
+  tests/e2e/networks/test_fault_recovery.py \
+  tests/sim/cluster/test_incidents.py \
+  tests/e2e/docs/test_tutorial_coreos.py \
+  tests/e2e/docs/test_typed_calico_tutorial.py \
+  tests/e2e/networks/test_calico_roles.py \
+  tests/e2e/testing/test_python_cluster.py \
+  tests/e2e/testing/test_virtual_plugin.py \
+  tests/e2e/cli/test_selected_cluster.py \
+  tests/released/test_interface.py \
+  tests/released/test_protocol.py
+GATE = $(GATE_UNIT) $(GATE_PROPERTY) $(GATE_CLUSTERS)
+# The gate finds only these programs of the host, so it cannot come to depend on an installed peer.
+HOST_PROGRAMS = bash cat env grep sh sleep
+GATE_PATH = PATH="$(abspath $(BIN)):$(abspath $(VENV))/host-programs"
+
 test: setup
-	@nice -n 5 $(STEPS) $(CHECKS) & $(STEPS) suite-parallel; parallel=$$?; wait $$!; checks=$$?; \
-	  $(STEPS) suite-serial; serial=$$?; \
-	  echo "exit codes: static checks $$checks, parallel tests $$parallel, serial tests $$serial"; \
-	  [ $$checks$$parallel$$serial = 000 ]
+	@$(CONCURRENT_STEPS) gate-checks gate-unit gate-property gate-clusters
+
+# With a low priority, these use the CPU time that the tests leave.
+gate-checks:
+	@nice -n 5 $(STEPS) --jobs 1 $(GATE_CHECKS)
+
+gate-unit: $(VENV)/host-programs
+	$(GATE_PATH) $(PYTEST) $(call workers,$(CPUS) / 2) -m "not serial" $(GATE_UNIT)
+
+gate-property: $(VENV)/host-programs
+	$(GATE_PATH) $(PYTEST) $(call workers,$(CPUS) / 2) -m "not serial" $(GATE_PROPERTY)
+
+gate-clusters: $(VENV)/host-programs
+	$(GATE_PATH) $(PYTEST) $(call workers,$(CPUS)) -m "not serial" $(GATE_CLUSTERS)
+
+$(VENV)/host-programs: Makefile | setup
+	@rm -rf $@ && mkdir $@
+	@for name in $(HOST_PROGRAMS); do ln -s "$$(command -v $$name)" $@/$$name || exit; done
+
+test-all: setup
+	@$(STEPS) --jobs 1 test test-rest
+
+# Everything that the gate leaves out.  .ci/install-peers installs the programs that it needs.
+SUITE = tests examples
+REST_BUILDS = test-compose test-lowest test-compiled dashboard-types
+test-rest: setup
+	@$(STEPS) --jobs 1 rest-concurrent rest-serial
+
+rest-concurrent:
+	@$(CONCURRENT_STEPS) rest-suite rest-builds
+
+# One more worker than CPUs, because many of these tests wait for timers.
+rest-suite: setup
+	$(PYTEST) $(call workers,$(CPUS) + 1) -m "not serial" $(addprefix --ignore=,$(GATE)) $(SUITE)
+
+rest-builds:
+	@$(STEPS) --jobs 1 $(REST_BUILDS)
+
+# The tests that measure time run while nothing else does.
+rest-serial: setup
+	$(PYTEST) -m serial $$(grep -rlF --include='test_*.py' mark.serial $(SUITE))
+
+# compose.yaml on the host's Docker engine, or as root on a private one.
+test-compose: setup
+	PATH="$(abspath $(BIN)):$$PATH" tests/compose/run --quiet
+
+# The pytest plugin with the oldest Python and the lowest declared versions of the dependencies.
+test-lowest: setup
+	PATH="$(abspath $(BIN)):$$PATH" tests/lowest/run
 
 # Four times the random examples: before a release, and after changes to the lower layers.
 thorough: setup
-	@$(STEPS) test HYPOTHESIS_PROFILE=whole
+	@$(STEPS) test-all HYPOTHESIS_PROFILE=whole
 	$(PYTEST) --timeout 0 examples/testing/search/test_*.py
-
-suite: setup
-	@$(STEPS) --jobs 1 suite-parallel suite-serial
-
-# A worker that dies fails the run and is not replaced: xdist would run its last test again.
-suite-parallel: setup
-	$(SCHEDULED) $(ALL_WORKERS) --max-worker-restart 0 -m "not serial" $(PATHS)
-
-# Tests that measure time run while nothing else does.  Exit code 5: PATHS has no such test.
-suite-serial: setup
-	$(SCHEDULED) -m serial $(PATHS) || [ $$? -eq 5 ]
 
 # Branch coverage of the pure cores and the network stack, by the tests that run in one process.
 coverage: setup
-	$(PYTEST) $(PARALLEL) -m "not serial" --timeout 0 --cov --cov-report term --cov-report html \
+	$(PYTEST) $(call workers,$(CPUS)) -m "not serial" --timeout 0 --cov --cov-report term --cov-report html \
 	  tests/unit tests/property tests/sim
 
 lint: setup wording
@@ -126,7 +173,7 @@ contracts: setup
 # While working: what runs inside one process, with fewer examples of each property.
 unit: HYPOTHESIS_PROFILE = quick
 unit: setup
-	$(PYTEST) $(PARALLEL) --capture=sys -m "not slow and not serial" \
+	$(PYTEST) $(call workers,$(CPUS)) --capture=sys -m "not slow and not serial" \
 	  tests/unit tests/property tests/sim
 
 # Whatever others may send: manifests, DNS messages, Corefiles, requests to etcd.
@@ -160,7 +207,6 @@ test-chart: setup
 	PATH="$(abspath $(BIN)):$$PATH" tests/chart/run python -m pytest -x -v tests/chart/scenario.py
 
 # The packet tests, in a copy of the tree whose packet path is compiled.  It needs a C compiler.
-# These tests do not depend on the real clock, so they may run with a low priority.
 COMPILED_PATHS = $(addprefix tests/unit/net/,stack netfilter sysctl wire test_byte_queue.py) \
   tests/property/net tests/sim/net/test_batches.py tests/sim/net/test_relay.py \
   tests/unit/cluster/client/test_packet_path.py

@@ -1,4 +1,4 @@
-"""Tests that work inside one process, and how long Hypothesis searches."""
+"""The environment of all tests, Hypothesis' profiles, and the rules of the tiers."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import gc
 import os
 import signal
 import sys
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -37,6 +38,15 @@ settings.register_profile(
     "long", settings.get_profile("whole"), max_examples=10_000, derandomize=False
 )
 settings.load_profile("whole")
+
+# Where .ci/install-peers unpacks the real programs.
+PEERS = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "podwire-test-peers")
+if (PEERS / "etcd").is_dir():
+    os.environ.setdefault("PODWIRE_TEST_BGP", str(PEERS))
+    os.environ.setdefault("PODWIRE_TEST_ETCD", str(PEERS / "etcd/usr/bin/etcd"))
+
+# No test may reach the cluster that the developer's shell has selected.
+os.environ.pop("PODWIRE_CLUSTER", None)
 
 # kubectl and etcdctl would spend half of their short lives on threads and on collecting garbage.
 os.environ.setdefault("GOGC", "off")
@@ -93,6 +103,15 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Put what waits for processes before what computes, so that no run ends with waiting."""
     computes = tuple(f"tests/{room}/" for room in ONE_PROCESS)
     items.sort(key=lambda item: (item.nodeid.startswith(computes), item.nodeid.partition("::")[0]))
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    """Report a serial test that would never run, because the Makefile finds them by their text."""
+    if item.get_closest_marker("serial") and "mark.serial" not in item.path.read_text():
+        error = "write pytest.mark.serial in the test's own file"
+        item.ihook.pytest_collectreport(
+            report=pytest.CollectReport(item.nodeid, "failed", error, [])
+        )
 
 
 @pytest.hookimpl(wrapper=True)

@@ -1,4 +1,4 @@
-"""``make test`` and ``make suite`` run every test, and fail whenever a test or a check does."""
+"""``make test-all`` runs every test once, and fails whenever a test or a check fails."""
 
 from __future__ import annotations
 
@@ -7,127 +7,112 @@ import shutil
 import subprocess
 import sys
 from pathlib import Path
+from typing import TYPE_CHECKING, Final
 
 import pytest
 
 from tests.support.paths import ROOT
-from tests.support.scheduling.plugin import BACKGROUND_NICENESS, read_files
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
 
 pytestmark = [
     pytest.mark.e2e,
     pytest.mark.skipif(shutil.which("make") is None, reason="make is not installed"),
 ]
 
-MAKEFILE = ROOT / "Makefile"
-PASSING = "def test_passes(): pass\n"
-SERIAL = "@pytest.mark.serial\ndef test_serial(): assert {}\n"
+GATE_FILES: Final = ("tests/unit/test_a.py", "tests/property/test_b.py", "tests/e2e/test_gate.py")
+REST_FILES: Final = ("tests/e2e/test_rest.py", "tests/new_tier/test_c.py", "examples/test_d.py")
+RECORDS = """
+def record(name):
+    with open("ran", "a") as file:
+        print(os.path.relpath(__file__), name, file=file)
+
+def test_concurrent(): record("concurrent")
+
+@pytest.mark.serial
+def test_serial(): record("serial")
+"""
 FAILS_ONCE = """
 def test_fails_once():
-    ran_before = os.path.exists("ran")
-    open("ran", "w").close()
+    ran_before = os.path.exists("failed")
+    open("failed", "w").close()
     assert ran_before
 """
-KILLS_ITS_WORKER = "def test_exits(): os._exit(0)\n"
-# Only the plugins that the recipes need are loaded: the others would take most of the time.
-PLUGINS = "-p xdist.plugin -p _hypothesis_pytestplugin"
-ADDITIONAL = ("WAITING_WORKERS=1", "BACKGROUND_WORKERS=1")
-RECORDS_ITS_WORKER = """
-import os, pathlib
-def test_records():
-    worker = f"{os.environ['PYTEST_XDIST_WORKER']} {os.nice(0)}"
-    pathlib.Path(__file__).with_suffix(".worker").write_text(worker)
-"""
+# Loading Hypothesis' plugin would take most of the time.
+CONFTEST = "def pytest_addoption(parser): parser.addoption('--hypothesis-profile')\n"
+PYTEST_INI = "[pytest]\nmarkers = serial\naddopts = -p xdist.plugin -p tests.support.skips\n"
 
 
-def make_suite(
-    directory: Path, tests: str, *argv: str, target: str = "suite"
-) -> subprocess.CompletedProcess[str]:
-    (directory / "pytest.ini").write_text("[pytest]\nmarkers = serial\n")
-    (directory / "test_sample.py").write_text(f"import os, pytest\n{tests}")
-    (directory / "waiting.txt").touch()
-    (directory / "background.txt").touch()
-    env = {name: value for name, value in os.environ.items() if not name.startswith("MAKE")}
-    # The real Makefile, in a directory where `make setup` has nothing to do.
-    (directory / "Makefile").symlink_to(MAKEFILE)
+def make(
+    directory: Path, tests: Mapping[str, str], *arguments: str, skips: str = "allow"
+) -> tuple[int, str]:
+    """Run the real Makefile on a small project; return the exit code and the output."""
+    for name in (*GATE_FILES, *REST_FILES):
+        (directory / name).parent.mkdir(parents=True, exist_ok=True)
+        (directory / name).write_text(f"import os, pytest\n{tests.get(name, RECORDS)}")
+    (directory / "pytest.ini").write_text(PYTEST_INI)
+    (directory / "conftest.py").write_text(CONFTEST)
+    (directory / "Makefile").symlink_to(ROOT / "Makefile")
+    # `make setup` has nothing to do.
     for name in ("requirements-dev.lock", "pyproject.toml", ".installed"):
         (directory / name).touch()
-    env["PYTHONPATH"] = str(ROOT)
-    settings = ["VENV=.", f"BIN={Path(sys.executable).parent}", "WORKERS=1"]
-    settings += ["WAITING_WORKERS=0", "WAITING_FILES=waiting.txt"]
-    settings += ["BACKGROUND_WORKERS=0", "BACKGROUND_FILES=background.txt"]
-    return subprocess.run(
-        ["make", target, "PATHS=test_sample.py", "HYPOTHESIS_PROFILE=default", *settings, *argv],
+    settings = ["VENV=.", f"BIN={Path(sys.executable).parent}", "CPUS=1"]
+    settings += [f"GATE_CLUSTERS={GATE_FILES[-1]}", "GATE_CHECKS=setup", "REST_BUILDS=setup"]
+    env = {name: value for name, value in os.environ.items() if not name.startswith("MAKE")}
+    env |= {"PYTHONPATH": str(ROOT), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
+    done = subprocess.run(
+        ["make", *settings, *arguments],
         cwd=directory,
-        env=env | {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "PYTEST_ADDOPTS": PLUGINS},
+        env=env | {"PODWIRE_TEST_SKIPS": skips},
         capture_output=True,
         text=True,
         check=False,
     )
+    return done.returncode, done.stdout + done.stderr
 
 
-def test_it_passes_if_all_tests_do(tmp_path: Path) -> None:
-    done = make_suite(tmp_path, PASSING + SERIAL.format(True), "CHECKS=setup", target="test")
-    assert (done.returncode, done.stdout.count("1 passed")) == (0, 2), done.stdout + done.stderr
+def test_every_test_runs_once_and_the_serial_ones_last(tmp_path: Path) -> None:
+    code, out = make(tmp_path, {}, "test-all")
+    assert code == 0, out
+    ran = (tmp_path / "ran").read_text().splitlines()
+    assert sorted(ran[:3]) == sorted(f"{name} concurrent" for name in GATE_FILES)
+    assert sorted(ran[3:6]) == sorted(f"{name} concurrent" for name in REST_FILES)
+    assert sorted(ran[6:]) == sorted(f"{name} serial" for name in (*GATE_FILES, *REST_FILES))
 
 
 @pytest.mark.parametrize(
-    ("target", "tests", "reported"),
+    ("target", "file", "test"),
     [
-        ("test", FAILS_ONCE + SERIAL.format(True), "test_fails_once"),
-        ("suite", KILLS_ITS_WORKER + PASSING, "test_exits"),
-        ("suite", PASSING + SERIAL.format(False), "test_serial"),
-        ("test", PASSING + SERIAL.format(False), "test_serial"),
+        ("test", GATE_FILES[0], FAILS_ONCE),
+        ("test", GATE_FILES[2], "def test_needs_a_peer(): assert os.system('make -v') == 0"),
+        ("test-rest", REST_FILES[0], "def test_exits(): os._exit(0)"),
+        ("test-rest", REST_FILES[0], "@pytest.mark.serial\ndef test_serial(): assert False"),
     ],
-    ids=["flaky", "dead worker", "serial", "serial in make test"],
+    ids=["flaky", "host program in the gate", "dead worker", "serial"],
 )
-def test_it_fails_if_any_test_does(tmp_path: Path, target: str, tests: str, reported: str) -> None:
-    done = make_suite(tmp_path, tests, "CHECKS=setup", target=target)
-    assert done.returncode != 0
-    assert f"FAILED test_sample.py::{reported}" in done.stdout, done.stdout + done.stderr
+def test_a_failed_test_fails_the_target(tmp_path: Path, target: str, file: str, test: str) -> None:
+    code, out = make(tmp_path, {file: test}, target)
+    assert code != 0
+    assert f"FAILED {file}::" in out, out
 
 
-def test_it_fails_if_a_static_check_does(tmp_path: Path) -> None:
-    done = make_suite(tmp_path, PASSING, "CHECKS=missing", target="test")
-    assert done.returncode != 0
-    assert "static checks 2, parallel tests 0, serial tests 0" in done.stdout
+def test_a_failed_static_check_fails_the_gate_after_the_tests_ran(tmp_path: Path) -> None:
+    code, out = make(tmp_path, {}, "test", "GATE_CHECKS=missing")
+    assert code != 0
+    assert out.count("1 passed") == len(GATE_FILES), out
 
 
-def test_the_additional_workers_run_only_their_files(tmp_path: Path) -> None:
-    kinds = ("busy", "waiting", "background")
-    busy, waiting, background = ([f"test_{kind}_{n}" for n in range(4)] for kind in kinds)
-    for name in busy + waiting + background:
-        (tmp_path / f"{name}.py").write_text(RECORDS_ITS_WORKER)
-    (tmp_path / "waiting.txt").write_text("".join(f"{name}.py\n" for name in waiting))
-    (tmp_path / "background.txt").write_text("test_background_\n")
-    done = make_suite(tmp_path, "", "PATHS=.", *ADDITIONAL, target="suite-parallel")
-    assert "12 passed" in done.stdout, done.stdout + done.stderr
-    workers = {path.stem: path.read_text() for path in tmp_path.glob("*.worker")}
-    usual = os.nice(0)
-    assert {workers[name] for name in busy} == {f"gw0 {usual}"}
-    assert workers[waiting[0]] == f"gw1 {usual}"
-    assert workers[background[0]] == f"gw2 {min(usual + BACKGROUND_NICENESS, 19)}"
-
-
-def test_a_single_file_goes_to_a_regular_worker(tmp_path: Path) -> None:
-    done = make_suite(tmp_path, PASSING, *ADDITIONAL, target="suite-parallel")
-    assert "1 passed" in done.stdout, done.stdout + done.stderr
-
-
-def test_the_serial_run_imports_only_files_with_the_mark(tmp_path: Path) -> None:
-    (tmp_path / "test_other.py").write_text("raise ImportError\n")
-    done = make_suite(tmp_path, SERIAL.format(True), "PATHS=.", target="suite-serial")
-    assert (done.returncode, done.stdout.count("1 passed")) == (0, 1), done.stdout + done.stderr
-
-
-def test_it_fails_if_the_serial_run_would_miss_a_test(tmp_path: Path) -> None:
-    hidden = "pytestmark = getattr(pytest.mark, 'serial')\n"
-    done = make_suite(tmp_path, hidden + PASSING, target="suite-parallel")
-    assert done.returncode != 0
-    assert "write pytest.mark.serial in its own file" in done.stdout + done.stderr
-
-
-@pytest.mark.parametrize("name", ["waiting_files.txt", "background_files.txt"])
-def test_the_listed_files_exist(name: str) -> None:
-    files = read_files(ROOT / "tests/support/scheduling" / name)
-    assert files
-    assert [file for file in files if not (ROOT / file).exists()] == []
+@pytest.mark.parametrize(
+    "test",
+    [
+        "def test_a(): pytest.skip('no peer')",
+        "@pytest.mark.skipif(True, reason='no peer')\ndef test_a(): pass",
+        "pytest.skip('no peer', allow_module_level=True)",
+    ],
+    ids=["call", "mark", "module"],
+)
+def test_ci_fails_a_skipped_test(tmp_path: Path, test: str) -> None:
+    code, out = make(tmp_path, {GATE_FILES[0]: test}, "gate-unit", skips="fail")
+    assert code != 0
+    assert "no peer\nProvide what it needs" in out, out

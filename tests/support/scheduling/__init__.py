@@ -1,1 +1,0 @@
-"""Which worker runs which file in ``make test``."""
