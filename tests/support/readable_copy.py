@@ -124,7 +124,12 @@ def _packages() -> Iterator[tuple[Path, str]]:
         waiting += package.requires or ()
         for file in package.files or ():
             if file.parts[0] != "..":  # programs
-                yield Path(str(package.locate_file(file))), str(file)
+                source = Path(str(package.locate_file(file)))
+                yield source, str(file)
+                # Bytecode that was written on import is not among a package's files.
+                bytecode = f"__pycache__/{source.stem}.{sys.implementation.cache_tag}.pyc"
+                if source.suffix == ".py" and (source.parent / bytecode).exists():
+                    yield source.parent / bytecode, str(file.parent / bytecode)
 
 
 def _copy(source: Path, target: Path) -> None:
