@@ -9,20 +9,22 @@ from __future__ import annotations
 import json
 import os
 import re
+from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 import pytest
 
 from tests.compose.project import BUILD_TIMEOUT_S, TIMEOUT_S, Project, copy_tree
 from tests.support.harness import wait_for
+from tests.support.net import compiled_copy
 from tests.support.ui import Ui
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
-    from pathlib import Path
 
 # The host part of each node's address.
 NODES: Final = {"kube-0": "68.222", "kube-1": "95.205"}
+KERNEL: Final = "podwire.emulator.net.stack.kernel"
 IS_PRIVATE: Final = "PODWIRE_TEST_PRIVATE_ENGINE" in os.environ
 FIRST: Final = {} if IS_PRIVATE else {"PODWIRE_SUBNET": "10.29", "PODWIRE_HOST": "127.0.0.29"}
 SECOND: Final = {"PODWIRE_SUBNET": "10.30", "PODWIRE_HOST": "127.0.0.30"}
@@ -202,7 +204,7 @@ def test_scaled_nodes_leave_the_status_when_they_are_deleted(project: Project) -
     assert project.compose("ps", "-q", "node").out == ""
     assert listed() == {"node-1", "node-2"}
     project.kubectl("delete", *names)
-    assert listed() == set()
+    wait_until("the deleted nodes leave the status", lambda: not listed())
     assert "node-" not in project.podwire("diagnose", check=False).out
 
 
@@ -250,13 +252,16 @@ def test_the_readme_commands_start_another_network(clone: Path, network: str) ->
         check_readme_commands(started, network)
 
 
-def test_the_readme_commands_start_the_compiled_image(clone: Path) -> None:
+def test_the_readme_commands_start_the_compiled_image(clone: Path, tmp_path: Path) -> None:
     """The build stage has no installed Podwire, and no compiler until it installs one."""
     variables = {"PODWIRE_PACKET_PATH": "compiled", "MYPYC_OPT_LEVEL": "0", **SECOND}
     with Project(clone, "compiled", **variables).started() as started:
         check_readme_commands(started, "flannel")
         assert packet_path(started).startswith("compiled\n")
-        program = "from podwire.emulator.net.stack import kernel; print(kernel.__file__)"
-        assert started.compose("exec", "-T", "kube-0", "python3", "-c", program).out.endswith(
-            ".so\n"
-        )
+        program = f"import sys, {KERNEL} as kernel; print(kernel.__file__, sys.version, sep='\\n')"
+        found = started.compose("exec", "-T", "kube-0", "python3", "-c", program).out
+        library, python_version = found.splitlines()
+        assert library.endswith(".so")
+        if IS_PRIVATE:  # its image has the host's C library and compiler
+            started.compose("cp", f"kube-0:{Path(library).parents[1]}", str(tmp_path))
+            compiled_copy.adopt(tmp_path, python_version, optimization=0)

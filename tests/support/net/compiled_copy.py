@@ -13,15 +13,19 @@ import subprocess
 import sys
 import tempfile
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import hatch_build
 from tests.support.paths import ROOT
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
 
 PARTS: Final = ("podwire", "emulator", "agents", "etcd", "tests", "examples", "docs")
 FILES: Final = ("pyproject.toml", "hatch_build.py", "README.md")
 # Builds that the cache keeps, of about 15 MB each.
 MAX_CACHED: Final = 8
+COMPILER_VARIABLES: Final = ("CC", "CFLAGS", "LDFLAGS")
 CHECK: Final = """
 import importlib, sys
 pure = [name for name in sys.argv[1:] if not importlib.import_module(name).__file__.endswith(".so")]
@@ -47,26 +51,54 @@ def env(copy: Path) -> dict[str, str]:
     return os.environ | {"PYTHONPATH": str(copy)}
 
 
+def adopt(emulator: Path, python_version: str, optimization: int) -> None:
+    """Cache the libraries of a container image's ``emulator``, which saves compiling them again.
+
+    They are ignored unless this environment would build the same from the working tree.
+    """
+    record = emulator / hatch_build.RECORD.relative_to(hatch_build.EMULATOR)
+    pins = (ROOT / "requirements-build.lock").read_text().split()
+    if (
+        python_version == sys.version
+        and record.read_text() == hatch_build.record()
+        and f"mypy=={importlib.metadata.version('mypy')}" in pins
+        and not any(name in os.environ for name in COMPILER_VARIABLES)
+    ):
+        _store(emulator, (record, *emulator.rglob("*.so")), _cached(optimization))
+
+
 def _libraries(optimization: int) -> Path:
     """A directory with the build's results, cached by the sources and the tools."""
-    home = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
-    cache = home / "podwire-test-peers/compiled"
-    built = cache / _key(optimization)
+    built = _cached(optimization)
     if not built.exists():
-        cache.mkdir(parents=True, exist_ok=True)
-        with tempfile.TemporaryDirectory(prefix="podwire-mypyc-") as folder:
-            results = hatch_build.compile_in(Path(folder), optimization)
-            partial = Path(tempfile.mkdtemp(dir=cache))
-            for result in results:
-                copy = partial / result.relative_to(hatch_build.EMULATOR)
-                copy.parent.mkdir(parents=True, exist_ok=True)
-                shutil.copy(folder / result, copy)
-        if not built.exists():  # another run may have been faster
-            partial.rename(built)
+        with tempfile.TemporaryDirectory(prefix="podwire-mypyc-") as name:
+            folder = Path(name)
+            results = hatch_build.compile_in(folder, optimization)
+            _store(folder / hatch_build.EMULATOR, [folder / each for each in results], built)
     built.touch()
+    return built
+
+
+def _cached(optimization: int) -> Path:
+    home = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
+    return home / "podwire-test-peers/compiled" / _key(optimization)
+
+
+def _store(emulator: Path, files: Iterable[Path], built: Path) -> None:
+    """Copy a build's files into the cache, and remove the least recently used builds."""
+    cache = built.parent
+    cache.mkdir(parents=True, exist_ok=True)
+    partial = Path(tempfile.mkdtemp(dir=cache))
+    for file in files:
+        copy = partial / file.relative_to(emulator)
+        copy.parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(file, copy)
+    if built.exists():  # another run was faster
+        shutil.rmtree(partial)
+    else:
+        partial.rename(built)
     for old in sorted(cache.iterdir(), key=os.path.getmtime)[:-MAX_CACHED]:
         shutil.rmtree(old, ignore_errors=True)
-    return built
 
 
 def _key(optimization: int) -> str:
@@ -76,7 +108,7 @@ def _key(optimization: int) -> str:
             importlib.metadata.version("mypy"),
             importlib.metadata.version("setuptools"),
         ),
-        *(os.environ.get(name) for name in ("CC", "CFLAGS", "LDFLAGS")),
+        *(os.environ.get(name) for name in COMPILER_VARIABLES),
         subprocess.getoutput("${CC:-cc} --version"),
     )
     parts = (hatch_build.record(), (ROOT / "hatch_build.py").read_text(), optimization, tools)
