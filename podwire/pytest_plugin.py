@@ -438,6 +438,9 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any, None]:
             _describe(item)
         report.sections += [(f"podwire: {title}", text) for title, text in state.sections.items()]
         state.sections = {}
+    if report.when == "teardown":
+        # pytest keeps every item until the run ends, which would keep its cluster in memory.
+        state.cluster = state.virtual = None
 
 
 def _observe_teardown(request: Any) -> None:
