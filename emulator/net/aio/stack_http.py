@@ -10,10 +10,12 @@ import contextlib
 import socket
 import ssl
 import sys
+from asyncio.trsock import TransportSocket
 from functools import partial
 from typing import TYPE_CHECKING, Any
+from weakref import WeakKeyDictionary
 
-from aiohttp import ClientConnectorError, HttpVersion, HttpVersion11, __version__, hdrs, web
+from aiohttp import ClientConnectorError, HttpVersion, HttpVersion11, hdrs, web
 from aiohttp.client_exceptions import ClientConnectorCertificateError, ClientConnectorDNSError
 from aiohttp.client_exceptions import ClientConnectorSSLError as ConnectorSSLError
 from aiohttp.connector import BaseConnector
@@ -22,7 +24,6 @@ from aiohttp.helpers import ceil_timeout
 from podwire.emulator.base.tls.webhooks import trusting
 from podwire.emulator.base.usage import current_usage
 from podwire.emulator.net.addr import join_host_port
-from podwire.emulator.net.aio.host_network import HostNetwork
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable
@@ -83,14 +84,16 @@ class StackConnector(BaseConnector):
         super().__init__(loop=network.loop, **options)
         self._network = network
         self._ssl = ssl
+        self._tls_sockets: WeakKeyDictionary[ResponseHandler, TransportSocket] = WeakKeyDictionary()
 
     def _close(self, **options: Any) -> Any:
-        # These versions may not wait for TLS to shut down: a loop that ends would leak the sockets.
-        if __version__.startswith(("3.11.", "3.12.")) and isinstance(self._network, HostNetwork):
-            for protocol, _ in (each for idle in self._conns.values() for each in idle):
-                if protocol.transport is not None:
-                    protocol.transport.abort()
-        return super()._close(**options)
+        closing = super()._close(**options)
+        # TLS shuts down in a round trip, which aiohttp does not await for released connections.
+        # An event loop that ends meanwhile would leak the host's sockets.
+        for each in self._tls_sockets.values():
+            with contextlib.suppress(OSError):  # already closed
+                each.shutdown(socket.SHUT_RD)
+        return closing
 
     def _context(self, req: ClientRequest) -> ssl.SSLContext | None:
         if not req.is_ssl():
@@ -109,7 +112,7 @@ class StackConnector(BaseConnector):
         assert port is not None
         try:
             async with ceil_timeout(timeout.sock_connect, ceil_threshold=timeout.ceil_threshold):
-                _, protocol = await self._network.create_connection(
+                transport, protocol = await self._network.create_connection(
                     self._factory,
                     host,
                     port,
@@ -126,6 +129,8 @@ class StackConnector(BaseConnector):
             if error.errno is None and isinstance(error, TimeoutError):
                 raise
             raise ClientConnectorError(req.connection_key, error) from error
+        if req.is_ssl() and isinstance(own := transport.get_extra_info("socket"), TransportSocket):
+            self._tls_sockets[protocol] = own
         return protocol
 
 

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import gc
 import io
 import sys
 import time
+import warnings
 from asyncio.subprocess import DEVNULL
 from typing import TYPE_CHECKING, Any
 
@@ -16,6 +18,7 @@ from aiohttp import web
 
 from podwire import Cluster, SyncCluster
 from podwire.emulator.base.errors import PodwireError, UsageError
+from tests.support.cluster.diagnosis import set_scene
 from tests.support.cluster.joined_programs import skip_without_namespaces
 
 if TYPE_CHECKING:
@@ -362,3 +365,15 @@ def test_plain_code_has_the_same_cluster(running: Cluster) -> None:
                 assert not cluster.trace("node-0", "web:80").delivered
         with pytest.raises(PodwireError, match="not found"):
             cluster.get("pod/web")
+
+
+@pytest.mark.podwire(nodes=2, dns=False)
+def test_a_loop_that_ends_after_a_command_leaves_no_connection_open(podwire_cluster) -> None:
+    """The command's WebSocket is still shutting down TLS when ``exec`` returns."""
+    asyncio.run(set_scene(podwire_cluster))
+    with warnings.catch_warnings(record=True) as caught:
+        warnings.simplefilter("always")
+        for _ in range(20):
+            assert asyncio.run(podwire_cluster.exec("client", "true")).exit_code == 0
+        gc.collect()
+    assert [str(each.message) for each in caught] == []
