@@ -225,6 +225,8 @@ def _run(connection: socket.socket) -> None:
     """Be the command, and end."""
     code = 1
     try:
+        # First, or the client would take the exit code of an early failure for a process ID.
+        connection.send(msgpack.packb([os.getpid()]))
         signal.signal(signal.SIGCHLD, signal.SIG_DFL)
         connection.settimeout(_REQUEST_S)
         request, streams, _, _ = socket.recv_fds(connection, _MAX_REQUEST, 3)
@@ -236,7 +238,6 @@ def _run(connection: socket.socket) -> None:
         os.environ.update(env)
         sys.argv = ["podwire", *words]
         sys.path += import_path
-        connection.send(msgpack.packb([os.getpid()]))
         if beside:
             _enter_namespaces(beside)
         os.chdir(folder)
