@@ -68,7 +68,7 @@ GATE_CLUSTERS = \
   tests/released/test_protocol.py
 GATE = $(GATE_UNIT) $(GATE_PROPERTY) $(GATE_CLUSTERS)
 # The gate finds only these programs of the host, so it cannot come to depend on an installed peer.
-HOST_PROGRAMS = bash cat env grep sh sleep
+HOST_PROGRAMS = basename bash cat cp dirname env grep sed sh sleep
 GATE_PATH = PATH="$(abspath $(BIN)):$(abspath $(VENV))/host-programs"
 
 test: setup

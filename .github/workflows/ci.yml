@@ -18,7 +18,7 @@ concurrency:
 jobs:
   test:
     runs-on: ubuntu-24.04
-    # .ci/run installs Debian 12's packages as peers.  Their tests need network namespaces.
+    # .ci/install-peers installs Debian 12's packages as peers.  Their tests need network namespaces.
     container:
       image: python:3.11-bookworm
       options: --privileged --init
@@ -28,6 +28,8 @@ jobs:
       HYPOTHESIS_PROFILE: ${{ github.event_name == 'schedule' && 'random' || 'brief' }}
     steps:
       - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # the upgrade tests run earlier releases
       - name: Trust the checkout
         run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: mamba-org/setup-micromamba@v2

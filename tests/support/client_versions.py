@@ -1,7 +1,7 @@
 """Stock kubectl and helm in many versions, from conda-forge, in the user's cache folder.
 
-``python -m tests.support.client_versions [--all]`` fetches those that ``make test`` uses, or every
-minor version that is to be had.  It needs micromamba.
+``python -m tests.support.client_versions [--all]`` fetches those that ``make test-all`` uses, or
+every minor version that is to be had.  It needs micromamba.
 """
 
 from __future__ import annotations

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 pytestmark = pytest.mark.e2e
 
 
-@pytest.mark.timeout(900)  # it has a low priority in `make test`
+@pytest.mark.timeout(900)
 @pytest.mark.parametrize("name", ["leases", "payments", "storefront"])
 def test_a_planted_bug_is_found_and_shrunk(tmp_path: Path, name: str) -> None:
     folder = ROOT / "examples/testing/search"

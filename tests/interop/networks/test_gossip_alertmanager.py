@@ -32,7 +32,7 @@ def alertmanager(host: str, peer: str, home: Path) -> Iterator[None]:
     """Run one at ``host``; the test is skipped if the program is not there."""
     program = find("alertmanager", "usr/bin/prometheus-alertmanager")
     if program is None or not TEMPLATES.exists():
-        pytest.skip("no prometheus-alertmanager with its templates; .ci/run unpacks it")
+        pytest.skip("no prometheus-alertmanager with its templates; run .ci/install-peers")
     (home / "config.yml").write_text(CONFIG)
     command = [program.path, f"--config.file={home}/config.yml", f"--storage.path={home}/data"]
     command += [f"--web.listen-address={host}:9093", f"--cluster.peer={peer}:7946"]

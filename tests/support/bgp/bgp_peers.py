@@ -1,7 +1,8 @@
 """Real BGP daemons for tests: where they are, how they are configured and run.
 
 A daemon is looked for on PATH and in PODWIRE_TEST_BGP, a directory with Debian's packages unpacked
-in ``bird2 bird gobgpd frr exabgp`` (``.ci/run`` makes it).  All run unprivileged on 127.0.0.0/8.
+in ``bird2 bird gobgpd frr exabgp`` (see ``.ci/install-peers``).  All run unprivileged on
+127.0.0.0/8.
 """
 
 from __future__ import annotations
