@@ -23,6 +23,7 @@ from podwire.emulator.cluster.state.authority import Authority
 from podwire.emulator.cluster.state.loopback_ranges import claim_free_range
 from podwire.emulator.host.sockets.control import ControlServer
 from podwire.emulator.net.addr import format_ip
+from tests.support.terminals import name_with_free_block
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -204,10 +205,10 @@ def test_a_role_that_gets_no_addresses_leaves_no_socket_folder(
     short_home.mkdir()
     monkeypatch.setenv("TMPDIR", str(short_home))
     monkeypatch.setenv("PODWIRE_HOME", str(tmp_path / ("d" * 100)))
-    name = f"taken-{os.getpid()}"
+    name = name_with_free_block("taken")
     block, claim = claim_free_range(name)
-    assert block == preferred_range(name)
     with claim:
+        assert block == preferred_range(name)
         said = complaint(capsys, ["node", "--name", "node-0", "--cluster", name])
     assert "choose another name with --cluster" in said
     assert list(short_home.iterdir()) == []

@@ -14,6 +14,7 @@ from podwire.emulator.cluster.spec import plan
 from podwire.emulator.cluster.spec.plan import preferred_range
 from podwire.emulator.cluster.state import loopback_ranges
 from podwire.emulator.cluster.state.loopback_ranges import claim_free_range, share_range
+from tests.support.terminals import name_with_free_block
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -81,12 +82,11 @@ def test_a_program_that_has_the_port_at_all_addresses_is_told(
 
 
 def test_two_whole_clusters_of_one_name_get_two_blocks() -> None:
-    first, claim = claim_free_range(NAME)
-    second, other = claim_free_range(NAME)
-    assert first != second
-    assert preferred_range(NAME) in (first, preferred_range(NAME))
-    claim.close()
-    other.close()
+    name = name_with_free_block("two")
+    first, claim = claim_free_range(name)
+    second, other = claim_free_range(name)
+    with claim, other:
+        assert first == preferred_range(name) != second
 
 
 def test_a_killed_cluster_gets_its_block_back_from_its_last_process() -> None:
