@@ -65,5 +65,5 @@ def test_it_waits_for_other_machines_at_most_as_long_as_its_own_nodes_took(
 ) -> None:
     plan = make_plan(load_spec(None, nodes=20), tmp_path, 40)
     plan = replace(plan, member=Membership("b", None, ("first", 7443)))
-    took_s = podwire.run(lambda: barrier_ends_after_s(plan, others_s))
+    took_s = podwire.run(lambda: barrier_ends_after_s(plan, others_s), time="virtual")
     assert took_s == pytest.approx(expected_s, abs=0.1)
