@@ -12,7 +12,7 @@ install = index=$(INDEX); $(BIN)/uv pip install --quiet --python $(BIN)/python \
 unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: setup demo test test-all test-rest test-compose test-compiled test-lowest test-chart thorough unit \
-  gate-checks gate-unit gate-property gate-clusters \
+  gate-checks gate-unit gate-clusters \
   rest-concurrent rest-suite rest-builds rest-serial \
   lint wording types python-types dashboard-types contracts coverage torture conformance clients \
   docs docs-serve generate screenshots bench bench-figures bench-quick compiled pure wheel clean
@@ -51,8 +51,7 @@ workers = -n $$(($(1) > 1 ? $(1) : 0)) --maxprocesses 8 --dist loadfile --no-loa
 
 # The gate: five minutes on two cores.  Tiers are paths, so a worker imports only the tests of its tier.
 GATE_CHECKS = lint python-types contracts docs
-GATE_UNIT = tests/unit
-GATE_PROPERTY = tests/property
+GATE_UNIT = tests/unit tests/property
 # Whole clusters: each pod network and kind of fault, both tutorials, standalone components, the
 # pytest plugin and the released interface.
 GATE_CLUSTERS = \
@@ -66,23 +65,20 @@ GATE_CLUSTERS = \
   tests/e2e/cli/test_selected_cluster.py \
   tests/released/test_interface.py \
   tests/released/test_protocol.py
-GATE = $(GATE_UNIT) $(GATE_PROPERTY) $(GATE_CLUSTERS)
+GATE = $(GATE_UNIT) $(GATE_CLUSTERS)
 # The gate finds only these programs of the host, so it cannot come to depend on an installed peer.
 HOST_PROGRAMS = basename bash cat cp dirname env grep sed sh sleep
 GATE_PATH = PATH="$(abspath $(BIN)):$(abspath $(VENV))/host-programs"
 
 test: setup
-	@$(CONCURRENT_STEPS) gate-checks gate-unit gate-property gate-clusters
+	@$(CONCURRENT_STEPS) gate-checks gate-unit gate-clusters
 
 # With a low priority, these use the CPU time that the tests leave.
 gate-checks:
 	@nice -n 5 $(STEPS) --jobs 1 $(GATE_CHECKS)
 
 gate-unit: $(VENV)/host-programs
-	$(GATE_PATH) $(PYTEST) $(call workers,$(CPUS) / 2) -m "not serial" $(GATE_UNIT)
-
-gate-property: $(VENV)/host-programs
-	$(GATE_PATH) $(PYTEST) $(call workers,$(CPUS) / 2) -m "not serial" $(GATE_PROPERTY)
+	$(GATE_PATH) $(PYTEST) $(call workers,$(CPUS)) -m "not serial" $(GATE_UNIT)
 
 gate-clusters: $(VENV)/host-programs
 	$(GATE_PATH) $(PYTEST) $(call workers,$(CPUS)) -m "not serial" $(GATE_CLUSTERS)

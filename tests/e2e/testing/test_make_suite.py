@@ -100,7 +100,7 @@ def test_a_failed_test_fails_the_target(tmp_path: Path, target: str, file: str, 
 def test_a_failed_static_check_fails_the_gate_after_the_tests_ran(tmp_path: Path) -> None:
     code, out = make(tmp_path, {}, "test", "GATE_CHECKS=missing")
     assert code != 0
-    assert out.count("1 passed") == len(GATE_FILES), out
+    assert len((tmp_path / "ran").read_text().splitlines()) == len(GATE_FILES), out
 
 
 @pytest.mark.parametrize(
