@@ -14,6 +14,7 @@ from podwire.emulator.cluster.state.stored import has_state, how_to_go_on
 from podwire.emulator.cluster.state.switches import (
     ask,
     find_etcd_switch,
+    forget_stopped,
     stopped_components,
     switch_of,
 )
@@ -59,6 +60,7 @@ async def status_of_components(
         deleted = await _deleted_nodes(absent, addresses, directory / "kubeconfig", timeout_s)
         # Clients never have a Node object.
         deleted -= {each.name for each in Topology.from_json(plane["topology"]).of_kind("client")}
+        forget_stopped(directory, stopped & deleted)
     nodes = [
         {
             "name": path.stem,

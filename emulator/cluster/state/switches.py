@@ -47,6 +47,14 @@ def stopped_components(directory: Path) -> list[str]:
     return sorted(path.name for path in (directory / SWITCHES).glob("*") if path.is_file())
 
 
+def forget_stopped(directory: Path, names: Iterable[str]) -> None:
+    """Remove the marks of stopped components that will not return."""
+    for switch in (directory / SWITCHES / name for name in names):
+        if switch.is_file():  # not the socket of a component that has started meanwhile
+            with contextlib.suppress(OSError):
+                switch.unlink()
+
+
 def etcd_switch(host: str, port: int) -> Path:
     """Return the socket of the ``podwire etcd`` at this address, which belongs to no cluster."""
     return home() / f".etcd-{quote('127.0.0.1' if host == 'localhost' else host, safe='')}-{port}"
