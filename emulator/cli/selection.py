@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import sys
 from typing import Final
 
 from podwire.emulator.base.commands import CLUSTER_VARIABLE, DEFAULT_CLUSTER, selected_cluster
@@ -22,6 +23,16 @@ def add_name_option(parser: argparse.ArgumentParser, option: str = "name") -> No
 def repeat_name_option(parser: argparse.ArgumentParser) -> None:
     """Accept ``--name`` after a subcommand's action, too."""
     parser.add_argument("--name", default=argparse.SUPPRESS, help=_HELP)
+
+
+def note_selection(args: argparse.Namespace) -> None:
+    """Explain why a subcommand looked for a cluster that does not exist, if the shell chose it."""
+    if not args.is_named and args.name != DEFAULT_CLUSTER:
+        print(
+            f"podwire: {CLUSTER_VARIABLE} selects {args.name!r}; 'podwire list' shows the "
+            "clusters, and --name selects another",
+            file=sys.stderr,
+        )
 
 
 def shell_cluster() -> str:

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cli.lifecycle.other_machines import OtherMachines
 from podwire.emulator.cli.running_cluster import add_name_option, run_async, show
+from podwire.emulator.cli.selection import note_selection
 from podwire.emulator.cluster.client.ending import DOWN_TIMEOUT_S, stop
 from podwire.emulator.cluster.spec.names import check_cluster_name
 from podwire.emulator.cluster.state.contents import own_entries, user_entries
@@ -31,6 +32,7 @@ def run(args: argparse.Namespace) -> int:
         result = "was not running; removed its files"
     else:
         result = "is not running"
+        note_selection(args)
     directory.remove_leftovers()
     directory.remove_kept_logs()
     print(f"cluster {args.name!r} {result}")
@@ -51,10 +53,11 @@ def end_cluster(directory: ClusterDirectory, *, keep: bool = False) -> bool:
     if not directory.is_running():
         return False
     if not (directory.supervisor_socket.exists() or directory.is_held_by_up()):
+        then = "" if keep else ", then run 'podwire down' to remove their files"
+        compose = "docker compose down" if keep else "docker compose down -v"
         raise UsageError(
             f"the components of cluster {name!r} were started separately; stop each one in its "
-            "terminal (Ctrl-C), then run 'podwire down' to remove their files; for containers, "
-            "run 'docker compose down'"
+            f"terminal (Ctrl-C){then}; with Compose, run '{compose}'"
         )
     try:
         run_async(stop(directory, keep=keep))

@@ -150,3 +150,11 @@ def test_kind_does_not_delete_its_default_cluster_while_another_is_selected(stor
     assert (default.exists(), other.exists()) == (True, False)
     assert main(["kind", "delete", "cluster"]) == 0
     assert not default.exists()
+
+
+@pytest.mark.parametrize("command", ["down", "stop"])
+def test_ending_a_missing_cluster_names_the_variable_that_selected_it(command, capsys):
+    assert main([command]) == 0
+    assert "PODWIRE_CLUSTER selects 'other'" in capsys.readouterr().err
+    assert main([command, "--name", "other"]) == 0
+    assert capsys.readouterr().err == ""
