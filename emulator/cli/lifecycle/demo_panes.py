@@ -191,6 +191,8 @@ def _add_shell(tmux: Tmux, status: ClusterStatus) -> None:
     variables["PATH"] = os.pathsep.join((os.path.dirname(sys.executable), *os.get_exec_path()))
     for name, value in variables.items():  # for the panes that the user opens
         tmux.run("set-environment", "-g", name, value)
+    # A login shell, tmux's default, would reset PATH.
+    tmux.run("set-option", "-g", "default-command", 'exec "${SHELL:-/bin/sh}"')
     assignments = [f"{name}={value}" for name, value in variables.items()]
     shell = ("/bin/sh", "-c", _SHELL, "sh", _suggestions(status), tmux.command[0], tmux.command[2])
     tmux.run("set-option", "-g", "mouse", "on")

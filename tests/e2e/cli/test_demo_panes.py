@@ -41,9 +41,11 @@ def test_each_component_has_a_pane_and_the_end_leaves_nothing(home: Path) -> Non
         assert f"podwire poweroff --name {podwire.name} node-1" in podwire.run(screen).out
         podwire.run([*tmux, "send-keys", 'echo "in $PODWIRE_CLUSTER"', "Enter"])
         wait_for("the shell's selection", lambda: f"in {podwire.name}" in podwire.run(screen).out)
-        for_new_panes = podwire.run([*tmux, "show-environment", "-g"]).out.splitlines()
-        assert f"PODWIRE_CLUSTER={podwire.name}" in for_new_panes
-        assert f"KUBECONFIG={status['kubeconfig']}" in for_new_panes
+        podwire.run([*tmux, "new-window"])
+        typed = 'test "$(podwire kubeconfig)" = "$KUBECONFIG" && echo "new $PODWIRE_CLUSTER"'
+        podwire.run([*tmux, "send-keys", typed, "Enter"])
+        wait_for("a new window has it", lambda: f"new {podwire.name}" in podwire.run(screen).out)
+        podwire.run([*tmux, "kill-window"])
         podwire.podwire("hang", "node-1")
         podwire.run([*tmux, "send-keys", "exit", "Enter"])
         wait_for("all files are removed", lambda: not [*odd.iterdir()])
