@@ -174,7 +174,9 @@ def _run(arguments: list[str]) -> int:
     if rest:
         lacks_dashes = chosen in _COMMANDS and "--" not in arguments
         hint = "; put '--' before the command and its options" if lacks_dashes else ""
-        parser.error(f"unrecognized arguments: {' '.join(rest)}{hint}")
+        command_help = f"podwire {chosen} --help" if chosen else "podwire --help"
+        problem = f"unrecognized arguments: {' '.join(rest)}{hint}"
+        parser.exit(2, f"podwire: {problem} (see '{command_help}')\n")
     if command:
         before = args.argv[:-1]
         args.argv = [*before, "--", *command] if before else command
