@@ -33,7 +33,7 @@ GROUPS: Final = {
         "down": "stop a cluster and remove its files",
         "nodes": "add nodes to a running cluster, or remove them",
         "machines": "list the machines of a cluster, join it from another machine, or remove one",
-        "images": "list, load, pull and remove the images that pods can run",
+        "images": "manage the images that pods can run: list, load, pull and remove them",
         "kind": "manage clusters with kind's command line and configuration files",
     },
     "Use a cluster": {
