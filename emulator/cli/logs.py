@@ -64,7 +64,7 @@ def run(args: argparse.Namespace) -> int:
     if not known:
         raise UsageError(
             f"cluster {args.name!r} has no log files: its components were started separately, and "
-            "each one logs to its terminal or container"
+            "each one logs to its terminal or container (Compose: 'docker compose logs')"
         )
     if args.component is not None and args.component not in known:
         raise UsageError(

@@ -126,7 +126,8 @@ def supervisor_of(status: ClusterStatus) -> SupervisorClient:
     if status["supervisor"] is None:
         raise UsageError(
             "the components of this cluster were started separately: stop or "
-            "start each one in its terminal or container, and add a node with 'podwire node'"
+            "start each one in its terminal or container, and add a node with 'podwire node' "
+            "(Compose: 'docker compose up -d --scale node=N')"
         )
     return SupervisorClient(ClusterDirectory(status["name"]).supervisor_socket)
 

@@ -21,6 +21,7 @@ from podwire.emulator.cluster.state.contents import (
     FOLDERS,
     PKI,
     PROCESSES,
+    SWITCHES,
     foreign_entry,
     own_entries,
     reject_mounts,
@@ -91,10 +92,12 @@ class ClusterDirectory:
         other files.
         """
         self._reject_other_files()
+        stop = f"take it down with 'podwire down --name {self.name}'"
+        if (self.path / SWITCHES).is_dir():
+            stop = "stop its components in their terminals or containers,"
         self._take_lock(
             fcntl.LOCK_EX,
-            f"cluster {self.name!r} is already running; take it down with "
-            f"'podwire down --name {self.name}' or start another with --name",
+            f"cluster {self.name!r} is already running; {stop} or start another with --name",
         )
         self.name_holder()
         self._await_processes()

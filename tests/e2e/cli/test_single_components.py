@@ -218,13 +218,16 @@ def test_ctrl_c_ends_each_role_and_leaves_no_socket(terminals: Terminals) -> Non
     assert [node["name"] for node in podwire.status()["nodes"]] == ["node-0"]
     assert re.search(r"node-1 .* no +0 +stopped", podwire.podwire("status").out)
     assert podwire.podwire("status", "node-1", check=False).code == 1
-    assert "the terminal or container of node-1" in podwire.podwire("diagnose", check=False).out
+    report = podwire.podwire("diagnose", check=False).out
+    assert "the terminal or container of node-1" in report
+    assert "kubectl delete node node-1" in report
     podwire.kubectl("delete", "node", "node-1")
     assert "node-1" not in podwire.podwire("status").out
     assert terminals.interrupt("controlplane") == 0
     status = podwire.status()
     assert not status["up"]
     assert not status["controlplane"]["ready"]
+    assert "node-1" not in [each["name"] for each in status.get("stopped", ())]
     lost = "API server is not responding, retrying: "
     wait_for("node-0 tells of it", lambda: lost in terminals.screen("node-0").read_text())
     assert podwire.podwire("status", "controlplane", check=False).code == 1

@@ -68,8 +68,7 @@ def failed_machines(evidence: Evidence) -> Iterator[Obstacle]:
         cause = f"{label} {_STATES.get(state, 'does not respond')}, so {consequence}."
         remedy = f"Restore it: podwire heal {name}"
         if state not in _STATES or name not in evidence.healable:
-            log = log_of(name, is_supervised=evidence.is_supervised)
-            remedy = f"Start or resume its process; its log may say why: {log}"
+            remedy = _restart(evidence, name)
         effects = (reason,) if state not in _STATES else ()
         subject = Subject("Machine", name)
         finding = Finding("machine-down", Depth.MACHINE, cause, remedy, subject, effects, name)
@@ -80,6 +79,17 @@ def failed_machines(evidence: Evidence) -> Iterator[Obstacle]:
         remedy, subject = f"Restore it: podwire heal {name}", Subject("Machine", name)
         finding = Finding("machine-slow", Depth.MACHINE, cause, remedy, subject, node=name)
         yield Obstacle(finding, Breaks.NOTHING, frozenset([name]))
+
+
+def _restart(evidence: Evidence, name: str) -> str:
+    """Return the remedy for a process that no injected fault has stopped."""
+    log = log_of(name, is_supervised=evidence.is_supervised)
+    if evidence.is_supervised:
+        return f"Start or resume its process; its log may say why: {log}"
+    remedy = f"Start or resume its process (Compose: docker compose up -d); for its log, {log}"
+    if evidence.get("Node", name) is not None:
+        remedy += f". If you removed it on purpose, delete its Node: kubectl delete node {name}"
+    return remedy
 
 
 def _lost_hosts(evidence: Evidence) -> Iterator[Obstacle]:

@@ -70,7 +70,7 @@ def _node_problem(pod: Object, node: str, evidence: Evidence) -> _Problem | None
     if not node or has_finished(pod):
         return None
     if node in evidence.silent:
-        text = f"is on {node}, which is down: {quoted(evidence.silent[node])}"
+        text = f"is on {node}, which is down"
         return "pod-node-down", text, f"Restore {node}, or run the pod on another node"
     registered = evidence.get("Node", pod["spec"]["nodeName"])
     if registered is None:
