@@ -93,7 +93,7 @@ class ClusterDirectory:
         """
         self._reject_other_files()
         stop = f"take it down with 'podwire down --name {self.name}'"
-        if (self.path / SWITCHES).is_dir():
+        if os.path.isdir(self.path / SWITCHES):
             stop = "stop its components in their terminals or containers,"
         self._take_lock(
             fcntl.LOCK_EX,
