@@ -30,7 +30,10 @@ def freeze(namespaces: Collection[int], kind: str = "net") -> list[int]:
     stopped: dict[int, None] = {}
     deadline = time.monotonic() + SETTLE_S
     # A process may fork until it has stopped.
-    while new := [pid for pid in _members(namespaces, kind) if pid not in stopped]:
+    while running := [pid for pid in _members(namespaces, kind) if pid not in stopped]:
+        # Parents first: one that is in vfork() can stop only after its child has called exec().
+        children = {child for pid in running for child in with_descendants([pid])[1:]}
+        new = [pid for pid in running if pid not in children]
         stopped.update(dict.fromkeys(new))
         _signal(new, signal.SIGSTOP)
         _settle(new, STOPPED, deadline)

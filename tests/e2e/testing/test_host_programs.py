@@ -27,6 +27,14 @@ trap 'echo signal >> $0; exit' HUP TERM
 (setsid sh -c 'echo $$ > $0.pid; while :; do echo >> $0; sleep 0.01; done' $0 &)
 echo run $$; while :; do sleep 0.05; done
 """
+# Nearly always in vfork(), where a process cannot stop until its child has called exec().
+SPAWNER = """
+import os, sys
+open(sys.argv[1] + ".pid", "w").write(str(os.getpid()))
+slow = [(os.POSIX_SPAWN_OPEN, 0, os.devnull, os.O_RDONLY, 0)] * 5000
+while True:
+    os.waitpid(os.posix_spawn("/bin/true", ["true"], {}, file_actions=slow), 0)
+"""
 OPERATOR = """
 import json, os, ssl, sys, urllib.request as http
 account = "/var/run/secrets/kubernetes.io/serviceaccount/"
@@ -111,6 +119,17 @@ async def test_peers_reach_a_program_before_it_is_ready(running: Cluster) -> Non
     async with running.run(argv, name="first", port=80, ports=[81], stdin=PIPE):
         assert await calling == 0
         assert (await running.trace("node-0", "first:80")).delivered
+
+
+async def test_a_hang_stops_a_program_that_is_starting_another(
+    running: Cluster, tmp_path: Path
+) -> None:
+    file = tmp_path / "spawner"
+    async with running.run([sys.executable, "-c", SPAWNER, str(file)], name="spawner", **QUIET):
+        await eventually(lambda: state_of(file))
+        for _ in range(15):
+            async with running.hang("pod/spawner"):
+                assert state_of(file) == "T"
 
 
 async def test_faults_stop_all_processes_and_the_program_returns(
