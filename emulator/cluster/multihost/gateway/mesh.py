@@ -36,6 +36,8 @@ MAX_DIRECT_RETRY_S: Final = 60.0
 YIELD_S: Final = 0.1
 # How long a new stream waits for the first attempt at a direct link, which outlives the relay.
 DIRECT_WAIT_S: Final = 0.3
+# When the relay is lost, two machines have this long to link before they report each other as lost.
+HANDOVER_S: Final = 2.0
 # How often the first machine repeats its report, which includes round-trip times.
 REPORT_S: Final = 10.0
 # The longest wait for the faults; there are none to wait for while the first machine is away.
@@ -57,6 +59,8 @@ class Peer:
     retry_at: float = 0.0
     retry_s: float = DIRECT_RETRY_S
     was_dialed: asyncio.Event = field(default_factory=asyncio.Event)
+    # Only between the loss of the relay and a direct link, for at most HANDOVER_S.
+    handover: asyncio.Event | None = None
     drops: Counter[str] = field(default_factory=Counter)
 
     @property
@@ -141,7 +145,9 @@ class Mesh:
 
     async def stream_route(self, peer: Peer) -> Link | None:
         """Like ``route``, but briefly wait for a direct link that has not been tried yet."""
-        if self.route(peer) is not peer.link and peer.relay_trip_s is not None:
+        if peer.handover is not None:
+            await peer.handover.wait()
+        elif self.route(peer) is not peer.link and peer.relay_trip_s is not None:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(DIRECT_WAIT_S if peer.dialing else 0):
                     await peer.was_dialed.wait()
@@ -227,6 +233,8 @@ class Mesh:
         peer.links[is_dialed] = link
         peer.retry_at, peer.retry_s = 0.0, DIRECT_RETRY_S
         peer.was_dialed.set()
+        if peer.handover is not None:
+            peer.handover.set()
         self.on_link(link)
         self._spawn(self._forget_when_closed(peer, link, is_dialed))
         self._changed()
@@ -248,6 +256,17 @@ class Mesh:
                     other.relay_trip_s, other.heard_at = None, peer.heard_at
                     other.retry_at, other.retry_s = 0.0, DIRECT_RETRY_S
                     self.want_direct(other)
+                    if not other.links and other.handover is None:
+                        other.handover = asyncio.Event()
+                        self._spawn(self._end_handover(other, other.handover))
+        self._changed()
+
+    async def _end_handover(self, peer: Peer, handover: asyncio.Event) -> None:
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(HANDOVER_S):
+                await handover.wait()
+        peer.handover = None
+        handover.set()
         self._changed()
 
     def _changed(self) -> None:
@@ -312,4 +331,6 @@ class Mesh:
         elif relay is not None and peer.relay_trip_s is not None:
             status["route"], status["silent_s"] = "relayed", relay.silent_s
             status["round_trip_s"] = (relay.round_trip_s or 0.0) + peer.relay_trip_s
+        elif peer.handover is not None:
+            status["route"] = "relayed"
         return status
