@@ -17,7 +17,9 @@ if TYPE_CHECKING:
 
 VARIABLE: Final = "PODWIRE_TEST_SKIPS"
 # Patterns of the tests that may skip in CI too, each with its reason.
-EXPECTED: Final[dict[str, str]] = {}
+EXPECTED: Final = {
+    "*::test_a_node_with_a_pod_takes_less_than_8_mb": "Python 3.11 has no immortal objects",
+}
 
 Report = TypeVar("Report", pytest.TestReport, pytest.CollectReport)
 
