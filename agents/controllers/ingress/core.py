@@ -12,6 +12,7 @@ from podwire.agents.controllers.shared.core.actions import Create, Plan
 from podwire.emulator.kube.client.resource import (
     CLUSTERROLEBINDINGS,
     CLUSTERROLES,
+    CONFIGMAPS,
     DEPLOYMENTS,
     INGRESSCLASSES,
     NAMESPACES,
@@ -98,6 +99,7 @@ def _objects() -> list[Create]:
             _object(f"{rbac}/v1", "ClusterRoleBinding", NAME, namespace="")
             | {"roleRef": role, "subjects": [account]},
         ),
+        (CONFIGMAPS, _object("v1", "ConfigMap", SERVICE)),
         (SERVICES, _object("v1", "Service", SERVICE) | {"spec": _service()}),
         (DEPLOYMENTS, _object("apps/v1", "Deployment", SERVICE) | {"spec": _deployment()}),
     )
@@ -119,6 +121,7 @@ def _deployment() -> Object:
         "args": [
             "/nginx-ingress-controller",
             f"--publish-service=$(POD_NAMESPACE)/{SERVICE}",
+            f"--configmap=$(POD_NAMESPACE)/{SERVICE}",
             f"--controller-class={CONTROLLER}",
             "--ingress-class=nginx",
         ],

@@ -8,11 +8,17 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from podwire.agents.controllers.shared.core.actions import Emit
+from podwire.emulator.kube.apimachinery.objects import name_of
 from podwire.emulator.kube.client.meta import object_reference, uid_of
 from podwire.emulator.kube.metallb.allocation import PREFIXES, REQUESTS
 from podwire.emulator.kube.metallb.kinds import GROUP as METALLB
 from podwire.emulator.userland.ingress.core.rules import ANNOTATIONS as NGINX_ANNOTATIONS
 from podwire.emulator.userland.ingress.core.rules import PREFIX as NGINX
+from podwire.emulator.userland.ingress.core.settings import (
+    CONFIG_MAP,
+    config_map_warnings,
+    value_problem,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
@@ -111,6 +117,8 @@ def findings(
     if kind == "NetworkPolicy":
         is_builtin = "podSelector" in (obj.get("spec") or {})
         return (NO_POLICIES,) if is_builtin and not network.enforces_policies else ()
+    if kind == "ConfigMap" and obj.get("apiVersion") == "v1" and name_of(obj).endswith(CONFIG_MAP):
+        return tuple(config_map_warnings(obj.get("data") or {}))
     holder: Any = obj
     if kind in _POD_TEMPLATES:
         for step in _POD_TEMPLATES[kind]:
@@ -130,6 +138,10 @@ def _of_annotations(network: Features, kind: str, annotations: Mapping[str, Any]
     for key, value in annotations.items():
         if key.startswith(_OF_OTHERS[kind]) and key not in _IMPLEMENTED:
             yield f"the annotation {key} is not emulated: no built-in component reads it"
+        elif key in _IMPLEMENTED and (
+            problem := value_problem(key.removeprefix(NGINX), str(value))
+        ):
+            yield f"the annotation {key} has no effect: {problem}"
         if not key.startswith(_PREFIXES.get(kind, ())) or key in _WITHOUT_WARNING:
             continue
         if key in _OF_BALANCERS:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.agents.controllers.notemulated.core import REASON, warning
 from podwire.agents.controllers.shared.record import ControllerRecord
 from podwire.emulator.kube.client.resource import (
+    CONFIGMAPS,
     INGRESSES,
     NAMESPACES,
     NETWORKPOLICIES,
@@ -21,7 +22,7 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.resource import Resource
 
-RESOURCES: Final = (SERVICES, PODS, NETWORKPOLICIES, NAMESPACES, NODES, INGRESSES)
+RESOURCES: Final = (SERVICES, PODS, NETWORKPOLICIES, NAMESPACES, NODES, INGRESSES, CONFIGMAPS)
 
 
 def start(context: ControllerContext) -> None:

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 LATEST: Final = "1.13.0"
 _FLAGS: Final = (
     "controller-class= ingress-class= publish-service= publish-status-address= "
-    "watch-ingress-without-class"
+    "configmap= watch-ingress-without-class"
 )
 
 

@@ -15,6 +15,7 @@ from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kube.client.informer import SharedInformers
 from podwire.emulator.kube.client.meta import key_of
 from podwire.emulator.kube.client.resource import (
+    CONFIGMAPS,
     ENDPOINTSLICES,
     INGRESSCLASSES,
     INGRESSES,
@@ -32,6 +33,7 @@ from podwire.emulator.userland.ingress.core.rules import (
     status_addresses,
     watches_without_class,
 )
+from podwire.emulator.userland.ingress.core.settings import CONFIG_MAP, config_map_warnings
 from podwire.emulator.userland.ingress.core.template import (
     CERTIFICATES,
     FAKE_CERTIFICATE,
@@ -54,6 +56,8 @@ if TYPE_CHECKING:
 
 CONTROLLER: Final = "k8s.io/ingress-nginx"
 FAKE_SUBJECT: Final = "CN=Kubernetes Ingress Controller Fake Certificate,O=Acme Co"
+# The Service and the ConfigMap of the cluster's built-in controller.
+BUILT_IN: Final = f"ingress-nginx/{CONFIG_MAP}"
 # Changes that come together are obeyed together.
 DEBOUNCE_S: Final = 0.05
 # After the API server has not taken the status of an Ingress.
@@ -79,7 +83,16 @@ class IngressController:
         services = self._follow(SERVICES)
         slices = self._follow(ENDPOINTSLICES)
         slices.add_index(BY_SERVICE, slices_by_service)
-        secrets = self._follow(SECRETS)
+        secrets = self._follow(SECRETS, "type=kubernetes.io/tls")
+        # In a cluster that an earlier release stored, the built-in Deployment lacks the flag.
+        implied = BUILT_IN if self._published == BUILT_IN else ""
+        self._config_map = flag_value(ctx.argv, "configmap", implied)
+        self._defaults: dict[str, str] = {}
+        if self._config_map:
+            namespace, _, name = self._config_map.rpartition("/")
+            self._follow(CONFIGMAPS, f"metadata.name={name}", namespace).add_handler(
+                self._configure
+            )
         self._known = Known(services.lister, slices.lister, secrets.lister)
         self._text = ""
         # By the keys of the Secrets in use: what is in them, and its file; "" if it is wrong.
@@ -89,9 +102,8 @@ class IngressController:
         self._reported: dict[str, None] = {}
         self._served: dict[str, None] = {}
 
-    def _follow(self, resource: Any) -> Any:
-        selector = "type=kubernetes.io/tls" if resource is SECRETS else ""
-        informer = self._informers.informer(resource, field_selector=selector)
+    def _follow(self, resource: Any, selector: str = "", namespace: str = "") -> Any:
+        informer = self._informers.informer(resource, namespace=namespace, field_selector=selector)
         informer.add_handler(lambda *_: self._changed.set())
         return informer
 
@@ -138,6 +150,14 @@ class IngressController:
 
     # -- the configuration -------------------------------------------------------------------------
 
+    def _configure(self, event: str, old: Object | None, new: Object | None) -> None:
+        """Take the defaults from the ConfigMap, and log its new keys without effect."""
+        reported = {*config_map_warnings(self._defaults)}
+        self._defaults = (new or {}).get("data") or {}
+        for text in config_map_warnings(self._defaults):
+            if text not in reported:
+                self._ctx.print(f"ConfigMap {self._config_map}: {text}")
+
     def _ours(self) -> list[Object]:
         classes = self._classes.lister.list()
         return [
@@ -156,7 +176,7 @@ class IngressController:
         """Write the configuration; False if it is as before."""
         ours = self._ours()
         self._report_annotations(ours)
-        hosts = read_hosts(ours, self._known)
+        hosts = read_hosts(ours, self._known, self._defaults)
         before = self._certificates
         certificates = self._write_certificates(dict.fromkeys(host.secret for host in hosts))
         text = configuration(hosts, certificates)
@@ -165,7 +185,7 @@ class IngressController:
         self._text = text
         if self._problem(text):
             ours = self._sound(ours, certificates)
-            text = configuration(read_hosts(ours, self._known), certificates)
+            text = configuration(read_hosts(ours, self._known, self._defaults), certificates)
         self._served = {key_of(each): None for each in ours}
         self._ctx.files.write(CONFIG, text.encode())
         return True
@@ -184,7 +204,7 @@ class IngressController:
         """Leave out the Ingresses that nginx rejects: the others must keep working."""
         sound = []
         for ingress in ingresses:
-            text = configuration(read_hosts([ingress], self._known), certificates)
+            text = configuration(read_hosts([ingress], self._known, self._defaults), certificates)
             problem = self._problem(text)
             if not problem:
                 sound.append(ingress)

@@ -13,7 +13,7 @@ import pytest
 from aiohttp import web
 
 from podwire.emulator.kube.client.errors import ApiUnreachableError
-from podwire.emulator.kube.client.resource import INGRESSES
+from podwire.emulator.kube.client.resource import CONFIGMAPS, DEPLOYMENTS, EVENTS, INGRESSES
 from podwire.emulator.kube.client.rest import RestClient
 from podwire.emulator.userland.workloads.tls_files import self_signed
 from tests.support.certificates import names_in, trusting
@@ -154,3 +154,42 @@ async def test_an_ingress_leads_to_services(
         await cluster.apply(ingress("g", ("/", "Prefix", "api")))
         await cluster.wait("ingress/g", "jsonpath={.status.loadBalancer.ingress[0].ip}")
         assert not failures
+
+
+@pytest.mark.slow
+@pytest.mark.podwire(time="virtual", seed=7, nodes=1)
+@pytest.mark.parametrize("has_flag", [True, False], ids=["current", "stored-by-earlier-release"])
+async def test_the_controller_follows_its_config_map(
+    podwire_cluster: Cluster, *, has_flag: bool
+) -> None:
+    cluster, client = podwire_cluster, podwire_cluster._api.client
+    config_map = (CONFIGMAPS, "ingress-nginx", "ingress-nginx-controller")
+    async with cluster.serve(says("shop"), name="shop", port=80), cluster.session() as http:
+        await cluster.apply(ingress("a", ("/", "Prefix", "shop")))
+        await cluster.apply(ingress("b", ("/", "Prefix", "shop"), proxy_body_size="1m"))
+        await cluster.wait("ingress/b", "jsonpath={.status.loadBalancer.ingress[0].ip}")
+        ip = (await cluster.get("ingress/b"))["status"]["loadBalancer"]["ingress"][0]["ip"]
+        if not has_flag:
+            deployment = await client.get(DEPLOYMENTS, *config_map[1:])
+            args = deployment["spec"]["template"]["spec"]["containers"][0]["args"]
+            args.remove("--configmap=$(POD_NAMESPACE)/ingress-nginx-controller")
+            await client.update(DEPLOYMENTS, deployment)
+            await asyncio.sleep(120)  # of virtual time
+
+        async def statuses() -> list[int]:
+            await asyncio.sleep(5)  # of virtual time
+            found = []
+            for host in ("a.test", "b.test"):
+                headers = {"Host": host, "Connection": "close"}
+                async with http.post(f"http://{ip}", data=bytes(2000), headers=headers) as response:
+                    found.append(response.status)
+            return found
+
+        assert await statuses() == [200, 200]
+        await client.patch(*config_map, {"data": {"proxy-body-size": "1k", "use-gzip": "true"}})
+        assert await statuses() == [413, 200]
+        events = (await client.list(EVENTS)).items
+        (warning,) = [each["message"] for each in events if each["reason"] == "NotEmulated"]
+        assert warning.startswith("the key use-gzip is not emulated")
+        await client.delete(*config_map)
+        assert await statuses() == [200, 200]

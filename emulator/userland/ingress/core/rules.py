@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.meta import annotations_of, key_of
 from podwire.emulator.net.addr import join_host_port
+from podwire.emulator.userland.ingress.core.settings import effective_options
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -122,8 +123,13 @@ def _controller(ingress_class: Mapping[str, Any]) -> str:
     return str((ingress_class.get("spec") or {}).get("controller") or "")
 
 
-def read_hosts(ingresses: Iterable[Mapping[str, Any]], known: Known) -> list[Host]:
-    """The hosts of these Ingresses, those without a name as ANY_HOST, which comes first."""
+def read_hosts(
+    ingresses: Iterable[Mapping[str, Any]], known: Known, defaults: Mapping[str, str] | None = None
+) -> list[Host]:
+    """Return the hosts of these Ingresses, those without a name as ANY_HOST, which comes first.
+
+    ``defaults`` is the data of the controller's ConfigMap.
+    """
     rules: dict[str, dict[tuple[str, str], Rule]] = {ANY_HOST: {}}
     secrets: dict[str, str] = {}
     oldest_first = sorted(
@@ -132,7 +138,7 @@ def read_hosts(ingresses: Iterable[Mapping[str, Any]], known: Known) -> list[Hos
     )
     for ingress in oldest_first:
         spec, namespace = ingress["spec"], namespace_of(ingress)
-        options = options_of(ingress)
+        options = effective_options(options_of(ingress), defaults or {})
         key = f"{namespace}/{name_of(ingress)}"
 
         def add(

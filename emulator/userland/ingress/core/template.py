@@ -5,10 +5,10 @@ All user input is quoted; ``$`` is special only in the target of a rewrite.
 
 from __future__ import annotations
 
-import re
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.userland.ingress.core.rules import ANY_HOST
+from podwire.emulator.userland.ingress.core.settings import TRUE
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -45,8 +45,6 @@ _HEADERS: Final = """\
       proxy_http_version 1.1;
       proxy_redirect off;
 """
-_DURATION: Final = re.compile(r"\d{1,6}")
-_SIZE: Final = re.compile(r"\d{1,9}[kKmMgG]?")
 
 
 def quoted(text: str) -> str:
@@ -126,8 +124,8 @@ def _actions(rule: Rule, host: Host) -> str:
     options, backend = rule.options, rule.backend
     name = "upstream-default-backend" if backend is None else backend.name
     lines = [f"      set $proxy_upstream_name {quoted(name)};\n"]
-    secure = options.get("force-ssl-redirect") == "true" or (
-        host.secret and options.get("ssl-redirect") != "false"
+    secure = options.get("force-ssl-redirect") in TRUE or (
+        host.secret and options.get("ssl-redirect", "true") in TRUE
     )
     if secure:
         lines.append("      if ($scheme = http) { return 308 https://$host$request_uri; }\n")
@@ -142,12 +140,12 @@ def _actions(rule: Rule, host: Host) -> str:
     if target := options.get("rewrite-target"):
         pattern = quoted(f"(?i){rule.path}")
         lines.append(f"      rewrite {pattern} {quoted(target)} break;\n")
-    for option, directive, form, unit in (
-        ("proxy-body-size", "client_max_body_size", _SIZE, ""),
-        ("proxy-read-timeout", "proxy_read_timeout", _DURATION, "s"),
-        ("proxy-connect-timeout", "proxy_connect_timeout", _DURATION, "s"),
+    for option, directive, unit in (
+        ("proxy-body-size", "client_max_body_size", ""),
+        ("proxy-read-timeout", "proxy_read_timeout", "s"),
+        ("proxy-connect-timeout", "proxy_connect_timeout", "s"),
     ):
-        if form.fullmatch(options.get(option, "")):
+        if option in options:
             lines.append(f"      {directive} {options[option]}{unit};\n")
     vhost = options.get("upstream-vhost")
     lines.append(_HEADERS.format(host=_url(vhost) if vhost else "$http_host"))

@@ -19,6 +19,7 @@ from podwire.emulator.userland.ingress.core.rules import (
     status_addresses,
     watches_without_class,
 )
+from podwire.emulator.userland.ingress.core.settings import config_map_warnings
 from podwire.emulator.userland.ingress.core.template import FAKE_CERTIFICATE, configuration
 from podwire.emulator.userland.nginx.core.build import load
 from podwire.emulator.userland.nginx.image_files import DEFAULT_FILES
@@ -70,9 +71,9 @@ def ingress(path: str = "/", kind: str = "Prefix", host: str = "a.test", **optio
     }
 
 
-def loaded(*ingresses: Object) -> Config:
+def loaded(*ingresses: Object, defaults: dict[str, str] | None = None) -> Config:
     """The configuration as the emulated nginx reads it; ConfigError if it refuses it."""
-    text = configuration(read_hosts(ingresses, known()), {})
+    text = configuration(read_hosts(ingresses, known(), defaults), {})
     files = MemoryFiles(
         lambda: 0.0, files={TYPES: DEFAULT_FILES[TYPES], CONFIG: (text.encode(), 0)}
     )
@@ -185,3 +186,37 @@ def test_a_slice_with_a_port_out_of_range_is_skipped(port: int | None) -> None:
     text = configuration(read_hosts([ingress()], objects), {})
     assert "server 10.2.1.2:8080" in text
     assert ("10.2.1.9" in text) == (port in (1, 65535))
+
+
+@pytest.mark.parametrize(
+    ("key", "value", "other"),
+    [
+        ("proxy-body-size", "999999999g", "0"),
+        ("proxy-body-size", "10737418240", "1k"),
+        ("proxy-read-timeout", "999999999", "7"),
+        ("proxy-connect-timeout", "3", "7"),
+        ("ssl-redirect", "False", "true"),
+        ("force-ssl-redirect", "1", "false"),
+    ],
+)
+def test_the_config_map_sets_the_default_of_an_annotation(key: str, value: str, other: str) -> None:
+    def text(annotation: str, default: str) -> str:
+        obj = ingress(**({key: annotation} if annotation else {}))
+        if key == "ssl-redirect":
+            obj["spec"]["tls"] = [{"secretName": "a"}]
+        defaults = {key: default} if default else {}
+        loaded(obj, defaults=defaults)
+        return configuration(read_hosts([obj], known(), defaults), {})
+
+    assert text("", value) == text(value, "") != text("", "")
+    assert text(other, value) == text(other, "") != text("", value)
+    assert text("5 x;", value) == text("", value)
+    assert text("", "5 x;") == text("", "")
+    assert not [*config_map_warnings({key: value})]
+    assert "its value must be" in next(config_map_warnings({key: "5 x;"}))
+
+
+def test_keys_that_ingress_nginx_reads_only_from_annotations_are_no_defaults() -> None:
+    data = {"rewrite-target": "/x", "app-root": "/x"}
+    assert read_hosts([ingress()], known(), data) == read_hosts([ingress()], known())
+    assert len([*config_map_warnings(data)]) == 2

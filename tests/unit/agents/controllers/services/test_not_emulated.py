@@ -43,3 +43,24 @@ def test_annotations_of_other_controllers(kind: str, key: str, *, warns: bool) -
         {"metadata": {"annotations": {key: "x"}}, "spec": {"type": "LoadBalancer"}},
     )
     assert [key in text for text in found] == [True] * warns
+
+
+@pytest.mark.parametrize(
+    ("name", "data", "warns"),
+    [
+        ("ingress-nginx-controller", None, False),
+        ("ingress-nginx-controller", {"allow-snippet-annotations": "true"}, False),
+        ("ingress-nginx-controller", {"proxy-read-timeout": "60s"}, True),
+        ("release-ingress-nginx-controller", {"use-gzip": "true"}, True),
+        ("settings", {"use-gzip": "true"}, False),
+    ],
+)
+def test_the_config_map_of_ingress_nginx(name: str, data: object, *, warns: bool) -> None:
+    obj = {"apiVersion": "v1", "metadata": {"name": name}, "data": data}
+    assert len(findings(ControlPlaneNetwork(), "ConfigMap", obj)) == warns
+
+
+def test_an_invalid_value_of_a_supported_annotation_draws_a_warning() -> None:
+    obj = {"metadata": {"annotations": {"nginx.ingress.kubernetes.io/proxy-body-size": "8 MB"}}}
+    (text,) = findings(ControlPlaneNetwork(), "Ingress", obj)
+    assert "proxy-body-size has no effect: its value must be a size" in text

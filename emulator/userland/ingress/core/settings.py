@@ -1,0 +1,53 @@
+"""The settings that both an annotation and the controller's ConfigMap can set.
+
+The ConfigMap has the defaults.  As in ingress-nginx, an invalid value counts as absent.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Mapping
+
+# Helm puts the name of the release before it.
+CONFIG_MAP: Final = "ingress-nginx-controller"
+# The values for which Go's strconv.ParseBool returns true.
+TRUE: Final = ("1", "t", "T", "true", "True", "TRUE")
+_BOOLEAN: Final = ("|".join((*TRUE, "0|f|F|false|False|FALSE")), "true or false")
+_SECONDS: Final = (r"[0-9]{1,9}", "a number of seconds without a unit")
+# The pattern of each setting's values, and its description.
+_FORMATS: Final = {
+    "proxy-body-size": (r"[0-9]{1,18}|[0-9]{1,9}[kKmMgG]", "a size such as 8m, or 0 for no limit"),
+    "proxy-connect-timeout": _SECONDS,
+    "proxy-read-timeout": _SECONDS,
+    "ssl-redirect": _BOOLEAN,
+    "force-ssl-redirect": _BOOLEAN,
+}
+# Upstream's manifests set this key.  It only permits annotations that draw their own warning.
+_WITHOUT_WARNING: Final = "allow-snippet-annotations"
+
+
+def value_problem(name: str, value: str) -> str:
+    """Return why a value is invalid, or ""; any value is valid for an unknown name."""
+    if name not in _FORMATS:
+        return ""
+    pattern, expected = _FORMATS[name]
+    return "" if re.fullmatch(pattern, value) else f"its value must be {expected}"
+
+
+def effective_options(annotations: Mapping[str, str], data: Mapping[str, str]) -> dict[str, str]:
+    """Combine an Ingress's annotations, without their prefix, with the ConfigMap's data."""
+    defaults = [(name, data[name]) for name in _FORMATS if name in data]
+    pairs = (*defaults, *annotations.items())
+    return {name: value for name, value in pairs if not value_problem(name, value)}
+
+
+def config_map_warnings(data: Mapping[str, str]) -> Iterator[str]:
+    """Yield one line for each key of the ConfigMap that has no effect."""
+    for key, value in data.items():
+        if problem := value_problem(key, value):
+            yield f"the key {key} has no effect: {problem}"
+        elif key not in _FORMATS and key != _WITHOUT_WARNING:
+            yield f"the key {key} is not emulated: the built-in Ingress controller does not read it"
