@@ -15,6 +15,7 @@ from podwire.emulator.kube.client.announcements import addresses_of
 from podwire.emulator.kube.client.meta import annotations_of, is_deleting, object_reference
 from podwire.emulator.kube.client.resource import SERVICES
 from podwire.emulator.kube.metallb.allocation import (
+    FALLBACK_REASON,
     FROM_POOL,
     AllocationError,
     annotation,
@@ -35,6 +36,8 @@ if TYPE_CHECKING:
 FAILED: Final = "SyncLoadBalancerFailed"
 CLOUD_EVENTS: Final = ("EnsuringLoadBalancer", "EnsuredLoadBalancer", "DeletedLoadBalancer", FAILED)
 METALLB_EVENTS: Final = ("IPAllocated", "AllocationFailed", "ClearAssignment", "UnknownAddressPool")
+# These have no counterpart in a cloud provider or MetalLB.
+OWN_EVENTS: Final = ("FallbackPoolUsed", "AddressChanged")
 # A node that had the address may have left.
 AGAIN_S: Final = 30.0
 # A pool's counters are 64-bit integers, which an IPv6 range can exceed.
@@ -71,21 +74,33 @@ def plan_address(allocator: Allocator, reported: str = "") -> Outcome:
     except AllocationError as error:
         return _plan_failure(allocator, current, str(error), reported)
     pool = _pool_name(config, addresses)
-    patch = _patch(service, addresses, pool)
+    fallback = allocator.fallback_reason() if pool == DEFAULT_POOL else ""
     if addresses == current:
-        is_noted = annotations_of(service).get(FROM_POOL, DEFAULT_POOL) == pool
-        return Outcome(Plan(() if is_noted else (patch,)))
+        return Outcome(Plan(_keep(service, addresses, pool, fallback)))
+    patch = _patch(service, addresses, pool, fallback)
+    moved = _moved(service, addresses, is_requested=bool(requested))
     if pool != DEFAULT_POOL:
         assigned = _event(service, "Normal", "IPAllocated", f"Assigned IP {quoted(addresses)}")
-        return Outcome(Plan((patch, *_cleared(allocator, current), assigned)))
+        return Outcome(Plan((patch, *_cleared(allocator, current), assigned, *moved)))
     actions: tuple[Patch | Emit, ...] = (
         _event(service, "Normal", "EnsuringLoadBalancer", "Ensuring load balancer"),
         patch,
         *_cleared(allocator, current),
         _event(service, "Normal", "EnsuredLoadBalancer", "Ensured load balancer"),
+        *moved,
         *_unknown_pool(service),
+        *_fallback_used(service, fallback),
     )
     return Outcome(Plan(actions))
+
+
+def _keep(
+    service: Object, addresses: Sequence[str], pool: str, fallback: str
+) -> tuple[Patch | Emit, ...]:
+    """Update the annotations of a Service whose addresses stay."""
+    if not _changed_annotations(service, pool, fallback):
+        return ()
+    return (_patch(service, addresses, pool, fallback), *_fallback_used(service, fallback))
 
 
 def _plan_failure(
@@ -95,6 +110,8 @@ def _plan_failure(
     actions: list[Patch | Emit] = []
     if cleared := _cleared(allocator, current):
         actions += (_patch(service, (), ""), *cleared)
+    elif _pool_name(allocator.config, current) == DEFAULT_POOL:
+        actions += _keep(service, current, DEFAULT_POOL, problem if allocator.has_own_pools else "")
     if problem != reported and allocator.has_own_pools:
         text = f'Failed to allocate IP for "{namespace_of(service)}/{name_of(service)}": {problem}'
         actions.append(_event(service, "Warning", "AllocationFailed", text))
@@ -111,6 +128,20 @@ def _cleared(allocator: Allocator, current: tuple[str, ...]) -> tuple[Emit, ...]
     shown = ",".join(current)
     text = f"current IP {shown} not allowed by config, will attempt for new IP assignment"
     return (_event(allocator.service, "Normal", "ClearAssignment", f"{text}: {problem}"),)
+
+
+def _moved(service: Object, addresses: Sequence[str], *, is_requested: bool) -> tuple[Emit, ...]:
+    """Return the event for a Service that loses an address to which clients may connect."""
+    before = addresses_of(service)
+    if {*before} <= {*addresses}:
+        return ()
+    text = f"External address changed from {','.join(before)} to {','.join(addresses)}"
+    return (_event(service, "Normal" if is_requested else "Warning", "AddressChanged", text),)
+
+
+def _fallback_used(service: Object, reason: str) -> tuple[Emit, ...]:
+    text = f"Using the cluster file's {DEFAULT_POOL}; MetalLB would leave this Service pending"
+    return (_event(service, "Warning", "FallbackPoolUsed", f"{text}: {reason}"),) if reason else ()
 
 
 def _unknown_pool(service: Object) -> tuple[Emit, ...]:
@@ -146,11 +177,16 @@ def _event(service: Object, type_: str, reason: str, message: str) -> Emit:
     return Emit(object_reference(service, SERVICES), type_, reason, message)
 
 
-def _patch(service: Object, addresses: Sequence[str], pool: str) -> Patch:
+def _changed_annotations(service: Object, pool: str, fallback: str) -> dict[str, str | None]:
+    wanted = {FROM_POOL: "" if pool == DEFAULT_POOL else pool, FALLBACK_REASON: fallback}
+    found = annotations_of(service)
+    return {key: value or None for key, value in wanted.items() if value != found.get(key, "")}
+
+
+def _patch(service: Object, addresses: Sequence[str], pool: str, fallback: str = "") -> Patch:
     metadata: Object = {"resourceVersion": service["metadata"]["resourceVersion"]}
-    noted = None if pool in ("", DEFAULT_POOL) else pool
-    if noted != annotations_of(service).get(FROM_POOL):
-        metadata["annotations"] = {FROM_POOL: noted}
+    if annotations := _changed_annotations(service, pool, fallback):
+        metadata["annotations"] = annotations
     ingress = [{"ip": each, "ipMode": "VIP"} for each in addresses] or None
     body = {"metadata": metadata, "status": {"loadBalancer": {"ingress": ingress}}}
     return Patch(SERVICES, namespace_of(service), name_of(service), body, "status")

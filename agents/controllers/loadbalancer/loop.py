@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.agents.controllers.loadbalancer.core import (
     CLOUD_EVENTS,
     METALLB_EVENTS,
+    OWN_EVENTS,
     plan_address,
     plan_counters,
 )
@@ -126,7 +127,7 @@ CONTROLLER = ControllerRecord(
     "service-lb",
     LoadBalancerLoop,
     informers=(SERVICES, NODES, NAMESPACES),
-    events=(*CLOUD_EVENTS, *METALLB_EVENTS),
+    events=(*CLOUD_EVENTS, *METALLB_EVENTS, *OWN_EVENTS),
     event_source="service-controller",
     other_sources=tuple((reason, "metallb-controller") for reason in METALLB_EVENTS),
 )

@@ -23,6 +23,10 @@ PREFIXES: Final = ("metallb.io/", "metallb.universe.tf/")
 # The annotations that a user sets, below either prefix.
 REQUESTS: Final = ("address-pool", "loadBalancerIPs", "allow-shared-ip")
 FROM_POOL: Final = "metallb.io/ip-allocated-from-pool"
+# On a Service with an address of the cluster file's pool: why MetalLB would leave it pending.
+FALLBACK_REASON: Final = "podwire.dev/fallback-reason"
+# An explanation names at most this many pools, so that it fits into an Event.
+MAX_POOLS_EXPLAINED: Final = 4
 
 
 class AllocationError(UsageError):
@@ -104,6 +108,32 @@ class Allocator(NamedTuple):
                 return f"pool {first.name} replaces the cluster file's {DEFAULT_POOL}"
         return next(filter(None, map(self._conflict, addresses)), "")
 
+    def fallback_reason(self) -> str:
+        """Return why no IPAddressPool serves a Service that has the cluster file's pool.
+
+        Return "" if the cluster has no IPAddressPool.
+        """
+        if not self.has_own_pools:
+            return ""
+        if name := self._requested_pool():
+            return f"it requests the pool {name}, which is not an IPAddressPool"
+        if wanted := self._requested():
+            return f"it requests {' and '.join(wanted)}, which no IPAddressPool contains"
+        own = [pool for pool in self.config.pools if pool.name != DEFAULT_POOL]
+        reasons = [f"pool {pool.name} {self._why_skipped(pool)}" for pool in own]
+        if len(own) > MAX_POOLS_EXPLAINED:
+            reasons[MAX_POOLS_EXPLAINED:] = ["no other pool matches"]
+        return "; ".join(reasons)
+
+    def _why_skipped(self, pool: Pool) -> str:
+        """Return why a pool does not assign addresses to the Service automatically, or ""."""
+        versions = {ip_version(each.first) for each in pool.ranges}
+        if not self._suffices(versions):
+            return f"has no IPv{min({*service_versions(self.service)} - versions)} addresses"
+        if not self._admits(pool):
+            return "has a serviceAllocation that does not select the Service"
+        return "" if pool.auto_assign else "has autoAssign: false"
+
     def _in_order(self, addresses: Iterable[str]) -> tuple[str, ...]:
         """Return the first address of each of the Service's families."""
         found = {_version(each): each for each in reversed([*addresses])}
@@ -163,12 +193,7 @@ class Allocator(NamedTuple):
             if not self._admits(named[0]):
                 raise AllocationError(f"pool {name} not compatible for ip assignment")
             return named
-        own = [
-            pool
-            for pool in pools
-            if pool.name != DEFAULT_POOL and pool.auto_assign and self._admits(pool)
-            if self._suffices({ip_version(each.first) for each in pool.ranges})
-        ]
+        own = [pool for pool in pools if pool.name != DEFAULT_POOL and not self._why_skipped(pool)]
         return sorted(own, key=_rank) or [pool for pool in pools if pool.name == DEFAULT_POOL]
 
     def _admits(self, pool: Pool) -> bool:

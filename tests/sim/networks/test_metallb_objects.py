@@ -119,7 +119,7 @@ def test_a_tutorial_on_a_flat_cluster() -> None:
             await cluster.apply(pool("172.17.6.0/30"))
             assert (await settled(cluster))[0] == "172.17.6.0"
             reasons = {each["reason"] for each in (await client.list(EVENTS)).items}
-            assert {"IPAllocated", "ClearAssignment", "nodeAssigned"} <= reasons
+            assert {"IPAllocated", "ClearAssignment", "nodeAssigned", "AddressChanged"} <= reasons
 
             await cluster.delete("namespace/metallb-system")
             await asyncio.sleep(60)

@@ -5,14 +5,16 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
+from hypothesis import given as for_all
+from hypothesis import strategies as st
 
 from podwire.agents.controllers.loadbalancer.core import Outcome, plan_address
 from podwire.agents.controllers.shared.core.actions import Emit, Patch, Plan
 from podwire.emulator.kube.client.announcements import addresses_of
-from podwire.emulator.kube.metallb.allocation import Allocator
-from podwire.emulator.kube.metallb.model import Defaults
+from podwire.emulator.kube.metallb.allocation import FALLBACK_REASON, Allocator
+from podwire.emulator.kube.metallb.model import DEFAULT_POOL, Defaults
 from podwire.emulator.kube.metallb.objects import read_config
-from podwire.emulator.net.addr import Prefix
+from podwire.emulator.net.addr import Prefix, parse_address
 
 Object = dict[str, Any]
 POOL = Prefix.parse("172.17.7.128/29")
@@ -93,3 +95,56 @@ def test_other_kinds_of_services_are_left_alone_and_lose_ours() -> None:
     assert plan(service(loadBalancerClass="other")) == Plan()
     assert plan(service(type="ClusterIP")) == Plan()
     assert given(plan(service("172.17.7.130", type="ClusterIP"))) == ()
+
+
+RANGES = {4: "10.9.{}.1/32", 6: "fd00:9::{}/128"}
+POOL_SPECS = st.fixed_dictionaries(
+    {"addresses": st.sampled_from([(4,), (6,), (4, 6)]), "autoAssign": st.booleans()},
+    optional={"serviceAllocation": st.just({"namespaces": ["other"]})},
+)
+FAMILIES = st.sampled_from(
+    [
+        {"ipFamilies": ["IPv4"]},
+        {"ipFamilies": ["IPv6"]},
+        {"ipFamilies": ["IPv4", "IPv6"], "ipFamilyPolicy": "RequireDualStack"},
+        {"ipFamilies": ["IPv6", "IPv4"], "ipFamilyPolicy": "PreferDualStack"},
+    ]
+)
+REQUESTS = st.sampled_from(["", "", "", "172.17.7.133", "10.9.0.1", "192.0.2.1"])
+
+
+@for_all(st.lists(st.tuples(st.lists(POOL_SPECS, max_size=5), FAMILIES, REQUESTS), max_size=4))
+def test_the_fallback_and_a_move_are_never_silent(
+    steps: list[tuple[list[Object], Object, str]],
+) -> None:
+    obj = service()
+    for specs, families, requested in steps:
+        pools = [
+            {
+                "kind": "IPAddressPool",
+                "metadata": {"name": f"p{number}"},
+                "spec": spec | {"addresses": [RANGES[v].format(number) for v in spec["addresses"]]},
+            }
+            for number, spec in enumerate(specs)
+        ]
+        config = read_config(pools, Defaults(POOL, pool6=Prefix.parse_any("fd00:1::/120")))
+        obj["spec"] = service(loadBalancerIP=requested, **families)["spec"]
+        allocator = Allocator(config, obj, {}, lambda _: [], lambda _: False)
+        annotations = obj["metadata"].setdefault("annotations", {})
+        before, old_reason = addresses_of(obj), annotations.get(FALLBACK_REASON)
+        found, events = plan_address(allocator), {}
+        for action in found.plan.actions:
+            if isinstance(action, Emit):
+                events[action.reason] = action.message
+            elif isinstance(action, Patch):
+                obj["status"] = action.body["status"]
+                annotations |= action.body["metadata"].get("annotations", {})
+        annotations = obj["metadata"]["annotations"] = {k: v for k, v in annotations.items() if v}
+        after, reason = addresses_of(obj), annotations.get(FALLBACK_REASON)
+        pool = config.pool_of(parse_address(after[0])) if after else None
+        assert bool(reason) == bool(pools and pool and pool.name == DEFAULT_POOL)
+        if reason and reason != old_reason:
+            assert events["FallbackPoolUsed"].endswith(f"pending: {reason}")
+        for lost in {*before} - {*after}:
+            assert lost in events["AddressChanged" if after else "ClearAssignment"]
+        assert not plan_address(allocator, found.problem).plan.actions
