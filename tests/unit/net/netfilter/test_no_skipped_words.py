@@ -36,9 +36,9 @@ def prepared() -> Netfilter:
     "line",
     [
         *("conntrack -L -p tcp -o extended -f ipv4", "conntrack -C", "conntrack -F"),
-        *("iptables -w -A INPUT -p tcp --syn -j ACCEPT", "iptables -V", "iptables -nL INPUT"),
+        *("iptables -w -A INPUT -p tcp --syn -j ACCEPT", "iptables -nL INPUT"),
         *("ipset del a 1.1.1.1", "ipset test a 1.1.1.1", "ipset swap a b", "ipset rename a c"),
-        *("ipset version", "ipset create c hash:ip bucketsize 12", "nft flush ruleset", "nft -v"),
+        *("ipset version", "ipset create c hash:ip bucketsize 12", "nft flush ruleset"),
     ],
 )
 def test_an_unknown_word_is_rejected_in_each_position(line: str) -> None:
@@ -55,7 +55,7 @@ def test_an_unknown_word_is_rejected_in_each_position(line: str) -> None:
     [
         *("conntrack -F -p udp", "conntrack -C -s 1.1.1.1", "conntrack -L -o xml"),
         *("conntrack -L -e NEW", "conntrack -L --state CLOSE", "iptables -L --numeric=no"),
-        *("iptables -F -c 1 1", "ipset create c hash:ip range 1-2", "nft -S list ruleset"),
+        *("iptables -F -c 1 1", "ipset create c hash:ip range 1-2", "nft -j list ruleset"),
     ],
 )
 def test_options_without_an_effect_are_rejected(line: str) -> None:

@@ -349,11 +349,9 @@ class CommandParser:
                 self._take_counters(value)
             case "v":
                 self._command.verbose = True
-            case "w" | "W" if value and not value.isdecimal():
+            case "w" | "W" if value and not value[0].isdecimal():
                 # There is no lock to wait for, as with iptables-nft.
                 raise ParameterError("wait seconds not numeric")
-            case "M":
-                raise ParameterError("--modprobe is not emulated")
             case "4" | "6" if int(letter) != self._version:
                 if not self._in_restore:
                     raise ParameterError(
@@ -428,9 +426,7 @@ class CommandParser:
             raise ParameterError(f"unexpected '!' flag before --{_long_name(letter)}")
         if not (command.letter == "L" and letter == "Z"):
             command.letter = letter
-        if value and (letter in "Vh" or command.chain not in ("", value)):
-            if letter == "h":
-                raise ParameterError(f"help on `{value}' is not emulated")
+        if value and command.chain not in ("", value):
             raise BadArgumentError(f"Bad argument `{value}'")
         command.chain = value or command.chain
         command.zeroes |= letter == "Z"
@@ -468,9 +464,8 @@ class CommandParser:
             raise ParameterError(
                 f"Illegal option `-{_option_text(min(self._listing))}' with this command"
             )
-        if "c" in self._seen and letter == "P":
-            raise ParameterError("-c with -P is not emulated")
-        if "c" in self._seen and letter not in "AIR":
+        # iptables-nft accepts the counters of a policy, and discards them.
+        if "c" in self._seen and letter not in "AIRP":
             raise ParameterError("Illegal option `-c' with this command")
         given = [word for word in "sdpiojf" if word in self._seen]
         if letter not in _RULE_COMMANDS:

@@ -190,9 +190,9 @@ def run_iptables_save(
 def run_iptables_restore(
     netfilter: Netfilter, argv: Sequence[str], stdin: str, *, style: Style = MODERN
 ) -> CommandResult:
-    """Run ``iptables-restore [-n] [-c] [-t] [-w [s]] [-T table]`` on a rule file."""
+    """Run ``iptables-restore [-n] [-c] [-t] [-v] [-w [s]] [-T table]`` on a rule file."""
     program = f"{PROGRAMS[netfilter.version]}-restore"
-    noflush = counters = test = False
+    noflush = counters = test = verbose = False
     only = ""
     words = list(argv)
     while words:
@@ -208,13 +208,13 @@ def run_iptables_restore(
             test = True
         elif name in ("-T", "--table"):
             only = attached or (words.pop(0) if words else "")
-            if only not in TABLES:
-                return CommandResult(1, "", f"{program}: table '{only}' does not exist\n")
+            if not only:
+                return CommandResult(1, "", f"{program}: option '{word}' requires an argument\n")
         elif name in ("-w", "--wait", "-W", "--wait-interval"):
             if not attached and words and words[0].isdigit():
                 words.pop(0)
         elif name in ("-v", "--verbose"):
-            return CommandResult(1, "", f"{program}: {word} is not emulated\n")
+            verbose = True
         elif name in ("-V", "--version"):
             return CommandResult(0, f"{program} {style.version}\n", "")
         else:
@@ -225,7 +225,8 @@ def run_iptables_restore(
         restore(netfilter, stdin, noflush=noflush, counters=counters, test=test, only=only)
     except RestoreError as error:
         return CommandResult(error.exit_code, "", _restore_text(error, program, style))
-    return CommandResult(0, "", "")
+    comments = (line for line in stdin.splitlines(keepends=True) if line.startswith("#"))
+    return CommandResult(0, "".join(comments) if verbose else "", "")
 
 
 def _restore_text(error: RestoreError, program: str, style: Style) -> str:

@@ -5,8 +5,10 @@ Only a node's programs create tables; users add rules with ``iptables``.
 
 from __future__ import annotations
 
+import re
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.net.stack.netfilter.iptables.lexer import SERVICES
 from podwire.emulator.net.stack.netfilter.nftables.listing import Listing, enclose, heading
 from podwire.emulator.net.stack.netfilter.nftables.statements import FAMILY_NAMES
 from podwire.emulator.net.stack.netfilter.result import CommandResult
@@ -21,8 +23,11 @@ if TYPE_CHECKING:
 VERSION: Final = "nftables v1.0.6 (Lester Gooch #5)\n"
 FAMILIES: Final = ("ip", "ip6", "inet", "arp", "bridge", "netdev")
 _TERSE: Final = ("-t", "--terse")
-# Options that change nothing here: no rule has a counter or a user's name.
-_IGNORED: Final = ("-s", "--stateless", "-u", "--guid")
+_SERVICE: Final = ("-S", "--service")
+# Options that change nothing here: no rule has a counter or a user's name, and output is numeric.
+_IGNORED: Final = ("-s", "--stateless", "-u", "--guid", "-N", "--reversedns")
+# A port in the key of a map, or after the address of a translation.
+_PORT: Final = re.compile(r"((?:tcp|udp|sctp) \. |dnat to \S+:)(\d+)")
 _SUPPORTED: Final = (
     "list ruleset|tables|chains|sets|maps [FAMILY], list table|chain|set|map [FAMILY] TABLE [NAME],"
     " flush ruleset, flush table and delete table"
@@ -41,21 +46,29 @@ def run_nft(netfilter: Netfilter, argv: Sequence[str]) -> CommandResult:
     """Run ``nft`` with these arguments."""
     options = [word for word in argv if word.startswith("-")]
     words = " ".join(word for word in argv if not word.startswith("-")).rstrip("; ").split()
-    if list(argv) in (["-v"], ["--version"]):
+    if "-v" in options or "--version" in options:
         return CommandResult(0, VERSION, "")
     for option in options:
-        if option not in (*_TERSE, *_IGNORED):
+        if option not in (*_TERSE, *_SERVICE, *_IGNORED):
             return CommandResult(1, "", f"nft: {option} is not emulated\n")
     if not words:
         return CommandResult(1, "", "nft: no command specified\n")
     listing = Listing(netfilter.clock(), terse=any(option in _TERSE for option in options))
     try:
-        return CommandResult(0, _Program(netfilter, words, listing).run(), "")
+        text = _Program(netfilter, words, listing).run()
     except _FailedError as error:
         before = sum(len(word) + 1 for word in words[: error.at])
         marked = len(words[error.at]) if error.at < len(words) else 1
         text = f"Error: {error}\n{' '.join(words)}\n{' ' * before}{'^' * marked}\n"
         return CommandResult(1, "", text)
+    if any(option in _SERVICE for option in options):
+        text = _PORT.sub(_with_service_name, text)
+    return CommandResult(0, text, "")
+
+
+def _with_service_name(found: re.Match[str]) -> str:
+    name = SERVICES.get(int(found[2]))
+    return f'{found[1]}"{name}"' if name else found[0]
 
 
 class _Program:
