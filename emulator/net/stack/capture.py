@@ -18,13 +18,20 @@ class CaptureHandle:
     """One running capture; devices without Ethernet give bare IP packets."""
 
     def __init__(
-        self, kernel: Kernel, device: Device, sink: Sink, on_gone: Callable[[], None] | None
+        self,
+        kernel: Kernel,
+        device: Device,
+        sink: Sink,
+        on_gone: Callable[[], None] | None,
+        promiscuous: bool,
     ) -> None:
         self._kernel = kernel
         self._sink = sink
         self._on_gone = on_gone
         self._device: Device | None = device
+        self._promiscuous = promiscuous
         self.ethernet = device.ethernet
+        device.promiscuity += promiscuous
         device.taps = (*device.taps, self._tap)
         device.on_removed = (*device.on_removed, self._gone)
         kernel.captures_changed(1)
@@ -40,6 +47,7 @@ class CaptureHandle:
         """Stop capturing; may be called twice."""
         device, self._device = self._device, None
         if device is not None:
+            device.promiscuity -= self._promiscuous
             device.taps = tuple(tap for tap in device.taps if tap != self._tap)
             device.on_removed = tuple(call for call in device.on_removed if call != self._gone)
             self._kernel.captures_changed(-1)

@@ -287,14 +287,20 @@ class Kernel:
     # -- observing -------------------------------------------------------------------------------
 
     def capture(
-        self, ns: NetNs | str, dev: str, sink: Sink, on_gone: Callable[[], None] | None = None
+        self,
+        ns: NetNs | str,
+        dev: str,
+        sink: Sink,
+        on_gone: Callable[[], None] | None = None,
+        *,
+        promiscuous: bool = True,
     ) -> CaptureHandle:
         """Give ``sink`` every frame of a device; ``close()`` the handle to stop.
 
         ``on_gone`` is called if the device is removed before that.
         """
         device = self.as_netns(ns).link_table.get(dev)
-        return CaptureHandle(self, device, sink, on_gone)
+        return CaptureHandle(self, device, sink, on_gone, promiscuous)
 
     def captures_changed(self, change: int) -> None:
         """A capture began (1) or ended (-1); cached flows would bypass it."""

@@ -45,6 +45,7 @@ class LinkInfo:
     hairpin: bool = False
     noarp: bool = False
     promisc: bool = False
+    promiscuity: int = 0
     link_index: int = 0
     link_name: str = ""
     link_netnsid: int = -1

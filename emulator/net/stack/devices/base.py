@@ -65,7 +65,9 @@ class Device:
         self.txqlen = 1000
         self.master: Bridge | None = None
         self.hairpin = False
+        # The flag that ip and ifconfig set, and the count of that flag and of promiscuous captures.
         self.promisc = False
+        self.promiscuity = 0
         self.rx = Counter()
         self.tx = Counter()
         self.rx_dropped = 0
@@ -86,6 +88,7 @@ class Device:
 
     def set_promisc(self, is_on: bool) -> None:
         """Set promiscuous mode, in which a bridge's taps also get the frames that it forwards."""
+        self.promiscuity += is_on - self.promisc
         self.promisc = is_on
         self.ns.kernel.invalidate_flows()
 
@@ -121,6 +124,8 @@ class Device:
             "master": self.master.name if self.master is not None else "",
             "hairpin": self.hairpin,
             "promisc": self.promisc,
+            # A bridge puts its ports into promiscuous mode.
+            "promiscuity": self.promiscuity + (self.master is not None),
             "noarp": not self.arp,
             "rx_packets": self.rx.packets,
             "rx_bytes": self.rx.bytes,

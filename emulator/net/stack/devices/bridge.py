@@ -185,14 +185,14 @@ class Bridge(Device):
                 self._pass_up(skb)
             return
         entry = self.fdb.entries.get(dst)
+        if entry is not None and entry.port is not None and entry.local:
+            if port is not None:
+                self._pass_up(skb)
+            return
+        if self.promiscuity and port is not None:
+            self._tap(skb, False)
         if entry is not None and entry.port is not None:
-            if entry.local:
-                if port is not None:
-                    self._pass_up(skb)
-                return
             out = entry.port
-            if self.promisc and port is not None:
-                self._tap(skb, False)
             if skb.trace is not None:
                 self.trace(
                     skb,

@@ -187,8 +187,7 @@ def render_ip_link(
 
 
 def _with_details(lines: list[str], link: LinkInfo) -> list[str]:
-    # A bridge puts its ports into promiscuous mode.
-    lines[-1] += f" promiscuity {link.promisc + bool(link.master)} "
+    lines[-1] += f" promiscuity {link.promiscuity} "
     if extra := _details(link):
         lines.append(extra)
     if link.master:

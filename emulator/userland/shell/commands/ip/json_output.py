@@ -138,7 +138,7 @@ def link(
     if each.link_netnsid >= 0 and each.qdisc:
         item["link_netnsid"] = each.link_netnsid
     if details:
-        item["promiscuity"] = each.promisc + bool(each.master)
+        item["promiscuity"] = each.promiscuity
         if each.kind not in ("lo", "underlay"):
             item["linkinfo"] = _link_info(each)
     if statistics:
