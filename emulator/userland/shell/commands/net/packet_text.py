@@ -16,7 +16,7 @@ import dns.rrset
 from dns.rdtypes.IN.SRV import SRV
 
 from podwire.emulator.base.errors import WireError
-from podwire.emulator.net.addr import IP_MAX, format_mac
+from podwire.emulator.net.addr import IP_MAX, format_ip, format_mac
 from podwire.emulator.net.wire import icmpv4, ip, ipv4, ipv6, tcp, udp, vxlan
 from podwire.emulator.net.wire.checksum import checksum
 from podwire.emulator.net.wire.describe import (
@@ -174,8 +174,8 @@ class LinePrinter:
         """A frame, or a bare IP packet."""
         if not ethernet:
             return ("ip: " if self._links else "") + self._packet(frame, depth)
-        if len(frame) < HEADER_LEN:
-            return describe_frame(frame)
+        if len(frame) - self.cut < HEADER_LEN:
+            return " [|ether]"
         text = self.payload(frame, depth)
         if not self._links:
             return text
@@ -192,7 +192,9 @@ class LinePrinter:
         """What an Ethernet frame carries."""
         if ethertype(frame) in IP_ETHERTYPES:
             return self._packet(frame[HEADER_LEN:], depth)
-        text = describe_frame(frame)
+        text = describe_frame(frame[: len(frame) - self.cut])
+        if ethertype(frame) == ETHERTYPE_ARP and text.startswith("[|"):
+            return " [|arp]"
         if self._verbose:
             text = text.replace("ARP, ", "ARP, Ethernet (len 6), IPv4 (len 4), ", 1)
         return text.removeprefix("ARP, ") if self._links else text
@@ -200,6 +202,9 @@ class LinePrinter:
     def _packet(self, packet: bytes, depth: int, *, quoted: bool = False) -> str:
         """An IP packet; one that is ``quoted`` in an ICMP error may be truncated."""
         missing = ip.total_length(packet) - len(packet) if ip.has_header(packet) else 0
+        captured = packet[: max(0, len(packet) - self.cut)]
+        if self.cut and not ip.has_header(captured):
+            return " [|ip6]" if ip.is_ipv6(packet) else "IP  [|ip]"
         if quoted and missing > 0:
             packet += bytes(missing)
         try:
@@ -210,10 +215,24 @@ class LinePrinter:
         text = "" if self._links else "IP6 " if ip.is_ipv6(packet) else "IP "
         text += _header_text(packet) if self._verbose else ""
         start, rest = describe_layers(packet, verbose=self._verbose)
+        if self.cut and (name := self._truncated(packet, len(captured), (start, rest))):
+            seen = Seen.of(ip.ethertype_of(packet), packet)
+            return f"{text}{format_ip(seen.src)} > {format_ip(seen.dst)}:  [|{name}]"
         if not ip.is_later_fragment(packet) and not rest.startswith("[|"):
             seen = Seen.of(ip.ethertype_of(packet), packet)
             rest = self._transport(Transport.of(packet), seen, rest, depth, is_whole)
         return f"{text}{start}{rest}"
+
+    def _truncated(self, packet: bytes, size: int, description: tuple[str, str]) -> str:
+        """Return the protocol if the description depends on bytes after the first ``size``."""
+        proto, captured = ip.protocol(packet), packet[:size]
+        if proto in (TCP, UDP, IPIP):
+            is_complete = size >= ip.header_length(packet) + udp.HEADER_LEN
+        else:
+            other = captured.ljust(len(packet), b"\xff")
+            is_complete = describe_layers(other, verbose=self._verbose) == description
+        name = "icmp6" if proto == ipv6.ICMP else _PROTOCOLS.get(proto, "ip").lower()
+        return "" if is_complete else name
 
     def _transport(
         self, upper: Transport, seen: Seen, text: str, depth: int, is_whole: bool
