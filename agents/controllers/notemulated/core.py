@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from podwire.agents.controllers.shared.core.actions import Emit
 from podwire.emulator.kube.apimachinery.objects import name_of
+from podwire.emulator.kube.client.addon_kinds import NOT_ENFORCED, is_unenforced_policy
 from podwire.emulator.kube.client.meta import object_reference, uid_of
 from podwire.emulator.kube.metallb.allocation import PREFIXES, REQUESTS
 from podwire.emulator.kube.metallb.kinds import GROUP as METALLB
@@ -110,14 +111,17 @@ def findings(
 
     ``has_routers`` is whether the cluster has machines that could be MetalLB's BGP peers.
     """
-    if str(obj.get("apiVersion")).startswith(f"{METALLB}/"):
+    group = str(obj.get("apiVersion")).rpartition("/")[0]
+    if is_unenforced_policy(group, kind):
+        return (f"this {kind} ({group}) has no effect: {NOT_ENFORCED}",)
+    if group == METALLB:
         from podwire.emulator.kube.metallb.validation import warnings
 
         return tuple(warnings(kind, obj, has_routers=has_routers, has_ipv6=has_ipv6))
     if kind == "NetworkPolicy":
         is_builtin = "podSelector" in (obj.get("spec") or {})
         return (NO_POLICIES,) if is_builtin and not network.enforces_policies else ()
-    if kind == "ConfigMap" and obj.get("apiVersion") == "v1" and name_of(obj).endswith(CONFIG_MAP):
+    if kind == "ConfigMap" and not group and name_of(obj).endswith(CONFIG_MAP):
         return tuple(config_map_warnings(obj.get("data") or {}))
     holder: Any = obj
     if kind in _POD_TEMPLATES:

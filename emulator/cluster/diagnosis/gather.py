@@ -15,6 +15,8 @@ from podwire.emulator.cluster.diagnosis.core.evidence import Evidence
 from podwire.emulator.host.control.node import NodeClient, OutdatedNodeError
 from podwire.emulator.host.control.transport import UNIX_SOCKETS
 from podwire.emulator.kube.client import resource
+from podwire.emulator.kube.client.addon_kinds import is_gateway_kind, is_unenforced_policy
+from podwire.emulator.kube.client.discovery import discover
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.net.faults import ProcessFault
 from podwire.emulator.net.topology import Topology
@@ -137,6 +139,7 @@ async def _objects(
     custom = networks.find(status["network"]).custom_resources() if status["network"] else ()
     try:
         async with asyncio.timeout(timeout_s):
+            custom = (*custom, *await _addon_resources(api))
             lists = await asyncio.gather(
                 *(api.list(each) for each in RESOURCES),
                 api.list(resource.CONFIGMAPS, "kube-system"),
@@ -149,6 +152,15 @@ async def _objects(
     kinds = [each.kind for each in (*RESOURCES, resource.CONFIGMAPS)]
     kinds += [f"{each.kind}.{each.group}" for each in custom]
     return {kind: found.items for kind, found in zip(kinds, lists, strict=True) if found}, ""
+
+
+async def _addon_resources(api: RestClient) -> list[resource.Resource]:
+    """Return the served kinds of Gateway API, and those of policies that are not enforced."""
+    return [
+        each
+        for each, _ in (await discover(api)).served
+        if is_gateway_kind(each.group, each.kind) or is_unenforced_policy(each.group, each.kind)
+    ]
 
 
 async def list_if_defined(api: RestClient, custom: resource.Resource) -> ObjectList | None:

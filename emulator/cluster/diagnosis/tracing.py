@@ -12,6 +12,7 @@ from podwire.emulator.cluster.diagnosis.core import symptoms
 from podwire.emulator.cluster.diagnosis.core.attempt import Attempt
 from podwire.emulator.cluster.diagnosis.core.causes import explain
 from podwire.emulator.cluster.diagnosis.core.finding import Depth, Finding, Subject
+from podwire.emulator.cluster.diagnosis.core.policies.addons import check_addon_policies
 from podwire.emulator.cluster.diagnosis.core.routing.settings import unconnected_pods
 from podwire.emulator.cluster.diagnosis.core.services.explainer import judged
 from podwire.emulator.cluster.diagnosis.core.services.objects import external_addresses
@@ -113,6 +114,7 @@ async def trace(
         await _check_that_it_exists(targets, wanted, attempt, finding)
     notes += [each async for each in _unseen_faults(injector, attempt)]
     notes += _smaller_mtus(attempt)
+    notes += (each.cause for each in check_addon_policies(evidence))
     hidden = networks.find(status["network"]).hidden_comments if status["network"] else ""
     return Traced(attempt, probes, pods, finding, hidden, notes, evidence)
 

@@ -19,6 +19,7 @@ from podwire.emulator.cluster.diagnosis.core.dns.names import check_aliases
 from podwire.emulator.cluster.diagnosis.core.dns.server import check_server
 from podwire.emulator.cluster.diagnosis.core.families import version_of
 from podwire.emulator.cluster.diagnosis.core.finding import Depth
+from podwire.emulator.cluster.diagnosis.core.policies.addons import check_addon_policies
 from podwire.emulator.cluster.diagnosis.core.policies.blocks import check_blocks
 from podwire.emulator.cluster.diagnosis.core.policies.drops import explain_drop
 from podwire.emulator.cluster.diagnosis.core.policies.ineffective import (
@@ -30,6 +31,7 @@ from podwire.emulator.cluster.diagnosis.core.routing import consequences
 from podwire.emulator.cluster.diagnosis.core.routing.reach import obstacles, survey
 from podwire.emulator.cluster.diagnosis.core.services.checks import check as check_services
 from podwire.emulator.cluster.diagnosis.core.services.explainer import explain as explain_services
+from podwire.emulator.cluster.diagnosis.core.services.gateways import check_gateways
 from podwire.emulator.cluster.diagnosis.core.services.other_family import explain_other_family
 
 if TYPE_CHECKING:
@@ -85,7 +87,9 @@ CHECKS: Final[tuple[Callable[[Evidence], Iterable[Finding]], ...]] = (
     check_clients,
     check_aliases,
     check_services,
+    check_gateways,
     check_policies,
+    check_addon_policies,
     check_ports,
     check_blocks,
     check_kernels,

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.cluster.diagnosis.core.finding import Finding, Subject
 from podwire.emulator.cluster.diagnosis.core.services.addresses import invalid_endpoint, is_within
 from podwire.emulator.cluster.diagnosis.core.services.endpoints import why_no_endpoints
+from podwire.emulator.cluster.diagnosis.core.services.fallback_pool import uses_fallback_pool
 from podwire.emulator.cluster.diagnosis.core.services.ingresses import (
     backend_of,
     class_problem,
@@ -95,6 +96,7 @@ def _is_warming_up(pod: Object, evidence: Evidence) -> bool:
 
 def _of_service(service: Object, evidence: Evidence) -> Iterator[Finding | None]:
     yield pending_load_balancer(service, evidence)
+    yield uses_fallback_pool(service)
     yield unannounced_on_segment(service, evidence)
     if not ports_of(service):
         yield why_no_endpoints(service, evidence)
