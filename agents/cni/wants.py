@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from typing import TYPE_CHECKING
 
 from podwire.emulator.host.control.wants import (
@@ -44,8 +45,8 @@ def bridge_wants(ports: Sequence[BridgePort]) -> Wants:
                 port.veth, port.conf.mtu, master=bridge, hairpin=hairpin, pod=port.addresses[0].ip
             )
         )
-        create.append(f"ip link set {port.veth} master {bridge}")
-        create += [f"brctl hairpin {bridge} {port.veth} on"] * hairpin
+        create.append(shlex.join(("ip", "link", "set", port.veth, "master", bridge)))
+        create += [shlex.join(("brctl", "hairpin", bridge, port.veth, "on"))] * hairpin
     return Wants(
         "cni",
         devices=[WantedDevice(name, addresses=addresses, create=one_command(*create)), *devices],

@@ -43,6 +43,8 @@ class Misconfiguration(NamedTuple):
     ``kind`` is a stable identifier; ``cause`` and ``remedy`` are one sentence each.  Unless
     ``is_local``, the setting is the cluster's, and nodes that report one cause share a finding.
     With ``needs_failed_session``, it counts only while a session of this node is down.
+    ``command`` is the argument list of a command that follows the remedy; Podwire quotes it, and
+    adds ``--name`` to a ``podwire`` command.
     """
 
     kind: str
@@ -51,6 +53,7 @@ class Misconfiguration(NamedTuple):
     peers: Sequence[str] = ()
     is_local: bool = True
     needs_failed_session: bool = False
+    command: Sequence[str] = ()
 
 
 async def _unsupervised(

@@ -1,28 +1,70 @@
-"""The cluster that ``podwire`` commands act on, including the commands that a message suggests."""
+"""The commands that messages suggest, and the cluster that ``podwire`` commands act on.
+
+A suggested command is a ``Command``, never formatted text: only ``str()`` quotes it, and nothing
+rewrites the result.
+"""
 
 from __future__ import annotations
 
+import contextlib
 import os
 import re
-from typing import Final
+import shlex
+from contextvars import ContextVar
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from podwire.emulator.base.printable import CONTROLS, printable
+
+if TYPE_CHECKING:
+    from collections.abc import Generator
 
 DEFAULT_CLUSTER: Final = "podwire"
 # Set by "podwire env": the cluster of the commands that name none.
 CLUSTER_VARIABLE: Final = "PODWIRE_CLUSTER"
-# How to restart a cluster, however it was started.
-RESTART: Final = (
-    "restart it with 'podwire stop' and 'podwire start' (separately started components: in their "
-    "terminals or containers)"
-)
-# Without arguments, as in "(podwire crash)", a fault's command is only mentioned.  So is "up",
-# unless the message advises starting a cluster.
-_COMMAND: Final = (
-    r"\bpodwire (?!(?:cut|impair|crash|poweroff|hang|slow)[)'])"
-    r"(?:exec|shell|trace|diagnose|status|logs|capture|env|kubeconfig|kubectl|calicoctl|ui"
-    r"|cut|impair|crash|poweroff|hang|slow|incident|heal|join|stop|start|down|nodes (?:add|remove)"
-    r"|machines(?: remove| token|(?='))|(?<=one with 'podwire )up|up(?= --fresh|' with its))"
-    r"\b(?! --name| --help|:)"
-)
+_suggested_cluster: Final = ContextVar("suggested_cluster", default="")
+
+
+class Command(NamedTuple):
+    """A command for the user's shell; ``str()`` returns it on one line, safe to paste.
+
+    ``program`` is a literal such as "podwire nodes add".  If ``cluster`` is set, ``--name``
+    follows the program.
+    """
+
+    program: str
+    arguments: tuple[str, ...] = ()
+    cluster: str = ""
+
+    def __str__(self) -> str:
+        name = ("--name", self.cluster) if self.cluster else ()
+        return " ".join(map(_quote, (*self.program.split(" "), *name, *self.arguments)))
+
+
+def _quote(word: str) -> str:
+    if printable(word) == word:
+        return word if word == "!" else shlex.quote(word)
+    # A quote is written in octal too, so that a shell without $'...' still reads a single word.
+    return "$'" + re.sub(f"[{CONTROLS}'\\\\!]", _octal, word) + "'"
+
+
+def _octal(found: re.Match[str]) -> str:
+    errors = "surrogateescape" if "\udc80" <= found[0] <= "\udcff" else "surrogatepass"
+    return "".join(f"\\{byte:03o}" for byte in found[0].encode(errors=errors))
+
+
+def suggest(subcommand: str, *arguments: str) -> Command:
+    """Return a ``podwire`` command for the cluster that ``suggesting_for`` has set."""
+    return Command(f"podwire {subcommand}", arguments, _suggested_cluster.get())
+
+
+@contextlib.contextmanager
+def suggesting_for(cluster: str) -> Generator[None]:
+    """Make ``suggest`` name a cluster ("": none) in this block and in the tasks that it starts."""
+    token = _suggested_cluster.set(cluster)
+    try:
+        yield
+    finally:
+        _suggested_cluster.reset(token)
 
 
 def selected_cluster() -> str:
@@ -35,18 +77,21 @@ def needs_name(cluster: str) -> bool:
     return not cluster == selected_cluster() == DEFAULT_CLUSTER
 
 
-def with_name(text: str, cluster: str) -> str:
-    """Add ``--name`` to the commands in a text that have none."""
-    return re.sub(_COMMAND, lambda found: f"{found[0]} --name {cluster}", text)
+def in_terminal(cluster: str) -> contextlib.AbstractContextManager[None]:
+    """Like ``suggesting_for``, but omit a name that this shell does not need."""
+    return suggesting_for(cluster if needs_name(cluster) else "")
 
 
-def for_cluster(text: str, cluster: str) -> str:
-    """Add ``--name`` to the commands in a text, if they need it; for terminal output."""
-    return with_name(text, cluster) if needs_name(cluster) else text
+def how_to_restart() -> str:
+    """Return how to restart a cluster, however it was started."""
+    return (
+        f"restart it with '{suggest('stop')}' and '{suggest('start')}' (separately started "
+        "components: in their terminals or containers)"
+    )
 
 
 def log_of(component: str, *, is_supervised: bool) -> str:
     """Return where a component's log is; only a supervised cluster has log files."""
     if is_supervised:
-        return f"podwire logs {component}"
+        return str(suggest("logs", component))
     return f"see the terminal or container of {component}"

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING
 
-from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async, show
+from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async
 from podwire.emulator.cluster.diagnosis.core import report
 from podwire.emulator.cluster.diagnosis.settling import settled_findings
 from podwire.emulator.kube.client.config import KubeConfig
@@ -36,7 +36,7 @@ async def _run(args: argparse.Namespace) -> int:
     async with RestClient(config, user_agent="podwire-diagnose") as api:
         findings, evidence = await settled_findings(api, lambda: fetch_status(args))
     if args.output == "json":
-        show(args, json.dumps(report.as_json(findings, evidence), indent=2))
+        print(json.dumps(report.as_json(findings, evidence), indent=2))
     else:
-        show(args, report.as_text(findings, evidence))
+        print(report.as_text(findings, evidence))
     return 1 if findings else 0

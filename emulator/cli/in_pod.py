@@ -32,7 +32,7 @@ def run_kubectl(args: argparse.Namespace, name: str, verb: str, *words: str) -> 
     # Commands on nodes need none of this, and are to start quickly.
     import asyncio
 
-    from podwire.emulator.base.commands import for_cluster
+    from podwire.emulator.base.commands import suggest
     from podwire.emulator.base.errors import PodwireError
     from podwire.emulator.cli import kubectl
     from podwire.emulator.cluster.client.pod_names import locate_pod, node_of
@@ -65,6 +65,6 @@ def run_kubectl(args: argparse.Namespace, name: str, verb: str, *words: str) -> 
     if code and verb == "exec":
         with contextlib.suppress(ApiError, ApiUnreachableError, PodwireError, OSError):
             if run_async(runs_host_program(namespace, pod)):
-                hint = for_cluster(f"podwire join -n {namespace} {pod} -- COMMAND", args.name)
+                hint = suggest("join", "-n", namespace, pod, "--", "COMMAND")
                 print(f"pod {pod} runs a host program; use '{hint}'", file=sys.stderr)
     return code

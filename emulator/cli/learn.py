@@ -6,7 +6,7 @@ import asyncio
 import sys
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.base.commands import CLUSTER_VARIABLE, with_name
+from podwire.emulator.base.commands import CLUSTER_VARIABLE
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cli.selection import shell_cluster
 from podwire.emulator.cluster.spec.names import check_cluster_name
@@ -116,7 +116,7 @@ def _hint(cluster: str, current: Progress) -> int:
     if current.hints_shown == len(hints):
         solution = text.learn_command("solution", cluster)
         parts.append(f"That was the last hint; '{solution}' shows a repair.")
-    print(with_name("\n\n".join(parts), cluster))
+    print(text.in_cluster("\n\n".join(parts), cluster))
     return 0
 
 
@@ -135,7 +135,7 @@ def _check(cluster: str, current: Progress) -> int:
     if not current.is_solved:
         print(f"\nNot solved yet. For a hint, run '{text.learn_command('hint', cluster)}'.")
         return 1
-    print(f"\nSolved.\n\n{with_name(lesson.explanation, cluster)}\n")
+    print(f"\nSolved.\n\n{text.in_cluster(lesson.explanation, cluster)}\n")
     if current.name in catalog.NAMES[:-1]:
         following = catalog.NAMES[catalog.NAMES.index(current.name) + 1]
         print(f"Next lesson: {text.learn_command(following, cluster)}")

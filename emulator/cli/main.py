@@ -15,10 +15,11 @@ import sys
 from typing import TYPE_CHECKING, Final, NoReturn, Protocol, TextIO, cast
 
 from podwire.agents import networks
-from podwire.emulator.base.commands import for_cluster
+from podwire.emulator.base.commands import in_terminal
 from podwire.emulator.base.cpython.tuning import check_variable
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.interrupts import interrupts_deferred
+from podwire.emulator.base.printable import printable
 from podwire.emulator.cli import overview
 from podwire.emulator.cli.overview import SUBCOMMANDS
 
@@ -74,12 +75,9 @@ def main(argv: list[str] | None = None) -> int:
         code = _run(sys.argv[1:] if argv is None else argv)
         sys.stdout.flush()
         return code
-    except UsageError as error:
-        print(f"podwire: {error}", file=sys.stderr)
-        return 2
     except PodwireError as error:
-        print(f"podwire: {error}", file=sys.stderr)
-        return 1
+        print(printable(f"podwire: {error}", keep="\n\t"), file=sys.stderr)
+        return 2 if isinstance(error, UsageError) else 1
     except KeyboardInterrupt:
         return 130
     except BrokenPipeError:
@@ -199,12 +197,13 @@ def _run_on_cluster(subcommand: Subcommand, args: argparse.Namespace, option: st
     args.is_named = getattr(args, option) is not None
     cluster = getattr(args, option) if args.is_named else shell_cluster()
     setattr(args, option, cluster)
-    try:
-        return subcommand.run(args)
-    except PodwireError as error:
-        if error.args == (str(error),):
-            error.args = (for_cluster(with_lost_machines(error, cluster), cluster),)
-        raise
+    with in_terminal(cluster):
+        try:
+            return subcommand.run(args)
+        except PodwireError as error:
+            if error.args == (str(error),):
+                error.args = (with_lost_machines(error, cluster),)
+            raise
 
 
 def _explain_unknown(name: str, arguments: list[str]) -> str:

@@ -8,6 +8,7 @@ import os
 import sys
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.commands import suggest
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cli.selection import add_name_option
 from podwire.emulator.cluster.client.program_keeper import CLIENT_VARIABLES, Keeper, Pod
@@ -108,7 +109,7 @@ async def _create(args: argparse.Namespace, labels: dict[str, str]) -> tuple[Kub
         if not any(node["machine"] == machine and node["node_name"] for node in status["nodes"]):
             raise UsageError(
                 f"machine {machine} has no nodes, and 'run' starts a program only on the machine "
-                f"where it is typed; add one with 'podwire nodes add --machine {machine}'"
+                f"where it is typed; add one with '{suggest('nodes add', '--machine', machine)}'"
             )
         pod["spec"]["nodeSelector"] = {MACHINE_LABEL: machine}
     if args.port is not None:

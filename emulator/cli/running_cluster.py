@@ -8,7 +8,6 @@ import re
 import time
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
-from podwire.emulator.base.commands import for_cluster
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cli.selection import add_name_option as add_name_option
 from podwire.emulator.cluster.client import status
@@ -23,11 +22,6 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 _NAMES_LOST: Final = re.compile(r"machine \S+ has not responded")
-
-
-def show(args: argparse.Namespace, text: str) -> None:
-    """Print a text whose suggested commands must act on the cluster that was named."""
-    print(for_cluster(text, args.name))
 
 
 def with_lost_machines(error: PodwireError, cluster: str) -> str:

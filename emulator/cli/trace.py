@@ -8,7 +8,7 @@ from dataclasses import asdict
 from typing import TYPE_CHECKING
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async, show
+from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async
 from podwire.emulator.cluster.client.faults import injector_of
 from podwire.emulator.cluster.diagnosis.matrix import trace_matrix
 from podwire.emulator.cluster.diagnosis.probing import DEFAULT_TIMEOUT_S, PATIENT_TIMEOUT_S
@@ -138,7 +138,7 @@ async def _run(args: argparse.Namespace) -> int:
                 version=args.version,
             )
             document = {**asdict(matrix), "ok": matrix.ok}
-            show(args, json.dumps(document, indent=2) if is_json else str(matrix))
+            print(json.dumps(document, indent=2) if is_json else str(matrix))
             return 0 if matrix.ok else 1
         traced = await trace(
             api,
@@ -155,8 +155,8 @@ async def _run(args: argparse.Namespace) -> int:
         snapshot = await trace_files.snapshot_for(traced, api, status) if files else None
     try:
         if snapshot is not None:
-            trace_files.write(files, traced.in_cluster(args.name), snapshot)
+            trace_files.write(files, traced, snapshot)
     finally:
         text = traced.text(verbose=args.verbose)
-        show(args, json.dumps(traced.to_json(), indent=2) if is_json else text)
+        print(json.dumps(traced.to_json(), indent=2) if is_json else text)
     return 0 if traced.delivered else 1

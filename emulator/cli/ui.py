@@ -9,7 +9,7 @@ import signal
 import sys
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.base.commands import for_cluster
+from podwire.emulator.base.commands import suggest
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cli.components.foreground import check_ip
 from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async
@@ -112,7 +112,7 @@ async def _as_service(args: argparse.Namespace, url: str) -> AsyncGenerator[None
         if path := os.environ.get(HEALTH_VARIABLE):
             is_ready = await stack.enter_async_context(health_server(path))
             is_ready.set()
-        hint = for_cluster("'podwire ui' prints its URL with the token", args.name)
+        hint = f"'{suggest('ui')}' prints its URL with the token"
         _report(f"serving the dashboard at {args.published}; {hint}")
         yield
 

@@ -8,7 +8,7 @@ import shlex
 import textwrap
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.base.commands import selected_cluster, with_name
+from podwire.emulator.base.commands import Command, selected_cluster
 from podwire.emulator.cluster.state.contents import LESSON
 from podwire.emulator.cluster.state.home import cluster_directory
 from podwire.emulator.learn.lesson import Apply
@@ -20,7 +20,22 @@ if TYPE_CHECKING:
     from podwire.emulator.learn.lesson import Lesson, Step
 
 DEFAULT_CLUSTER: Final = "lesson"
+# Without arguments, as in "(podwire crash)", a fault's command is only mentioned.
+_COMMAND_IN_PROSE: Final = (
+    r"\bpodwire (?!(?:cut|impair|crash|poweroff|hang|slow)[)'])"
+    r"(?:exec|shell|trace|diagnose|status|logs|capture|env|kubeconfig|kubectl|calicoctl|ui"
+    r"|cut|impair|crash|poweroff|hang|slow|incident|heal|join|stop|start|down|nodes (?:add|remove))"
+    r"\b(?! --name| --help|:)"
+)
 _PLAIN_COMMAND: Final = re.compile(r"[\w./:,@%+-]+( [\w./:=,@%+ -]*)?")
+
+
+def in_cluster(prose: str, cluster: str) -> str:
+    """Add ``--name`` to the commands in a lesson's prose, whose author cannot know the cluster.
+
+    Never apply this to text from the cluster or to a solution: see ``base/commands.py``.
+    """
+    return re.sub(_COMMAND_IN_PROSE, lambda found: f"{found[0]} --name {cluster}", prose)
 
 
 def implied_cluster(selected: str) -> str:
@@ -46,7 +61,7 @@ def introduction(lesson: Lesson, cluster: str) -> str:
         _section("Look around (without kubectl, use 'podwire kubectl')", look.strip()),
         _section("Check your repair, get a hint, or remove the cluster", actions),
     )
-    return with_name("\n\n".join(filter(None, parts)), cluster)
+    return in_cluster("\n\n".join(filter(None, parts)), cluster)
 
 
 def outcome(results: Sequence[Result]) -> str:
@@ -79,6 +94,6 @@ def _command_line(step: Step, cluster: str) -> str:
     is_plain = _PLAIN_COMMAND.fullmatch(step.script)
     command = step.script if is_plain else f"sh -ec {shlex.quote(step.script)}"
     if step.node:
-        return f"podwire exec --name {cluster} {step.node} -- {command}"
-    namespace = "" if step.namespace == "default" else f" -n {step.namespace}"
-    return f"kubectl exec{namespace} {step.pod} -- {command}"
+        return f"{Command('podwire exec', (step.node, '--'), cluster)} {command}"
+    namespace = () if step.namespace == "default" else ("-n", step.namespace)
+    return f"{Command('kubectl exec', (*namespace, step.pod, '--'))} {command}"

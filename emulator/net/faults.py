@@ -11,6 +11,7 @@ from __future__ import annotations
 from dataclasses import asdict, dataclass, field
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from podwire.emulator.base.commands import suggest
 from podwire.emulator.base.errors import UsageError
 
 if TYPE_CHECKING:
@@ -228,7 +229,7 @@ class ProcessFault:
     def with_remedy(self) -> str:
         """Return the description, and how to end the fault."""
         cause = "" if self.program else f" (podwire {self.kind})"
-        return f"{self}{cause}; 'podwire heal {self.place}' restores it"
+        return f"{self}{cause}; '{suggest('heal', self.place)}' restores it"
 
     def __str__(self) -> str:
         delay = f"with a delay of {_ms(self.delay_s)}"

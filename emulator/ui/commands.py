@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import json
-import shlex
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from podwire.emulator.base.commands import Command
 from podwire.emulator.base.errors import UsageError
 
 if TYPE_CHECKING:
@@ -65,7 +65,7 @@ def probe_request(body: bytes) -> ProbeRequest:
 
 def command_line(arguments: Sequence[str]) -> str:
     """Return the command, quoted for a shell."""
-    return shlex.join(("podwire", *arguments))
+    return str(Command("podwire", tuple(arguments)))
 
 
 def _options(cluster: str, namespace: str = "default") -> list[str]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import secrets
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.emulator.base.commands import suggesting_for
 from podwire.emulator.cluster.client.faults import injector_of
 from podwire.emulator.cluster.client.status import fetch_status
 from podwire.emulator.cluster.diagnosis.tracing import trace
@@ -31,16 +32,16 @@ class Probes:
         """Run a trace; return its ID, its command and its result, or raise the command's error."""
         wanted, cluster = probe_request(body), self._source.cluster
         status = await fetch_status(cluster)
-        traced = await trace(
-            await self._source.api(status),
-            status,
-            injector_of(status),
-            wanted.source,
-            wanted.target,
-            namespace=wanted.namespace,
-            udp=wanted.udp,
-        )
-        traced = traced.in_cluster(status["name"])
+        with suggesting_for(status["name"]):
+            traced = await trace(
+                await self._source.api(status),
+                status,
+                injector_of(status),
+                wanted.source,
+                wanted.target,
+                namespace=wanted.namespace,
+                udp=wanted.udp,
+            )
         # Random, so that a URL from an earlier run does not select another probe.
         name = secrets.token_hex(4)
         self._kept[name] = way_of(traced)

@@ -6,6 +6,7 @@ import contextlib
 from typing import TYPE_CHECKING, Any
 
 from podwire.agents.calico.confd.core.state import DEFAULT_AS
+from podwire.agents.calico.parts.rack_checks import patch_command
 from podwire.agents.calico.parts.racks import peer_address
 from podwire.agents.calico.resources.kinds import labels_of, resource_key, resource_prefix
 from podwire.agents.calico.resources.net import version_of
@@ -13,6 +14,7 @@ from podwire.agents.calico.resources.selector import parse_selector
 from podwire.agents.calico.resources.validation.fields import parse_as
 from podwire.agents.node.core.attachment import nodes_off_link, wrong_interface
 from podwire.agents.pod_network import Misconfiguration
+from podwire.emulator.base.commands import Command
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import format_ip, ip_version
 
@@ -44,12 +46,12 @@ def misconfigurations(
         stated = str(bgp.get(f"ipv{version}Address") or address).partition("/")[0]
         addresses[version] = stated if stated in own else address
         if stated not in own:
-            patch = f'{{"spec":{{"bgp":{{"ipv{version}Address":"{each}"}}}}}}'
             yield Misconfiguration(
                 "wrong-bgp-address",
                 f"Calico has the BGP address {stated} for {name}, whose address is {address}, so "
                 "other nodes cannot peer with it or route to its pods.",
-                f"Correct the detected address: podwire calicoctl patch node {name} -p '{patch}'",
+                "Correct the detected address",
+                command=patch_command("node", name, bgp={f"ipv{version}Address": str(each)}),
             )
         elif version == 4:
             yield from _wrong_interface(config, own[stated])
@@ -71,8 +73,8 @@ def misconfigurations(
             "no-bgp-peers",
             "Calico's node-to-node mesh is off and there is no BGPPeer, so nodes learn no routes "
             "to each other's pods.",
-            "Add a BGPPeer for a route reflector, or enable the mesh: podwire calicoctl patch "
-            'bgpconfiguration default -p \'{"spec":{"nodeToNodeMeshEnabled":true}}\'',
+            "Add a BGPPeer for a route reflector, or enable the mesh",
+            command=patch_command("bgpconfiguration", "default", nodeToNodeMeshEnabled=True),
             is_local=False,
         )
     if not (has_mesh or needs_routers) and peers and routed and has_others:
@@ -103,8 +105,8 @@ def misconfigurations(
                 "wrong-as-number",
                 f"BGPPeer {peer} expects AS {wanted} at {address}, but {name} is in AS {own_as}, "
                 "so their BGP sessions cannot be established.",
-                f"Correct the number: podwire calicoctl patch bgppeer {peer} "
-                f'-p \'{{"spec":{{"asNumber":{own_as}}}}}\'',
+                "Correct the number",
+                command=patch_command("bgppeer", peer, asNumber=own_as),
                 needs_failed_session=True,
             )
     only_routers = peers and all(_is_router(config, spec) for spec in peers.values())
@@ -117,9 +119,9 @@ def misconfigurations(
                 "tunnel-to-router",
                 f"IPPool {pool} has ipipMode Always, but a router is the next hop of the routes to "
                 "other subnets' pods, so the tunnel ends at the router, which drops its packets.",
-                f"Remove the tunnel: podwire calicoctl patch ippool {pool} "
-                '-p \'{"spec":{"ipipMode":"Never"}}\'',
+                "Remove the tunnel",
                 far,
+                command=patch_command("ippool", pool, ipipMode="Never"),
                 is_local=False,
             )
         # A BGPPeer may tell the router about the pods.
@@ -130,9 +132,9 @@ def misconfigurations(
                     "no-tunnel-across-router",
                     f"IPPool {pool} has {tunnel} Never, but the nodes are in different subnets: "
                     "without a tunnel, the router between them gets pods' packets and drops them.",
-                    f"Use a tunnel between subnets: podwire calicoctl patch ippool {pool} "
-                    f'-p \'{{"spec":{{"{tunnel}":"CrossSubnet"}}}}\'',
+                    "Use a tunnel between subnets",
                     far,
+                    command=patch_command("ippool", pool, **{tunnel: "CrossSubnet"}),
                     is_local=False,
                 )
 
@@ -173,10 +175,9 @@ def _wrong_interface(config: NodeConfig, ip: int) -> Iterator[Misconfiguration]:
         chosen, better, peers = wrong
         remedy = f"Set network.ipAutodetectionMethod to interface={better} in the cluster file."
         if config.system_pods:
-            remedy = (
-                "Select the interface: kubectl -n kube-system set env daemonset/calico-node "
-                f"IP_AUTODETECTION_METHOD=interface={better}"
-            )
+            method = f"IP_AUTODETECTION_METHOD=interface={better}"
+            command = Command("kubectl -n kube-system set env daemonset/calico-node", (method,))
+            remedy = f"Select the interface: {command}"
         yield Misconfiguration(
             "wrong-interface",
             f"Calico on {config.name} chose the interface {chosen} ({format_ip(ip)}), which other "

@@ -13,6 +13,7 @@ from podwire.agents.calico.resources.kinds import labels_of, name_of, namespace_
 from podwire.agents.calico.resources.net import version_of
 from podwire.agents.calico.resources.unenforced import applies_to_workloads
 from podwire.agents.networkpolicy.core.flows import Miss, Ruling, distance, labels_text
+from podwire.emulator.base.commands import Command
 from podwire.emulator.net.stack.ip.family import FAMILIES
 
 if TYPE_CHECKING:
@@ -44,7 +45,7 @@ def rulings(flow: Flow, objects: Objects) -> Iterator[Ruling]:
 
 def _ruling(kind: str, policy: dict[str, Any], flow: Flow, objects: Objects) -> Ruling:
     spec, name, namespace = spec_of(policy), name_of(policy), namespace_of(policy)
-    order, option = spec.get("order"), "" if namespace in ("", "default") else f" -n {namespace}"
+    order, option = spec.get("order"), () if namespace in ("", "default") else ("-n", namespace)
     rank = math.inf if order is None else order - conversion.POLICY_ORDER
     # Policies of equal order are sorted by name; those from Kubernetes share a prefix.
     theirs = f"{flow.own.namespace}/{conversion.POLICY_PREFIX}"
@@ -53,7 +54,7 @@ def _ruling(kind: str, policy: dict[str, Any], flow: Flow, objects: Objects) -> 
         "Calico NetworkPolicy" if namespace else kind,
         name,
         namespace,
-        f"kubectl{option} edit {kind.lower()}.{GROUP} {name}",
+        str(Command("kubectl", (*option, "edit", f"{kind.lower()}.{GROUP}", name))),
         rank=rank or math.copysign(math.ulp(0), -1 if mine < theirs else 1),
         order="no order" if order is None else f"order {order:g}",
     )

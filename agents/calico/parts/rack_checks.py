@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from typing import TYPE_CHECKING, Any
 
 from podwire.agents.calico.parts.racks import peer_address, peer_name
@@ -58,8 +59,10 @@ def _selects(spec: Spec, config: NodeConfig, labels: Mapping[str, str]) -> bool:
         return False
 
 
-def _patch(kind: str, name: str, spec: str) -> str:
-    return f"podwire calicoctl patch {kind} {name} -p '{{\"spec\":{spec}}}'"
+def patch_command(kind: str, name: str, **spec: object) -> tuple[str, ...]:
+    """Return the command that sets fields of a resource's spec."""
+    patch = json.dumps({"spec": spec}, separators=(",", ":"))
+    return "podwire", "calicoctl", "patch", kind, name, "-p", patch
 
 
 def _wrong_numbers(
@@ -73,8 +76,9 @@ def _wrong_numbers(
             "wrong-as-number",
             f"BGPPeer {key} expects AS {wanted} at {format_ip(ip)}, but {router.name} is in "
             f"AS {router.asn}, so its nodes exchange no routes with it.",
-            "Correct the number: " + _patch("bgppeer", key, f'{{"asNumber":{router.asn}}}'),
+            "Correct the number",
             (router.name,),
+            command=patch_command("bgppeer", key, asNumber=router.asn),
             is_local=False,
             needs_failed_session=True,
         )
@@ -83,8 +87,9 @@ def _wrong_numbers(
             "wrong-as-number",
             f"{name} is in AS {own_as}, but {router.name} expects its nodes in AS {router.asn}, so "
             "they exchange no routes.",
-            "Correct the number: " + _patch("node", name, f'{{"bgp":{{"asNumber":{router.asn}}}}}'),
+            "Correct the number",
             (router.name,),
+            command=patch_command("node", name, bgp={"asNumber": router.asn}),
             needs_failed_session=True,
         )
 
@@ -100,6 +105,7 @@ def _no_peer(
         f"Create a BGPPeer with peerIP {address}, asNumber {router.asn} and nodeSelector "
         f"rack == '{config.machine.rack}'."
     )
+    command: tuple[str, ...] = ()
     if (name := peer_name(router.name, ip_version(ip))) in own:
         kind = "wrong-bgp-peer"
         # It also explains the session that fails, whose peer may be no machine.
@@ -108,7 +114,7 @@ def _no_peer(
             f"BGPPeer {name} has the peerIP {own[name].get('peerIP')}, but "
             f"{router.name} has {address}, so {effect}."
         )
-        remedy = "Correct it: " + _patch("bgppeer", name, f'{{"peerIP":"{address}"}}')
+        remedy, command = "Correct it", patch_command("bgppeer", name, peerIP=address)
     elif key := next((key for key in sorted(peers) if peer_address(peers[key]) == ip), ""):
         kind, is_local = "wrong-bgp-peer", True
         selector = peers[key].get("node") or peers[key].get("nodeSelector")
@@ -119,4 +125,4 @@ def _no_peer(
         remedy = (
             f"Correct its nodeSelector or the node's labels; the node is in {config.machine.rack}."
         )
-    return Misconfiguration(kind, cause, remedy, ends, is_local)
+    return Misconfiguration(kind, cause, remedy, ends, is_local, command=command)

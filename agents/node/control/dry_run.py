@@ -5,6 +5,7 @@ The nat table is omitted, as it cannot drop.  So is nftables: only kube-proxy wr
 
 from __future__ import annotations
 
+import shlex
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.net.stack.netfilter.conntrack.connection import (
@@ -13,6 +14,7 @@ from podwire.emulator.net.stack.netfilter.conntrack.connection import (
     Connection,
     Tuple,
 )
+from podwire.emulator.net.stack.netfilter.iptables.lexer import saved_arguments
 from podwire.emulator.net.stack.netfilter.walk import header_tests
 from podwire.emulator.net.stack.packet import ICMP, ICMPV6, TCP, UDP, Packet
 from podwire.emulator.net.wire import icmpv4, icmpv6, ip, ipv4, tcp, udp
@@ -68,9 +70,8 @@ class Verdict(NamedTuple):
     @property
     def repair(self) -> str:
         """The command that removes the rule."""
-        return (
-            f"{'ip6tables' if self.version == 6 else 'iptables'} {self._arguments('-D', 'ACCEPT')}"
-        )
+        program = "ip6tables" if self.version == 6 else "iptables"
+        return shlex.join((program, *saved_arguments(self._arguments("-D", "ACCEPT"))))
 
     def _arguments(self, operation: str, policy: str) -> str:
         table = "" if self.table == "filter" else f"-t {self.table} "

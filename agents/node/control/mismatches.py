@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.node.control.route_mismatches import Difference, route_differences
@@ -60,7 +61,7 @@ def mismatches(
 
 def _device(ns: NetNs, wants: Wants, wanted: WantedDevice, lost: set[str]) -> Iterator[Difference]:
     name = wanted.name
-    change = f"ip link set {name}"
+    change = f"ip link set {shlex.quote(name)}"
 
     def differs(aspect: str, should: str, found: str, repair: str) -> Difference:
         return Difference("device", name, should, found, repair, aspect=aspect, pod=wanted.pod)
@@ -85,9 +86,9 @@ def _device(ns: NetNs, wants: Wants, wanted: WantedDevice, lost: set[str]) -> It
             mtu = mtu._replace(repair="", reason=reason)
         yield mtu
     if wanted.master and wanted.master not in lost:
-        hairpin = [f"brctl hairpin {wanted.master} {name} on"] * wanted.hairpin
+        hairpin = [shlex.join(("brctl", "hairpin", wanted.master, name, "on"))] * wanted.hairpin
         if link.master != wanted.master:
-            repair = one_command(f"{change} master {wanted.master}", *hairpin)
+            repair = one_command(f"{change} master {shlex.quote(wanted.master)}", *hairpin)
             yield differs("master", wanted.master, link.master, repair)
         elif hairpin and not link.hairpin:
             yield differs("hairpin", "hairpin on", "hairpin off", hairpin[0])
@@ -97,7 +98,7 @@ def _device(ns: NetNs, wants: Wants, wanted: WantedDevice, lost: set[str]) -> It
             address = f"{format_ip(ip)}/{length}"
             found = ", ".join(f"{format_ip(other)}/{bits}" for other, bits in held)
             # A device loses its routes with its last address.
-            repair = wants.restart or f"ip addr add {address} dev {name}"
+            repair = wants.restart or f"ip addr add {address} dev {shlex.quote(name)}"
             lost.add(name)
             yield Difference("address", name, address, found, repair)
 
@@ -121,12 +122,14 @@ def _vteps(ns: NetNs, wants: Wants, lost: set[str]) -> Iterator[Difference]:
             continue
         if (other := neighbours.get((device, ip))) != mac:
             address, text = format_ip(ip), format_mac(mac)
-            repair = f"ip neigh replace {address} lladdr {text} dev {device} nud permanent"
+            repair = (
+                f"ip neigh replace {address} lladdr {text} dev {shlex.quote(device)} nud permanent"
+            )
             found = format_mac(other) if other else ""
             yield Difference("neighbour", address, text, found, repair, peer)
         if (dst := entries.get((device, mac))) != peer:
             address, text = format_ip(peer), format_mac(mac)
-            repair = f"bridge fdb replace {text} dev {device} dst {address}"
+            repair = f"bridge fdb replace {text} dev {shlex.quote(device)} dst {address}"
             yield Difference("fdb", text, address, format_ip(dst) if dst else "", repair, peer)
 
 

@@ -43,4 +43,9 @@ def impaired_links(links: Links) -> list[ImpairedLink]:
 def misconfigurations(services: Services) -> list[Misconfigured]:
     """Return the settings that the pod network considers unworkable."""
     found = () if services.pods is None else services.pods.misconfigurations()
-    return [cast("Misconfigured", {**each._asdict(), "peers": [*each.peers]}) for each in found]
+    return [
+        cast(
+            "Misconfigured", {**each._asdict(), "peers": [*each.peers], "command": [*each.command]}
+        )
+        for each in found
+    ]

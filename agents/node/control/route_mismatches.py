@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from typing import TYPE_CHECKING, NamedTuple
 
 from podwire.emulator.net.addr import Prefix, format_ip, ip_version
@@ -77,10 +78,10 @@ def route_differences(
 def _replace_command(route: Route) -> str:
     """The command that installs a route; "" if ``ip`` has no name for its protocol."""
     if route.protocol == "boot":
-        return f"ip route replace {_text(route)}"
+        return _line(f"ip route replace {_text(route)}")
     if route.protocol.isdigit() or route.protocol in PROTOCOLS.values():
         head, nexthop, rest = _text(route).partition(" nexthop")
-        return f"ip route replace {head} proto {route.protocol}{nexthop}{rest}"
+        return _line(f"ip route replace {head} proto {route.protocol}{nexthop}{rest}")
     return ""
 
 
@@ -125,7 +126,7 @@ def _shadowing_routes(
         # Unlike in IPv4, a /128 address has a route in the main table.
         is_address = route.protocol == "kernel" and route.dst.length == 128
         if not (is_pods or is_own or is_direct or is_address):
-            yield hidden.shadowed_by(_text(route), f"ip route del {_text(route)}")
+            yield hidden.shadowed_by(_text(route), _line(f"ip route del {_text(route)}"))
 
 
 def _kind(ns: NetNs, device: str) -> str:
@@ -157,7 +158,14 @@ def _shadowing_rules(
             if route is None or not _leads_as(route, wanted):
                 seen.add((rule, wanted.dst))
                 found = f"ip rule {rule.pref}: {rule.text()}"
-                yield hidden.shadowed_by(found, f"ip rule del pref {rule.pref} {rule.text()}")
+                yield hidden.shadowed_by(
+                    found, _line(f"ip rule del pref {rule.pref} {rule.text()}")
+                )
+
+
+def _line(words: str) -> str:
+    """Quote each word of a command; a device's name has no spaces, but may have shell syntax."""
+    return shlex.join(words.split(" "))
 
 
 def _prefix(route: Route) -> str:

@@ -20,7 +20,7 @@ import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NoReturn
 
-from podwire.emulator.base.commands import DEFAULT_CLUSTER, with_name
+from podwire.emulator.base.commands import DEFAULT_CLUSTER, suggesting_for
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.state.switches import mark_stopped, short_address
 from podwire.emulator.cluster.supervisor.slowness import MIN_RUN_S, RUNS_FOR
@@ -107,7 +107,7 @@ class FaultSwitch:
             client.settimeout(CLIENT_TIMEOUT_S)
             request = json.loads(client.recv(MAX_REQUEST_BYTES))
             if "fail" in request and self._fault is not None:
-                _send(client, {"error": self._fault.with_remedy()})
+                _send(client, {"error": self._with_remedy(self._fault)})
             elif "fail" in request:
                 from podwire.emulator.net.faults import ProcessFault
 
@@ -123,6 +123,10 @@ class FaultSwitch:
                 _send(client, self._state())
             else:
                 _send(client, self._state())
+
+    def _with_remedy(self, fault: ProcessFault) -> str:
+        with suggesting_for(DEFAULT_CLUSTER if self._directory is None else self._directory.name):
+            return fault.with_remedy()
 
     def _state(self) -> dict[str, Any]:
         """Return the component's entry in the status document, as far as it is known here."""
@@ -162,8 +166,7 @@ class FaultSwitch:
             if fault is None:  # healed already
                 _send(client, self._state())
                 return
-            cluster = DEFAULT_CLUSTER if self._directory is None else self._directory.name
-            self._log.warning("%s", with_name(fault.with_remedy(), cluster))
+            self._log.warning("%s", self._with_remedy(fault))
             if fault.kind == CRASH:
                 self._kill_children()
                 self._close_sockets(client)

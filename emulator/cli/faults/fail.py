@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.go_duration import parse_duration_s
 from podwire.emulator.cli.faults.link import add_namespace_option, warn_about_lost
-from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async, show
+from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async
 from podwire.emulator.cluster.client.faults import injector_of
 from podwire.emulator.cluster.faults.targets import split_names
 from podwire.emulator.net.faults import SLOW
@@ -70,7 +70,7 @@ async def _run(args: argparse.Namespace) -> int:
     for faults in plans:
         await injector.add(faults, replace=True)
         for fault in faults:
-            show(args, fault.with_remedy())
+            print(fault.with_remedy())
     if any(fault.program for faults in plans for fault in faults):
         await warn_about_lost(args, status)
     return 0

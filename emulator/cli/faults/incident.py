@@ -5,8 +5,9 @@ from __future__ import annotations
 import sys
 from typing import TYPE_CHECKING
 
+from podwire.emulator.base.commands import suggest
 from podwire.emulator.cli.faults.link import warn_about_lost
-from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async, show
+from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async
 from podwire.emulator.cluster.client.faults import injector_of
 from podwire.emulator.net.faults import INCIDENTS
 
@@ -51,7 +52,7 @@ async def _run(args: argparse.Namespace) -> int:
     for fault in faults:
         print(fault)
     name = args.incident
-    show(args, f"a node can now lose {INCIDENTS[name]}; 'podwire heal {name}' ends the incident")
+    print(f"a node can now lose {INCIDENTS[name]}; '{suggest('heal', name)}' ends the incident")
     for warning in await injector.incident_warnings(faults):
         print(f"warning: {warning}", file=sys.stderr)
     await warn_about_lost(args, status)

@@ -5,7 +5,8 @@ from __future__ import annotations
 import sys
 from typing import TYPE_CHECKING
 
-from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, show
+from podwire.emulator.base.commands import suggest
+from podwire.emulator.cli.running_cluster import add_name_option, fetch_status
 from podwire.emulator.cluster.client.faults import injector_of
 from podwire.emulator.cluster.client.status import lost_machines
 
@@ -59,7 +60,7 @@ async def inject(args: argparse.Namespace, impairment: Impairment) -> int:
     )
     for old in await injector.add([fault], replace=True):
         print(f"podwire: replaced the earlier fault: {old}", file=sys.stderr)
-    show(args, f"{fault}; 'podwire heal' restores the link")
+    print(f"{fault}; '{suggest('heal')}' restores the link")
     _warn_about_transit(fault, status)
     await warn_about_lost(args, status)
     return 0

@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.commands import suggest
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.notices import format_time
 from podwire.emulator.cli.lifecycle.health import RESPONSE_TIMEOUT_S
@@ -53,7 +54,7 @@ def bgp_lines(nodes: Iterable[ComponentStatus]) -> list[str]:
     down = [_describe(name, each) for name, each in ends.values() if not each["up"]]
     lines = [f"BGP sessions: {len(ends) - len(down)} of {len(ends)} established", *down[:MAX_LINES]]
     if len(down) > MAX_LINES:
-        lines.append(f"  and {len(down) - MAX_LINES} more (podwire status -o json)")
+        lines.append(f"  and {len(down) - MAX_LINES} more ({suggest('status', '-o', 'json')})")
     return lines
 
 

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from podwire.emulator.base.commands import suggest
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cli.lifecycle.other_machines import OtherMachines
-from podwire.emulator.cli.running_cluster import add_name_option, run_async, show
+from podwire.emulator.cli.running_cluster import add_name_option, run_async
 from podwire.emulator.cli.selection import note_selection
 from podwire.emulator.cluster.client.ending import DOWN_TIMEOUT_S, stop
 from podwire.emulator.cluster.spec.names import check_cluster_name
@@ -37,7 +38,7 @@ def run(args: argparse.Namespace) -> int:
     directory.remove_kept_logs()
     print(f"cluster {args.name!r} {result}")
     if note := machines.after_down(was_running=was_running):
-        show(args, note)
+        print(note)
     if kept := user_entries(directory.path):
         more = f" and {len(kept) - 1} more" if len(kept) > 1 else ""
         print(f"kept in {directory.path} because Podwire did not create it: {kept[0]}{more}")
@@ -53,7 +54,7 @@ def end_cluster(directory: ClusterDirectory, *, keep: bool = False) -> bool:
     if not directory.is_running():
         return False
     if not (directory.supervisor_socket.exists() or directory.is_held_by_up()):
-        then = "" if keep else ", then run 'podwire down' to remove their files"
+        then = "" if keep else f", then run '{suggest('down')}' to remove their files"
         compose = "docker compose down" if keep else "docker compose down -v"
         raise UsageError(
             f"the components of cluster {name!r} were started separately; stop each one in its "

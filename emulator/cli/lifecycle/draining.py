@@ -8,7 +8,7 @@ import sys
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.base.commands import for_cluster
+from podwire.emulator.base.commands import suggest
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cli.lifecycle.health import write_fault
 from podwire.emulator.cluster.client.faults import injector_of
@@ -102,7 +102,7 @@ class Removal:
         root = self._root(name)
         for volume in self._volumes.pop(name, ()):
             if root is not None or volume.needs_node:
-                warning = for_cluster(describe_volume(volume, name, root), self._status["name"])
+                warning = describe_volume(volume, name, root)
                 print(f"warning: {warning}", file=sys.stderr)
         for pod in self._unconfirmed.pop(name, ()):
             await _delete_stopped(self._client, pod)
@@ -138,7 +138,7 @@ def _why_unreachable(status: ClusterStatus, name: str) -> str:
     for link in machine_links(injector_of(status).faults()) if server != node_end else ():
         is_crossed = link.affects(node_end, server) or link.affects(server, node_end)
         if is_crossed and link.impairment.loss == 100:
-            return f"{link}; 'podwire heal {link.near[0]}' restores it"
+            return f"{link}; '{suggest('heal', str(link.near[0]))}' restores it"
     return ""
 
 

@@ -6,6 +6,7 @@ import asyncio
 import sys
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.commands import suggest
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cli.lifecycle.health import write_fault
 from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async
@@ -119,7 +120,7 @@ async def _join(status: ClusterStatus, adding: Coroutine[None, None, str]) -> st
                     raise PodwireError(fault)
     except TimeoutError:
         raise PodwireError(
-            f"the node was not ready within {START_TIMEOUT_S:.0f} s; see 'podwire logs'"
+            f"the node was not ready within {START_TIMEOUT_S:.0f} s; see '{suggest('logs')}'"
         ) from None
     finally:
         call.cancel()
@@ -136,7 +137,7 @@ def _describe_failed_addition(
         return f"not added: {', '.join([wanted or 'the new node', *following])}"
     skipped = f"; not added: {', '.join(following)}" if following else ""
     return (
-        f"{name} remains in the cluster and joins when it can ('podwire nodes remove {name}' "
+        f"{name} remains in the cluster and joins when it can ('{suggest('nodes remove', name)}' "
         f"removes it){skipped}"
     )
 
@@ -149,12 +150,12 @@ async def _remove(args: argparse.Namespace) -> int:
     for name in args.nodes:
         if any(client["name"] == name for client in status["clients"]):
             raise UsageError(
-                f"{name} is a client, not a node; to change the number of clients, run 'podwire "
-                "stop', then repeat your 'podwire up' command with another --clients"
+                f"{name} is a client, not a node; to change the number of clients, run "
+                f"'{suggest('stop')}', then repeat your 'podwire up' command with another --clients"
             )
         if any(router["name"] == name for router in status.get("routers", ())):
             raise UsageError(
-                f"{name} is a router, not a node; 'podwire poweroff {name}' turns it off"
+                f"{name} is a router, not a node; '{suggest('poweroff', name)}' turns it off"
             )
         if name not in known:
             raise UsageError(f"unknown node {name!r} (available: {', '.join(known)})")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 from typing import TYPE_CHECKING, NamedTuple
 
+from podwire.emulator.base.commands import suggest
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.state.contents import ROSTER
 from podwire.emulator.cluster.state.stored import read_record
@@ -47,8 +48,8 @@ class OtherMachines(NamedTuple):
         if self.member and self.has_nodes and was_running:
             return (
                 "its nodes stay registered until it joins again; on another machine, "
-                f"'podwire machines remove {self.member}' removes them"
+                f"'{suggest('machines remove', self.member)}' removes them"
             )
         if self.others and not (self.member or was_running):
-            return "the other machines were not notified; run 'podwire down' on each of them"
+            return f"the other machines were not notified; run '{suggest('down')}' on each of them"
         return ""

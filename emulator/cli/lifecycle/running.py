@@ -12,7 +12,7 @@ import time
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final, NoReturn
 
-from podwire.emulator.base.commands import for_cluster, with_name
+from podwire.emulator.base.commands import Command, in_terminal
 from podwire.emulator.base.imports import importing
 from podwire.emulator.base.interrupts import interrupts_deferred
 from podwire.emulator.base.open_files import check_limit
@@ -121,7 +121,8 @@ def run_cluster(
             directory.lock()
             if only_new:
                 reject_existing(directory.path)
-            start, said = open_for(directory, request, spec, fresh=fresh)
+            with in_terminal(spec.name):
+                start, said = open_for(directory, request, spec, fresh=fresh)
             if start is Start.RESUMED:
                 request = with_changed_nodes(directory.path, request)
                 spec = request.spec()
@@ -133,7 +134,7 @@ def run_cluster(
         if said:
             # 'podwire start | head -1' has read enough, but wants the cluster.
             with contextlib.suppress(BrokenPipeError):
-                print(for_cluster(said, spec.name), flush=True)
+                print(said, flush=True)
         with interrupts_deferred(), importing("podwire.emulator.cluster.supervisor.launch"):
             from podwire.emulator.cluster.supervisor.launch import prepare
 
@@ -193,7 +194,7 @@ def run_plan(
     where = "" if plan.runs_servers else " on this machine"
     print(f"cluster {plan.spec.name!r} is down{where}" + (f": {end.reason}" if end.reason else ""))
     if end.is_kept:
-        print(for_cluster(how_to_go_on(directory.path), directory.name))
+        print(how_to_go_on(directory.path))
     return 0
 
 
@@ -204,7 +205,8 @@ def _show_logs(folder: Path, stop: threading.Event) -> None:
         new = logs.read()
         lines = list(itertools.islice(new, MAX_LINES_PER_POLL))
         if more := sum(1 for _ in new):
-            lines.append(with_name(f"… {more} more lines, see 'podwire logs'", folder.parent.name))
+            command = Command("podwire logs", (), folder.parent.name)
+            lines.append(f"… {more} more lines, see '{command}'")
         text = "".join(f"{line}\n" for line in lines).encode()
         # Not with sys.stderr: while a stopped terminal blocks the write, its lock would be held.
         with contextlib.suppress(OSError):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from typing import TYPE_CHECKING
 
+from podwire.emulator.base.commands import suggest
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cli.lifecycle.running import add_lifetime_options, run_cluster
 from podwire.emulator.cli.running_cluster import add_name_option
@@ -38,7 +39,9 @@ def _stored_request(directory: ClusterDirectory) -> Request:
     """What the stored cluster was asked for; raises UsageError if there is none."""
     name = directory.name
     if not has_state(directory.path):
-        raise UsageError(f"there is no stored cluster {name!r}; start a new one with 'podwire up'")
+        raise UsageError(
+            f"there is no stored cluster {name!r}; start a new one with '{suggest('up')}'"
+        )
     record = read_record(directory.path)
     if record is None:
         raise UsageError(

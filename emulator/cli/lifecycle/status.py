@@ -13,8 +13,9 @@ import json
 import sys
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.base.commands import for_cluster
+from podwire.emulator.base.commands import suggest
 from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.base.printable import printable
 from podwire.emulator.cli.lifecycle.bgp_sessions import add_bgp_sessions, bgp_lines, router_lines
 from podwire.emulator.cli.lifecycle.health import check_etcd_writes, check_health, disk_faults
 from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async
@@ -203,7 +204,7 @@ def _print_table(status: ClusterStatus, components: list[ComponentStatus]) -> No
         cells = [*(entry.get("rack") or "-" for _ in rack), *cells]
         cells = [*(topology.zone_of(entry["name"]) or "-" for _ in zone), *cells]
         cells = [*(entry.get("ip6") or "-" for _ in ipv6), *cells]
-        table.add_row(entry["name"], entry.get("ip") or "-", *map(str, cells))
+        table.add_row(entry["name"], entry.get("ip") or "-", *(printable(str(c)) for c in cells))
     width = None if sys.stdout.isatty() else WIDE
     # No markup: text of the processes may contain brackets.
     console = Console(width=width, markup=False, highlight=False, emoji=False)
@@ -212,13 +213,15 @@ def _print_table(status: ClusterStatus, components: list[ComponentStatus]) -> No
     machines = status.get("machines", ())
     faults += [f"machine {each['name']}: {each['problem']}" for each in machines if each["problem"]]
     faults += [fault.with_remedy() for fault in machine_faults(components)]
-    faults += [f"{fault} (podwire heal)" for fault in map(ActiveFault.from_json, status["cuts"])]
+    faults += [
+        f"{fault} ({suggest('heal')})" for fault in map(ActiveFault.from_json, status["cuts"])
+    ]
     faults += [
         f"{entry['name']}: {text}" for entry in components for text in entry.get("faults", ())
     ]
     faults += status["faults"]
     if faults:
-        print(for_cluster("\n" + "\n".join(faults), status["name"]))
+        print("", *map(printable, faults), sep="\n")
     print(f"\nkubeconfig: {status['kubeconfig']}")
     for service in sorted({entry.get("dns_service") or DNS_SERVICE for entry in components}):
         if service != DNS_SERVICE:
@@ -228,7 +231,7 @@ def _print_table(status: ClusterStatus, components: list[ComponentStatus]) -> No
     routers = router_lines(entry for entry in components if "as" in entry)
     network = (*routers, *bgp_lines(components), *_network(topology))
     for line in (*network, *services, *_lifetime(status)):
-        print(for_cluster(line, status["name"]))
+        print(printable(line))
 
 
 def _network(topology: Topology) -> Iterator[str]:

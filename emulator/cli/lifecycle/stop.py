@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from podwire.emulator.cli.lifecycle.down import end_cluster
 from podwire.emulator.cli.lifecycle.other_machines import OtherMachines
-from podwire.emulator.cli.running_cluster import add_name_option, show
+from podwire.emulator.cli.running_cluster import add_name_option
 from podwire.emulator.cli.selection import note_selection
 from podwire.emulator.cluster.spec.names import check_cluster_name
 from podwire.emulator.cluster.state.directory import ClusterDirectory
@@ -29,7 +29,7 @@ def run(args: argparse.Namespace) -> int:
     was_running = end_cluster(directory, keep=True)
     result = f"is stopped{machines.where}" if was_running else "is not running"
     hint = f": {how_to_go_on(directory.path)}" if has_state(directory.path) else ""
-    show(args, f"cluster {args.name!r} {result}{hint}")
+    print(f"cluster {args.name!r} {result}{hint}")
     if not was_running and not hint:
         note_selection(args)
     if was_running and (note := machines.after_stop()):

@@ -9,7 +9,7 @@ import sys
 import time
 from typing import TYPE_CHECKING, Any, NoReturn
 
-from podwire.emulator.base.commands import for_cluster
+from podwire.emulator.base.commands import in_terminal, suggest
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.textfile import read_text_file
 from podwire.emulator.base.interrupts import interrupts_deferred
@@ -166,11 +166,12 @@ def _check_offer(args: argparse.Namespace, offer: Offer) -> None:
 
 def _warn_about_options(args: argparse.Namespace, offer: Offer, plan: ClusterPlan) -> None:
     if args.nodes not in (None, len(plan.nodes)):
-        warning = (
-            f"podwire: --nodes has no effect: this machine returns with the {len(plan.nodes)} it "
-            "had; use 'podwire nodes add' or 'podwire nodes remove'"
-        )
-        print(for_cluster(warning, offer.cluster), file=sys.stderr)
+        with in_terminal(offer.cluster):
+            print(
+                f"podwire: --nodes has no effect: this machine returns with the {len(plan.nodes)} "
+                f"it had; use '{suggest('nodes add')}' or '{suggest('nodes remove')}'",
+                file=sys.stderr,
+            )
     if offer.has_real_images and "source" not in args.images and plan.nodes:
         print(
             "podwire: the cluster uses real images, which this machine runs only with --images",

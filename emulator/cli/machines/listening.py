@@ -7,7 +7,7 @@ import socket
 import sys
 from typing import TYPE_CHECKING
 
-from podwire.emulator.base.commands import for_cluster
+from podwire.emulator.base.commands import in_terminal, suggest
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.multihost.core.admission import check_machine_name
 from podwire.emulator.cluster.multihost.core.roster import DEFAULT_PORT
@@ -56,11 +56,13 @@ def with_listen(
         machine = stored.machine if machine is None else machine
         roster = read_roster(directory)
         if roster is not None and request.nodes not in (None, stored.nodes):
-            warning = (
-                "podwire: --nodes has no effect if the stored cluster resumes: its machines keep "
-                "their nodes; use 'podwire nodes add' or 'podwire nodes remove'"
-            )
-            print(for_cluster(warning, cluster), file=sys.stderr)
+            with in_terminal(cluster):
+                print(
+                    "podwire: --nodes has no effect if the stored cluster resumes: its machines "
+                    f"keep their nodes; use '{suggest('nodes add')}' or "
+                    f"'{suggest('nodes remove')}'",
+                    file=sys.stderr,
+                )
     machine = socket.gethostname().lower() if machine is None else machine
     check_machine_name(machine)
     return request._replace(machine=machine, listen=format_address((host, port)))

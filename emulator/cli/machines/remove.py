@@ -5,6 +5,7 @@ from __future__ import annotations
 import sys
 from typing import TYPE_CHECKING
 
+from podwire.emulator.base.commands import suggest
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cli.machines.common import machines_in
 from podwire.emulator.cli.running_cluster import fetch_status, run_async
@@ -35,8 +36,8 @@ async def _remove(args: argparse.Namespace) -> int:
         raise UsageError(f"unknown machine {args.machine!r} (available: {', '.join(known)})")
     if args.machine == known[0]:
         raise UsageError(
-            f"{known[0]} is the first machine and runs the control plane; 'podwire down' there "
-            "ends the cluster"
+            f"{known[0]} is the first machine and runs the control plane; '{suggest('down')}' "
+            "there ends the cluster"
         )
     if args.machine == status["machine"]:
         # It would lose its link before it has deleted its Node objects.

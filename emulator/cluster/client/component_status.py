@@ -7,6 +7,7 @@ import contextlib
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, cast
 
+from podwire.emulator.base.commands import suggest
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.open_files import allow_connections
 from podwire.emulator.cluster.state.sockets import CONTROL_SUFFIX
@@ -47,7 +48,7 @@ async def status_of_components(
         if has_state(directory):
             raise UsageError(f"cluster {name!r} is not running: {how_to_go_on(directory)}")
         raise UsageError(
-            f"no process of cluster {name!r} responds; start a new one with 'podwire up'"
+            f"no process of cluster {name!r} responds; start a new one with '{suggest('up')}'"
         )
     counted = {"restarts": 0, "last_exit": ""}
     plane_path = sockets / "controlplane.sock"

@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.emulator.base.commands import RESTART
+from podwire.emulator.base.commands import how_to_restart
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.host.control.node import NodeClient, OutdatedNodeError
 from podwire.emulator.host.control.node_messages import OUTSIDE_PROGRAM
@@ -105,7 +105,7 @@ class ContainerFollower:
             except (PodwireError, OSError) as error:
                 if "(this process serves:" in str(error):
                     raise OutdatedNodeError(
-                        f"an earlier release of Podwire started this cluster; {RESTART}"
+                        f"an earlier release of Podwire started this cluster; {how_to_restart()}"
                     ) from None
             yield {"state": "exited", "container": ""}
             await asyncio.sleep(RETRY_S)

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgpack
 
+from podwire.emulator.base.commands import suggest
 from podwire.emulator.base.control_frames import frame, request_frame
 from podwire.emulator.base.control_methods import NodeUpgrade
 from podwire.emulator.base.errors import PodwireError, UsageError
@@ -91,7 +92,7 @@ def join(cluster: str, target: str, namespace: str) -> tuple[Connection, Joined]
     """
     paths, remote = _nodes(cluster)
     if target in remote:
-        raise _elsewhere(target, remote[target], "podwire exec")
+        raise _elsewhere(target, remote[target], str(suggest("exec")))
     is_node = [path for path in paths if path.name == f"{target}{CONTROL_SUFFIX}"]
     response = _request(cluster, is_node, "") if is_node else join_pod(cluster, target, namespace)
     if response is None:

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from podwire.agents.controllers.persistentvolume.removed_node import FILES_ON_NODE
 from podwire.agents.kubelet.core.volumes import directory_of
+from podwire.emulator.base.commands import suggest
 from podwire.emulator.kube.apimachinery.objects import name_of
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.placement import volume_fits_node
@@ -76,5 +77,5 @@ def describe_volume(volume: NodeVolume, node: str, root: Path | None) -> str:
     effect = "is unusable without" if volume.needs_node else "does not have the same files without"
     return (
         f"persistent volume {volume.name} {effect} {node}; {files}; "
-        f"'podwire nodes add {node}' makes it available again"
+        f"'{suggest('nodes add', node)}' makes it available again"
     )

@@ -16,7 +16,7 @@ import sys
 import time
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from podwire.emulator.base.commands import RESTART
+from podwire.emulator.base.commands import how_to_restart
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.client.joining import Connection, join_pod, joined_by
 from podwire.emulator.cluster.state.sockets import CONTROL_SUFFIX
@@ -114,7 +114,8 @@ class Keeper:
         """Return the exit code of the program's last run."""
         if not self._connection.is_keeper:
             raise PodwireError(
-                f"cluster {self._pod.cluster!r} was started by an earlier release; {RESTART}"
+                f"cluster {self._pod.cluster!r} was started by an earlier release; "
+                + how_to_restart()
             )
         handled = (*TERMINAL_SIGNALS, *FORWARDED, signal.SIGCHLD, signal.SIGWINCH)
         before = {number: signal.getsignal(number) for number in handled}

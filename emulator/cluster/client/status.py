@@ -11,7 +11,12 @@ import asyncio
 import os
 from typing import TYPE_CHECKING, Final, cast
 
-from podwire.emulator.base.commands import CLUSTER_VARIABLE, DEFAULT_CLUSTER, selected_cluster
+from podwire.emulator.base.commands import (
+    CLUSTER_VARIABLE,
+    DEFAULT_CLUSTER,
+    selected_cluster,
+    suggest,
+)
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.open_files import allow_connections
 from podwire.emulator.cluster.spec.names import LAPTOP, check_cluster_name
@@ -55,7 +60,7 @@ def directory_of(name: str) -> Path:
         hint = f" (logs of its last run: {kept})" if kept.exists() else ""
         if others := running_clusters()[:MAX_NAMED]:
             hint += f" (running: {', '.join(others)}; select one with --name)"
-        hint += "; start one with 'podwire up'"
+        hint += f"; start one with '{suggest('up')}'"
         if name == selected_cluster() != DEFAULT_CLUSTER:
             hint += f", or unset {CLUSTER_VARIABLE}, which selects it"
         raise UsageError(f"no cluster {name!r} is running{hint}")
@@ -177,8 +182,9 @@ async def check_node(
         process = f"{pid} on machine {node['machine']}" if "remote_pid" in node else pid
         raise PodwireError(
             f"{name} has not responded for {HANGING_AFTER_S:.0f} s: its process {process} is "
-            f"stopped or stuck; 'podwire logs {name}' shows its last activity, 'kill -CONT {pid}' "
-            f"resumes a stopped process, and after 'kill -KILL {pid}' the cluster restarts the node"
+            f"stopped or stuck; '{suggest('logs', name)}' shows its last activity, "
+            f"'kill -CONT {pid}' resumes a stopped process, and after 'kill -KILL {pid}' the "
+            "cluster restarts the node"
         ) from None
 
 

@@ -9,6 +9,9 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.emulator.base.commands import suggest
+from podwire.emulator.base.printable import printable
+
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
@@ -46,7 +49,7 @@ def render(steps: Sequence[Step], pods: Mapping[str, str]) -> str:
         shown, previous = packet, step
     if again:
         lines += ["", f"The probe was sent {again + 1} times; only the first is shown."]
-    return "\n".join(lines) + "\n"
+    return "\n".join(map(printable, lines)) + "\n"
 
 
 def _came_back(previous: Step | None, step: Step) -> bool:
@@ -75,7 +78,7 @@ def last_seen(steps: Sequence[Step], pods: Mapping[str, str]) -> str:
     if not steps:
         return "the probe was not seen on any node"
     last = steps[-1]
-    text = f"last seen on {heading(last, pods)}: {last['detail']}"
+    text = f"last seen on {heading(last, pods)}: {step_detail(last)}"
     before = steps[-2] if len(steps) > 1 else last
     if last["stage"] == "device" and before["stage"] == "neigh":
         text += f", to {before['detail'].split(' dev ')[0]}"
@@ -97,8 +100,14 @@ def _without_repetitions(steps: Sequence[Step]) -> tuple[list[Step], int]:
     return list(steps[: repeated[0]] if repeated else steps), len(repeated)
 
 
+def step_detail(step: Step) -> str:
+    """Return the detail of a step; a node marks an injected fault without naming its cluster."""
+    detail = step["detail"].removesuffix(" (podwire heal)")
+    return detail if detail == step["detail"] else f"{detail} ({suggest('heal')})"
+
+
 def _line(step: Step) -> str:
-    stage, detail = step["stage"], step["detail"]
+    stage, detail = step["stage"], step_detail(step)
     if stage == "hook":
         stage = "conntrack" if detail.startswith(_CONNTRACK) else "rule"
         detail = detail.removeprefix(_CONNTRACK)

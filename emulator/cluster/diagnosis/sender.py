@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 from typing import TYPE_CHECKING, Final, Self, TypeVar
 
+from podwire.emulator.base.commands import suggest
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.client.status import check_node, machines_of
 from podwire.emulator.cluster.diagnosis.core.exchanges import (
@@ -96,7 +97,7 @@ class Sender:
         try:
             await check_node(machine, self._transport, is_supervised=self._is_supervised)
             if not machine["ready"]:
-                raise PodwireError(f"{name} is not running; see 'podwire status'")
+                raise PodwireError(f"{name} is not running; see '{suggest('status')}'")
             node = NodeClient(machine["control"], self._transport)
             self.nodes[name] = await self._stack.enter_async_context(node)
         except PodwireError as error:

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import asdict, dataclass, field, replace
+from dataclasses import asdict, dataclass, field
 from typing import TYPE_CHECKING, Any
 
-from podwire.emulator.base.commands import with_name
+from podwire.emulator.base.printable import printable
 from podwire.emulator.cluster.client.trace_text import last_seen
 from podwire.emulator.cluster.diagnosis.core.evidence import Evidence
 from podwire.emulator.cluster.diagnosis.core.finding import Depth
@@ -97,13 +97,7 @@ class Traced:
         shown = self._shown
         is_silent = shown is not None and not shown.answered
         seen = last_seen(self.steps, self.pods) if is_silent else ""
-        return "; ".join(filter(None, (self.outcome, seen, self._known_cause)))
-
-    def in_cluster(self, name: str) -> Traced:
-        """Return the trace with suggested commands that act on the named cluster."""
-        cause, remedy, *notes = (with_name(e, name) for e in (self.cause, self.remedy, *self.notes))
-        finding = self.finding and replace(self.finding, cause=cause, remedy=remedy)
-        return replace(self, finding=finding, notes=notes)
+        return printable("; ".join(filter(None, (self.outcome, seen, self._known_cause))))
 
     def text(self, *, verbose: bool = False) -> str:
         """Return the path, and then the result, the cause and the remedy."""

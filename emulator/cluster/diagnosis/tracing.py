@@ -6,6 +6,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from podwire.agents import networks
+from podwire.emulator.base.commands import Command, suggest
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cluster.client.status import machines_of
 from podwire.emulator.cluster.diagnosis.core import symptoms
@@ -185,7 +186,7 @@ def _without_address(attempt: Attempt, evidence: Evidence) -> Finding | None:
         "no-address",
         Depth.WORKLOAD,
         f"Pod {subject.name} has no address yet.",
-        f"See 'kubectl describe pod {subject.name} -n {subject.namespace}'.",
+        f"See '{Command('kubectl describe pod', (subject.name, '-n', subject.namespace))}'.",
         subject,
     )
 
@@ -238,12 +239,12 @@ async def _unseen_faults(injector: Injector, attempt: Attempt) -> AsyncIterator[
     ends = {attempt.client.ip, *(ip for each in connects for ip in (each.address, each.endpoint))}
     for link in (await injector.state()).on_path(nodes, ends):
         if link.impairment.loss < 100:
-            yield f"{link} (podwire heal)"
+            yield f"{link} ({suggest('heal')})"
     for fault in injector.faults():
         if isinstance(fault, ProcessFault):
             if fault.program:
-                yield f"{fault} (podwire heal)"
+                yield f"{fault} ({suggest('heal')})"
             elif fault.kind == SLOW or fault.machine in ("controlplane", "etcd"):
                 yield fault.with_remedy()
         elif isinstance(fault, Incident):
-            yield f"{fault} (podwire heal)"
+            yield f"{fault} ({suggest('heal')})"

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 from podwire.agents.node.core.fault_state import FaultState, faults_message
 from podwire.agents.node.fault_store import RESPONSE_TIMEOUT_S, broadcast, change_faults, distribute
+from podwire.emulator.base.commands import suggest
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cluster.faults.planner import Planner, entries_of, host_of
 from podwire.emulator.cluster.faults.resetting import reset_connections
@@ -184,7 +185,11 @@ class Injector(Planner):
                 else:
                     healing.result()
         except TimeoutError:
-            logs = "'podwire logs'" if self._status["supervisor"] else "each terminal or container"
+            logs = (
+                f"'{suggest('logs')}'"
+                if self._status["supervisor"]
+                else "each terminal or container"
+            )
             raise PodwireError(
                 f"{', '.join(names)}: not ready within {START_TIMEOUT_S:.0f} s; see {logs}"
             ) from None

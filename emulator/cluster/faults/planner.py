@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents import networks
+from podwire.emulator.base.commands import suggest
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cluster.faults.checks import (
     SERVERS,
@@ -149,8 +150,8 @@ class Planner:
             raise UsageError("link: a port can be selected only for links between pods")
         if two and all(each.kind == MACHINE and each.name in SERVERS for each in fault.targets):
             raise UsageError(
-                "link: traffic between controlplane and etcd is not emulated; use 'podwire hang "
-                "etcd' to make etcd unresponsive"
+                "link: traffic between controlplane and etcd is not emulated; use "
+                f"'{suggest('hang', 'etcd')}' to make etcd unresponsive"
             )
         return fault
 

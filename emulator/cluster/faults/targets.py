@@ -9,6 +9,7 @@ from difflib import get_close_matches
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.node.core.fault_state import matches
+from podwire.emulator.base.commands import suggest
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.kube.apimachinery import labels
 from podwire.emulator.net.faults import MACHINE, POD, SELECTOR, SERVICE, Target
@@ -90,7 +91,8 @@ def available(names: Collection[str]) -> str:
 
 def laptop_hint(name: str) -> str:
     """Return how to start the laptop if this unknown name means it, otherwise ""."""
-    hint = "; in a cluster of 'podwire up', start the laptop with 'podwire exec laptop -- true'"
+    start = suggest("exec", "laptop", "--", "true")
+    hint = f"; in a cluster of 'podwire up', start the laptop with '{start}'"
     return hint if name == "laptop" else ""
 
 

@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.commands import suggesting_for
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.client.status import machines_of
 from podwire.emulator.cluster.diagnosis.core import causes
@@ -100,7 +101,9 @@ class Poller:
             self._news.set()
         loop = asyncio.get_running_loop()
         started = loop.time()
-        seen = self._observe(status, interval_s)
+        # The map does not know which cluster the viewer's shell has selected.
+        with suggesting_for(status["name"]):
+            seen = self._observe(status, interval_s)
         await asyncio.sleep(0)  # the loop's time may be cached
         self.add_cost(loop.time() - started)
         return seen

@@ -7,6 +7,7 @@ import os
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.networks import is_known
+from podwire.emulator.base.commands import Command, needs_name, suggest
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.replace_file import replace_file
 from podwire.emulator.cluster.spec.conflicts import pool_overlap
@@ -111,7 +112,8 @@ def how_to_go_on(directory: Path) -> str:
     with contextlib.suppress(OSError):
         reason = (directory / REJECTION).read_text(errors="replace")
         return f"{reason}; 'podwire down --name {name}' removes this machine's files"
-    command = "podwire up' with its cluster file and options"
+    up = Command("podwire up", (), name if needs_name(name) else "")
+    command = f"{up}' with its cluster file and options"
     if read_record(directory) is not None:
         command = f"podwire start --name {name}'"
     return f"'{command} resumes it, 'podwire down --name {name}' removes it"
@@ -153,7 +155,7 @@ def open_directory(
             return start, f"This machine's part of cluster {name!r} resumes, as after a reboot."
         said = (
             f"Cluster {name!r} resumes with all its objects, as after a reboot: pods restart at "
-            "their addresses.\n'podwire up --fresh' starts empty."
+            f"their addresses.\n'{suggest('up', '--fresh')}' starts empty."
         )
         return start, said + warning
     said = ""

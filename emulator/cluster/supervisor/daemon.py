@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Any, Final
 import msgpack
 
 from podwire.agents.node.core.fault_state import FaultState
+from podwire.emulator.base.commands import suggest
 from podwire.emulator.base.control_methods import SupervisorMethod
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cluster.spec.names import LAPTOP, SPANNING_ROLES
@@ -515,7 +516,7 @@ class Supervisor:
             if state.repeated_exits >= MAX_SAME_CRASHES:
                 raise PodwireError(
                     f"{state.component} does not start: {state.last_exit} "
-                    f"(podwire logs {state.component})"
+                    f"({suggest('logs', state.component)})"
                 )
             self._changed.clear()
             await self._changed.wait()

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.commands import suggest
 from podwire.emulator.base.control_methods import SupervisorMethod
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.spec.names import LAPTOP
@@ -100,8 +101,8 @@ class Joining:
             if free_hosts(plan, 1)[0] not in self._certified:
                 raise UsageError(
                     f"a running cluster can grow by at most {MAX_ADDED} nodes, because the "
-                    "kubelets' certificate lists their addresses; 'podwire stop' and "
-                    "'podwire start' renew it"
+                    f"kubelets' certificate lists their addresses; '{suggest('stop')}' and "
+                    f"'{suggest('start')}' renew it"
                 )
             plan = plan_with_node(plan, name, ip, rack)
             laptop = self._supervisor.laptop

@@ -13,6 +13,7 @@ import sys
 import threading
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from podwire.emulator.base.commands import suggesting_for
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.open_files import AcceptFailures, raise_limit
 from podwire.emulator.cluster.components.table import ComponentTable
@@ -327,7 +328,9 @@ async def _supervise(
     if abort_descriptor is not None:
         loop.add_reader(abort_descriptor, supervisor.stop, End.GIVEN_UP)
     try:
-        await supervisor.run(up, on_down, retention)
+        # Its errors are read in shells that may have selected another cluster.
+        with suggesting_for(plan.spec.name):
+            await supervisor.run(up, on_down, retention)
     finally:
         on_end(supervisor.end or End.FAILURE, supervisor.was_up)
     return end_reason

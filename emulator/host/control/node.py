@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, cast
 
-from podwire.emulator.base.commands import RESTART
+from podwire.emulator.base.commands import how_to_restart
 from podwire.emulator.base.control_methods import NodeMethod
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.host.control.client import TypedClient
@@ -55,7 +55,8 @@ class NodeClient(TypedClient):
             if "(this process serves:" not in str(error):
                 raise
             raise OutdatedNodeError(
-                f"an earlier release of Podwire started this cluster; {RESTART} to use this command"
+                f"an earlier release of Podwire started this cluster; {how_to_restart()} to use "
+                "this command"
             ) from None
 
     async def status(self) -> NodeStatus:

@@ -286,6 +286,7 @@ class Misconfigured(TypedDict):
     peers: list[str]
     is_local: bool
     needs_failed_session: bool
+    command: list[str]
 
 
 class Conversation(TypedDict):

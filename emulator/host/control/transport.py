@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Final, Protocol
 
+from podwire.emulator.base.commands import suggest
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.host.sockets.listener import BACKLOG, UnixListener
 
@@ -35,7 +36,7 @@ class ControlTransport(Connector, Protocol):
 def not_listening(address: str) -> UsageError:
     """Return the error for an address without a server."""
     return UsageError(
-        f"nothing is listening on {address}; is the process running? (podwire status)"
+        f"nothing is listening on {address}; is the process running? ({suggest('status')})"
     )
 
 

@@ -12,6 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.base.printable import printable
 from podwire.emulator.cluster.client.status import machines_of
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.kube.client.resource import NAMESPACES
@@ -36,6 +37,7 @@ MAX_LINES: Final = 10
 MAX_LINE_LENGTH: Final = 400
 # Of each component, with --podwire-logs.
 MAX_LOG_LINES: Final = 200
+_REMEDY: Final = "   Remedy: "
 # Without this, a system container was only stopped by a fault, and its log is a start-up banner.
 _TROUBLE: Final = re.compile(r"(?i)error|fail|fatal|panic|warn|exit code (?!137|255|0)")
 
@@ -113,7 +115,13 @@ async def sections(cluster: Cluster, *, logs: bool = False) -> dict[str, str]:
 
 
 def _shortened(line: str) -> str:
-    return line if len(line) <= MAX_LINE_LENGTH else f"{line[:MAX_LINE_LENGTH]}…"
+    # Part of a command would be another command.
+    is_complete = len(line) <= MAX_LINE_LENGTH or line.startswith(_REMEDY)
+    return printable(line if is_complete else f"{line[:MAX_LINE_LENGTH]}…", keep="\t")
+
+
+def _escaped(lines: Iterable[str]) -> str:
+    return printable("\n".join(lines), keep="\n\t")
 
 
 def _first(lines: list[str]) -> list[str]:
@@ -132,7 +140,7 @@ def _causes(observations: list[Observation], start: float) -> Iterator[str]:
             yield f"{number}. {finding.cause}"
             yield from (f"   Effect: {each}" for each in finding.effects[:MAX_EFFECTS])
             if "podwire heal" not in finding.remedy:  # the test's blocks heal its faults
-                yield f"   Remedy: {finding.remedy}"
+                yield _REMEDY + finding.remedy
         if len(findings) > MAX_CAUSES:
             yield f"({len(findings) - MAX_CAUSES} more omitted)"
 
@@ -167,11 +175,11 @@ def _timeline(journal: Journal, observations: list[Observation], start: float) -
 def _component_logs(cluster: Cluster) -> dict[str, str]:
     if hasattr(asyncio.get_running_loop(), "world"):
         kept = sorted(cluster._journal.logs.items())
-        found = {f"log of {name}": "\n".join(lines) for name, lines in kept}
+        found = {f"log of {name}": _escaped(lines) for name, lines in kept}
         return found or {"logs": "No component logged anything during the test."}
     found = {}
     with contextlib.suppress(PodwireError, OSError):
         for path in sorted((cluster.kubeconfig.parent / "logs").glob("*.log")):
             lines = path.read_text(errors="replace").splitlines()
-            found[f"log of {path.stem}"] = "\n".join(lines[-MAX_LOG_LINES:])
+            found[f"log of {path.stem}"] = _escaped(lines[-MAX_LOG_LINES:])
     return found

@@ -120,7 +120,7 @@ def test_every_machine_and_link_has_a_place(fields: dict[str, Any], choice: int)
     assert len(shown) == len(set(shown))
     links = [each for each in shown if each.startswith(("link/", "segment/"))]
     assert len(links) == sum(len(each) > 1 for each in topology.ports.values())
-    assert all(details(snapshot, each, "podwire") for each in links if each.startswith("seg"))
+    assert all(details(snapshot, each) for each in links if each.startswith("seg"))
 
 
 def test_ten_racks_of_ten_nodes_are_named_in_tiers_without_scaling() -> None:

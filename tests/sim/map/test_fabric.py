@@ -60,7 +60,7 @@ async def test_a_probe_follows_its_links_and_a_failed_one_shows(podwire_cluster:
     links = {"segment/rack-0", "link/spine-1/tor-0", "link/spine-1/tor-1", "segment/rack-1"}
     assert links <= {each.get("data-key") for each in loaded}
 
-    link, router = (details(snapshot, e, "c") for e in ("link/spine-0/tor-0", "machine/tor-0"))
+    link, router = (details(snapshot, e) for e in ("link/spine-0/tor-0", "machine/tor-0"))
     assert link is not None
     assert router is not None
     (rows,) = (each["rows"] for each in link["tables"] if each["title"] == "Interfaces")

@@ -231,9 +231,10 @@ def test_hostile_text_stays_text(cases, tmp_path):
     assert HOSTILE in Parsed(page).text
 
 
-def test_the_remedy_names_another_cluster_than_the_default_one(cases):
-    ending = dict(report_of(cases["firewall"].traced.in_cluster("lab"))["ending"])
-    assert "podwire exec --name lab node-1" in ending["Remedy"]
+def test_the_report_has_the_remedy_of_the_trace(cases):
+    traced = cases["firewall"].traced
+    assert "podwire exec node-1" in traced.remedy
+    assert dict(report_of(traced)["ending"])["Remedy"] == traced.remedy
 
 
 def test_labels_are_drawn_above_the_line_and_below_the_numbers(cases):

@@ -6,6 +6,8 @@ from dataclasses import dataclass
 from enum import IntEnum
 from typing import NamedTuple
 
+from podwire.emulator.base.printable import printable
+
 
 class Depth(IntEnum):
     """How fundamental a finding is; a lower one usually causes higher ones, and is listed first."""
@@ -48,3 +50,8 @@ class Finding:
     effects: tuple[str, ...] = ()
     node: str = ""
     peer: str = ""
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "cause", printable(self.cause))
+        object.__setattr__(self, "remedy", printable(self.remedy))
+        object.__setattr__(self, "effects", tuple(map(printable, self.effects)))

@@ -5,6 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from podwire.emulator.base.commands import suggest
+
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
 
@@ -65,7 +67,7 @@ class Matrix:
         lines.append("   ".join(f"{mark} {word}" for word, mark in legend.items() if word in used))
         lines += [f"Note: {note}" for note in self.notes]
         if not self.ok:
-            lines.append("'podwire trace FROM TO' names the cause of a failure.")
+            lines.append(f"'{suggest('trace', 'FROM', 'TO')}' names the cause of a failure.")
         return "\n".join(lines)
 
 

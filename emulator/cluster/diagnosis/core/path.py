@@ -6,6 +6,7 @@ import itertools
 import re
 from typing import TYPE_CHECKING, Final, TypedDict
 
+from podwire.emulator.cluster.client.trace_text import step_detail
 from podwire.emulator.cluster.diagnosis.core.families import ANSWERS, DEFAULT_ROUTES, version_of
 from podwire.emulator.cluster.diagnosis.core.journey import (
     ROOT,
@@ -252,7 +253,7 @@ class _Builder:
         if step["reason"] == "no_socket":
             header = step["header"]
             return kind, f"no {header['protocol'].upper()} socket at {destination_of(header)}"
-        return kind, f"{verb}: {step['detail'].partition(': ')[2] or step['reason']}"
+        return kind, f"{verb}: {step_detail(step).partition(': ')[2] or step['reason']}"
 
     def _add_reply(self, first: Step, last: Step) -> None:
         end = self._journey.end

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.commands import suggest
 from podwire.emulator.cluster.client.trace_text import heading, last_seen
 from podwire.emulator.cluster.diagnosis.core.finding import Depth, Finding, Subject
 from podwire.emulator.cluster.diagnosis.core.journey import journey_of
@@ -16,7 +17,6 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.diagnosis.core.attempt import Attempt, Exchange
 
 SLOW_ROUND_TRIP_S: Final = 1.0
-_LOOK_CLOSER: Final = "Run 'podwire diagnose', and 'podwire trace -v' for every step."
 
 
 def describe(attempt: Attempt, pods: Mapping[str, str]) -> Finding | None:
@@ -37,7 +37,8 @@ def describe(attempt: Attempt, pods: Mapping[str, str]) -> Finding | None:
         symptom = f"the round trip takes {duration(slowest)}"
     else:
         return None
-    return _finding(attempt, f"The cause is unknown; {symptom}.", _LOOK_CLOSER)
+    remedy = f"Run '{suggest('diagnose')}', and '{suggest('trace', '-v')}' for every step."
+    return _finding(attempt, f"The cause is unknown; {symptom}.", remedy)
 
 
 def _last_hop(exchange: Exchange, pods: Mapping[str, str]) -> str:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from itertools import pairwise
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.printable import printable
 from podwire.emulator.cluster.client import trace_text
 from podwire.emulator.cluster.diagnosis.core.path import duration, short_path
 from podwire.emulator.net.addr import join_host_port
@@ -40,14 +41,14 @@ def render(
             to = join_host_port(each.address, each.port) if each.port else each.address
             title = f"== {each.purpose}, {each.protocol.upper()} {to}: {each.text}"
             steps = trace_text.render(each.steps, pods)
-            blocks.append([title, steps.rstrip("\n")] if each.steps else [title])
+            blocks.append([title, *steps.rstrip("\n").split("\n")] if each.steps else [title])
     path = short_path(attempt, pods)
     stages = path[:1] + [each for last, each in pairwise(path) if not _is_implied(last, each)]
     blocks.append([*_lines(stages, hidden_comments)])
     ending = {"Result": result + measurements(attempt), "Cause": cause, "Remedy": remedy}
     blocks.append([f"Note:   {note}" for note in notes])
     blocks.append([f"{name + ':':<7} {text}" for name, text in ending.items() if text])
-    return "\n\n".join("\n".join(block) for block in blocks if block)
+    return "\n\n".join("\n".join(map(printable, block)) for block in blocks if block)
 
 
 def heading(attempt: Attempt) -> str:

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import shlex
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.emulator.base.commands import Command
 from podwire.emulator.cluster.map.core.scene.fabric.tiers import neighbors
 from podwire.emulator.net.faults import MACHINE, LinkFault, ProcessFault
 
@@ -28,10 +28,11 @@ def action(label: str, verb: str, *targets: str) -> Json:
 def add_commands(frame: Json, cluster: str) -> None:
     """Give each action of a frame the command that does the same to this cluster."""
     offered = frame["details"]["actions"] if frame["details"] else ()
-    name = ("--name", cluster)
     for each in (*offered, *(fault["action"] for fault in frame["faults"])):
         request = each["request"]
-        each["command"] = shlex.join(("podwire", request["verb"], *name, *request["targets"]))
+        each["command"] = str(
+            Command(f"podwire {request['verb']}", (*request["targets"],), cluster)
+        )
 
 
 def machine_actions(name: str, topology: Topology) -> list[Json]:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.base.commands import with_name
 from podwire.emulator.cluster.diagnosis.core.services import objects
 from podwire.emulator.cluster.map.core import actions
 from podwire.emulator.cluster.map.core.keys import finding_key
@@ -26,16 +25,14 @@ if TYPE_CHECKING:
 MAX_ROWS: Final = 40
 
 
-def details(
-    snapshot: Snapshot, selected: str, cluster: str, members: Collection[str] = ()
-) -> Json | None:
+def details(snapshot: Snapshot, selected: str, members: Collection[str] = ()) -> Json | None:
     """Return the details of a key, or None if it does not exist; a group has ``members``."""
     evidence, offered = snapshot.evidence, []
     topology = evidence.topology
     kind, _, name = selected.partition("/")
     first, _, second = name.partition("/")
     if kind == "machine" and name in topology.by_name:
-        title, tables = name, _machine(topology.by_name[name], evidence, cluster)
+        title, tables = name, _machine(topology.by_name[name], evidence)
         offered = actions.machine_actions(name, topology)
     elif kind == "pod" and (pod := evidence.get("Pod", second, first)):
         title, tables = f"Pod {objects.label(pod)}", _pod(pod, evidence)
@@ -60,11 +57,7 @@ def details(
         tables = [_machines(each for each in topology.machines if each.name in members)]
     else:
         return None
-    problems = (
-        (f.cause, with_name(f.remedy, cluster))
-        for f in snapshot.findings
-        if finding_key(f) == selected
-    )
+    problems = ((f.cause, f.remedy) for f in snapshot.findings if finding_key(f) == selected)
     tables.insert(1, _traffic(snapshot, selected))
     tables.insert(0, _table("Findings", ("Cause", "Remedy"), problems))
     shown = [each for each in tables if each["rows"]]
@@ -93,12 +86,12 @@ def _machines(machines: Iterable[Machine]) -> Json:
     return _table("Machines", ("Name", "Address", "State"), rows)
 
 
-def _machine(machine: Machine, evidence: Evidence, cluster: str) -> list[Json]:
+def _machine(machine: Machine, evidence: Evidence) -> list[Json]:
     name = machine.name
     state = evidence.nodes.get(name)
     facts: dict[str, object] = {
         "Kind": machine.kind,
-        "State": with_name(evidence.silent.get(name, machine.state), cluster),
+        "State": evidence.silent.get(name, machine.state),
         "Address": _address(machine),
         "Runs on": machine.runs_on,
         "Machine": evidence.hosts.get(name, ""),

@@ -5,7 +5,6 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.base.commands import with_name
 from podwire.emulator.cluster.diagnosis.core.services import objects
 from podwire.emulator.cluster.map.core import actions
 from podwire.emulator.cluster.map.core.details import details
@@ -66,9 +65,9 @@ def frame_of(seen: Observation, view: View, overlay: Overlay | None = None) -> J
         "findings": [
             {
                 "kind": each.kind,
-                "cause": with_name(each.cause, seen.cluster),
-                "remedy": with_name(each.remedy, seen.cluster),
-                "effects": [with_name(text, seen.cluster) for text in each.effects[:MAX_EFFECTS]],
+                "cause": each.cause,
+                "remedy": each.remedy,
+                "effects": list(each.effects[:MAX_EFFECTS]),
                 "key": finding_key(each),
             }
             for each in snapshot.findings[:MAX_FINDINGS]
@@ -82,10 +81,10 @@ def frame_of(seen: Observation, view: View, overlay: Overlay | None = None) -> J
         ],
         "endpoints": _endpoints(evidence, view.namespace),
         "namespaces": [each["metadata"]["name"] for each in evidence.all("Namespace")],
-        "details": details(snapshot, view.selected, seen.cluster, members),
+        "details": details(snapshot, view.selected, members),
         "faults": actions.faults(evidence.topology),
         "interval_s": seen.interval_s,
-        "stale": with_name(seen.stale, seen.cluster),
+        "stale": seen.stale,
     }
     actions.add_commands(frame, seen.cluster)
     return frame

@@ -11,6 +11,7 @@ from collections import Counter
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.commands import suggest
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.multihost.core.roster import Member, Roster, RosterNode
 from podwire.emulator.cluster.spec.cluster_file import DEFAULT_NODE_COUNT
@@ -62,8 +63,8 @@ def without_member(roster: Roster, name: str) -> Roster:
     """Remove a machine with its nodes."""
     if find_member(roster, name) is roster.first:
         raise UsageError(
-            f"{name} is the first machine and runs the control plane; 'podwire down' there ends "
-            "the cluster"
+            f"{name} is the first machine and runs the control plane; '{suggest('down')}' there "
+            "ends the cluster"
         )
     return Roster(roster.revision + 1, tuple(each for each in roster.members if each.name != name))
 

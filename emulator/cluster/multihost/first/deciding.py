@@ -7,6 +7,7 @@ import ipaddress
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
 
+from podwire.emulator.base.commands import suggest
 from podwire.emulator.base.control_methods import SupervisorMethod
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cluster.multihost.core.admission import (
@@ -173,7 +174,7 @@ class Deciding:
                 raise UsageError(f"name: {LAPTOP!r} is reserved; choose another")
             rosters.append(self._admission.add_node(rosters[-1], machine, name, ip))
         if not self._is_reachable(machine):
-            raise UsageError(f"machine {machine} is not connected; see 'podwire machines'")
+            raise UsageError(f"machine {machine} is not connected; see '{suggest('machines')}'")
         await self._keeper.apply(rosters[1])
         return rosters[1].by_name[machine].nodes[-1].name
 

@@ -7,6 +7,7 @@ import os
 import sys
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.commands import suggest
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.multihost.core.admission import Admission
 from podwire.emulator.cluster.multihost.core.roster import Member
@@ -63,7 +64,7 @@ def adopt_token(pki: Path) -> None:
     if given is not None and token != given.strip():
         print(
             f"podwire: {TOKEN_VARIABLE} is ignored, because that token was replaced; "
-            "'podwire machines token' prints the current one",
+            f"'{suggest('machines token')}' prints the current one",
             file=sys.stderr,
         )
 

@@ -82,7 +82,7 @@ def test_commands_name_the_cluster():
     finding = Finding("x", Depth.LINK, "", "Run: podwire heal", Subject("Machine", "node-0"))
     seen = Observation("lab", replace(snapshot_of(3, faults=(cut,)), findings=(finding,)))
     frame = frame_of(seen, View(selected="link/node-0/node-1"))
-    assert frame["findings"][0]["remedy"] == "Run: podwire heal --name lab"
+    assert frame["findings"][0]["remedy"] == finding.remedy  # finished text is not rewritten
     assert frame["faults"][0]["action"]["command"] == "podwire heal --name lab node-0,node-2 node-1"
     assert [each["command"] for each in frame["details"]["actions"]] == [
         "podwire heal --name lab node-0 node-1",

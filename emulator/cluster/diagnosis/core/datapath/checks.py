@@ -19,6 +19,7 @@ from podwire.emulator.cluster.diagnosis.core.datapath.places import (
     places,
 )
 from podwire.emulator.cluster.diagnosis.core.finding import Depth
+from podwire.emulator.cluster.diagnosis.core.routing.obstacle import reported
 from podwire.emulator.cluster.diagnosis.core.services.objects import listed
 
 if TYPE_CHECKING:
@@ -100,7 +101,8 @@ def _pod_firewall(place: Place) -> Iterator[Finding]:
         traffic += ["its outgoing connections" for each in group if not each["port"]]
         verb = "rejects" if "-j REJECT" in rule else "drops"
         cause = f"{place}'s own firewall {verb} {' and '.join(traffic)} by '{rule}'"
-        remedy = f"Accept this traffic, or remove the rule: {place.command(group[0]['repair'])}"
+        repair = place.command(reported(group[0]["repair"]))
+        remedy = f"Accept this traffic, or remove the rule: {repair}"
         yield place.finding("firewall-drop", Depth.FIREWALL, cause, remedy)
 
 
@@ -121,7 +123,9 @@ def _black_hole(place: Place, carriers: Sequence[Device], evidence: Evidence) ->
     else:
         higher = max(needed, devices.usual_mtus(evidence)[name])
     remedy = f"Raise the MTU: {place.command(f'ip link set {name} mtu {higher}')}" if higher else ""
-    remedy = devices.with_icmp_allowed(remedy, place.version, place.command(rule["repair"]))
+    remedy = devices.with_icmp_allowed(
+        remedy, place.version, place.command(reported(rule["repair"]))
+    )
     return place.finding("mtu-black-hole", Depth.FIREWALL, cause, remedy)
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.commands import Command
 from podwire.emulator.cluster.diagnosis.core.datapath.places import is_in, place_at, place_with
 from podwire.emulator.cluster.diagnosis.core.families import host_prefix
 from podwire.emulator.cluster.diagnosis.core.finding import Depth
@@ -94,7 +95,12 @@ def _unattached(pod: Place, machine: Place, veth: str, evidence: Evidence) -> Fi
     cause = f"{machine}'s bridge {bridge}".strip() + " is gone, so its pods are attached to nothing"
     remedy = (
         "Recreate the node's pods, which also recreates the bridge; they are listed by: "
-        f"kubectl get pods -A --field-selector spec.nodeName={pod.pod['spec']['nodeName']}"
+        + str(
+            Command(
+                "kubectl get pods -A --field-selector",
+                (f"spec.nodeName={pod.pod['spec']['nodeName']}",),
+            )
+        )
     )
     return machine.finding("bridge-missing", Depth.KERNEL, cause, remedy)
 
@@ -170,7 +176,7 @@ def higher_tunnel_mtu(place: Place, tunnel: Device, evidence: Evidence) -> int:
     return possible if possible > mtu else 0
 
 
-def with_icmp_allowed(remedy: str, version: int, command: str) -> str:
+def with_icmp_allowed(remedy: str, version: int, command: Command) -> str:
     """Add the command that unblocks ICMP errors to the remedy for an MTU, which may be ""."""
     return f"{f'{remedy}; and let' if remedy else 'Let'} {ICMP_NAMES[version]} pass: {command}"
 

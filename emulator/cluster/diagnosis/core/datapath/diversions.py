@@ -5,7 +5,7 @@ from __future__ import annotations
 from ipaddress import ip_address
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.cluster.diagnosis.core.datapath.drops import is_managed
+from podwire.emulator.cluster.diagnosis.core.datapath.drops import is_managed, removal
 from podwire.emulator.cluster.diagnosis.core.datapath.places import (
     Place,
     machine_with,
@@ -49,10 +49,7 @@ def _translations(
 
 
 def _removal(place: Place, rule: MatchedRule) -> str:
-    line = f"iptables -t {rule['table']} -D {rule['chain']} {rule['text']}"
-    if rule["tool"] == "nftables":
-        line = f"nft flush chain ip {rule['table']} {rule['chain']}"
-    return f"Correct or remove the rule: {place.command(line)}"
+    return f"Correct or remove the rule: {removal(place, rule)}"
 
 
 def unowned_source(journey: Journey, evidence: Evidence) -> Finding | None:

@@ -22,11 +22,14 @@ from podwire.emulator.cluster.diagnosis.core.datapath.places import (
 from podwire.emulator.cluster.diagnosis.core.finding import Depth
 from podwire.emulator.cluster.diagnosis.core.journey import destination_of, place_of
 from podwire.emulator.cluster.diagnosis.core.path import TUNNELS, rule_text
+from podwire.emulator.cluster.diagnosis.core.routing.obstacle import heal_all
 from podwire.emulator.net.faults import SNAT_RACE
+from podwire.emulator.net.stack.netfilter.iptables.lexer import saved_arguments
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
+    from podwire.emulator.base.commands import Command
     from podwire.emulator.cluster.diagnosis.core.datapath.places import Place
     from podwire.emulator.cluster.diagnosis.core.evidence import Evidence
     from podwire.emulator.cluster.diagnosis.core.finding import Finding
@@ -36,7 +39,6 @@ if TYPE_CHECKING:
 
     Explainer = Callable[[Place, Step, Journey, Evidence], Finding | None]
 
-HEAL: Final = "Restore the link; this command ends all injected faults: podwire heal"
 _IGNORES_PINGS: Final = {4: "net.ipv4.icmp_echo_ignore_all", 6: "net.ipv6.icmp.echo_ignore_all"}
 _NODE_PORTS: Final = range(30000, 32768)
 # A pod network's chains begin with at least this much of its name.
@@ -56,14 +58,16 @@ def is_managed(rule: MatchedRule, evidence: Evidence) -> bool:
     return any(name.startswith(prefixes) for name in names)
 
 
-def _removal(place: Place, rule: MatchedRule) -> str:
-    table = "" if rule["table"] == "filter" else f" -t {rule['table']}"
+def removal(place: Place, rule: MatchedRule) -> Command:
+    """Return the command that removes a rule, or makes a chain's policy accept."""
+    table, chain = rule["table"], rule["chain"]
     if rule["tool"] == "nftables":
         family = "ip6" if place.version == 6 else "ip"
-        return place.command(f"nft flush chain {family} {rule['table']} {rule['chain']}")
+        return place.command(("nft", "flush", "chain", family, table, chain))
+    iptables = ("iptables",) if table == "filter" else ("iptables", "-t", table)
     if not rule["number"]:
-        return place.command(f"iptables{table} -P {rule['chain']} ACCEPT")
-    return place.command(f"iptables{table} -D {rule['chain']} {rule['text']}")
+        return place.command((*iptables, "-P", chain, "ACCEPT"))
+    return place.command((*iptables, "-D", chain, *saved_arguments(rule["text"])))
 
 
 def _traffic(drop: Step, journey: Journey, evidence: Evidence) -> str:
@@ -95,7 +99,7 @@ def _firewall(place: Place, drop: Step, journey: Journey, evidence: Evidence) ->
         verb = f"sometimes {verb}"
     cause = f"{place}'s firewall {verb} {traffic} by {rule_text(rule)}"
     action = "Remove the rule" if rule["number"] else "Accept this traffic, or change the policy"
-    remedy = f"{action}: {_removal(place, rule)}"
+    remedy = f"{action}: {removal(place, rule)}"
     return place.finding("firewall-drop", Depth.FIREWALL, cause, remedy)
 
 
@@ -137,7 +141,7 @@ def _too_big(place: Place, drop: Step, journey: Journey, evidence: Evidence) -> 
     icmp = devices.ICMP_NAMES[place.version]
     if lost and blocker and lost["rule"]:
         cause += f", and {blocker}'s firewall drops the {icmp} error that reports it"
-        remedy = devices.with_icmp_allowed(remedy, place.version, _removal(blocker, lost["rule"]))
+        remedy = devices.with_icmp_allowed(remedy, place.version, removal(blocker, lost["rule"]))
     elif not journey.errors:
         cause += f" without an {icmp} error"
     remedy = remedy or f"Let the {icmp} errors reach the sender, or lower its MTU to {limit}"
@@ -171,7 +175,7 @@ def broken_link(place: Place, reason: str, step: Step, evidence: Evidence) -> Fi
     if "↔" in text or "→" in text:
         text = f"The link {text}"
     cause = f"{text}, so the {step['direction']} is lost at {place}"
-    return place.finding("link", Depth.LINK, cause, HEAL, "" if peer == place.node else peer)
+    return place.finding("link", Depth.LINK, cause, heal_all(), "" if peer == place.node else peer)
 
 
 def _bad_checksum(_: Place, drop: Step, journey: Journey, evidence: Evidence) -> Finding | None:

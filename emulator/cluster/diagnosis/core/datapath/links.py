@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import shlex
 from itertools import pairwise
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.cluster.diagnosis.core.datapath.drops import HEAL
+from podwire.emulator.base.commands import suggest
 from podwire.emulator.cluster.diagnosis.core.finding import Depth, Finding, Subject
 from podwire.emulator.cluster.diagnosis.core.path import duration
+from podwire.emulator.cluster.diagnosis.core.routing.obstacle import heal_all
 from podwire.emulator.net.faults import MACHINE, LinkFault, ProcessFault
 
 if TYPE_CHECKING:
@@ -34,7 +34,7 @@ def pod_link_finding(active: ActiveFault, effect: str = "") -> Finding:
     """Describe one of ``pod_links``."""
     namespace, _, name = active.pods[0][0].rpartition("/")
     cause = f"The link {active.fault}{effect}."
-    return Finding("link", Depth.LINK, cause, HEAL, Subject("Pod", name, namespace))
+    return Finding("link", Depth.LINK, cause, heal_all(), Subject("Pod", name, namespace))
 
 
 def failed_pods(evidence: Evidence) -> Iterator[tuple[str, Finding]]:
@@ -47,7 +47,7 @@ def failed_pods(evidence: Evidence) -> Iterator[tuple[str, Finding]]:
                 cause = (
                     f"Pod {name if namespace == 'default' else key} has an injected fault: {fault}."
                 )
-                remedy = f"podwire heal {shlex.quote(fault.place)}"
+                remedy = str(suggest("heal", fault.place))
                 subject = Subject("Pod", name, namespace)
                 yield address, Finding("pod-fault", Depth.LINK, cause, remedy, subject)
 
@@ -67,7 +67,7 @@ def degraded(attempt: Attempt, journey: Journey, evidence: Evidence) -> Finding 
             if far != near and far in link["peers"] and word in link["effect"]:
                 cause = f"The link between {near} and {far} {link['effect']}{effect}."
                 subject = Subject("Machine", near)
-                return Finding("link", Depth.LINK, cause, HEAL, subject, node=near, peer=far)
+                return Finding("link", Depth.LINK, cause, heal_all(), subject, node=near, peer=far)
     passed = {step["header"]["src"] for step in journey.steps}
     for active, fault in pod_links(evidence):
         ends = len(passed & {address for _, address in active.pods})

@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
-import re
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from podwire.emulator.base.commands import Command, suggest
 from podwire.emulator.cluster.diagnosis.core.finding import Finding, Subject
 from podwire.emulator.cluster.diagnosis.core.journey import ROOT
+from podwire.emulator.cluster.diagnosis.core.routing.obstacle import words
 from podwire.emulator.cluster.diagnosis.core.services.objects import kubectl, label, machine_of
 from podwire.emulator.net.addr import Prefix, parse_address
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterator, Sequence
 
     from podwire.emulator.cluster.diagnosis.core.evidence import Evidence, Object
     from podwire.emulator.cluster.diagnosis.core.finding import Depth
@@ -43,16 +44,17 @@ class Place:
         """Return a device, or None."""
         return next((each for each in self.state["devices"] if each["name"] == name), None)
 
-    def command(self, line: str) -> str:
-        """Return the command with which a user runs ``line`` here, for this IP version."""
-        if self.version == 6:
-            line = re.sub(
-                r"^ip (?=route |rule )", "ip -6 ", re.sub(r"^iptables", "ip6tables", line)
-            )
+    def command(self, line: str | Sequence[str]) -> Command:
+        """Return the command that runs ``line`` (see ``words``) here, for this IP version."""
+        argv = words(line)
+        if self.version == 6 and argv[0] == "iptables":
+            argv = ("ip6tables", *argv[1:])
+        elif self.version == 6 and argv[:2] in (("ip", "route"), ("ip", "rule")):
+            argv = ("ip", "-6", *argv[1:])
         if self.pod is not None:
-            return f"{kubectl('exec', self.pod)} -- {line}"
-        enter = "" if self.is_machine else f"ip netns exec {self.state['name']} "
-        return f"podwire exec {self.node} -- {enter}{line}"
+            return kubectl("exec", self.pod, "", "--", *argv)
+        enter = () if self.is_machine else ("ip", "netns", "exec", self.state["name"])
+        return suggest("exec", self.node, "--", *enter, *argv)
 
     def finding(self, kind: str, depth: Depth, cause: str, remedy: str, peer: str = "") -> Finding:
         """Return a finding about this place."""

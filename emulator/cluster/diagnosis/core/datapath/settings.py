@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.cluster.diagnosis.core.finding import Depth
+from podwire.emulator.cluster.diagnosis.core.routing.obstacle import on_node, reported
 from podwire.emulator.host.control.wants import BRIDGE_FILTERING_OF, FORWARDING_OF
 
 if TYPE_CHECKING:
@@ -59,9 +60,8 @@ def filtered_discovery(place: Place) -> Finding | None:
         f"{place}'s firewall drops ICMPv6 neighbor discovery by '{found['rule']}'; unlike ARP it "
         "passes ip6tables, so IPv6 fails when the neighbor entries expire"
     )
-    remedy = (
-        f"Accept ICMPv6 types 135 and 136, or remove the rule: {place.command(found['repair'])}"
-    )
+    repair = place.command(reported(found["repair"]))
+    remedy = f"Accept ICMPv6 types 135 and 136, or remove the rule: {repair}"
     return place.finding("ndp-filtered", Depth.FIREWALL, cause, remedy)
 
 
@@ -73,5 +73,5 @@ def conntrack_full(place: Place) -> Finding:
         "first packet of new connections"
     )
     larger = max(2 * limit, _AMPLE_CONNTRACK_MAX)
-    remedy = f"Raise the limit: podwire exec {place.node} -- sysctl -w {_CONNTRACK_MAX}={larger}"
+    remedy = f"Raise the limit: {on_node(place.node, [f'sysctl -w {_CONNTRACK_MAX}={larger}'])}"
     return place.finding("conntrack-full", Depth.KERNEL, cause, remedy)

@@ -6,6 +6,7 @@ from dataclasses import replace
 from itertools import pairwise
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.commands import suggest
 from podwire.emulator.cluster.diagnosis.core.attempt import Attempt, Destination
 from podwire.emulator.cluster.diagnosis.core.dns import clients, names, server
 from podwire.emulator.cluster.diagnosis.core.finding import Depth, Finding, Subject
@@ -185,7 +186,7 @@ class _Case:
             found = self._explain_as_packet(query)
         if found is None or found.depth is Depth.UNKNOWN:
             cause = f"{took}: DNS queries or their responses are lost or late"
-            remedy = "Trace it again, or watch the queries with 'podwire capture'"
+            remedy = f"Trace it again, or watch the queries with '{suggest('capture')}'"
             return Finding("dns-slow", Depth.UNKNOWN, cause, remedy, Subject("Name", lookup.name))
         return replace(found, cause=f"{took}. {found.cause}")
 

@@ -92,7 +92,7 @@ def why_no_service(name: ServiceName, evidence: Evidence) -> Finding:
     for kind in ("Deployment", "Pod"):
         if (found := evidence.get(kind, wanted, name.namespace)) is not None:
             cause = f"{absent}; {wanted} is a {kind}, which has no DNS name without a Service"
-            remedy = f"Create a Service: {kubectl('expose', found, kind.lower())} --port=PORT"
+            remedy = f"Create a Service: {kubectl('expose', found, kind.lower(), '--port=PORT')}"
             return _about_name("name-not-a-service", name, cause, remedy)
     by_name = {name_of(each): each for each in services if namespace_of(each) != server.NAMESPACE}
     if near := similar(wanted, by_name):

@@ -6,6 +6,7 @@ import re
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.commands import suggest
 from podwire.emulator.cluster.diagnosis.core.finding import Depth, Finding, Subject
 from podwire.emulator.cluster.diagnosis.core.path import duration
 from podwire.emulator.cluster.diagnosis.core.services.endpoints import why_no_endpoints
@@ -64,13 +65,15 @@ def may_serve(address: str, evidence: Evidence) -> bool:
 def not_responding() -> Finding:
     """Return the finding that the DNS pods discard queries."""
     cause = "Cluster DNS does not answer: its pods are ready, but drop every query on port 53"
-    return Finding("dns-down", Depth.DAEMON, cause, "Restore it: podwire heal dns", _SERVICE)
+    return Finding(
+        "dns-down", Depth.DAEMON, cause, f"Restore it: {suggest('heal', 'dns')}", _SERVICE
+    )
 
 
 def slow(delay_s: float) -> Finding:
     """Return the finding that the DNS pods delay their responses."""
     cause = f"Cluster DNS is slow: it delays each response by {duration(delay_s)}"
-    return Finding("dns-slow", Depth.DAEMON, cause, "End the delay: podwire heal", _SERVICE)
+    return Finding("dns-slow", Depth.DAEMON, cause, f"End the delay: {suggest('heal')}", _SERVICE)
 
 
 def why_down(service: Object, evidence: Evidence) -> Finding | None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from podwire.emulator.base.commands import suggest
 from podwire.emulator.cluster.diagnosis.core.datapath import drops
 from podwire.emulator.cluster.diagnosis.core.datapath.explain import as_clause
 from podwire.emulator.cluster.diagnosis.core.datapath.places import machine_with, place_at
@@ -111,7 +112,7 @@ class _Loss:
         if not addresses.is_unused(self._address, self._evidence):
             return None
         cause = f"No machine has the address {self._address}, so {router} cannot deliver to it."
-        remedy = "Use the address or name of a machine: podwire status"
+        remedy = f"Use the address or name of a machine: {suggest('status')}"
         subject = Subject("Address", self._address)
         return Finding("unused-address", Depth.SERVICE, cause, remedy, subject)
 

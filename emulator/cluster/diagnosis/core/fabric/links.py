@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from podwire.emulator.base.commands import suggest
 from podwire.emulator.cluster.diagnosis.core.fabric.paths import address_of
 from podwire.emulator.cluster.diagnosis.core.finding import Depth, Finding, Subject
 from podwire.emulator.cluster.diagnosis.core.routing.machines import default_route, is_multihomed
@@ -59,7 +60,7 @@ def failed_interfaces(fabric: Fabric, roots: Sequence[Obstacle]) -> Iterator[Obs
         if root := next(causes, None):
             root.add_effects([f"{name}'s {nic.name} has no carrier."])
         else:
-            remedy = "Check that the other end of the link runs and is up: podwire status"
+            remedy = f"Check that the other end of the link runs and is up: {suggest('status')}"
             found.append(_failed(fabric, name, nic, "no-carrier", "has no carrier", remedy))
             yield found[-1]
 

@@ -15,6 +15,7 @@ from podwire.emulator.cluster.diagnosis.core.routing.obstacle import (
     in_order,
     listed,
     on_node,
+    reported,
 )
 from podwire.emulator.net.addr import Prefix, format_ip
 
@@ -175,8 +176,8 @@ def missing(fabric: Fabric, router: str, target: Machine, ip: int) -> Finding:
     lost = (each for each in (state["mismatches"] if state else ()) if each["kind"] == "route")
     if wanted := next((each for each in lost if ip in Prefix.parse_any(each["subject"])), None):
         cause += f"; {wanted['daemon']} has learned one, but the kernel lacks it"
-        line = wanted["repair"] or f"systemctl restart {wanted['daemon']}"
-        remedy = f"Restore it: {on_node(router, [line])}"
+        repair = reported(wanted["repair"]) or f"systemctl restart {wanted['daemon']}"
+        remedy = f"Restore it: {on_node(router, [repair])}"
     elif static:
         verb = "learns" if router in static else "announces"
         who = "it" if router in static else static[0]

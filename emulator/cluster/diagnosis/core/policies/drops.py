@@ -12,9 +12,9 @@ from podwire.emulator.cluster.diagnosis.core.finding import Depth, Finding, Subj
 from podwire.emulator.cluster.diagnosis.core.policies.rules import DNS_PORT, applies, ruling_of
 from podwire.emulator.cluster.diagnosis.core.services.objects import (
     external_addresses,
-    kubectl,
     label,
     listed,
+    patch_service,
     ports_of,
 )
 from podwire.emulator.kube.apimachinery.objects import dig, namespace_of
@@ -181,10 +181,9 @@ def _masquerade(
         is_node_port = any(each.get("nodePort") == exchange.port for each in ports_of(service))
         is_external = is_node_port or exchange.address in external_addresses(service)
         if is_external and service["spec"].get("externalTrafficPolicy") != "Local":
-            patch = """-p '{"spec":{"externalTrafficPolicy":"Local"}}'"""
             remedy = (
                 "Keep the source with externalTrafficPolicy Local, and connect to a node that has "
-                f"a pod: {kubectl('patch', service, 'service')} {patch}"
+                f"a pod: {patch_service(service, 'externalTrafficPolicy', 'Local')}"
             )
             return Finding(finding.kind, finding.depth, cause, remedy, finding.subject)
     return finding

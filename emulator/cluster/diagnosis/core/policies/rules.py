@@ -84,7 +84,7 @@ def applies(policy: Object, flow: Flow) -> bool:
 def ruling_of(policy: Object, flow: Flow) -> Ruling:
     """Return what a policy's rules decide about a flow."""
     edit = kubectl("edit", policy, "networkpolicy")
-    ruling = Ruling("NetworkPolicy", name_of(policy), namespace_of(policy), edit)
+    ruling = Ruling("NetworkPolicy", name_of(policy), namespace_of(policy), str(edit))
     near = []
     for number, rule in enumerate(items(policy, "spec", flow.direction), 1):
         peers = items(rule, flow.preposition) or [{}]

@@ -15,6 +15,7 @@ from podwire.emulator.cluster.diagnosis.core.routing.obstacle import (
     in_order,
     listed,
     on_node,
+    reported,
 )
 
 if TYPE_CHECKING:
@@ -112,7 +113,7 @@ def _obstacle(evidence: Evidence, names: Sequence[str], group: list[Blocked]) ->
         "firewall-drop",
         Depth.FIREWALL,
         f"{firewall} {verb} {in_order(shown)} {where}, so {consequence}.",
-        f"{action}: {on_node(name, (each['repair'] for each in group))}",
+        f"{action}: {on_node(name, (reported(each['repair']) for each in group))}",
         Subject("Machine", name),
         () if shown is traffic else tuple(f"It also blocks {each}." for each in traffic[1:]),
         name,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.base.commands import log_of
+from podwire.emulator.base.commands import Command, log_of
 from podwire.emulator.cluster.diagnosis.core.datapath.places import is_router
 from podwire.emulator.cluster.diagnosis.core.families import version_of
 from podwire.emulator.cluster.diagnosis.core.finding import Depth, Finding, Subject
@@ -14,6 +14,7 @@ from podwire.emulator.cluster.diagnosis.core.routing.obstacle import (
     Obstacle,
     listed,
     on_node,
+    reported,
 )
 
 if TYPE_CHECKING:
@@ -116,9 +117,10 @@ def _obstacle(evidence: Evidence, name: str, group: Sequence[Mismatch]) -> Obsta
     repairs = [each["repair"] for each in (first, *others) if each["repair"]]
     if len(set(repairs)) > MAX_NAMES:
         repairs = [f"systemctl restart {daemon}"] if key != "shadow" else repairs[:MAX_NAMES]
-    remedy = f"Repair it: {on_node(name, repairs)}"
+    remedy = f"Repair it: {on_node(name, map(reported, repairs))}"
     if not repairs and pod:
-        remedy = f"Recreate the pod: kubectl delete pod -n {pod['namespace']} {pod_name}"
+        delete = Command("kubectl delete pod", ("-n", pod["namespace"], pod_name))
+        remedy = f"Recreate the pod: {delete}"
     elif not repairs:
         log = log_of(name, is_supervised=evidence.is_supervised)
         remedy = f"Check {daemon}'s settings and the node's log: {log}"

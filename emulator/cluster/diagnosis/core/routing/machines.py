@@ -5,13 +5,14 @@ from __future__ import annotations
 from itertools import product
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.base.commands import log_of
+from podwire.emulator.base.commands import Command, log_of, suggest
 from podwire.emulator.cluster.diagnosis.core.finding import Depth, Finding, Subject
 from podwire.emulator.cluster.diagnosis.core.routing.obstacle import (
     API_SERVER,
     ETCD,
     Breaks,
     Obstacle,
+    heal_all,
     listed,
     on_node,
     sides,
@@ -66,7 +67,7 @@ def failed_machines(evidence: Evidence) -> Iterator[Obstacle]:
         if name in known and known[name].kind == "router":
             label, consequence = f"Router {name}", "it forwards no packets"
         cause = f"{label} {_STATES.get(state, 'does not respond')}, so {consequence}."
-        remedy = f"Restore it: podwire heal {name}"
+        remedy = f"Restore it: {suggest('heal', name)}"
         if state not in _STATES or name not in evidence.healable:
             remedy = _restart(evidence, name)
         effects = (reason,) if state not in _STATES else ()
@@ -76,7 +77,7 @@ def failed_machines(evidence: Evidence) -> Iterator[Obstacle]:
     for name, pause_s in evidence.slow.items():
         label = _SERVERS.get(name, (name,))[0]
         cause = f"{label} is slow: it pauses for {pause_s:g} s at a time, which delays its replies."
-        remedy, subject = f"Restore it: podwire heal {name}", Subject("Machine", name)
+        remedy, subject = f"Restore it: {suggest('heal', name)}", Subject("Machine", name)
         finding = Finding("machine-slow", Depth.MACHINE, cause, remedy, subject, node=name)
         yield Obstacle(finding, Breaks.NOTHING, frozenset([name]))
 
@@ -88,7 +89,8 @@ def _restart(evidence: Evidence, name: str) -> str:
         return f"Start or resume its process; its log may say why: {log}"
     remedy = f"Start or resume its process (Compose: docker compose up -d); for its log, {log}"
     if evidence.get("Node", name) is not None:
-        remedy += f". If you removed it on purpose, delete its Node: kubectl delete node {name}"
+        delete = Command("kubectl delete node", (name,))
+        remedy += f". If you removed it on purpose, delete its Node: {delete}"
     return remedy
 
 
@@ -103,7 +105,8 @@ def _lost_hosts(evidence: Evidence) -> Iterator[Obstacle]:
         parts += [f"the pods of {listed(nodes)}"] if nodes else []
         cause = f"{sentence[:1].upper()}{sentence[1:]}, so nothing reaches {' or '.join(parts)}."
         remedy = "Check that machine's network, and start Podwire there again"
-        remedy += "." if API_SERVER in names else f", or remove it: podwire machines remove {host}"
+        remove = suggest("machines remove", host)
+        remedy += "." if API_SERVER in names else f", or remove it: {remove}"
         subject = Subject("Machine", names[0])
         finding = Finding("machine-lost", Depth.MACHINE, cause, remedy, subject, node=names[0])
         yield Obstacle(finding, Breaks.EVERYTHING, frozenset(names))
@@ -175,9 +178,9 @@ def _heal(evidence: Evidence, near: frozenset[str], far: frozenset[str]) -> str:
         )
     ]
     if len(faults) != 1 or any(each.kind != MACHINE for each in faults[0].targets):
-        return "Restore the link; this command ends all injected faults: podwire heal"
+        return heal_all()
     ends = (",".join(each.name for each in side) for side in (faults[0].near, faults[0].far))
-    return f"Restore the link: podwire heal {' '.join(filter(None, ends))}"
+    return f"Restore the link: {suggest('heal', *filter(None, ends))}"
 
 
 def _one_way(evidence: Evidence, near: frozenset[str], far: frozenset[str]) -> str:
@@ -237,7 +240,7 @@ def failed_daemons(evidence: Evidence) -> Iterator[Obstacle]:
         if state == "slow":
             breaks, consequence = Breaks.NOTHING, "changes take effect late"
         first = names[0]
-        command = f"podwire heal {first}/{daemon}"
+        command = str(suggest("heal", f"{first}/{daemon}"))
         if state == "stopped":
             command = on_node(first, [f"systemctl start {daemon}"])
         remedy = f"Restore it{' on each node, as in' if names[1:] else ''}: {command}"

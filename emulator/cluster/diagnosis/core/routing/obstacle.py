@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+import shlex
 from dataclasses import dataclass, replace
 from enum import Flag, auto
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.commands import suggest
 from podwire.emulator.cluster.diagnosis.core.finding import Depth
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterable, Iterator
+    from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 
     from podwire.emulator.cluster.diagnosis.core.finding import Finding
 
@@ -92,9 +94,28 @@ def in_order(parts: Iterable[str]) -> str:
     return f"{', '.join(first)} and {last}" if first else last
 
 
-def on_node(node: str, commands: Iterable[str]) -> str:
-    """Return a command line for the host that runs commands on a node."""
-    return " && ".join(f"podwire exec {node} -- {each}" for each in dict.fromkeys(commands))
+def words(line: str | Sequence[str]) -> tuple[str, ...]:
+    """Return the arguments of a command; in a string, only spaces have a meaning."""
+    return tuple(line.split(" ") if isinstance(line, str) else line)
+
+
+def reported(repair: str) -> Sequence[str]:
+    """Return the arguments of a node's repair command, which the node has quoted for a shell."""
+    try:
+        return shlex.split(repair)
+    except ValueError:  # earlier releases did not quote names
+        return words(repair)
+
+
+def on_node(node: str, commands: Iterable[str | Sequence[str]]) -> str:
+    """Return a command line for the host that runs commands (see ``words``) on a node."""
+    distinct = dict.fromkeys(map(words, commands))
+    return " && ".join(str(suggest("exec", node, "--", *each)) for each in distinct)
+
+
+def heal_all() -> str:
+    """Return the remedy for a link whose fault cannot be healed separately."""
+    return f"Restore the link; this command ends all injected faults: {suggest('heal')}"
 
 
 def sides(pairs: Iterable[tuple[str, str]]) -> Iterator[tuple[frozenset[str], frozenset[str]]]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.commands import Command
 from podwire.emulator.cluster.diagnosis.core.finding import Depth, Finding, Subject
 from podwire.emulator.cluster.diagnosis.core.routing import bgp_peers
 from podwire.emulator.cluster.diagnosis.core.routing.obstacle import (
@@ -93,8 +94,8 @@ def failed_sessions(
                 finding = replace(
                     finding,
                     cause=f"{peer} is not running, so its {protocol} sessions are down.",
-                    remedy=f"Start its container, or repeat 'podwire node --name {peer}' with its "
-                    "earlier options",
+                    remedy=f"Start its container, or repeat '{Command('podwire node', (), peer)}' "
+                    "with its earlier options",
                 )
             elif disabled := {at for (at, _), each in own.items() if each["error"] == DISABLED}:
                 commands = (on_node(at, ["birdc enable all"]) for at in sorted(disabled))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.commands import Command, suggest
 from podwire.emulator.cluster.diagnosis.core.finding import Depth, Finding, Subject
 from podwire.emulator.cluster.diagnosis.core.routing.obstacle import Breaks, Obstacle, listed
 from podwire.emulator.net.addr import Prefix
@@ -14,6 +15,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from podwire.emulator.cluster.diagnosis.core.evidence import Evidence
+    from podwire.emulator.host.control.node_state import Misconfigured
 
 # What the IPAM plugins say when their range is full.
 _EXHAUSTED: Final = re.compile(r"no IP addresses available|No IPs available|Assigned 0 out of")
@@ -30,12 +32,21 @@ def misconfigurations(evidence: Evidence) -> Iterator[Obstacle]:
                 each["kind"],
                 Depth.CONFIGURATION,
                 each["cause"],
-                each["remedy"],
+                _remedy(each),
                 Subject("Machine", name) if is_local else Subject("Network", evidence.network),
                 node=name if is_local else "",
             )
             breaks = Breaks.ROUTES if each["needs_failed_session"] else Breaks.ROUTES | Breaks.PODS
             yield Obstacle(finding, breaks, frozenset([name]), frozenset(each["peers"]))
+
+
+def _remedy(setting: Misconfigured) -> str:
+    # Nodes of earlier releases report no command.
+    if not (command := setting.get("command")):
+        return setting["remedy"]
+    program, *rest = command
+    suggested = suggest(*rest) if program == "podwire" else Command(program, tuple(rest))
+    return f"{setting['remedy']}: {suggested}"
 
 
 def unconnected_pods(evidence: Evidence) -> Iterator[Obstacle]:
@@ -59,7 +70,8 @@ def unconnected_pods(evidence: Evidence) -> Iterator[Obstacle]:
         stuck = f"{names} stay{'' if len(pods) > 1 else 's'} in ContainerCreating"
         kind = "no-pod-network"
         cause = f"{node}'s network plugin fails, so {stuck}: {message.rpartition('(add): ')[2]}"
-        remedy = f"Read the plugin's error: kubectl describe pod -n {namespace} {first}"
+        describe = Command("kubectl describe pod", ("-n", namespace, first))
+        remedy = f"Read the plugin's error: {describe}"
         if is_full:
             kind = "no-free-address"
             cause = f"{node}'s {_range_of(evidence, node)} has no free address, so {stuck}."

@@ -15,6 +15,7 @@ from podwire.emulator.cluster.diagnosis.core.services.objects import (
     label,
     listed,
     machine_of,
+    patch_service,
     ports_of,
     protocol_of,
     subject,
@@ -166,7 +167,7 @@ def wrong_node_port(exchange: Exchange, node: str, evidence: Evidence) -> Findin
             f"Nothing listens on port {number} of {node}; Service {label(service)} has that port, "
             "but no node port"
         )
-        patch = f"""{kubectl("patch", service, "service")} -p '{{"spec":{{"type":"NodePort"}}}}'"""
+        patch = patch_service(service, "type", "NodePort")
         return about_service("node-port", service, cause, f"Use its ClusterIP, or: {patch}")
     return None
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.commands import Command, suggest
 from podwire.emulator.cluster.diagnosis.core.finding import Depth, Finding
 from podwire.emulator.cluster.diagnosis.core.services.objects import (
     about_service,
@@ -58,7 +59,7 @@ def why_no_endpoints(
             service,
             f"Service {label(service)} has no endpoints although pod {label(ready[0])} is ready: "
             "the EndpointSlice controller has not added it yet",
-            "Try again; if this persists, check the control plane with: podwire status",
+            f"Try again; if this persists, check the control plane with: {suggest('status')}",
         )
     first = min(filter(None, reasons), key=lambda each: each.kind in TRANSIENT)
     effect = f"Service {label(service)} has no endpoints"
@@ -115,7 +116,7 @@ def why_no_pods(kind: str, workload: Object, evidence: Evidence) -> Finding:
     )
     if workload["spec"].get("replicas") == 0:
         name, text = "scaled-to-zero", "is scaled to 0 replicas"
-        remedy = f"Scale it up: {kubectl('scale', workload, resource)} --replicas=1"
+        remedy = f"Scale it up: {kubectl('scale', workload, resource, '--replicas=1')}"
     elif failure:
         why = quoted(failure.rpartition("is forbidden: ")[2])
         name, text = "pods-not-created", f"cannot create pods: {why}"
@@ -151,13 +152,13 @@ def _no_match(service: Object, evidence: Evidence) -> Finding:
     score, labels, pod = max(near, key=lambda each: each[0], default=(0, {}, service))
     cause = f"Service {name} selects {wanted}, but no pod matches"
     if not score:
-        show = f"kubectl get pods -n {namespace} --show-labels"
+        show = Command("kubectl get pods", ("-n", namespace, "--show-labels"))
         remedy = f"Start a pod with these labels, or correct the selector; compare: {show}"
         return about_service("selector-mismatch", service, cause, remedy)
     lacks = [key for key in selector if key not in labels and not similar(key, labels)]
     cause += f"; {name_of(pod)} has {_pairs(labels)}"
     cause += f" and no label {listed(lacks)}" if lacks else ""
-    remedy = f"Correct the selector: {kubectl('set selector', service, 'service')} {_pairs(labels)}"
+    remedy = f"Correct the selector: {kubectl('set selector', service, 'service', _pairs(labels))}"
     return about_service("selector-mismatch", service, cause, remedy)
 
 

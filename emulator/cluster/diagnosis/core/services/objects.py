@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import json
 from dataclasses import replace
 from difflib import get_close_matches
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from podwire.emulator.base.commands import Command
 from podwire.emulator.cluster.diagnosis.core.finding import Depth, Finding, Subject
 from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
 from podwire.emulator.net.addr import format_ip
@@ -34,11 +36,19 @@ def label(obj: Object) -> str:
     return name_of(obj) if namespace in ("", "default") else f"{namespace}/{name_of(obj)}"
 
 
-def kubectl(verb: str, obj: Object, kind: str = "") -> str:
-    """Return a kubectl command for an object."""
-    namespace = namespace_of(obj)
-    option = "" if namespace in ("", "default") else f"-n {namespace}"
-    return " ".join(filter(None, ("kubectl", option, verb, kind, name_of(obj))))
+def kubectl(verb: str, obj: Object, kind: str = "", *arguments: str) -> Command:
+    """Return a kubectl command for an object; without a ``kind``, the verb implies a pod."""
+    namespace, name = namespace_of(obj), name_of(obj)
+    option = () if namespace in ("", "default") else ("-n", namespace)
+    # Alone, a name that begins with a dash would be an option.
+    target = (f"{kind or 'pod'}/{name}",) if name.startswith("-") else filter(None, (kind, name))
+    return Command("kubectl", (*option, *verb.split(), *target, *arguments))
+
+
+def patch_service(service: Object, field: str, value: str) -> Command:
+    """Return the command that sets a field of a Service's spec."""
+    patch = json.dumps({"spec": {field: value}}, separators=(",", ":"))
+    return kubectl("patch", service, "service", "-p", patch)
 
 
 def listed(words: Iterable[object]) -> str:

@@ -7,12 +7,13 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.cluster.diagnosis.core.services.objects import (
     about_service,
     endpoints_of,
-    kubectl,
     label,
+    patch_service,
 )
 from podwire.emulator.kube.client.meta import service_versions
 
 if TYPE_CHECKING:
+    from podwire.emulator.base.commands import Command
     from podwire.emulator.cluster.diagnosis.core.attempt import Attempt
     from podwire.emulator.cluster.diagnosis.core.evidence import Evidence, Object
     from podwire.emulator.cluster.diagnosis.core.finding import Finding
@@ -64,6 +65,5 @@ def endpoints_of_other_family(service: Object, evidence: Evidence) -> Finding | 
     return about_service("endpoints-family", service, cause, remedy)
 
 
-def _set_policy(service: Object, policy: str) -> str:
-    patch = f'{{"spec":{{"ipFamilyPolicy":"{policy}"}}}}'
-    return f"{kubectl('patch', service, 'service')} -p '{patch}'"
+def _set_policy(service: Object, policy: str) -> Command:
+    return patch_service(service, "ipFamilyPolicy", policy)

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import re
-import shlex
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.commands import suggest
 from podwire.emulator.cluster.diagnosis.core.families import ANY_ADDRESS, version_of
 from podwire.emulator.cluster.diagnosis.core.finding import Depth, Finding
 from podwire.emulator.cluster.diagnosis.core.services.objects import (
@@ -63,7 +63,7 @@ def why_not_ready(pod: Object, evidence: Evidence) -> Finding | None:
 
 
 def _wait(pod: Object) -> str:
-    return kubectl("wait --for=condition=Ready", pod, "pod")
+    return str(kubectl("wait --for=condition=Ready", pod, "pod"))
 
 
 def _node_problem(pod: Object, node: str, evidence: Evidence) -> _Problem | None:
@@ -123,7 +123,7 @@ def _container_problem(pod: Object, evidence: Evidence) -> _Problem | None:
         fault = active.fault
         if isinstance(fault, ProcessFault) and fault.pods is not None and key in dict(active.pods):
             text = f"has an injected fault: {fault}"
-            return "pod-fault", text, f"podwire heal {shlex.quote(fault.place)}"
+            return "pod-fault", text, str(suggest("heal", fault.place))
     inits = {each["name"]: each for each in items(pod, "spec", "initContainers")}
     specs = inits | {each["name"]: each for each in items(pod, "spec", "containers")}
     for status in _statuses(pod):
@@ -132,7 +132,7 @@ def _container_problem(pod: Object, evidence: Evidence) -> _Problem | None:
             continue
         is_init = spec["name"] in inits and spec.get("restartPolicy") != "Always"
         what = f"its {'init ' if is_init else ''}container {spec['name']}"
-        logs = f"{kubectl('logs', pod)} -c {spec['name']}"
+        logs = str(kubectl("logs", pod, "", "-c", spec["name"]))
         problem = (
             _exited(pod, spec, status, what)
             or _not_created(pod, spec, status, what)

@@ -7,6 +7,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.cluster.diagnosis.core.finding import Depth, Finding, Subject
+from podwire.emulator.cluster.diagnosis.core.routing.obstacle import on_node
 from podwire.emulator.cluster.diagnosis.core.routing.reach import why_stale
 from podwire.emulator.cluster.diagnosis.core.services.objects import label
 from podwire.emulator.net.addr import join_host_port
@@ -63,12 +64,13 @@ def not_translated(
                 f"kube-proxy's rules, so the address of Service {name} is not translated"
             )
             tool = "ip6tables" if evidence.version == 6 else "iptables"
-            remedy = f"Remove it: podwire exec {node} -- {tool} -t {rule['table']} -D {where}"
+            line = f"{tool} -t {rule['table']} -D {where}"
+            remedy = f"Remove it: {on_node(node, [line])}"
             return _about_node("service-bypassed", node, cause, remedy)
     cause = f"No rule of kube-proxy on {node} matched Service {name}, although it has endpoints"
     remedy = (
         "Try again, as kube-proxy may have written its rules since; "
-        f"otherwise: podwire exec {node} -- systemctl restart kube-proxy"
+        f"otherwise: {on_node(node, ['systemctl restart kube-proxy'])}"
     )
     return _about_node("no-service-rule", node, cause, remedy)
 

@@ -20,6 +20,7 @@ from podwire.emulator.cluster.diagnosis.core.services.objects import (
     last_warning,
     listed,
     machine_of,
+    patch_service,
     quoted,
 )
 from podwire.emulator.kube.apimachinery.objects import items
@@ -75,7 +76,7 @@ def no_local_endpoint(
         return None
     cause = f"Service {label(service)} has {field} Local, and {node} has none of its endpoints"
     cause += f"; they are on {listed(nodes)}" if nodes else ""
-    patch = f"""{kubectl("patch", service, "service")} -p '{{"spec":{{"{field}":"Cluster"}}}}'"""
+    patch = patch_service(service, field, "Cluster")
     other = (
         f"Connect to {nodes[0]}" if nodes and frontend.kind == "node" else f"Run a pod on {node}"
     )
