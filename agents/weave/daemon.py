@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from podwire.agents.weave.core.mesh.mesh import Mesh
     from podwire.agents.weave.node_addresses import NodeAddresses
     from podwire.emulator.net.aio.stack import StackNetwork
+    from podwire.emulator.net.aio.stack_transport import StackTransport
     from podwire.emulator.net.stack.devices.tap import Tap
 
 
@@ -242,12 +243,14 @@ class _Socket(asyncio.Protocol):
         self._connection = connection
         self._datagrams = datagrams
         self._loop = asyncio.get_running_loop()
-        self._transport: asyncio.Transport | None = None
+        self._transport: StackTransport | None = None
         self._is_paused = False
         self.is_lost = False
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._transport = cast("asyncio.Transport", transport)
+        self._transport = cast("StackTransport", transport)
+        # Messages share segments, so even short ones may exceed the MTU of a link.
+        self._transport.probe_mtu()
         if self._connection is None:
             self._transport.pause_reading()
             self._daemon.accepted(self, transport.get_extra_info("peername")[:2])

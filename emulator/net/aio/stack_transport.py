@@ -303,6 +303,10 @@ class StackTransport(asyncio.Transport):
         """See ``TcpConnection.keep_alive``; asyncio sets it on the socket itself."""
         self._connection.keep_alive(idle_s, interval_s, count, now=self._loop.time())
 
+    def probe_mtu(self) -> None:
+        """Send smaller segments after repeated timeouts, as with ``tcp_mtu_probing=1``."""
+        self._connection.snd.probes_mtu = True
+
     def is_closing(self) -> bool:
         return self._closing or self._lost
 

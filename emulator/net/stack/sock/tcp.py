@@ -245,7 +245,8 @@ class TcpConnection(TcpInput):
             snd.rto_at = None
             self._syn_due = True
         else:
-            if self.settings.mtu_probing and self._retries > BLACK_HOLE_TIMEOUTS:
+            probes_mtu = snd.probes_mtu or self.settings.mtu_probing
+            if probes_mtu and self._retries > BLACK_HOLE_TIMEOUTS:
                 snd.search_mtu()
             snd.on_timeout()
 

@@ -83,6 +83,7 @@ class Sender:
         "nodelay",
         "nxt",
         "probe_at",
+        "probes_mtu",
         "push_out",
         "recover",
         "recovery",
@@ -107,6 +108,7 @@ class Sender:
         self.buffer = ByteQueue()
         self.fin_queued = False
         self.nodelay = False
+        self.probes_mtu = False  # whatever net.ipv4.tcp_mtu_probing is
         self.window = 0
         self.max_window = 0
         self.wl1 = self.wl2 = 0
