@@ -116,7 +116,24 @@ def _load(source: str | os.PathLike[str]) -> object:
         raise UsageError(
             f"{where}: expected one YAML document, got {len(documents)}; remove the '---' lines"
         )
-    return documents[0] if documents else []
+    document = documents[0] if documents else []
+    if not isinstance(document, Mapping) or "faults" not in document:
+        return document
+    faults = faults_with_blocks(document["faults"])  # of a replay file
+    if len({block for block, _ in faults}) > 1:
+        raise UsageError(f"{where}: has faults of several chaos() blocks; use --podwire-replay")
+    return [fields for _, fields in faults]
+
+
+def faults_with_blocks(faults: object) -> list[tuple[int, dict[str, Any]]]:
+    """Return the entries of a replay file's ``faults``, each with the number of its block."""
+    if not isinstance(faults, list) or not all(isinstance(each, Mapping) for each in faults):
+        raise UsageError("faults: expected a list of mappings, such as {at: 5s, cut: [a, b]}")
+    found = [(fields.pop("block", 1), fields) for fields in map(dict, faults)]
+    for number, (block, _) in enumerate(found):
+        if type(block) is not int or block < 1:
+            raise UsageError(f"faults[{number}].block: expected 1 or more, got {block!r}")
+    return found
 
 
 def write_timetable(entries: Iterable[Entry]) -> str:

@@ -34,7 +34,10 @@ def test_the_documented_lesson_can_be_solved(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("file", REPLAYS, ids=name_of)
 def test_a_replay_file_repeats_its_faults_and_its_failure(file: Path, tmp_path: Path) -> None:
-    assert read_replay(str(file)).text() == file.read_text()
+    replay = read_replay(str(file))
+    assert (replay.seed, [step.block for step in replay.steps]) == (0, [0, 1])
+    (migrated := tmp_path / "migrated.yaml").write_text(replay.text())
+    assert read_replay(str(migrated)) == replay
     out = fail_scenario(Checkout(THIS, tmp_path), file.parent, f"--podwire-replay={file}")
     assert "assert [True, True] != [True, True]" in out
     schedule = file.read_text()[file.read_text().index("# chaos() block 1") :]

@@ -118,9 +118,9 @@ def _save(item: pytest.Item, text: str) -> str:
         if not folder.is_dir():
             folder.mkdir(exist_ok=True)
             (folder / ".gitignore").write_text("*\n")
-        (folder / name).write_text(text)
+        (folder / name).write_text(text, encoding="utf-8")
     except OSError:  # a read-only checkout
         folder = Path(tempfile.mkdtemp(prefix="podwire-replay-"))
-        (folder / name).write_text(text)
+        (folder / name).write_text(text, encoding="utf-8")
     start = item.config.invocation_params.dir
     return str((folder.relative_to(start) if folder.is_relative_to(start) else folder) / name)

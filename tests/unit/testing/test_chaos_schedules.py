@@ -8,13 +8,10 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire import UsageError
-from podwire.emulator.testing.schedule import read_timetable
 from podwire.emulator.testing.search.core.drawing import KINDS, Targets, draw_steps
 from podwire.emulator.testing.search.core.shrinking import shrink
 from podwire.emulator.testing.search.core.steps import MS, SECOND, Step
 from podwire.emulator.testing.search.minimizing import minimize
-from podwire.emulator.testing.search.replay_file import Replay, read_replay
 from podwire.emulator.testing.search.snapshots import DirectorySnapshot
 
 if TYPE_CHECKING:
@@ -51,21 +48,6 @@ def test_faults_overlap_but_never_stop_one_program_twice() -> None:
     assert overlapping
     assert not any(TARGETS.conflict(a, b) for a, b in overlapping)
     assert {step.fault for step in steps} == {"cut", "impair", "crash", "poweroff", "hang", "reset"}
-
-
-def test_a_replay_file_keeps_its_run_and_is_a_schedule(tmp_path: Path) -> None:
-    steps = tuple(step._replace(block=step.at_us > 99 * SECOND) for step in drawn(2, 300))
-    replay = Replay(steps, "test_a.py::test_b[it's\n# x]", 7, 3, 600)
-    (file := tmp_path / "replay.yaml").write_text(replay.text())
-    assert read_replay(str(file)) == replay
-    assert len(read_timetable(file)) == len(steps)
-
-
-@pytest.mark.parametrize("text", ["", "# seed: x\n[]", "a: 1", "- {melt: a}"])
-def test_a_bad_replay_file_is_rejected(tmp_path: Path, text: str) -> None:
-    (file := tmp_path / "replay.yaml").write_text(text)
-    with pytest.raises(UsageError):
-        read_replay(str(file))
 
 
 def test_shrinking_keeps_only_what_the_failure_needs() -> None:

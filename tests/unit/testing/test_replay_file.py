@@ -1,0 +1,95 @@
+"""A replay file names the same run however an editor has saved it."""
+
+from __future__ import annotations
+
+import json
+import random
+import textwrap
+from typing import TYPE_CHECKING
+
+import pytest
+import yaml
+from hypothesis import given
+from hypothesis import strategies as st
+
+from podwire import UsageError
+from podwire.emulator.testing.schedule import read_timetable
+from podwire.emulator.testing.search.core.steps import SECOND, Step
+from podwire.emulator.testing.search.replay_file import Replay, read_replay, schedule_text
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+STEPS = (
+    Step(0, SECOND, "cut", ("web", "no"), (("one_way", True),), 0),
+    Step(2 * SECOND, 0, "reset", ("web",), (), 0),
+    Step(0, SECOND, "crash", ("node-1",), (), 1),
+    Step(SECOND, SECOND, "hang", ("deployment/web",), (), 3),
+)
+SEEDS = st.integers(0, 2**32)
+REPLAYS = st.builds(
+    Replay,
+    st.sets(st.sampled_from(STEPS)).map(lambda kept: tuple(s for s in STEPS if s in kept)),
+    st.sampled_from(["test_a.py::test_b", "test_ü.py::test_b[it's\n# seed: 1]", "t.py::b[😀]"]),
+    SEEDS,
+    st.none() | SEEDS,
+    st.none() | st.integers(1, 10_000),
+)
+ENCODINGS = st.sampled_from(["utf-8", "utf-8-sig", "utf-16"])
+
+
+def version_1(replay: Replay) -> str:
+    fields = {name: value for name, value in replay._asdict().items() if value is not None}
+    del fields["steps"]
+    comments = "".join(f"# {name}: {json.dumps(value)}\n" for name, value in fields.items())
+    return comments + schedule_text(replay.steps)
+
+
+def reformatted(replay: Replay) -> str:
+    return yaml.safe_dump(yaml.safe_load(replay.text()), allow_unicode=True)
+
+
+def edited(text: str, rng: random.Random) -> str:
+    lines = textwrap.indent(text, " " * rng.choice([0, 2, 4])).splitlines()
+    lines = [line + " " * rng.randrange(3) for line in lines]
+    start = rng.choice([[], [""], ["---"], ["# a note"]])
+    return rng.choice(["\n", "\r\n"]).join([*start, *lines, *[""] * rng.randrange(3)])
+
+
+@given(REPLAYS, st.sampled_from([Replay.text, version_1, reformatted]), SEEDS, ENCODINGS)
+def test_an_edited_file_names_the_same_run(tmp_path_factory, replay, write, seed, encoding) -> None:
+    file = tmp_path_factory.getbasetemp() / "edited.yaml"
+    file.write_bytes(edited(write(replay), random.Random(seed)).encode(encoding))
+    assert read_replay(str(file)) == replay
+
+
+@pytest.mark.parametrize("steps", [STEPS[:2], STEPS[2:3], ()])
+def test_a_file_with_one_block_is_a_schedule(steps: tuple[Step, ...]) -> None:
+    text = Replay(steps, "test_a.py::test_b", 7).text()
+    assert read_timetable(text) == read_timetable(schedule_text(steps))
+
+
+def test_a_file_with_several_blocks_is_no_schedule() -> None:
+    with pytest.raises(UsageError, match="--podwire-replay"):
+        read_timetable(Replay(STEPS, "test_a.py::test_b", 7).text())
+
+
+@pytest.mark.parametrize(
+    ("text", "error"),
+    [
+        ("", "empty"),
+        ("# seed: x\n[]", "seed: expected"),
+        ("- {melt: a}", "expected one of"),
+        ("{version: 2, seed: 1, faults: [], sede: 2}", "unknown field 'sede'"),
+        ("{version: 2, faults: []}", "'seed' is missing"),
+        ("{version: 2, seed: '1', faults: []}", "seed: expected an integer"),
+        ("{version: 2, seed: 1, seed: 2, faults: []}", "seed"),
+        ("{version: 3, seed: 1, faults: []}", "upgrade Podwire"),
+        ("{version: 2, seed: 1, faults: }", "faults: expected a list"),
+        ("{version: 2, seed: 1, faults: [{block: 0, cut: a}]}", "block: expected 1 or more"),
+    ],
+)
+def test_a_bad_file_is_rejected(tmp_path: Path, text: str, error: str) -> None:
+    (file := tmp_path / "replay.yaml").write_text(text)
+    with pytest.raises(UsageError, match=error):
+        read_replay(str(file))
