@@ -21,8 +21,8 @@ def check_addon_policies(evidence: Evidence) -> Iterator[Finding]:
         if policies and is_unenforced_policy(group, kind):
             verb = "has" if len(policies) == 1 else "have"
             cause = f"{kind} {listed(map(label, policies))} ({group}) {verb} no effect"
-            remedy = "Use a NetworkPolicy of networking.k8s.io, or Calico and its own policies"
+            remedy = "Use a NetworkPolicy of networking.k8s.io, or Calico and its own policies."
             about = subject(qualified, policies[0])
             yield Finding(
-                "policy-unenforced", Depth.SERVICE, f"{cause}: {NOT_ENFORCED}", remedy, about
+                "policy-unenforced", Depth.SERVICE, f"{cause}: {NOT_ENFORCED}.", remedy, about
             )
