@@ -15,5 +15,6 @@ def is_unenforced_policy(group: str, kind: str) -> bool:
 
 
 def is_gateway_kind(group: str, kind: str) -> bool:
-    """Return whether a kind is Gateway API's GatewayClass, its Gateway or one of its routes."""
-    return group == GATEWAY_GROUP and kind.endswith(("GatewayClass", "Gateway", "Route"))
+    """Return whether a kind is Gateway API's GatewayClass, has listeners or is a route."""
+    suffixes = ("GatewayClass", "Gateway", "ListenerSet", "Route")
+    return group == GATEWAY_GROUP and kind.endswith(suffixes)

@@ -122,6 +122,21 @@ async def test_gateways_listeners_and_routes(podwire_cluster: Cluster) -> None:
     # The status of a former parent is left over.
     assert not await route([edge], served, {"parentRef": typo, **bad})
 
+    sets = await define(cluster, GATEWAY_API, "ListenerSet")
+
+    async def listener_set(parent: Object, status: Object) -> str:
+        spec = {"parentRef": parent, "listeners": [{"name": "b"}]}
+        await put(cluster, sets, "more", spec=spec, status=status)
+        return "\n".join(await causes(cluster))
+
+    found = await listener_set(edge, conditions(Accepted="Unknown"))
+    assert found.startswith("ListenerSet more is not claimed")
+    assert found.endswith("its parent Gateway default/edge.")
+    assert "default/egde, which does not exist" in await listener_set(typo, {})
+    found = await listener_set(edge, good | {"listeners": [{"name": "b", **bad}]})
+    assert "listener b with ResolvedRefs=False" in found
+    assert not await listener_set(edge, good | {"listeners": [{"name": "b", **good}]})
+
 
 @pytest.mark.podwire(time="virtual", nodes=2, ip_family="dual")
 async def test_a_service_that_metallb_would_leave_pending(podwire_cluster: Cluster) -> None:

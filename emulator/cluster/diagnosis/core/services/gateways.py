@@ -32,9 +32,10 @@ _Problem = tuple[tuple[str, str], str]
 def check_gateways(evidence: Evidence) -> Iterator[Finding]:
     """Yield each Gateway, listener and route that has a false condition or no controller."""
     for qualified, objects in evidence.objects.items():
-        if qualified != _GATEWAY and not qualified.endswith(f"Route.{GATEWAY_GROUP}"):
+        has_listeners = qualified in (_GATEWAY, f"ListenerSet.{GATEWAY_GROUP}")
+        if not has_listeners and not qualified.endswith(f"Route.{GATEWAY_GROUP}"):
             continue
-        problems = _of_gateway if qualified == _GATEWAY else _of_route
+        problems = _of_gateway if has_listeners else _of_route
         for obj in objects:
             for (kind, advice), predicate in problems(obj, evidence):
                 cause = f"{qualified.partition('.')[0]} {label(obj)} {predicate}"
@@ -44,8 +45,11 @@ def check_gateways(evidence: Evidence) -> Iterator[Finding]:
 
 
 def _of_gateway(gateway: Object, evidence: Evidence) -> Iterator[_Problem]:
+    """Yield the problems of a Gateway, or of a ListenerSet, which has a parent and no class."""
     if failures := _failures(gateway.get("status")):
         yield _REJECTED, f"has {failures}"
+    elif not _is_claimed(gateway) and (parent := dig(gateway, "spec", "parentRef")):
+        yield _unclaimed_for(_parent(parent, gateway), evidence)
     elif not _is_claimed(gateway):
         yield _UNCLAIMED, f"is not claimed by any controller: {_class_problem(gateway, evidence)}"
     statuses = {str(dig(each, "name")): each for each in items(gateway, "status", "listeners")}
@@ -72,20 +76,27 @@ def _of_route(route: Object, evidence: Evidence) -> Iterator[_Problem]:
         yield _UNCLAIMED, "is not claimed by any controller: it has no parentRefs"
     statuses = items(route, "status", "parents")
     for parent in dict.fromkeys(parents):
-        kind, namespace, name, section = parent
-        text = f"{kind} {namespace}/{name}" + (f" (section {section})" if section else "")
         own = [each for each in statuses if _parent(dig(each, "parentRef"), route) == parent]
         if not own:
-            is_missing = kind == "Gateway" and evidence.get(_GATEWAY, name, namespace) is None
-            why = ", which does not exist" if is_missing else ""
-            yield _UNCLAIMED, f"is not claimed by any controller for its parent {text}{why}"
+            yield _unclaimed_for(parent, evidence)
         for failures in filter(None, map(_failures, own)):
-            yield _REJECTED, f"has, for its parent {text}, {failures}"
+            yield _REJECTED, f"has, for its parent {_describe(*parent)}, {failures}"
 
 
-def _parent(reference: object, route: Object) -> tuple[str, ...]:
-    """Return the kind, namespace, name and section of a route's parent."""
-    defaults = {"kind": "Gateway", "namespace": namespace_of(route), "name": "", "sectionName": ""}
+def _unclaimed_for(parent: tuple[str, ...], evidence: Evidence) -> _Problem:
+    kind, namespace, name, _ = parent
+    is_missing = kind == "Gateway" and evidence.get(_GATEWAY, name, namespace) is None
+    why = ", which does not exist" if is_missing else ""
+    return _UNCLAIMED, f"is not claimed by any controller for its parent {_describe(*parent)}{why}"
+
+
+def _describe(kind: str, namespace: str, name: str, section: str) -> str:
+    return f"{kind} {namespace}/{name}" + (f" (section {section})" if section else "")
+
+
+def _parent(reference: object, child: Object) -> tuple[str, ...]:
+    """Return the kind, namespace, name and section of an object's parent."""
+    defaults = {"kind": "Gateway", "namespace": namespace_of(child), "name": "", "sectionName": ""}
     return tuple(str(dig(reference, key) or default) for key, default in defaults.items())
 
 
