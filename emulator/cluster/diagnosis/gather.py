@@ -50,6 +50,9 @@ RESOURCES: Final = (
     resource.NETWORKPOLICIES,
     resource.EVENTS,
 )
+# Every pod has these events for an hour, and no finding depends on them.
+_ROUTINE_EVENTS: Final = ("Scheduled", "Pulling", "Pulled", "Created", "Started")
+FIELD_SELECTORS: Final = {resource.EVENTS: ",".join(f"reason!={each}" for each in _ROUTINE_EVENTS)}
 
 
 def why_down(component: ComponentStatus) -> str:
@@ -141,7 +144,7 @@ async def _objects(
         async with asyncio.timeout(timeout_s):
             custom = (*custom, *await _addon_resources(api))
             lists = await asyncio.gather(
-                *(api.list(each) for each in RESOURCES),
+                *(api.list(r, field_selector=FIELD_SELECTORS.get(r, "")) for r in RESOURCES),
                 api.list(resource.CONFIGMAPS, "kube-system"),
                 *(list_if_defined(api, each) for each in custom),
             )

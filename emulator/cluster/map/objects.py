@@ -8,7 +8,12 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.agents import networks
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.cluster.diagnosis.gather import RESOURCES, dns_logs, list_if_defined
+from podwire.emulator.cluster.diagnosis.gather import (
+    FIELD_SELECTORS,
+    RESOURCES,
+    dns_logs,
+    list_if_defined,
+)
 from podwire.emulator.kube.client import resource
 from podwire.emulator.kube.client.informer import Informer
 
@@ -101,7 +106,8 @@ class WatchedObjects:
             elif kind not in ("Lease", "Event") and not _is_heartbeat(kind, old, new):
                 self._on_change("")
 
-        informer = Informer(self._api, what, namespace=namespace, log=_log)
+        chosen = FIELD_SELECTORS.get(what, "")
+        informer = Informer(self._api, what, namespace=namespace, field_selector=chosen, log=_log)
         informer.add_handler(changed)
         return informer
 

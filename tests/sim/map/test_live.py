@@ -12,6 +12,8 @@ from podwire.emulator.cluster.diagnosis import settling
 from podwire.emulator.cluster.map.core import pace
 from podwire.emulator.cluster.map.core.snapshot import View
 from podwire.emulator.cluster.map.live import LINGER_S, LiveMap
+from podwire.emulator.cluster.map.objects import WatchedObjects
+from podwire.emulator.kube.client import resource
 from podwire.emulator.net.sim.world import EPOCH_S
 from tests.support.cluster.diagnosis import set_scene, sh
 
@@ -240,5 +242,22 @@ def test_the_second_look_of_diagnose_in_a_large_cluster_reads_only_the_named_nod
             read.clear()
             assert [each.node for each in await cluster.diagnose()] == ["node-0"]
             assert sorted(read) == ["node-0", "node-0", "node-1"]
+
+    podwire.run(main, time="virtual")
+
+
+def test_the_map_does_not_keep_the_routine_events_of_pods():
+    async def main():
+        async with podwire.Cluster(nodes=2, time="virtual") as cluster:
+            await set_scene(cluster)
+            api = cluster._api.client
+            objects = WatchedObjects(api, lambda node: None)
+            watch = asyncio.create_task(objects.run("flannel"))
+            await objects.has_result.wait()
+            watch.cancel()
+            stored = {each["reason"] for each in (await api.list(resource.EVENTS)).items}
+            kept = {each["reason"] for each in objects.objects()["Event"]}
+            assert stored - kept >= {"Scheduled", "Pulled", "Created", "Started"}
+            assert kept
 
     podwire.run(main, time="virtual")
