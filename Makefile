@@ -185,6 +185,7 @@ torture: setup
 	$(BIN)/python -m tests.torture --seconds $(SECONDS) $(if $(SEED),--seed $(SEED))
 	$(if $(SEED),,$(BIN)/python -m tests.torture.outages)
 	$(if $(SEED),,$(BIN)/python -m tests.torture.cycles)
+	$(if $(SEED),,$(BIN)/python -m tests.torture.churn)
 	$(if $(SEED),,PODWIRE_TEST_BUSY_NODES=50 $(BIN)/pytest --timeout 0 tests/torture/test_busy_cpus.py)
 	$(if $(SEED),,$(BIN)/pytest --hypothesis-profile long --timeout 0 $(FUZZ) $(PARTITIONS))
 
