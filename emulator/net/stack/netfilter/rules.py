@@ -241,6 +241,11 @@ class Table:
         self.size = 0
         self.references: dict[str, int] = {}
 
+    @property
+    def is_empty(self) -> bool:
+        """True if the table has only its built-in chains, without rules, and they accept."""
+        return not self.size and all(each.policy == "ACCEPT" for each in self.present.values())
+
     def count(self, size: int, references: Mapping[str, int], sign: int = 1) -> None:
         """Take into account so many more rules, and jumps to chains; with ``sign`` -1, fewer."""
         self.size += sign * size

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.stack.netfilter.edit import (
+    NO_CHAIN,
     EditError,
     TableEdit,
     TransactionError,
@@ -110,6 +111,8 @@ def _run(netfilter: Netfilter, command: Command, style: Style) -> str:
     if letter in "LS":
         table = netfilter.table(command.table)
         if chain and chain not in table.chains:
+            if style != MODERN:
+                raise EditError(NO_CHAIN)
             raise MissingChainError(
                 f"chain `{chain}' in table `{command.table}' is incompatible, use 'nft' tool."
             )

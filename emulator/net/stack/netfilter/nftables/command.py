@@ -1,6 +1,7 @@
 """The program ``nft``: it lists tables, and deletes or flushes them.
 
-Only a node's programs create tables; users add rules with ``iptables``.
+Only a node's programs create tables; users add rules with ``iptables``.  The tables of
+iptables-nft belong to the same ruleset, but their contents are not translated to nft's syntax.
 """
 
 from __future__ import annotations
@@ -8,7 +9,8 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.net.stack.netfilter.iptables.lexer import SERVICES
+from podwire.emulator.net.stack.netfilter.iptables.lexer import PROGRAMS, SERVICES
+from podwire.emulator.net.stack.netfilter.iptables.programs import run_iptables
 from podwire.emulator.net.stack.netfilter.nftables.listing import Listing, enclose, heading
 from podwire.emulator.net.stack.netfilter.nftables.statements import FAMILY_NAMES
 from podwire.emulator.net.stack.netfilter.result import CommandResult
@@ -42,8 +44,10 @@ class _FailedError(Exception):
         self.at = at
 
 
-def run_nft(netfilter: Netfilter, argv: Sequence[str]) -> CommandResult:
-    """Run ``nft`` with these arguments."""
+def run_nft(
+    netfilter: Netfilter, argv: Sequence[str], *, has_iptables_nft: bool = True
+) -> CommandResult:
+    """Run ``nft`` with these arguments; ``has_iptables_nft`` is False for the legacy backend."""
     options = [word for word in argv if word.startswith("-")]
     words = " ".join(word for word in argv if not word.startswith("-")).rstrip("; ").split()
     if "-v" in options or "--version" in options:
@@ -54,8 +58,9 @@ def run_nft(netfilter: Netfilter, argv: Sequence[str]) -> CommandResult:
     if not words:
         return CommandResult(1, "", "nft: no command specified\n")
     listing = Listing(netfilter.clock(), terse=any(option in _TERSE for option in options))
+    program = _Program(netfilter, words, listing, has_iptables_nft)
     try:
-        text = _Program(netfilter, words, listing).run()
+        text = program.run()
     except _FailedError as error:
         before = sum(len(word) + 1 for word in words[: error.at])
         marked = len(words[error.at]) if error.at < len(words) else 1
@@ -63,7 +68,7 @@ def run_nft(netfilter: Netfilter, argv: Sequence[str]) -> CommandResult:
         return CommandResult(1, "", text)
     if any(option in _SERVICE for option in options):
         text = _PORT.sub(_with_service_name, text)
-    return CommandResult(0, text, "")
+    return CommandResult(0, text, program.warnings)
 
 
 def _with_service_name(found: re.Match[str]) -> str:
@@ -71,10 +76,26 @@ def _with_service_name(found: re.Match[str]) -> str:
     return f'{found[1]}"{name}"' if name else found[0]
 
 
+def _not_listed(netfilter: Netfilter, name: str) -> str:
+    return (
+        f"table {FAMILY_NAMES[netfilter.version]} {name} is managed by iptables-nft; listing it is"
+        f" not emulated, use '{PROGRAMS[netfilter.version]}-save -t {name}'"
+    )
+
+
+def _clear(netfilter: Netfilter, name: str) -> None:
+    """Remove the rules, user chains and policies of one of iptables' tables."""
+    policies = "".join(f":{chain} ACCEPT [0:0]\n" for chain in netfilter.table(name).builtins)
+    netfilter.restore(f"*{name}\n{policies}COMMIT\n", noflush=False)
+
+
 class _Program:
     """One command."""
 
-    def __init__(self, netfilter: Netfilter, words: list[str], listing: Listing) -> None:
+    def __init__(
+        self, netfilter: Netfilter, words: list[str], listing: Listing, has_iptables_nft: bool
+    ) -> None:
+        self.warnings = ""
         self._words = words
         self._listing = listing
         # Whether the command names a family, and the place of what follows.
@@ -85,13 +106,26 @@ class _Program:
             for each in netfilter.families()
             if each.nftables is not None
         }
+        # The tables of iptables in the command's family, by family and name.
+        self._iptables = {
+            (FAMILY_NAMES[each.version], name): each
+            for each in netfilter.families()
+            if has_iptables_nft and self._family in ("", FAMILY_NAMES[each.version])
+            for name, table in each.tables.items()
+            if not table.is_empty
+        }
 
     def run(self) -> str:
         verb, what = self._words[0], self._words[1] if len(self._words) > 1 else ""
+        name = "".join(self._words[self._next : self._next + 1])
+        owner = self._iptables.get((self._family or "ip", name))
         match verb, what:
             case "list", "ruleset" | "tables" | "chains" | "sets" | "maps":
                 self._end(self._next)
-                return "".join(self._list_all(what, table) for _, table in self._all_tables())
+                text = "".join(self._list_all(what, table) for _, table in self._all_tables())
+                return self._list_iptables(what) + text
+            case "list", "table" | "chain" if owner:
+                raise _FailedError(_not_listed(owner, name), self._next)
             case "list", "table":
                 table = self._table(self._next)
                 self._end(self._next + 1)
@@ -102,6 +136,15 @@ class _Program:
                 self._end(self._next)
                 for ruleset, table in self._all_tables():
                     ruleset.delete_table(table.name)
+                for (_, name), netfilter in self._iptables.items():
+                    _clear(netfilter, name)
+                return ""
+            case "flush" | "delete", "table" if owner:
+                self._end(self._next + 1)
+                if verb == "delete":
+                    _clear(owner, name)
+                else:
+                    run_iptables(owner, ["-t", name, "-F"])
                 return ""
             case "flush" | "delete", "table":
                 name = self._table(self._next).name
@@ -119,6 +162,15 @@ class _Program:
             if self._family in ("", family)
             for table in ruleset.tables.values()
         ]
+
+    def _list_iptables(self, what: str) -> str:
+        """Name the tables of iptables, or warn that their contents are left out."""
+        if what == "tables":
+            return "".join(f"table {family} {name}\n" for family, name in self._iptables)
+        if what in ("ruleset", "chains"):
+            for (_, name), netfilter in self._iptables.items():
+                self.warnings += f"# Warning: {_not_listed(netfilter, name)}\n"
+        return ""
 
     def _list_all(self, what: str, table: Table) -> str:
         listing = self._listing

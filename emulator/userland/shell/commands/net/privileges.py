@@ -19,6 +19,9 @@ def denial(name: str, words: Sequence[str], *, is_busybox: bool) -> tuple[str, i
     """Return the error and the exit status of a command; None if it needs no capability."""
     if words and words[0] in _ABOUT_THE_TOOL:
         return None
+    if name.endswith("-legacy"):
+        reason = "can't initialize iptables table `filter': Permission denied (you must be root)"
+        return f"{name.removesuffix('-legacy')} v1.8.9 (legacy): {reason}", 3
     if name.startswith(("iptables", "ip6tables")):
         reason = "Could not fetch rule set generation id: Permission denied (you must be root)"
         return f"{name} v1.8.9 (nf_tables): {reason}", 4

@@ -6,12 +6,12 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.net.stack.netfilter.iptables.listing import LEGACY, MODERN
 from podwire.emulator.net.stack.netfilter.iptables.programs import run_iptables
+from podwire.emulator.net.stack.netfilter.netfilter import Netfilter
 from podwire.emulator.userland.shell.context import Command, ShellContext
-from podwire.emulator.userland.shell.options import not_emulated
+from podwire.emulator.userland.shell.options import OptionError, not_emulated
 
 if TYPE_CHECKING:
     from podwire.emulator.net.stack.netfilter.iptables.listing import Style
-    from podwire.emulator.net.stack.netfilter.netfilter import Netfilter
     from podwire.emulator.net.stack.netfilter.result import CommandResult
 
 
@@ -45,7 +45,20 @@ async def iptables(ctx: ShellContext, argv: list[str]) -> int:
     """Run one command on the tables of the network namespace."""
     check_owner_match(ctx, argv)
     netfilter = netfilter_of(ctx, argv[0])
+    if argv[0].endswith("-nft" if ctx.tools.has_legacy_iptables else "-legacy"):
+        return print_result(ctx, _run_unused_backend(netfilter, argv))
     return print_result(ctx, run_iptables(netfilter, argv[1:], style=style_of(ctx)))
+
+
+def _run_unused_backend(used: Netfilter, argv: list[str]) -> CommandResult:
+    """Run a command of the other backend, whose tables are separate and always empty."""
+    program, _, backend = argv[0].partition("-")
+    style = MODERN if backend == "nft" else MODERN._replace(version="v1.8.9 (legacy)")
+    unused = Netfilter(used.view, clock=used.clock, rng=used.rng).of(used.version)
+    result = run_iptables(unused, argv[1:], style=style)
+    if not all(table.is_empty for table in unused.tables.values()):
+        raise OptionError(f"changing this backend's tables is not emulated; use '{program}'", 2)
+    return result
 
 
 COMMAND: Final = Command(

@@ -11,7 +11,8 @@ from podwire.emulator.userland.shell.context import Command, ShellContext
 
 async def nft(ctx: ShellContext, argv: list[str]) -> int:
     """List, flush or delete the tables of nftables."""
-    return print_result(ctx, run_nft(ctx.ns.netfilter, argv[1:]))
+    result = run_nft(ctx.ns.netfilter, argv[1:], has_iptables_nft=not ctx.tools.has_legacy_iptables)
+    return print_result(ctx, result)
 
 
 COMMAND: Final = Command(nft, usage="nft [-t] list ruleset")
