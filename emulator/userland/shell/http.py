@@ -61,7 +61,7 @@ class Url(NamedTuple):
         parts = urlsplit(text)
         if not parts.hostname:
             raise ValueError(text)
-        port = parts.port or (443 if parts.scheme == "https" else 80)
+        port = parts.port or {"https": 443, "telnet": 23}.get(parts.scheme, 80)
         path = quote(parts.path or "/", safe="/%:@!$&'()*+,;=-._~")
         target = f"{path}?{parts.query}" if parts.query else path
         return cls(parts.scheme.lower(), parts.hostname.replace("%25", "%", 1), port, target)
@@ -136,6 +136,13 @@ class Exchange:
             except BaseException:
                 self._writer.transport.abort()
                 raise
+
+    @property
+    def streams(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+        """The open connection, for a protocol other than HTTP."""
+        assert self._reader is not None, "connect first"
+        assert self._writer is not None
+        return self._reader, self._writer
 
     async def _dial(self, address: str) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
         sources = [each for each in self._sources if (":" in each) == (":" in address)]

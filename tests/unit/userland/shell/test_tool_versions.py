@@ -48,6 +48,6 @@ async def test_other_iptables_extensions_are_not_emulated(words: str) -> None:
 
 
 async def test_curl_reports_a_protocol_that_is_not_emulated_even_if_silent() -> None:
-    status, text = await in_image("netshoot", "curl -s telnet://127.0.0.1:80")
+    status, text = await in_image("netshoot", "curl -s ftp://127.0.0.1:80")
     assert status
     assert "not emulated" in text

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import base64
+import contextlib
 import errno
 import posixpath
 import ssl
@@ -27,6 +28,7 @@ from podwire.emulator.userland.shell.commands.http.curl_options import (
     Options,
     parse_options,
 )
+from podwire.emulator.userland.shell.commands.http.curl_telnet import session
 from podwire.emulator.userland.shell.commands.http.curl_write_out import (
     Transfer,
     render_write_out,
@@ -56,12 +58,11 @@ if TYPE_CHECKING:
 
     from podwire.emulator.userland.shell.http import Head
 
-# The responses that --retry treats as transient, and the limit of its doubling delay.
 _OTHER_SCHEMES: Final = (
     *("dict", "file", "ftp", "ftps", "gopher", "gophers", "imap", "imaps", "ldap", "ldaps"),
-    *("mqtt", "pop3", "pop3s", "rtsp", "scp", "sftp", "smb", "smbs", "smtp", "smtps"),
-    *("telnet", "tftp"),
+    *("mqtt", "pop3", "pop3s", "rtsp", "scp", "sftp", "smb", "smbs", "smtp", "smtps", "tftp"),
 )
+# The responses that --retry treats as transient, and the limit of its doubling delay.
 _TRANSIENT: Final = (408, 429, 500, 502, 503, 504)
 MAX_RETRY_DELAY_S: Final = 600.0
 USAGE = """Usage: curl [options...] <url>
@@ -119,6 +120,11 @@ async def curl(ctx: ShellContext, argv: list[str]) -> int:
     if not options.urls:
         ctx.err(HELP_HINT)
         return 2
+    if "=" not in options.cookie:
+        # It names a file, and curl ignores one that is missing.
+        if options.cookie == "-" or (options.cookie and ctx.files.exists(ctx.path(options.cookie))):
+            raise not_emulated("reading cookies from a file", 2)
+        options.cookie = ""
     template = options.write_out
     if template.startswith("@"):
         template = "".join(await all_lines(ctx, [template[1:]], "curl"))
@@ -185,6 +191,8 @@ async def _attempt(ctx: ShellContext, options: Options, transfer: Transfer) -> C
             await _transfer(ctx, options, transfer)
     except TimeoutError:
         after = f"timed out after {round(_elapsed(ctx, transfer) * 1000)} milliseconds"
+        if transfer.connects and transfer.url.lower().startswith("telnet:"):
+            return CurlError(28, "Time-out")
         if transfer.connects:
             return CurlError(28, f"Operation {after} with {transfer.size} bytes received")
         return CurlError(28, f"{'Resolving' if transfer.is_resolving else 'Connection'} {after}")
@@ -210,9 +218,9 @@ def user_agent(ctx: ShellContext) -> str:
 async def _transfer(ctx: ShellContext, options: Options, transfer: Transfer) -> None:
     url_text = transfer.url
     while True:
-        head = await _one(ctx, options, transfer, url_text)
-        location = head.get("Location")
-        if not (options.on("location") and 300 <= head.status < 400 and location):
+        await _one(ctx, options, transfer, url_text)
+        location = transfer.location
+        if not (options.on("location") and location):
             return
         if transfer.redirects >= options.max_redirs:
             raise CurlError(47, f"Maximum ({options.max_redirs:.0f}) redirects followed")
@@ -225,16 +233,17 @@ async def _transfer(ctx: ShellContext, options: Options, transfer: Transfer) -> 
             raise CurlError(3, "URL using bad/illegal format or missing URL") from None
 
 
-async def _one(ctx: ShellContext, options: Options, transfer: Transfer, text: str) -> Head:
+async def _one(ctx: ShellContext, options: Options, transfer: Transfer, text: str) -> None:
     try:
         url = Url.parse(text)
     except ValueError:
         raise CurlError(3, "URL using bad/illegal format or missing URL") from None
     if url.scheme in _OTHER_SCHEMES:
         raise not_emulated(f'the protocol "{url.scheme}"')
-    if url.scheme not in ("http", "https"):
+    # A redirect must not lead to telnet.
+    if url.scheme not in ("http", "https") and (url.scheme != "telnet" or transfer.redirects):
         raise CurlError(1, f'Protocol "{url.scheme}" not supported or disabled in libcurl')
-    variables = "https_proxy HTTPS_PROXY" if url.scheme == "https" else "http_proxy"
+    variables = "https_proxy HTTPS_PROXY" if url.scheme == "https" else f"{url.scheme}_proxy"
     exceptions = options.noproxy or ctx.env.get("no_proxy") or ctx.env.get("NO_PROXY", "")
     reject_proxy(ctx.env, f"{variables} all_proxy ALL_PROXY", url.host, exceptions)
     # --connect-timeout includes the lookup.
@@ -261,6 +270,10 @@ async def _one(ctx: ShellContext, options: Options, transfer: Transfer, text: st
     async with exchange:
         await _connect(ctx, options, exchange, transfer, url, deadline)
         log(f"* Connected to {url.host} ({transfer.remote_ip}) port {url.port} (#0)")
+        if url.scheme == "telnet":
+            await _telnet(ctx, exchange, transfer)
+            log("* Closing connection 0")
+            return
         body = await _body(ctx, options)
         target = url.target
         if options.on("get") and body.data:
@@ -304,7 +317,16 @@ async def _one(ctx: ShellContext, options: Options, transfer: Transfer, text: st
                 raise
             raise CurlError(56, f"Recv failure: {os_error_text(error)}") from None
         log(f"* Connection #0 to host {url.host} left intact")
-    return head
+
+
+async def _telnet(ctx: ShellContext, exchange: Exchange, transfer: Transfer) -> None:
+    path = _open_output(ctx, transfer.output)
+    try:
+        async with contextlib.aclosing(session(ctx, exchange, transfer)) as received:
+            async for data in received:
+                await _put(ctx, path, data)
+    except ConnectionResetError as error:
+        raise CurlError(56, f"Recv failure: {os_error_text(error)}") from None
 
 
 async def _addresses(ctx: ShellContext, options: Options, url: Url) -> list[str]:
@@ -459,10 +481,7 @@ async def _receive(
     if options.on("fail") and head.status >= 400:
         raise CurlError(22, f"The requested URL returned error: {head.status}")
     redirecting = options.on("location") and 300 <= head.status < 400 and head.get("Location")
-    output = transfer.output
-    path = ctx.path(output) if output and output != "-" else ""
-    if path:
-        _save(ctx, path, b"", append=False)
+    path = _open_output(ctx, transfer.output)
     if options.on("include") or options.on("head"):
         await _put(ctx, path, text)
     is_packed = options.on("compressed") and head.get("Content-Encoding") in ("gzip", "deflate")
@@ -475,6 +494,14 @@ async def _receive(
             data = unpacker.unconsumed_tail if unpacker else b""
     if unpacker is not None and not redirecting:
         await _put(ctx, path, unpacker.flush())
+
+
+def _open_output(ctx: ShellContext, output: str) -> str:
+    """Truncate the output file and return its path; "" means standard output."""
+    path = ctx.path(output) if output and output != "-" else ""
+    if path:
+        _save(ctx, path, b"", append=False)
+    return path
 
 
 async def _put(ctx: ShellContext, path: str, data: bytes) -> None:

@@ -118,8 +118,6 @@ def parse_options(argv: list[str]) -> Options:
             options.version = int(name[-1])
         elif name in ("output", "remote-name"):
             options.outputs.append(value if name == "output" else None)
-    if options.cookie and "=" not in options.cookie:
-        raise UsageError("curl: reading cookies from a file is not emulated\n")
     if not options.on("globoff") and any(map(_GLOB.search, options.urls)):
         raise UsageError("curl: URL globbing is not emulated; -g sends the URL as it is\n")
     return options
