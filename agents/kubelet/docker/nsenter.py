@@ -1,82 +1,97 @@
-"""nsenter: runs a program in the namespaces of a process."""
+"""nsenter: runs a program in other namespaces."""
 
 from __future__ import annotations
 
-import getopt
+import re
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.errors import UsageError
 from podwire.emulator.userland.shell.commands.table import image_commands
 from podwire.emulator.userland.shell.context import whole_number
+from podwire.emulator.userland.shell.options import Syntax
 from podwire.emulator.userland.shell.run import run_command
 
 if TYPE_CHECKING:
     from podwire.agents.kubelet.docker.runtime import Found, Runtime
     from podwire.emulator.userland.shell.context import ShellContext
 
-_SHORT: Final = "+t:m::u::i::n::p::U::C::aF"
-_LONG: Final = {
-    "target=": "t",
-    "mount": "m",
-    "uts": "u",
-    "ipc": "i",
-    "net": "n",
-    "pid": "p",
-    "user": "U",
-    "cgroup": "C",
-    "all": "a",
-    "no-fork": "F",
-}
-# The file of a namespace in /proc/PID/ns.
-_FILES: Final = {"m": "mnt", "u": "uts", "i": "ipc", "n": "net", "p": "pid"}
+# Short options are flags, so that they can be combined; -n/PATH is converted to --net=/PATH.
+_SYNTAX: Final = Syntax(
+    "t|target= a|all F|no-fork m u i n p U C mount=? uts=? ipc=? net=? pid=? user=? cgroup=?",
+    missing="S|setuid G|setgid r|root w|wd W|wdns T|time Z|follow-context preserve-credentials",
+    in_order=True,
+)
+# The long option of each short one, in the order in which the namespaces are opened.
+_KINDS: Final = {
+    "U": "user", "C": "cgroup", "i": "ipc", "u": "uts", "n": "net", "p": "pid", "m": "mount",
+}  # fmt: skip
+_SHORT_WITH_PATH: Final = re.compile(r"^-([UCiunpm])(?=[./])")
+_NAMESPACE_FILE: Final = re.compile(
+    r"(?:/var)?/run/netns/(?P<name>[^/]+)|/proc/(?P<pid>[0-9]{1,10})/ns/(?P<kind>\w+)"
+)
 
 
 async def nsenter(runtime: Runtime, ctx: ShellContext, argv: list[str]) -> int:
-    """Run the command, or a shell, in the chosen namespaces of the process ``--target``."""
-    try:
-        options, words = getopt.getopt(argv[1:], _SHORT.replace("::", ""), list(_LONG))
-    except getopt.GetoptError as error:
-        ctx.err(f"nsenter: {error}\nTry 'nsenter --help' for more information.\n")
-        return 1
-    words = words[1:] if words[:1] == ["--"] else words
-    target, chosen = "", ""
-    for name, value in options:
-        letter = _LONG.get(name[2:]) or _LONG.get(f"{name[2:]}=") or name[1:]
-        if letter == "t":
-            target = value
-        else:
-            chosen += "muinp" if letter == "a" else letter
-    if not target:
-        ctx.err("nsenter: no target PID specified\n")
-        return 1
-    pid = whole_number(target)
-    if pid is None:
-        ctx.err(f"nsenter: failed to parse pid: '{target}'\n")
-        return 1
+    """Run the command, or a shell, in the namespaces of files or of the process ``--target``."""
+    args = _SYNTAX.parse([_SHORT_WITH_PATH.sub(_as_long_option, word) for word in argv])
+    target = args.value("t", "")
+    if target and whole_number(target) is None:
+        raise UsageError(f"failed to parse pid: '{target}'")
+    chosen = [kind for letter, kind in _KINDS.items() if args.flags & {letter, kind, "a"}]
+    if not (target or chosen):
+        raise UsageError("no target PID specified")
+    inner = ctx.subshell()
+    for kind in chosen:
+        file = "mnt" if kind == "mount" else kind
+        path = args.value(kind) or (target and f"/proc/{target}/ns/{file}")
+        if not path:
+            raise UsageError(f"neither filename nor target pid supplied for ns/{file}")
+        inner = _enter(runtime, ctx, inner, file, path)
+    return await run_command(inner, argv[len(argv) - len(args.operands) :] or ["sh"])
+
+
+def _as_long_option(short: re.Match[str]) -> str:
+    return f"--{_KINDS[short[1]]}="
+
+
+def _enter(
+    runtime: Runtime, ctx: ShellContext, inner: ShellContext, kind: str, path: str
+) -> ShellContext:
+    """Move ``inner`` to the namespace of a file that ``ctx`` opens; raises UsageError."""
+    file = _NAMESPACE_FILE.fullmatch(ctx.path(path))
+    pid = int(file["pid"] or 0) if file else 0
     found = runtime.by_pid(pid)
-    if found is None and not (pid == 1 or ctx.processes.has(pid)):
-        file = next((_FILES[letter] for letter in "iunpm" if letter in chosen), "ns")
-        ctx.err(f"nsenter: cannot open /proc/{pid}/ns/{file}: No such file or directory\n")
-        return 1
-    inner = ctx.subshell() if found is None else _entered(ctx, found, chosen)
-    return await run_command(inner, words or ["sh"])
+    is_named = file is not None and file["name"] in ctx.kernel.netns_names()[1:]
+    if not (is_named or found or pid == 1 or ctx.processes.has(pid)) and (
+        not ctx.files.exists(ctx.path(path))
+    ):
+        raise UsageError(f"cannot open {path}: No such file or directory")
+    if file is None or (file["kind"] or "net") != kind:
+        raise UsageError(f"reassociate to namespace 'ns/{kind}' failed: Invalid argument")
+    if found is not None:
+        return _in_container(inner, found, kind)
+    if kind == "net":
+        inner.ns = ctx.kernel.netns(file["name"]) if file["name"] else ctx.kernel.root
+        inner.network = type(ctx.network)(inner.ns, ctx.network.loop)
+    return inner
 
 
-def _entered(ctx: ShellContext, found: Found, chosen: str) -> ShellContext:
-    """The context with the container's part for each of the chosen namespaces."""
-    inner, container, sandbox = ctx.subshell(), found.container, found.worker.sandbox
+def _in_container(inner: ShellContext, found: Found, kind: str) -> ShellContext:
+    """The context with the container's part for one kind of namespace."""
+    container, sandbox = found.container, found.worker.sandbox
     if sandbox is None:
         return inner
-    if "n" in chosen:
+    if kind == "net":
         inner = replace(inner, ns=sandbox.ns, network=sandbox.network)
         if container is not None:
             inner.network = container.network
-    if "u" in chosen:
+    if kind == "uts":
         inner.hostname = sandbox.hostname
-    if "m" in chosen and container is None:
+    if kind == "mnt" and container is None:
         # The pause image has one program.
         inner = replace(inner, commands=image_commands(()), cwd="/")
-    elif "m" in chosen and container is not None:
+    elif kind == "mnt" and container is not None:
         inner = replace(
             inner,
             commands=container.commands(),
@@ -85,6 +100,6 @@ def _entered(ctx: ShellContext, found: Found, chosen: str) -> ShellContext:
             cwd="/",
             prompts=("", ""),
         )
-    if "p" in chosen and container is not None:
+    if kind == "pid" and container is not None:
         inner.processes = container.processes
     return inner

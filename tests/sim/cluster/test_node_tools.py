@@ -1,0 +1,65 @@
+"""nsenter and nft on the node of a running cluster, in virtual time."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING
+
+import pytest
+
+if TYPE_CHECKING:
+    from podwire import Cluster
+
+pytestmark = [pytest.mark.slow, pytest.mark.podwire(time="virtual", nodes=1, dns=False)]
+
+
+async def sh(cluster: Cluster, script: str) -> str:
+    done = await cluster.exec("node-0", "sh", "-c", script)
+    return done.stdout + done.stderr
+
+
+async def test_nsenter_enters_namespaces_by_path(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    spec = {"containers": [{"name": "main", "image": "nginx"}]}
+    await cluster.apply(
+        {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "web"}, "spec": spec}
+    )
+    await cluster.wait("pod/web")
+    address = (await cluster.get("pod/web"))["status"]["podIP"]
+    inspect = "crictl inspectp $(crictl pods -q --name web)"
+    path = (await sh(cluster, f"{inspect} | grep -o '/var/run/netns/[^\"]*'")).strip()
+    pid = int(await sh(cluster, f"{inspect} | grep -m1 '\"pid\": [0-9]' | tr -dc 0-9"))
+    for options in (f"--net={path}", f"-n{path}", f"--net=/proc/{pid}/ns/net", f"-unt {pid}"):
+        assert f" {address}/" in await sh(cluster, f"nsenter {options} ip -br address"), options
+    assert "nginx" in await sh(cluster, f"nsenter --net={path} curl -s 127.0.0.1")
+
+    await sh(cluster, "ip netns add blue; ip -n blue link add only type bridge")
+    blue = "nsenter --net=/run/netns/blue"
+    assert "only" in await sh(cluster, f"{blue} ip link")
+    assert "cni0" in await sh(cluster, f"{blue} nsenter -t 1 -n ip link")
+    # A path overrides the target for its namespace only; the command's words stay as they are.
+    both = await sh(cluster, f"{blue} -t {pid} -u sh -c 'hostname; ip link'")
+    assert both.startswith("web\n")
+    assert "only" in both
+    assert await sh(cluster, f"{blue} echo a -n/b") == "a -n/b\n"
+
+    for options, error in {
+        "--net=/run/netns/red": "cannot open /run/netns/red: No such file or directory",
+        "-t 999999 -n": "cannot open /proc/999999/ns/net: No such file or directory",
+        "--net=/etc/hosts": "reassociate to namespace 'ns/net' failed: Invalid argument",
+        "--uts=/run/netns/blue": "reassociate to namespace 'ns/uts' failed: Invalid argument",
+        "-n/run/netns/blue -m": "neither filename nor target pid supplied for ns/mnt",
+    }.items():
+        assert await sh(cluster, f"nsenter {options} true || echo $?") == f"1\nnsenter: {error}\n"
+
+
+async def test_kube_proxy_restores_its_chains_after_nft_flush_ruleset(
+    podwire_cluster: Cluster,
+) -> None:
+    count = "iptables-save | grep -c 'A KUBE-SERVICES'"
+    before = await sh(podwire_cluster, count)
+    assert before != "0\n"
+    assert await sh(podwire_cluster, f"nft flush ruleset; {count}") == "0\n"
+    async with asyncio.timeout(120):
+        while await sh(podwire_cluster, count) != before:
+            await asyncio.sleep(1)
