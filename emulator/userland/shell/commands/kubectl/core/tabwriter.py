@@ -4,8 +4,15 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
+from podwire.emulator.base.printable import printable
+
 if TYPE_CHECKING:
     from collections.abc import Iterable
+
+
+def escaped(text: str) -> str:
+    """Escape the control characters in an object's text; like kubectl, write ESC as ``^[``."""
+    return printable(text.replace("\x1b", "^["), keep="\n\t")
 
 
 class TabWriter(NamedTuple):
@@ -70,7 +77,7 @@ class Columns:
 
     def align(self, rows: Iterable[list[str]]) -> str:
         """The lines of more rows, which all have the same number of cells."""
-        rows = list(rows)
+        rows = [[*map(escaped, row)] for row in rows]
         for row in rows:
             missing = len(row) - 1 - len(self._widths)
             self._widths += [self._min_width] * missing

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from podwire.emulator.kube.apimachinery.objects import dig
 from podwire.emulator.kube.apimachinery.oldcolumns import short_age, short_duration
 from podwire.emulator.kube.apimachinery.times import age, human_duration, parse_rfc3339
+from podwire.emulator.userland.shell.commands.kubectl.core.tabwriter import escaped
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -97,7 +98,7 @@ class Lines:
 
     def text(self) -> str:
         """All lines, with their cells as columns."""
-        return self.release.describe_columns.align("\n".join(self._lines)) + "\n"
+        return self.release.describe_columns.align(escaped("\n".join(self._lines))) + "\n"
 
 
 def date(timestamp: Any) -> str:
