@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 import aiohttp
 
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.base.printable import printable
 from podwire.emulator.learn.lesson import Apply
 from podwire.emulator.testing.objects import Objects, read_manifest
 
@@ -51,8 +52,7 @@ def describe(results: Sequence[Result]) -> str:
 
 
 def _last_line(text: str) -> str:
-    line = text.strip().rpartition("\n")[2][:MAX_DETAIL]
-    return "".join(each if each.isprintable() else " " for each in line)
+    return printable(text.strip().rpartition("\n")[2][:MAX_DETAIL], keep="\t")
 
 
 def _problem(check: Check, done: Completed) -> str:

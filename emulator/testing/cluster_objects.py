@@ -6,6 +6,7 @@ import asyncio
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.printable import printable
 from podwire.emulator.cluster.client.pod_names import locate_pod
 from podwire.emulator.kube.client.resource import NODES, SERVICES
 from podwire.emulator.testing.advice import advised, state_of_pods
@@ -116,7 +117,7 @@ class ClusterObjects(ClusterLife):
                 state = describe_state(last[key]) + await state_of_pods(self._api, last[key])
             raise TimeoutError(f"{name}: not {condition} within {timeout:g} s: {state}") from None
         if not is_met(last.get(key)):
-            reason = why_unreachable(last[key], condition)
+            reason = printable(why_unreachable(last[key], condition))
             state = describe_state(last[key]) + await state_of_pods(self._api, last[key])
             raise UnreachableError(f"{name}: will never be {condition}: {reason}; {state}")
         return last.get(key)

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.emulator.base.commands import Command
 from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.base.printable import printable
 from podwire.emulator.kube.apimachinery import jsonpath
 
 if TYPE_CHECKING:
@@ -162,7 +164,7 @@ def describe_state(obj: Mapping[str, Any]) -> str:
     ]
     kind, name = str(obj.get("kind")).lower(), (obj.get("metadata") or {}).get("name")
     summary = "; ".join(dict.fromkeys(found)) or str(dict(status))
-    return f"{summary} (kubectl describe {kind} {name})"
+    return f"{printable(summary)} ({Command('kubectl describe', (kind, str(name)))})"
 
 
 def containers_that_wait(status: Mapping[str, Any]) -> list[str]:

@@ -9,6 +9,7 @@ import os
 import re
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.printable import printable
 from podwire.emulator.cluster.state.log_file import former_log
 
 if TYPE_CHECKING:
@@ -118,7 +119,7 @@ class LogLines:
 
     def read(self) -> Iterator[str]:
         """The lines written since the last call; read all of them before the next call."""
-        return (line for _, _, line in self.entries())
+        return (printable(line, keep="\n\t") for _, _, line in self.entries())
 
     def entries(self) -> Iterator[Entry]:
         """Like ``read``, with the time of each line."""
