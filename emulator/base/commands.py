@@ -42,7 +42,8 @@ class Command(NamedTuple):
 
 def _quote(word: str) -> str:
     if printable(word) == word:
-        return word if word == "!" else shlex.quote(word)
+        # A backslash is written outside the quotes, because fish interprets it inside them.
+        return word if word == "!" else shlex.quote(word).replace("\\", r"'\\'")
     # A quote is written in octal too, so that a shell without $'...' still reads a single word.
     return "$'" + re.sub(f"[{CONTROLS}'\\\\!]", _octal, word) + "'"
 

@@ -83,8 +83,8 @@ class JoinedPrograms:
         kubelet = self._kubelet()
         worker = kubelet.find(*pod.split("/", 1)) if kubelet and pod else None
         if worker is not None and worker.fault and not keeps:
-            text = f"pod {pod} has an injected {worker.fault} fault; run 'podwire heal' first"
-            writer.write(frame({"error": text}))
+            text = f"pod {pod} has an injected {worker.fault} fault"
+            writer.write(frame({"error": text, "heal": True}))
             return
         if keeps and (worker is None or worker.pod.uid != keeps or worker.record.terminating):
             writer.write(frame({"missing": True}))

@@ -229,7 +229,8 @@ def joined_by(connection: Connection) -> Joined | None:
         return None
     if "error" in response:
         kind = UsageError if response.get("usage") else PodwireError
-        raise kind(response["error"])
+        advice = f"; run '{suggest('heal')}' first" if response.get("heal") else ""
+        raise kind(response["error"] + advice)
     user, network = descriptors
     for each in descriptors:
         os.set_inheritable(each, False)

@@ -102,8 +102,8 @@ def _without_repetitions(steps: Sequence[Step]) -> tuple[list[Step], int]:
 
 def step_detail(step: Step) -> str:
     """Return the detail of a step; a node marks an injected fault without naming its cluster."""
-    detail = step["detail"].removesuffix(" (podwire heal)")
-    return detail if detail == step["detail"] else f"{detail} ({suggest('heal')})"
+    detail = step["detail"].removesuffix("podwire heal)")
+    return detail if detail == step["detail"] else f"{detail}{suggest('heal')})"
 
 
 def _line(step: Step) -> str:

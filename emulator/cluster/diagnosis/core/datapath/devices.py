@@ -93,14 +93,10 @@ def _unattached(pod: Place, machine: Place, veth: str, evidence: Evidence) -> Fi
             remedy += f"; and restore hairpin mode: {machine.command(line)}"
         return pod.finding("pod-detached", Depth.KERNEL, cause, remedy)
     cause = f"{machine}'s bridge {bridge}".strip() + " is gone, so its pods are attached to nothing"
+    selector = f"spec.nodeName={pod.pod['spec']['nodeName']}"
+    show = Command("kubectl get pods -A --field-selector", (selector,))
     remedy = (
-        "Recreate the node's pods, which also recreates the bridge; they are listed by: "
-        + str(
-            Command(
-                "kubectl get pods -A --field-selector",
-                (f"spec.nodeName={pod.pod['spec']['nodeName']}",),
-            )
-        )
+        f"Recreate the node's pods, which also recreates the bridge; they are listed by: {show}"
     )
     return machine.finding("bridge-missing", Depth.KERNEL, cause, remedy)
 

@@ -6,7 +6,7 @@ import re
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.base.commands import suggest
+from podwire.emulator.base.commands import Command, suggest
 from podwire.emulator.cluster.diagnosis.core.finding import Depth, Finding, Subject
 from podwire.emulator.cluster.diagnosis.core.path import duration
 from podwire.emulator.cluster.diagnosis.core.services.endpoints import why_no_endpoints
@@ -116,11 +116,11 @@ def _logged_problems(service: Object, evidence: Evidence) -> Iterator[Finding]:
                 f"CoreDNS is not ready: RBAC forbids its service account {account} to list "
                 f"{resources}{effect}"
             )
-            remedy = (
-                "Restore the ClusterRole system:coredns and its binding: kubectl create "
-                "clusterrolebinding system:coredns --clusterrole=system:coredns "
-                f"--serviceaccount={account}"
+            bind = Command(
+                "kubectl create clusterrolebinding system:coredns",
+                ("--clusterrole=system:coredns", f"--serviceaccount={account}"),
             )
+            remedy = f"Restore the ClusterRole system:coredns and its binding: {bind}"
             yield Finding("dns-forbidden", Depth.CONFIGURATION, cause, remedy, subject("Pod", pod))
 
 
