@@ -10,6 +10,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from podwire.agents.kubelet.core.record import ContainerRecord, PodRecord, State, Termination
+from podwire.agents.kubelet.core.sysctls import FORBIDDEN
 from podwire.agents.kubelet.core.texts import DEADLINE_EXCEEDED
 from podwire.emulator.kube.client.meta import parse_time, pod_ips
 
@@ -29,7 +30,9 @@ def recover_record(pod: PodSpec, now: float) -> PodRecord:
     if over and status.get("podIP"):
         record.ips = pod_ips(pod.obj)
     why = str(status.get("reason") or ""), str(status.get("message") or "")
-    if status.get("phase") == "Failed" and not status.get("containerStatuses"):
+    if status.get("phase") == "Failed" and (
+        why[0] == FORBIDDEN or not status.get("containerStatuses")
+    ):
         record.rejected = why
     elif why == DEADLINE_EXCEEDED:
         record.ended_early = why

@@ -62,7 +62,8 @@ def build_status(pod: PodSpec, record: PodRecord, config: KubeletConfig, now: fl
 
     Conditions of others are kept from the object as it was read.
     """
-    if record.rejected:
+    # A pod that ran before it was rejected keeps its conditions and containers up to date.
+    if record.rejected and not (pod.obj.get("status") or {}).get("containerStatuses"):
         reason, message = record.rejected
         return {
             "phase": "Failed",
@@ -100,8 +101,8 @@ def build_status(pod: PodSpec, record: PodRecord, config: KubeletConfig, now: fl
             _ephemeral_status(each, record.container(each.name), config, creating)
             for each in pod.ephemeral_containers
         ]
-    if record.ended_early:
-        status["reason"], status["message"] = record.ended_early
+    if failure := record.rejected or record.ended_early:
+        status["reason"], status["message"] = failure
     if ips:
         status["podIP"] = ips[0]
         if config.behavior.has_full_pod_status:

@@ -26,6 +26,7 @@ from podwire.agents.kubelet.core.record import PodRecord, State
 from podwire.agents.kubelet.core.recover import recover_record
 from podwire.agents.kubelet.core.spec import PodSpec, ProbeSpec
 from podwire.agents.kubelet.core.status import build_status, pod_phase, qos_class
+from podwire.agents.kubelet.core.sysctls import FORBIDDEN
 from podwire.agents.kubelet.core.volumes import VolumeError, build_volumes
 from podwire.emulator.kube.client.config import KubeConfig
 
@@ -86,6 +87,23 @@ def test_a_pod_may_have_a_deadline() -> None:
     assert pod_phase(pod, recover_record(pod, NOW + 9)) == "Failed"
     done = make_record(pod, web=State.TERMINATED)
     assert not compute_actions(make_pod(restartPolicy="Never"), done, NOW + 9).deadline_exceeded
+
+
+@pytest.mark.parametrize("phase", ["Running", "Failed"])
+def test_a_pod_that_is_rejected_after_it_ran_is_not_ready(phase: str) -> None:
+    """Earlier releases ran pods with unsafe sysctls, or failed them and left them ready."""
+    pod = make_pod()
+    status = build_status(pod, make_record(pod, web=State.RUNNING), CONFIG, NOW)
+    pod.obj["status"] = status | (
+        {"phase": phase, "reason": FORBIDDEN} if phase == "Failed" else {}
+    )
+    record = recover_record(pod, NOW + 1)
+    if phase == "Running":
+        record.rejected = (FORBIDDEN, "Pod was rejected")
+    status = build_status(pod, record, CONFIG, NOW + 1)
+    assert (status["phase"], status["reason"]) == ("Failed", FORBIDDEN)
+    assert {each["type"]: each["status"] for each in status["conditions"]}["Ready"] == "False"
+    assert not status["containerStatuses"][0]["ready"]
 
 
 def test_init_containers_run_one_after_the_other() -> None:
