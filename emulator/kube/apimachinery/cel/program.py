@@ -26,7 +26,13 @@ from podwire.emulator.kube.apimachinery.cel.operators import (
     truth,
 )
 from podwire.emulator.kube.apimachinery.cel.structs import Struct, no_structs
-from podwire.emulator.kube.apimachinery.cel.syntax import ExpressionError, Node, PatternError, parse
+from podwire.emulator.kube.apimachinery.cel.syntax import (
+    INVALID_MATCHES_ARGUMENT,
+    ExpressionError,
+    Node,
+    PatternError,
+    parse,
+)
 from podwire.emulator.kube.apimachinery.cel.table import functions
 from podwire.emulator.kube.apimachinery.cel.values import (
     NOTHING,
@@ -113,7 +119,7 @@ def _check_patterns(source: str, node: Node) -> None:
         # cel-go validates the first argument of matches(), even if that is the text.
         first = node.args[node.kind == "member"]
         if node.value == "matches" and _pattern_error(first):
-            raise ExpressionError(source, [(first.at, "invalid matches argument")])
+            raise ExpressionError(source, [(first.at, INVALID_MATCHES_ARGUMENT)])
         if error := _pattern_error(node.args[1]):
             raise PatternError(source, node.args[1].at, error)
     for each in node.args:

@@ -11,7 +11,11 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.emulator.kube.apimachinery import fielderrors as fe
 from podwire.emulator.kube.apimachinery.cel.program import Budget, Program
-from podwire.emulator.kube.apimachinery.cel.syntax import ExpressionError, PatternError
+from podwire.emulator.kube.apimachinery.cel.syntax import (
+    INVALID_MATCHES_ARGUMENT,
+    ExpressionError,
+    PatternError,
+)
 from podwire.emulator.kube.apimachinery.cel.types import DYN, STRING, Type
 from podwire.emulator.kube.apimachinery.cel.values import (
     NOTHING,
@@ -24,6 +28,7 @@ from podwire.emulator.kube.apimachinery.cel.values import (
 from podwire.emulator.kube.apimachinery.fielderrors import ErrorKind, FieldError
 from podwire.emulator.kube.apimachinery.objects import items
 from podwire.emulator.kube.apimachinery.schema.rules import RULES, children, has_rules
+from podwire.emulator.kube.apimachinery.schema.structural import REWRITE_PATTERN
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -150,12 +155,24 @@ class SchemaRules:
         return out
 
 
-def _usable(section: Object, itself: Type) -> _Rule | None:
-    """A compiled rule; None for one that is rejected today but was stored by an earlier release."""
+def _usable(section: Object, itself: Type) -> _Rule | str | None:
+    """Compile a stored rule, which an earlier release may have accepted although it is invalid.
+
+    Returns the error of an invalid pattern, and None for a rule with any other error.
+    """
     try:
         return compile_rule(section, itself)
-    except (ExpressionError, ValueError):
-        return None
+    except PatternError as error:
+        return str(error)
+    except ExpressionError as error:
+        return next((text for _, text in error.problems if text == INVALID_MATCHES_ARGUMENT), None)
+    except ValueError:
+        has_message = section.get("messageExpression")
+        return _usable({**section, "messageExpression": ""}, itself) if has_message else None
+
+
+def _without_metadata(value: Any) -> Any:
+    return {**value, "metadata": None} if isinstance(value, dict) else value
 
 
 class _Part:
@@ -164,7 +181,9 @@ class _Part:
     def __init__(self, schema: Object, *, is_root: bool = False) -> None:
         self.schema = schema
         itself = type_of(schema, is_root=is_root) if schema.get(RULES) else DYN
-        self.rules = [rule for each in items(schema, RULES) if (rule := _usable(each, itself))]
+        compiled = [_usable(each, itself) for each in items(schema, RULES)]
+        self.rules = [each for each in compiled if isinstance(each, _Rule)]
+        self.invalid = [each for each in compiled if isinstance(each, str)]
         self.parts = {
             place.removeprefix("properties[").removesuffix("]")
             if "[" in place
@@ -185,6 +204,11 @@ class _Part:
     ) -> None:
         if value is None:
             return
+        # Only a new value fails, so that existing objects can still be labeled and deleted.
+        for error in self.invalid if transitions else ():
+            if _without_metadata(value) != _without_metadata(old):
+                text = f"rule compile error: {error}; {REWRITE_PATTERN}"
+                out.append(fe.invalid(path or "<nil>", self.schema.get("type"), text))
         rules = [each for each in self.rules if each.is_transition == transitions]
         if rules:
             itself = converted(value, self.schema)

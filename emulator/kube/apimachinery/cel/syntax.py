@@ -38,6 +38,7 @@ _SIMPLE: Final = {
 _LEVELS: Final = (
     ("||",), ("&&",), ("==", "!=", "<", "<=", ">", ">=", "in"), ("+", "-"), ("*", "/", "%"),
 )  # fmt: skip
+INVALID_MATCHES_ARGUMENT: Final = "invalid matches argument"
 
 
 class ExpressionError(Exception):

@@ -29,6 +29,7 @@ _ENVELOPE: Final = ("apiVersion", "kind", "metadata")
 # The values of a schema with no other fields than these need no other check than of their type.
 _NO_RULES: Final = frozenset(("type", "description", "default", "example", "title"))
 _EXACT: Final[dict[str, type]] = {"string": str, "boolean": bool, "integer": int}
+REWRITE_PATTERN: Final = "rewrite it in RE2 syntax in the CustomResourceDefinition"
 _LOGIC: Final = frozenset(("allOf", "anyOf", "oneOf", "not"))
 _TYPES: Final[dict[type, str]] = {
     str: "string", bool: "boolean", int: "integer", float: "number", dict: "object",
@@ -114,10 +115,19 @@ def _fill_in(value: Any, schema: Object, remaining: int) -> int:
 
 def validate(value: Any, schema: Object, path: str = "") -> list[FieldError]:
     """What is wrong with a value, in the server's words."""
+    budget = _Matching()
     try:
-        return _validate(value, schema, path, Budget())
+        return _validate(value, schema, path, budget) + budget.unchecked
     except _TooCostlyPatternError as found:
         return [found.error]
+
+
+class _Matching(Budget):
+    """Also collects the values whose pattern is invalid, which ``not`` and ``anyOf`` would hide."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.unchecked: list[FieldError] = []
 
 
 class _TooCostlyPatternError(Exception):
@@ -128,7 +138,7 @@ class _TooCostlyPatternError(Exception):
         self.error = error
 
 
-def _validate(value: Any, schema: Object, path: str, budget: Budget) -> list[FieldError]:
+def _validate(value: Any, schema: Object, path: str, budget: _Matching) -> list[FieldError]:
     if value is None and schema.get("nullable"):
         return []
     kind = _TYPES.get(type(value), "")
@@ -174,7 +184,7 @@ def _below(path: str, key: str) -> str:
     return f"{path}.{key}" if path else key
 
 
-def _check_text(value: str, schema: Object, path: str, budget: Budget) -> list[FieldError]:
+def _check_text(value: str, schema: Object, path: str, budget: _Matching) -> list[FieldError]:
     out: list[FieldError] = []
     longest, shortest = schema.get("maxLength"), schema.get("minLength")
     if longest is not None and len(value) > longest:
@@ -192,11 +202,13 @@ def _check_text(value: str, schema: Object, path: str, budget: Budget) -> list[F
     return out
 
 
-def _matches(pattern: str, value: str, path: str, budget: Budget) -> bool:
-    """Match a value.  An invalid pattern, which an earlier release stored, rejects nothing."""
+def _matches(pattern: str, value: str, path: str, budget: _Matching) -> bool:
+    """Match a value.  An invalid pattern, which an earlier release stored, is an error."""
     try:
         return compile_regexp(pattern).matches(value, budget)
-    except RegexpError:
+    except RegexpError as error:
+        text = f"{path} in body should match '{pattern}', but pattern is invalid: {error}"
+        budget.unchecked.append(fe.invalid(path, value, f"{text}; {REWRITE_PATTERN}"))
         return True
     except TooCostlyError as error:
         text = f"{path} in body cannot be checked by the pattern '{pattern}': {error}"
@@ -231,7 +243,7 @@ def _check_size(size: int, schema: Object, path: str, what: str) -> list[FieldEr
     return out
 
 
-def _check_object(value: Object, schema: Object, path: str, budget: Budget) -> list[FieldError]:
+def _check_object(value: Object, schema: Object, path: str, budget: _Matching) -> list[FieldError]:
     out = _check_size(len(value), schema, path, "Properties")
     out += [fe.required(_below(path, k)) for k in items(schema, "required") if k not in value]
     properties = schema.get("properties") or {}
@@ -249,7 +261,7 @@ def _check_object(value: Object, schema: Object, path: str, budget: Budget) -> l
     return out
 
 
-def _check_list(value: list[Any], schema: Object, path: str, budget: Budget) -> list[FieldError]:
+def _check_list(value: list[Any], schema: Object, path: str, budget: _Matching) -> list[FieldError]:
     out = _check_size(len(value), schema, path, "Items")
     inner = schema.get("items") or {}
     exact = _EXACT.get(inner.get("type", "")) if inner.keys() <= _NO_RULES else None
@@ -272,7 +284,7 @@ def _check_list(value: list[Any], schema: Object, path: str, budget: Budget) -> 
     return out
 
 
-def _check_logic(value: Any, schema: Object, path: str, budget: Budget) -> list[FieldError]:
+def _check_logic(value: Any, schema: Object, path: str, budget: _Matching) -> list[FieldError]:
     out = [
         error for each in items(schema, "allOf") for error in _validate(value, each, path, budget)
     ]

@@ -157,3 +157,29 @@ def test_transitions_compare_with_what_there_was() -> None:
 def test_wrong_definitions_are_refused(wrong: Obj, expected: str) -> None:
     (found,) = check_schema(wrong, "s")
     assert expected in str(found)
+
+
+LOOKAHEAD = {"pattern": "^(?!bad)"}
+
+
+@pytest.mark.parametrize(
+    "checks",
+    [
+        LOOKAHEAD,
+        {"not": LOOKAHEAD},
+        {"anyOf": [LOOKAHEAD]},
+        {"x-kubernetes-validations": [{"rule": "self.matches('^(?!bad)')"}]},
+        {"x-kubernetes-validations": [{"rule": "self.find('^(?!bad)') == ''"}]},
+    ],
+)
+def test_a_stored_pattern_that_does_not_compile_rejects_new_values(checks: Obj) -> None:
+    wanted = schema(name={"type": "string", **checks})
+    assert any("rewrite it in RE2 syntax" in each for each in said(wanted, {"name": "bad9"}))
+    assert said(wanted, {"min": 1}) == []
+
+
+def test_a_stored_rule_applies_although_its_message_does_not_compile() -> None:
+    wanted = schema(ORDER | {"messageExpression": "'a'.find('(?=a)')"})
+    assert said(wanted, {"min": 3, "max": 2}) == [
+        'spec: Invalid value: "object": min is more than max'
+    ]

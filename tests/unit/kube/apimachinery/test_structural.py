@@ -48,10 +48,10 @@ def test_defaults_need_their_parent_and_are_not_shared() -> None:
     assert leaf["default"] == [1]
 
 
-def test_a_pattern_ends_where_go_ends_it_and_unreadable_ones_refuse_nothing() -> None:
+def test_patterns_have_the_syntax_of_go() -> None:
     assert validate("a\n", {"type": "string", "pattern": "^a$"}, "p")
     assert not validate("a$", {"type": "string", "pattern": r"^a\$"}, "p")
-    assert not validate("x", {"type": "string", "pattern": r"\pL{2}("}, "p")
+    assert validate("x", {"type": "string", "pattern": r"\pL{2}("}, "p")
     assert validate("x", {"type": "string", "pattern": r"^\pL{2}$"}, "p")
 
 
