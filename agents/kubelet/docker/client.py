@@ -13,11 +13,12 @@ from podwire.agents.kubelet.docker.core.inspection import document
 from podwire.agents.kubelet.docker.core.record import find, newest_first
 from podwire.agents.kubelet.logs import LogOptions, read_log
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.go_duration import parse_duration_s
 from podwire.emulator.host.oci.core.references import familiar_repository, names_image
 from podwire.emulator.userland.shell.commands.processes.kill import signal_name
 from podwire.emulator.userland.shell.context import whole_number
 from podwire.emulator.userland.shell.gotemplate import render
-from podwire.emulator.userland.shell.options import OptionError, not_emulated
+from podwire.emulator.userland.shell.options import OptionError, no_effect, not_emulated
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Mapping
@@ -56,8 +57,8 @@ async def docker(runtime: Runtime, ctx: ShellContext, argv: list[str]) -> int:
             ctx.err(f"docker: '{name}' is not a docker command.\nSee 'docker --help'.\n")
         return 1
     run, known = _VERBS[name]
-    names = {letter: word.rstrip("=") for letter, _, word in _split(known) if letter}
-    short = "".join(f"{letter}{':' * word.endswith('=')}" for letter, _, word in _split(known))
+    names = {letter: word for letter, _, word in _split(known) if letter}
+    short = "".join(letter + ":" * word.endswith("=") for letter, word in names.items())
     try:
         # Options after the first container belong to the command that ``exec`` runs there.
         parse = getopt.getopt if name == "exec" else getopt.gnu_getopt
@@ -70,9 +71,12 @@ async def docker(runtime: Runtime, ctx: ShellContext, argv: list[str]) -> int:
     options: Options = {}
     for option, value in found:
         option = option.lstrip("-")
-        options.setdefault(names.get(option, option), []).append(value)
+        options.setdefault(names.get(option, option).rstrip("="), []).append(value)
+    if {*options.get("user", ())} - {"root", "0"}:
+        raise not_emulated("exec --user with a user other than root", 125)
     if missing := [each for each in _MISSING.get(name, ()) if each in options]:
         raise not_emulated(f"{name} --{missing[0]}", 125)
+    ctx.err("".join(no_effect("docker", f"--{each}") for each in _WARNED if each in options))
     if surplus := rest[_MAX_OPERANDS.get(name, len(rest)) :]:
         raise OptionError(f"{name}: extra operand '{surplus[0]}'")
     for option in ("last", "tail", "time"):
@@ -204,7 +208,11 @@ async def _inspect(runtime: Runtime, ctx: ShellContext, options: Options, words:
 
 async def _logs(runtime: Runtime, ctx: ShellContext, options: Options, words: list[str]) -> int:
     _need(words, 1, "logs")
+    age_s = parse_duration_s(options.get("since", ["0"])[-1])
+    if age_s is None:
+        raise not_emulated("logs --since with a value other than a duration", 125)
     wanted = LogOptions(
+        since_s=age_s,
         follow="follow" in options,
         timestamps="timestamps" in options,
         tail_lines=whole_number(options.get("tail", ["all"])[-1]),
@@ -337,6 +345,10 @@ async def _top(runtime: Runtime, ctx: ShellContext, options: Options, words: lis
 
 async def _version(runtime: Runtime, ctx: ShellContext, options: Options, words: list[str]) -> int:
     version = ctx.tools.docker
+    if "format" in options:
+        fields = {"Version": version, "Os": "linux", "Arch": "amd64"}
+        ctx.out(render(options["format"][-1], {"Client": fields, "Server": fields}) + "\n")
+        return 0
     for part in ("Client", "Server"):
         ctx.out(f"{part}:\n Version:      {version}\n OS/Arch:      linux/amd64\n")
         ctx.out("\n" if part == "Client" else "")
@@ -356,14 +368,9 @@ _VERBS: Final[dict[str, tuple[Verb, str]]] = {
     "version": (_version, "f:format="),
 }
 # The options among those that are rejected.  There are no intermediate images for ``images -a``.
-_MISSING: Final = {
-    "ps": ("size",),
-    "images": ("filter", "digests"),
-    "inspect": ("size",),
-    "logs": ("since", "details"),
-    "exec": ("detach", "user", "privileged"),
-    "version": ("format",),
-}
+_MISSING: Final = {"images": ("filter",), "exec": ("detach",)}
+# The options that draw a warning.  Log lines have no attributes for ``logs --details``.
+_WARNED: Final = ("size", "digests", "privileged", "user")
 _MAX_OPERANDS: Final = {"ps": 0, "images": 1, "logs": 1, "top": 1, "version": 0}
 # Commands that would create or change containers, bypassing the kubelet.
 _OF_USERS: Final = (
