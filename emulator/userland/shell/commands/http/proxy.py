@@ -1,4 +1,4 @@
-"""Rejects the requests that curl or wget would send to a proxy."""
+"""Rejects the requests that curl would send to a proxy."""
 
 from __future__ import annotations
 

@@ -7,13 +7,13 @@ import posixpath
 from typing import TYPE_CHECKING
 
 from podwire.emulator.net.addr import join_host_port
-from podwire.emulator.userland.shell.commands.http.proxy import reject_proxy
 from podwire.emulator.userland.shell.commands.http.wget_transfer import (
     MAX_REDIRECTS,
     FailureError,
     check_resume,
     file_name,
     parse_url,
+    proxy_for,
     save,
     send_request,
 )
@@ -36,15 +36,14 @@ async def busybox_wget(ctx: ShellContext, options: Options, text: str) -> int:
     log = (lambda line: None) if options.quiet else ctx.err
     try:
         url = parse_url(text)
-        if options.uses_proxy:
-            reject_proxy(ctx.env, "http_proxy", url.host, "")
         for _ in range(MAX_REDIRECTS):
+            server = proxy_for(ctx, options, url) or url
             try:
-                address = await busybox_resolve(ctx, url.host, version=options.version)
+                address = await busybox_resolve(ctx, server.host, version=options.version)
             except ResolveError:
-                raise FailureError(1, f"bad address '{url.host}'") from None
-            log(f"Connecting to {url.authority} ({join_host_port(address, url.port)})\n")
-            async with Exchange(ctx.network, address, url.port) as exchange:
+                raise FailureError(1, f"bad address '{server.host}'") from None
+            log(f"Connecting to {server.authority} ({join_host_port(address, server.port)})\n")
+            async with Exchange(ctx.network, address, server.port) as exchange:
                 await _busybox_connect(exchange, options, address)
                 method, head = await send_request(ctx, options, exchange, url)
                 if options.server_response:

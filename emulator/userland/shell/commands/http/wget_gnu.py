@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING
 from urllib.parse import urljoin
 
 from podwire.emulator.net.addr import join_host_port
-from podwire.emulator.userland.shell.commands.http.proxy import reject_proxy
 from podwire.emulator.userland.shell.commands.http.wget_transfer import (
     GNU_TIMEOUT_S,
     MAX_REDIRECTS,
@@ -16,6 +15,7 @@ from podwire.emulator.userland.shell.commands.http.wget_transfer import (
     check_resume,
     file_name,
     parse_url,
+    proxy_for,
     save,
     send_request,
 )
@@ -69,10 +69,10 @@ async def _gnu_once(
 ) -> None:
     for _ in range(MAX_REDIRECTS):
         url = parse_url(shown)
-        reject_proxy(ctx.env, "http_proxy", url.host, ctx.env.get("no_proxy", ""))
-        addresses = await _addresses(ctx, options, url, log)
-        async with await _connect(ctx, options, url, addresses, log) as exchange:
-            log("connected.\nHTTP request sent, awaiting response... ")
+        proxy = proxy_for(ctx, options, url)
+        addresses = await _addresses(ctx, options, proxy or url, log)
+        async with await _connect(ctx, options, proxy or url, addresses, log) as exchange:
+            log(f"connected.\n{'Proxy' if proxy else 'HTTP'} request sent, awaiting response... ")
             method, head = await send_request(ctx, options, exchange, url)
             log(f"{head.status} {head.reason}\n")
             if options.server_response:

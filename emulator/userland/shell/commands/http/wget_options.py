@@ -16,9 +16,9 @@ _SYNTAX: Final = Syntax(
     "O|output-document= P|directory-prefix= T|timeout= connect-timeout= read-timeout= "
     "t|tries= U|user-agent= header= post-data= o|output-file= Y= w|wait= q|quiet "
     "S|server-response spider c|continue n= no-verbose 4|inet4-only 6|inet6-only "
-    "no-check-certificate",
+    "no-check-certificate no-proxy",
     missing="a B b d E e F i k l m N p r V v x bind-address body-data ca-certificate "
-    "max-redirect method mirror no-cache no-clobber no-proxy password post-file "
+    "max-redirect method mirror no-cache no-clobber password post-file "
     "progress recursive retry-connrefused show-progress user waitretry",
     status=2,
 )
@@ -53,12 +53,10 @@ def parse_options(argv: list[str]) -> Options:
     args = _SYNTAX.parse(argv)
     if set(args.values("n")) - {"v"}:
         raise not_emulated(f"-n{args.value('n')}", 2)
-    if args.value("Y", "off") != "off":
-        raise not_emulated("a proxy", 2)
     if "4" in args and "6" in args:
         raise OptionError("Cannot specify both --inet4-only and --inet6-only.")
     return Options(
-        uses_proxy="Y" not in args,
+        uses_proxy=args.value("Y") != "off" and "no-proxy" not in args,
         urls=args.operands,
         headers=args.values("header"),
         output=args.value("O", ""),

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import base64
 import posixpath
 from typing import TYPE_CHECKING
+from urllib.parse import unquote_to_bytes
 
 from podwire.emulator.userland.shell.context import os_error_text
 from podwire.emulator.userland.shell.http import (
@@ -45,6 +47,17 @@ def parse_url(text: str) -> Url:
     return url
 
 
+def proxy_for(ctx: ShellContext, options: Options, url: Url) -> Url | None:
+    """Return the proxy in $http_proxy, unless GNU wget finds the host's domain in $no_proxy."""
+    exceptions = "" if ctx.style == "busybox" else ctx.env.get("no_proxy", "")
+    domains = exceptions.lower().replace(",", " ").split()
+    is_exempt = url.host in domains or url.host.endswith(
+        tuple(f".{each.removeprefix('.')}" for each in domains)
+    )
+    proxy = ctx.env.get("http_proxy")
+    return parse_url(proxy) if proxy and options.uses_proxy and not is_exempt else None
+
+
 async def send_request(
     ctx: ShellContext, options: Options, exchange: Exchange, url: Url
 ) -> tuple[str, Head]:
@@ -56,6 +69,13 @@ async def send_request(
     if not busybox:
         headers += [("Accept", "*/*"), ("Accept-Encoding", "identity")]
     headers.append(("Connection", "close" if busybox else "Keep-Alive"))
+    target = url.target
+    if proxy_for(ctx, options, url):
+        target = f"http://{url.authority}{target}"
+        if login := ctx.env["http_proxy"].removeprefix("http://").rpartition("@")[0]:
+            token = base64.b64encode(unquote_to_bytes(login)).decode()
+            headers.append(("Proxy-Authorization", f"Basic {token}"))
+        headers += [] if busybox else [("Proxy-Connection", "Keep-Alive")]
     for header in options.headers:
         name, _, value = header.partition(":")
         headers.append((name.strip(), value.strip()))
@@ -65,7 +85,7 @@ async def send_request(
         headers.append(("Content-Length", str(len(body))))
     try:
         async with asyncio.timeout(options.timeout_s or GNU_TIMEOUT_S):
-            await exchange.send(method, url.target, headers, body)
+            await exchange.send(method, target, headers, body)
             return method, await exchange.head()
     except TimeoutError:
         text = "download timed out" if busybox else "Read error (Connection timed out) in headers."
