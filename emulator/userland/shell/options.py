@@ -1,6 +1,6 @@
 """The option parser that commands share; it follows ``getopt_long`` and never skips a word.
 
-A command declares what it implements, and what only the real tool has::
+A command declares what it implements, and what only the real tool has (see ``Syntax``)::
 
     SYNTAX: Final = Syntax("n|lines= q|quiet|silent color=?", missing="z|zero-terminated", most=1)
 
@@ -21,7 +21,7 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.userland.shell.context import MAX_DIGITS, parse_seconds, whole_number
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Callable, Iterator, Sequence
 
 _REQUIRED: Final = "="
 _OPTIONAL: Final = "=?"
@@ -50,6 +50,11 @@ class MissingValueError(UnknownOptionError):
 def not_emulated(what: str, status: int = 1) -> OptionError:
     """Build the error for an option, value or operand that only the real tool supports."""
     return OptionError(f"{what} is not emulated", status)
+
+
+def no_effect(tool: str, what: str) -> str:
+    """Build the warning for an option without which the result is still correct."""
+    return f"{tool}: warning: {what} is not emulated, and has no effect\n"
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,16 +110,21 @@ class Arguments:
 class Syntax:
     """The options and operands of a command.
 
-    ``missing`` lists the real tool's other options, which are rejected as not emulated.  ``least``
-    and ``most`` limit the number of operands.  With ``in_order``, options end at the first operand,
-    as for commands that run another one.  ``status`` is the exit status for a rejected line.
-    ``digits`` names the option that a word such as ``-5`` sets.
+    The real tool's other options are ``inert`` if they cannot change a result here, ``warned`` if
+    the result is correct without them but lacks their details, and otherwise ``missing``.  The
+    first two kinds are accepted and left out of the result; the last is rejected as not emulated.
+
+    ``least`` and ``most`` limit the number of operands.  With ``in_order``, options end at the
+    first operand, as for commands that run another one.  ``status`` is the exit status for a
+    rejected line.  ``digits`` names the option that a word such as ``-5`` sets.
     """
 
     def __init__(
         self,
         options: str = "",
         *,
+        inert: str = "",
+        warned: str = "",
         missing: str = "",
         least: int = 0,
         most: int | None = None,
@@ -126,18 +136,24 @@ class Syntax:
         self._names = dict.fromkeys(("help", "version"), ("", ""))
         for name in missing.replace("|", " ").split():
             self._names[name.partition("=")[0]] = ("", "")
-        for option in options.split():
+        for option in f"{options} {inert} {warned}".split():
             text, equals, optional = option.partition("=")
             names = text.split("|")
             self._names.update(dict.fromkeys(names, (names[0], equals + optional)))
+        self._warned = {*warned.replace("=", " ").replace("|", " ").split()}
+        self._dropped = {*inert.replace("=", " ").replace("|", " ").split(), *self._warned}
         self._digits = digits
         self._least = least
         self._most = most
         self._in_order = in_order
         self._status = status
 
-    def parse(self, argv: Sequence[str]) -> Arguments:
-        """Parse a command line, which begins with the command's name; raises OptionError."""
+    def parse(self, argv: Sequence[str], warn: Callable[[str], None] | None = None) -> Arguments:
+        """Parse a command line, which begins with the command's name; raises OptionError.
+
+        A syntax with ``warned`` options needs ``warn``, which prints to standard error.
+        """
+        assert warn or not self._warned
         options: list[tuple[str, str]] = []
         operands: list[str] = []
         words = iter(argv[1:])
@@ -159,6 +175,10 @@ class Syntax:
             raise OptionError(f"missing operand{after}", self._status)
         if self._most is not None and len(operands) > self._most:
             raise OptionError(f"extra operand '{operands[self._most]}'", self._status)
+        for name in dict(options):
+            if warn and name in self._warned:
+                warn(no_effect(argv[0], _dashed(name)))
+        options = [each for each in options if each[0] not in self._dropped]
         return Arguments(options, operands, self._status)
 
     def _long(self, word: str, words: Iterator[str]) -> tuple[str, str]:

@@ -111,12 +111,12 @@ def _deny(ctx: ShellContext, name: str, words: Sequence[str]) -> int:
     """Report that a command lacks CAP_NET_ADMIN and return its exit status; 0 if it may run."""
     if ctx.network.credentials.may_configure_network:
         return 0
-    from podwire.emulator.userland.shell.commands.net.privileges import denial
+    from podwire.emulator.userland.shell.commands.net.privileges import NET_ADMIN_HINT, denial
 
     found = denial(name, words, is_busybox=ctx.style == "busybox")
     if found is None:
         return 0
-    ctx.err(f"{found[0]}\n")
+    ctx.err(f"{found[0]}\n{NET_ADMIN_HINT}\n")
     return found[1]
 
 

@@ -84,11 +84,15 @@ async def test_sysctls_are_applied_rejected_or_reported(podwire_cluster: Cluster
         "route add -host 192.0.2.1 dev eth0",
         "arp -i eth0 -s 192.0.2.1 02:00:00:00:00:01",
     ):
-        assert "Operation not permitted" in await run("web", change)
+        error = await run("web", change)
+        assert "Operation not permitted" in error
+        assert "securityContext.capabilities.add" in error
         assert await run("admin", change) == ""
     assert "permitted" not in await run("web", "tc qdisc show; ethtool -k eth0; ip route; ip a s")
     for tool in ("iptables -L", "iptables-save", "conntrack -L"):
-        assert "must be root" in await run("web", tool)
+        error = await run("web", tool)
+        assert "must be root" in error
+        assert "securityContext.capabilities.add" in error
         assert "must be root" not in await run("admin", tool)
     assert "permitted" not in await run("web", "route -n; ifconfig eth0; arp -n")
     assert "Read-only" in await run("admin", "echo 1 > /proc/sys/net/ipv4/ip_forward")

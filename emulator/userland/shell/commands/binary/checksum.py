@@ -10,13 +10,15 @@ from podwire.emulator.userland.shell.input import all_lines, read_input
 from podwire.emulator.userland.shell.options import Syntax
 
 _SYNTAX: Final = Syntax(
-    "b|binary t|text c|check s|status", missing="w z ignore-missing quiet strict tag warn zero"
+    "b|binary t|text c|check s|status",
+    warned="w|warn",
+    missing="z ignore-missing quiet strict tag zero",
 )
 
 
 async def checksum(ctx: ShellContext, argv: list[str]) -> int:
     """Print the checksum of each file, or of standard input."""
-    args = _SYNTAX.parse(argv)
+    args = _SYNTAX.parse(argv, ctx.err)
     flags, names = args.flags, args.operands
     if "c" in flags:
         return await _check(ctx, argv[0], names, is_silent="s" in flags)

@@ -24,7 +24,7 @@ _SYNTAXES: Final = {
         "A|address-radix= t|format= N|read-bytes= j|skip-bytes= v|output-duplicates b c d o s x i",
         missing="a f l S w endian strings traditional width",
     ),
-    "hexdump": Syntax("C v", missing="b c d e f n o s x"),
+    "hexdump": Syntax("C|canonical v", missing="b c d e f n o s x"),
     "xxd": Syntax("p", missing="a b c E e g i l o r s u", most=1),
 }
 

@@ -27,6 +27,7 @@ from podwire.emulator.userland.shell.commands.dns.query import (
 )
 from podwire.emulator.userland.shell.context import Command, ShellContext
 from podwire.emulator.userland.shell.names import ResolveError
+from podwire.emulator.userland.shell.options import no_effect
 
 if TYPE_CHECKING:
     from dns.message import Message
@@ -65,6 +66,7 @@ async def dig(ctx: ShellContext, argv: list[str]) -> int:
     for each in questions:  # one for all of them
         each.short = any(other.short for other in questions)
     ctx.out("".join(f"{line}\n" for line in questions[0].warnings))
+    ctx.err("".join(no_effect("dig", each) for each in questions[0].ignored))
     for index, options in enumerate(questions):
         status = max(status, await _one(ctx, argv, options, first=index == 0))
     return status

@@ -26,7 +26,7 @@ _SWITCHES: Final = (
     "edns", "time", "timeout", "tries", "retry", "bufsize", "dnssec", "do", "cdflag", "ignore",
     "identify", "multiline", "ttlid", "ttlunits", "class", "domain", "ndots", "qr",
 )  # fmt: skip
-# Switches that cannot be changed here: only their default is accepted.
+# Switches that keep their default; another value draws a warning.
 _ALWAYS_ON: Final = ("badcookie", "besteffort", "crypto", "ednsnegotiation")
 _ALWAYS_OFF: Final = (
     "aaflag", "aaonly", "adflag", "coflag", "cookie", "ednsflags", "ednsopt", "expandaaaa",
@@ -34,6 +34,7 @@ _ALWAYS_OFF: Final = (
     "padding", "qid", "raflag", "rrcomments", "showbadcookie", "split", "subnet", "tcflag",
     "unknownformat", "zflag",
 )  # fmt: skip
+_CHANGING_RECORDS: Final = ("expandaaaa", "opcode", "unknownformat")
 _NOT_EMULATED: Final = (
     "dns64prefix", "header-only", "https", "http-plain", "nssearch", "tls", "trace", "yaml",
 )  # fmt: skip
@@ -68,6 +69,7 @@ class Options:
     settings: QuerySettings = field(default_factory=lambda: QuerySettings(()))
     # Lines about words that count for nothing.
     warnings: list[str] = field(default_factory=list)
+    ignored: list[str] = field(default_factory=list)
 
     def about(self, name: str, rdtype: int = 0) -> Options:
         """A question with these options, which can be changed for it alone."""
@@ -114,9 +116,9 @@ def parse(words: list[str]) -> list[Options]:
                     common.microseconds = True
                 case "4" | "6" if not value:
                     select_version(common.settings, letter)
-                case "r" if not value:
+                case "r" | "m" if not value:
                     pass
-                case "b" | "m" | "f" | "k" | "y":
+                case "b" | "f" | "k" | "y":
                     raise NotEmulatedError(f"-{letter}")
                 case _:
                     raise UsageError(word)
@@ -211,7 +213,9 @@ def _switch(options: Options, text: str) -> None:
             style.ttl_units = style.has_ttl = on
         case "class":
             style.has_class = on
-        case _ if switch in (*_NOT_EMULATED, *(_ALWAYS_OFF if on else _ALWAYS_ON)):
+        case _ if switch in _NOT_EMULATED or (on and switch in _CHANGING_RECORDS):
             raise NotEmulatedError(text)
+        case _ if switch in (_ALWAYS_OFF if on else _ALWAYS_ON):
+            options.ignored.append(text)
         case _ if switch not in (*_ALWAYS_ON, *_ALWAYS_OFF):
             raise UsageError(text)

@@ -39,7 +39,7 @@ if TYPE_CHECKING:
 
 VERSION: Final = "9.18.49"
 _SYNTAX: Final = Syntax(
-    "t= c= p= W= R= N= a A v d r T w 4 6 U", missing="C i l m s", most=2, status=2
+    "t= c= p= W= R= N= a A v d r T w 4 6 U", inert="m= s", missing="C i l", most=2, status=2
 )
 _FOR_EVER_S: Final = 86400.0
 USAGE: Final = """\

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
 import dns.flags
@@ -26,6 +27,7 @@ from podwire.emulator.userland.shell.options import not_emulated
 if TYPE_CHECKING:
     from dns.rrset import RRset
 
+    from podwire.emulator.userland.dns.core.resolv_conf import ResolvConf
     from podwire.emulator.userland.shell.commands.dns.query import QueryResult
 
 BUSYBOX_USAGE: Final = """\
@@ -47,21 +49,33 @@ _WORDS: Final = {
     SRV: "service =",
     TXT: "text =",
 }
+_ALL_WORDS: Final = {**_WORDS, A: "internet address =", AAAA: "has AAAA address"}
 
 
 class _WrongOptionError(UsageError):
     """Busybox exits with it; BIND's nslookup continues without the option."""
 
 
-def _set(settings: QuerySettings, word: str) -> int:
-    """Take an option; the type of records that it asks for, or 0."""
+@dataclass(slots=True)
+class _Options:
+    """The command line; ``kind`` is the type of records, or 0."""
+
+    settings: QuerySettings
+    config: ResolvConf
+    kind: int = 0
+    debug: bool = False
+
+
+def _set(options: _Options, word: str) -> None:
+    """Apply an option."""
+    settings = options.settings
     name, _, value = word.lstrip("-").partition("=")
     number = int(value) if value.isdigit() and len(value) < 6 else None
     match name:
         case "type" | "t" | "querytype" | "q" | "query" | "ty":
             if not (kind := type_of(value)):
                 raise _WrongOptionError(f"unknown query type: {value}")
-            return kind
+            options.kind = kind
         case "class" | "cl":
             if not (rdclass := class_of(value)):
                 raise _WrongOptionError(f"unknown query class: {value}")
@@ -76,26 +90,32 @@ def _set(settings: QuerySettings, word: str) -> int:
             settings.tcp = name == "vc"
         case "recurse" | "norecurse" | "rec" | "norec":
             settings.recurse = not name.startswith("no")
-        case "debug" | "d2" | "nosearch" | "fail" | "domain" | "ndots" | "all":
-            raise not_emulated(f"-{name}")
-        case "nodebug" | "nod2" | "search" | "nofail":
+        case "debug" | "d2" | "nodebug":
+            options.debug = name != "nodebug"
+        case "nosearch" | "domain":
+            options.config = replace(options.config, search=tuple(value.split()))
+        case "ndots" if number is not None:
+            options.config = replace(options.config, ndots=number)
+        case "all":
+            raise not_emulated("-all")
+        case "nod2" | "search" | "fail" | "nofail":
             pass
         case _:
             raise _WrongOptionError(f"*** Invalid option: {name}")
-    return 0
 
 
 async def nslookup(ctx: ShellContext, argv: list[str]) -> int:
     """Print the addresses of a name, or the name of an address."""
     busybox = ctx.style == "busybox" and not _has_bind(ctx)
-    settings, kind = QuerySettings((), buffer_size=None), 0
+    settings = QuerySettings((), buffer_size=None)
+    options = _Options(settings, config_of(ctx))
     positional = []
     for word in argv[1:]:
         if not word.startswith("-") or word == "-":
             positional.append(word)
             continue
         try:
-            kind = _set(settings, word) or kind
+            _set(options, word)
         except _WrongOptionError as error:
             if busybox:
                 ctx.err(BUSYBOX_USAGE)
@@ -116,11 +136,11 @@ async def nslookup(ctx: ShellContext, argv: list[str]) -> int:
     except ResolveError:
         ctx.err(f"nslookup: couldn't get address for '{host}': not found\n")
         return 1
-    settings.servers = given or config_of(ctx).nameservers or ("127.0.0.1",)
+    settings.servers = given or options.config.nameservers or ("127.0.0.1",)
     try:
         if busybox:
-            return await _busybox(ctx, settings, positional[0], kind, server)
-        return await _bind(ctx, settings, positional[0], kind, given=bool(given))
+            return await _busybox(ctx, options, positional[0], server)
+        return await _bind(ctx, options, positional[0], given=bool(given))
     except UsageError as error:
         ctx.err(f"nslookup: {error}\n")
         return 1
@@ -131,13 +151,11 @@ def _has_bind(ctx: ShellContext) -> bool:
     return ctx.commands.find("dig") is not None
 
 
-async def _bind(
-    ctx: ShellContext, settings: QuerySettings, name: str, kind: int, *, given: bool
-) -> int:
+async def _bind(ctx: ShellContext, options: _Options, name: str, *, given: bool) -> int:
     """BIND's way: the search list as in glibc, and one answer."""
-    reverse = reverse_name(name)
+    settings, kind, reverse = options.settings, options.kind, reverse_name(name)
     kinds = [kind] if kind else [int(PTR)] if reverse else [int(A), int(AAAA)]
-    names = [reverse] if reverse else candidates(name, config_of(ctx))
+    names = [reverse] if reverse else candidates(name, options.config)
     answer: QueryResult | None = None
     complete = ""
     for complete in names:
@@ -149,12 +167,14 @@ async def _bind(
         _note(ctx, answer, given=given)
         if answer.ends_search:
             break
+        if options.debug and complete != names[-1]:
+            ctx.out(f"{_server(answer)}{_details(answer)}")
+            ctx.out(f"** server can't find {complete.rstrip('.')}: {answer.rcode}\n")
     assert answer is not None
     # For an address alone, the name is the whole output.
     is_plain = bool(reverse) and not kind
     is_final = bool(answer.message.flags & dns.flags.AA)
-    if not is_plain:
-        ctx.out(f"Server:\t\t{answer.server}\nAddress:\t{answer.server}#{settings.port}\n\n")
+    ctx.out(("" if is_plain else _server(answer)) + (_details(answer) if options.debug else ""))
     if answer.rcode != "NOERROR":
         qname = complete if answer.ends_search else reverse or name
         ctx.out(f"** server can't find {qname.rstrip('.')}: {answer.rcode}\n\n")
@@ -167,6 +187,7 @@ async def _bind(
         ctx.out("".join(lines))
         answer = await send_query(ctx, settings, complete, other)
         _note(ctx, answer, given=given)
+        ctx.out(_details(answer) if options.debug else "")
         lines = _lines([each for each in answer.message.answer if each.rdtype != CNAME], dots=True)
         found |= bool(lines)
     if not found and not is_plain:
@@ -177,6 +198,28 @@ async def _bind(
     return 0
 
 
+def _server(answer: QueryResult) -> str:
+    return f"Server:\t\t{answer.server}\nAddress:\t{answer.server}#{answer.port}\n\n"
+
+
+def _details(answer: QueryResult) -> str:
+    """Format all sections of a response, as BIND's ``-debug`` does."""
+    message, text = answer.message, "------------\n    QUESTIONS:\n"
+    for each in message.question:
+        name = each.name.to_text(omit_final_dot=True)
+        text += f"\t{name}, type = {each.rdtype.name}, class = {each.rdclass.name}\n"
+    titles = ("ANSWERS", "AUTHORITY RECORDS", "ADDITIONAL RECORDS")
+    for title, section in zip(titles, message.sections[1:], strict=True):
+        text += f"    {title}:\n"
+        for rrset in section:
+            words = _ALL_WORDS.get(rrset.rdtype, "rdata =")
+            for data in map(str, rrset):
+                fields = _soa(data) if rrset.rdtype == SOA else f"\t{words} {data}\n"
+                name = rrset.name.to_text(omit_final_dot=True)
+                text += f"    ->  {name}\n{fields}\tttl = {rrset.ttl}\n"
+    return f"{text}------------\n"
+
+
 def _note(ctx: ShellContext, answer: QueryResult, *, given: bool) -> None:
     if answer.retried:
         ctx.out(";; Truncated, retrying in TCP mode.\n")
@@ -184,14 +227,12 @@ def _note(ctx: ShellContext, answer: QueryResult, *, given: bool) -> None:
         ctx.out(f";; Got recursion not available from {answer.server}\n")
 
 
-async def _busybox(
-    ctx: ShellContext, settings: QuerySettings, name: str, kind: int, server: str
-) -> int:
+async def _busybox(ctx: ShellContext, options: _Options, name: str, server: str) -> int:
     """Busybox's way: every name of the search list is asked for, and every answer printed."""
-    reverse = reverse_name(name)
+    settings, kind, reverse = options.settings, options.kind, reverse_name(name)
     kinds = [kind] if kind else [int(PTR)] if reverse else [int(A), int(AAAA)]
     # It reads resolv.conf only if no server is given.
-    search = () if server else config_of(ctx).search
+    search = () if server else options.config.search
     names = [reverse or name]
     if not reverse and "." not in name and search:
         names = [f"{name}.{domain}" for domain in search]
@@ -207,7 +248,11 @@ async def _busybox(
                 return 1
     ctx.out(f"Server:\t\t{shown}\nAddress:\t{address}\n\n")
     status = 0
-    for complete, answer in answers:
+    for number, (complete, answer) in enumerate(answers):
+        if options.debug:
+            ctx.out(f"Query #{number} completed in {answer.took_s * 1000:.0f}ms:\n")
+            if answer.rcode == "NOERROR" and answer.message.flags & dns.flags.AA:
+                ctx.out("authoritative answer:\n")
         if answer.rcode == "NOERROR":
             ctx.out("".join(_lines(answer.message.answer, dots=False)) + "\n")
         else:

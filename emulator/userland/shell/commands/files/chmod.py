@@ -14,7 +14,9 @@ _SHIFTS: Final = {"u": 6, "g": 3, "o": 0}
 # There are no links (-h).
 _SYNTAX: Final = Syntax(
     "R|recursive f|silent|quiet h|no-dereference",
-    missing="c H L P v changes dereference from no-preserve-root preserve-root reference verbose",
+    inert="H L P dereference",
+    warned="c|changes v|verbose",
+    missing="from no-preserve-root preserve-root reference",
     least=2,
 )
 
@@ -44,7 +46,11 @@ async def chmod(ctx: ShellContext, argv: list[str]) -> int:
     # A mode such as -x is not an option.
     is_chmod = argv[0] == "chmod"
     args = _SYNTAX.parse(
-        [f"a{word}" if is_chmod and re.fullmatch("-[rwxX]+(,.*)?", word) else word for word in argv]
+        [
+            f"a{word}" if is_chmod and re.fullmatch("-[rwxX]+(,.*)?", word) else word
+            for word in argv
+        ],
+        ctx.err,
     )
     options, words = [f"-{name}" for name in args.flags], args.operands
     status = 0

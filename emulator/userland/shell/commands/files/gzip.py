@@ -18,9 +18,8 @@ FORMAT: Final = 31
 MAGIC: Final = b"\x1f\x8b"
 # No name is stored (-n), and there are no warnings (-q).
 _SYNTAX: Final = Syntax(
-    "c|stdout d|decompress f|force k|keep n|no-name q|quiet 1|fast 2 3 4 5 6 7 8 9|best",
-    missing="h L l N r S t V v license list name recursive rsyncable suffix synchronous test "
-    "verbose",
+    "c|stdout d|decompress f|force k|keep n|no-name q|quiet t|test 1|fast 2 3 4 5 6 7 8 9|best",
+    missing="h L l N r S V v license list name recursive rsyncable suffix synchronous verbose",
 )
 
 
@@ -57,6 +56,11 @@ async def gzip(ctx: ShellContext, argv: list[str]) -> int:
     status = 0
     for name in names or ["-"]:
         try:
+            if "t" in letters:
+                parts = read_input(ctx, (), "gzip") if name == "-" else file_parts(ctx, name)
+                async for _ in repacked(parts, unpacks=True):
+                    await ctx.stdout.drain()
+                continue
             target = name.removesuffix(".gz") if unpacks else f"{name}.gz"
             replaces = not shows and name not in ("-", target) and "f" not in letters
             if replaces and ctx.files.exists(ctx.path(target)):

@@ -23,7 +23,8 @@ _RECENT_S: Final = 182.5 * 86400
 _SYNTAX: Final = Syntax(
     "l a|all 1 h|human-readable d|directory A|almost-all t r|reverse R|recursive S "
     "F|classify p n|numeric-uid-gid L|dereference color=?",
-    missing="B b C c D f G g H I i k m N o Q q s T U u v w X x Z author block-size context "
+    warned="C",
+    missing="B b c D f G g H I i k m N o Q q s T U u v w X x Z author block-size context "
     "dereference-command-line dereference-command-line-symlink-to-dir dired escape "
     "file-type format full-time group-directories-first hide hide-control-chars "
     "hyperlink ignore ignore-backups indicator-style inode kibibytes literal no-group "
@@ -45,7 +46,7 @@ class _Entry(NamedTuple):
 
 async def ls(ctx: ShellContext, argv: list[str]) -> int:
     """List directories and files."""
-    args = _SYNTAX.parse(argv)
+    args = _SYNTAX.parse(argv, ctx.err)
     flags, names = args.flags, args.operands
     if args.value("color", "never") not in ("never", "auto"):
         raise not_emulated("--color=always", 2)

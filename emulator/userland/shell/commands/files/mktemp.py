@@ -10,7 +10,9 @@ from podwire.emulator.userland.shell.context import Command, ShellContext, os_er
 from podwire.emulator.userland.shell.options import Syntax
 
 _LETTERS: Final = string.ascii_letters + string.digits
-_SYNTAX: Final = Syntax("p|tmpdir= d|directory u|dry-run t", missing="q quiet suffix", most=1)
+_SYNTAX: Final = Syntax(
+    "p|tmpdir= d|directory u|dry-run t", inert="q|quiet", missing="suffix", most=1
+)
 
 
 async def mktemp(ctx: ShellContext, argv: list[str]) -> int:

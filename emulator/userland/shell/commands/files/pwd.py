@@ -8,7 +8,7 @@ from podwire.emulator.userland.shell.context import Command, ShellContext
 from podwire.emulator.userland.shell.options import Syntax
 
 # There are no links, so both paths are the same.
-_SYNTAX: Final = Syntax("L P", most=0)
+_SYNTAX: Final = Syntax(inert="L|logical P|physical", most=0)
 
 
 async def pwd(ctx: ShellContext, argv: list[str]) -> int:

@@ -16,13 +16,15 @@ from podwire.emulator.userland.shell.users import names
 BLOCK: Final = 4096
 # There are no links to follow (-L).
 _SYNTAXES: Final = {
-    "stat": Syntax("c= L|dereference", missing="f t cached file-system printf terse", least=1),
+    "stat": Syntax(
+        "c|format= L|dereference", missing="f t cached file-system printf terse", least=1
+    ),
     "du": Syntax(
-        "s|summarize h|human-readable k d|max-depth=",
-        missing="0 a B b c D H L l m P S t X x all apparent-size block-size bytes count-links "
-        "dereference dereference-args exclude exclude-from files0-from inodes "
-        "no-dereference null one-file-system separate-dirs si threshold time time-style "
-        "total",
+        "s|summarize h|human-readable m b|bytes a|all c|total d|max-depth=",
+        inert="k D|H|dereference-args L|dereference l|count-links P|no-dereference "
+        "x|one-file-system",
+        missing="0 B S t X apparent-size block-size exclude exclude-from files0-from "
+        "inodes null separate-dirs si threshold time time-style",
     ),
 }
 
@@ -32,7 +34,7 @@ async def stat(ctx: ShellContext, argv: list[str]) -> int:
     args = _SYNTAXES[argv[0]].parse(argv)
     options, names = dict(args.options), args.operands
     depth = 0 if "s" in args else args.number("d", sys.maxsize)
-    status = 0
+    status = total = 0
     for name in names or ["."]:
         path = ctx.path(name)
         if not ctx.files.exists(path):
@@ -40,7 +42,7 @@ async def stat(ctx: ShellContext, argv: list[str]) -> int:
             ctx.err(f"{argv[0]}: {text} '{name}': No such file or directory\n")
             status = 1
         elif argv[0] == "du":
-            _print_use(ctx, name, options, depth)
+            total += _print_use(ctx, name, options, depth)
         elif "c" in options:
             fields = re.split(r"%([a-zA-Z%])", options["c"])
             fields[1::2] = [_field(ctx, name, letter) for letter in fields[1::2]]
@@ -55,6 +57,8 @@ async def stat(ctx: ShellContext, argv: list[str]) -> int:
                 f"Gid: ({_field(ctx, name, 'g'):>5}/{_field(ctx, name, 'G'):>8})\n"
                 f"Access: {moment}\nModify: {moment}\nChange: {moment}\n"
             )
+    if argv[0] == "du" and "c" in args:
+        ctx.out(f"{_shown(total, options)}\ttotal\n")
     return status
 
 
@@ -88,28 +92,32 @@ def _field(ctx: ShellContext, name: str, letter: str) -> str:
     return fields.get(letter, "?")
 
 
-def _print_use(ctx: ShellContext, name: str, options: dict[str, str], depth: int) -> None:
-    """``du``: each folder and what is below it, in KiB."""
+def _shown(size: int, options: dict[str, str]) -> str:
+    if "h" not in options:
+        return str(-(-size // (1024**2 if "m" in options else 1 if "b" in options else 1024)))
+    unit = next(unit for unit in range(4) if size < 1024 ** (unit + 1) or unit == 3)
+    return f"{size / 1024**unit:.1f}{'BKMG'[unit]}"
 
-    def shown(size: int) -> str:
-        if "h" not in options:
-            return str(size // 1024)
-        unit = next(unit for unit in range(4) if size < 1024 ** (unit + 1) or unit == 3)
-        return f"{size / 1024**unit:.1f}{'BKMG'[unit]}"
+
+def _print_use(ctx: ShellContext, name: str, options: dict[str, str], depth: int) -> int:
+    """``du``: print each folder with what is below it, in KiB; returns the total in bytes."""
 
     def add(path: str, level: int) -> int:
         if not ctx.files.is_dir(ctx.path(path)):
-            return -(-ctx.files.size(ctx.path(path)) // BLOCK) * BLOCK
+            unit = 1 if "b" in options else BLOCK
+            return -(-ctx.files.size(ctx.path(path)) // unit) * unit
         total = BLOCK
         for entry in ctx.files.listdir(ctx.path(path)):
             inner = posixpath.join(path, entry)
             size = add(inner, level + 1)
             total += size
-            if ctx.files.is_dir(ctx.path(inner)) and level < depth:
-                ctx.out(f"{shown(size)}\t{inner}\n")
+            if ("a" in options or ctx.files.is_dir(ctx.path(inner))) and level < depth:
+                ctx.out(f"{_shown(size, options)}\t{inner}\n")
         return total
 
-    ctx.out(f"{shown(add(name, 0))}\t{name}\n")
+    total = add(name, 0)
+    ctx.out(f"{_shown(total, options)}\t{name}\n")
+    return total
 
 
 COMMAND: Final = Command(stat, usage="stat [-c FORMAT] FILE...")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import base64
 import math
 from collections import Counter
 from dataclasses import dataclass, field
@@ -63,8 +64,10 @@ Options are:
     -r              Don't exit on socket receive errors.
 """
 _SYNTAX: Final = Syntax(
-    "n= c= t= s= p= T= H= C= m= i k q l r",
-    missing="A B b d E e f g P S u V v w X x y Z z",
+    "n= c= t= s= p= T= H= C= A= m= i k q l r",
+    inert="b= f= Z= x= y= z=",
+    warned="d S v=",
+    missing="B E e g P u V w X",
     status=22,
 )
 
@@ -139,7 +142,7 @@ async def _parse(ctx: ShellContext, argv: list[str]) -> _Run:
     """The command line; raises ValueError, OSError for the file of -p, or ResolveError."""
     letters: dict[str, str] = {}
     headers: list[tuple[str, str]] = []
-    args = _SYNTAX.parse(argv)
+    args = _SYNTAX.parse(argv, ctx.err)
     operands = args.operands
     for letter, value in args.options:
         if letter in "HC":
@@ -169,6 +172,8 @@ async def _parse(ctx: ShellContext, argv: list[str]) -> _Run:
     sent = [("Host", url.authority), ("User-Agent", f"ApacheBench/{VERSION}"), ("Accept", "*/*")]
     if "k" in letters:
         sent.insert(0, ("Connection", "Keep-Alive"))
+    if "A" in letters:
+        sent.append(("Authorization", f"Basic {base64.b64encode(letters['A'].encode()).decode()}"))
     if "p" in letters:
         sent.append(("Content-Length", str(len(body))))
         sent.append(("Content-Type", letters.get("T", "text/plain")))

@@ -27,7 +27,8 @@ NO_ANSWER: Final = 127
 _SYNTAX: Final = Syntax(
     "c|count= i|interval= g|url= h|hostname= p|port= t|timeout= f|flood G|get-request "
     "s|show-statuscodes 6|ipv6",
-    missing="a B b I K l m n o Q q R r S v x Y",
+    warned="a I= R= r S v Y",
+    missing="B b K l m n o Q q x",
     most=1,
 )
 
@@ -44,7 +45,7 @@ class _Wanted(NamedTuple):
 
 async def httping(ctx: ShellContext, argv: list[str]) -> int:
     """Ask until the count is reached, or until Ctrl-C; returns 127 if nothing was answered."""
-    wanted = _parse(argv)
+    wanted = _parse(ctx, argv)
     if wanted is None:
         ctx.err(COMMAND.usage)
         return 1
@@ -81,9 +82,9 @@ async def httping(ctx: ShellContext, argv: list[str]) -> int:
     return 0
 
 
-def _parse(argv: list[str]) -> _Wanted | None:
+def _parse(ctx: ShellContext, argv: list[str]) -> _Wanted | None:
     """The command line, None if it is wrong."""
-    args = _SYNTAX.parse(argv)
+    args = _SYNTAX.parse(argv, ctx.err)
     letters = dict(args.options)
     hosts = [*args.values("g"), *args.values("h"), *args.operands]
     host = hosts[0] if len(hosts) == 1 else ""

@@ -39,6 +39,8 @@ class Options:
     color: bool = False
     timestamp: str = ""  # "long" or "short"
     netns: str = ""
+    # Options that only change how values are displayed, and draw a warning.
+    ignored: list[str] = field(default_factory=list)
     words: list[str] = field(default_factory=list)
 
     @property

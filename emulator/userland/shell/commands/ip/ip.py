@@ -23,8 +23,10 @@ from podwire.emulator.userland.shell.commands.ip.neighbour import neighbour
 from podwire.emulator.userland.shell.commands.ip.route import route
 from podwire.emulator.userland.shell.commands.ip.rule import rule
 from podwire.emulator.userland.shell.commands.ip.tunnel import tunnel
+from podwire.emulator.userland.shell.commands.net.privileges import NET_ADMIN_HINT
 from podwire.emulator.userland.shell.commands.system.busybox import with_style_of
 from podwire.emulator.userland.shell.context import Command, ShellContext
+from podwire.emulator.userland.shell.options import no_effect
 from podwire.emulator.userland.shell.run import run_command
 
 if TYPE_CHECKING:
@@ -107,7 +109,8 @@ def parse_options(argv: list[str], *, busybox: bool = False) -> Options:
         start, _, value = word.partition("=")
         name = next((each for each in _OPTIONS if start and each.startswith(start)), "")
         if busybox and name not in ("family", "oneline", *_FAMILIES):
-            raise CommandError(BUSYBOX_USAGE.rstrip("\n"), 1)
+            hint = f"hint: -{name} needs iproute2; run 'apk add iproute2'" if name else ""
+            raise CommandError(f"{BUSYBOX_USAGE}{hint}".rstrip("\n"), 1)
         match name, value:
             case "color", "never":
                 options.color = False
@@ -127,6 +130,8 @@ def parse_options(argv: list[str], *, busybox: bool = False) -> Options:
                 options.timestamp = "short" if name == "tshort" else "long"
             case "netns", "":
                 options.netns = next_word(words, word)
+            case "human-readable" | "resolve" | "Numeric", "":
+                options.ignored.append(f"-{name}")
             case "help", "":
                 return options
             case "", _:
@@ -158,7 +163,9 @@ def _check_privilege(request: Request, obj: str) -> None:
         return
     if not request.ctx.network.credentials.may_configure_network:
         prefix = "ip: " if request.ctx.style == "busybox" else ""
-        raise CommandError(f"{prefix}RTNETLINK answers: Operation not permitted", 2)
+        raise CommandError(
+            f"{prefix}RTNETLINK answers: Operation not permitted\n{NET_ADMIN_HINT}", 2
+        )
 
 
 async def ip(ctx: ShellContext, argv: list[str]) -> int:
@@ -178,10 +185,13 @@ async def ip(ctx: ShellContext, argv: list[str]) -> int:
             raise not_emulated(f'"ip {name}"')
         if not found:
             raise CommandError(f'Object "{name}" is unknown, try "ip help".', 1)
-        if options.color and not options.json:
-            if found in ("monitor", "rule", "tunnel"):
-                raise not_emulated(f'-color for "ip {found}"')
+        if options.color and found in ("monitor", "rule", "tunnel"):
+            options.ignored.append(f'-color for "ip {found}"')
+        elif options.color and not options.json:
             ctx = ctx.redirected(stdout=ColoredOutput(ctx.stdout))
+        if options.statistics and found.startswith(("neighbo", "tunnel")):
+            options.ignored.append(f'-statistics for "ip {found}"')
+        ctx.err("".join(no_effect("ip", each) for each in options.ignored))
         rest = options.words[1:]
         verb = rest[0] if rest else "show"
         request = Request(ctx, ns, options, verb, rest[1:])

@@ -48,8 +48,6 @@ _FLUSHED: Final = frozenset(NeighState) - {NeighState.NOARP, NeighState.PERMANEN
 def neighbour(request: Request) -> None:
     """show, get, add, replace, change, delete, flush."""
     verb, ns = request.verb, request.ns
-    if request.options.statistics:
-        raise not_emulated("-statistics for neighbours")
     if "proxy" in request.words:
         _proxy(request)
     elif is_verb(verb, "show", "list", "lst", "get"):

@@ -27,8 +27,8 @@ def tunnel(request: Request) -> None:
     name, attrs = _parse(request)
     if is_verb(verb, "show", "list", "lst"):
         links = [link for link in ns.links() if not name or link.name == name]
-        if request.options.json or request.options.statistics:
-            raise not_emulated("-json or -statistics for tunnels")
+        if request.options.json:
+            raise not_emulated("-json for tunnels")
         if name and not links:
             raise UsageError(f'Cannot find device "{name}"')
         links = [link for link in links if all(getattr(link, k) == v for k, v in attrs.items())]

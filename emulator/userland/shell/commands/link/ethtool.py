@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.net.stack.devices.plain import Veth
 from podwire.emulator.net.stack.devices.qdisc import TSO, TX_CHECKSUM, configure, is_on, qdisc_of
+from podwire.emulator.userland.shell.commands.net.privileges import NET_ADMIN_HINT
 from podwire.emulator.userland.shell.context import Command, ShellContext
 from podwire.emulator.userland.shell.options import OptionError, Syntax, not_emulated
 
@@ -127,7 +128,7 @@ def _change(ctx: ShellContext, device: Device, words: list[str]) -> int:
         if name not in _FIXED:
             wanted[name] = value == "on"
     if not ctx.network.credentials.may_configure_network:
-        ctx.err("netlink error: Operation not permitted\n")
+        ctx.err(f"netlink error: Operation not permitted\n{NET_ADMIN_HINT}\n")
         return _NOT_SET
     before = {name: is_on(device, name) for name in _CHANGEABLE.values()}
     off = {name for name in before if not wanted.get(name, name not in device.features_off)}

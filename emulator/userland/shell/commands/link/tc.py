@@ -9,6 +9,7 @@ from podwire.emulator.net.stack.devices.qdisc import Qdisc, configure, qdisc_of
 from podwire.emulator.net.stack.packet import Counter
 from podwire.emulator.userland.shell.commands.link import qdisc_options
 from podwire.emulator.userland.shell.commands.link.qdisc_options import TcError, take_value
+from podwire.emulator.userland.shell.commands.net.privileges import NET_ADMIN_HINT
 from podwire.emulator.userland.shell.context import Command, ShellContext
 from podwire.emulator.userland.shell.options import not_emulated
 
@@ -71,7 +72,7 @@ def _run(ctx: ShellContext, words: list[str]) -> None:
     elif device is None or not is_root:
         raise TcError('Error: "dev DEV" and "root" are required.')
     elif not ctx.network.credentials.may_configure_network:
-        raise TcError("RTNETLINK answers: Operation not permitted", 2)
+        raise TcError(f"RTNETLINK answers: Operation not permitted\n{NET_ADMIN_HINT}", 2)
     elif verb == "delete":
         _delete(device, handle, words)
     else:

@@ -13,13 +13,16 @@ from podwire.emulator.userland.shell.options import OptionError, Syntax, not_emu
 
 SYNTAX: Final = Syntax(
     "a|all e n|numeric d|delete s|set i|device=",
-    missing="v|verbose D|use-device f|file H|t|hw-type A|p|protocol",
+    # All entries are IPv4 addresses on Ethernet.
+    inert="H|t|hw-type= A|p|protocol=",
+    warned="v|verbose",
+    missing="D|use-device f|file",
 )
 
 
 async def arp(ctx: ShellContext, argv: list[str]) -> int:
     """Print the neighbour table, with -a in BSD's format; set or delete an entry."""
-    args = SYNTAX.parse(argv)
+    args = SYNTAX.parse(argv, ctx.err)
     dev, words = args.value("i", ""), args.operands
     most = 2 if "s" in args else 1
     if words[most:]:

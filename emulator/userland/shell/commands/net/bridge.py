@@ -9,7 +9,6 @@ from podwire.emulator.net.addr import parse_address, parse_mac
 from podwire.emulator.net.stack.show.bridge import render_bridge_fdb, render_bridge_link
 from podwire.emulator.userland.shell.commands.ip.common import (
     CommandError,
-    Options,
     Request,
     is_verb,
     next_word,
@@ -18,6 +17,7 @@ from podwire.emulator.userland.shell.commands.ip.common import (
 from podwire.emulator.userland.shell.commands.ip.ip import parse_options
 from podwire.emulator.userland.shell.commands.ip.link import parse_port_settings
 from podwire.emulator.userland.shell.context import Command, ShellContext
+from podwire.emulator.userland.shell.options import no_effect
 
 USAGE: Final = """Usage: bridge [ OPTIONS ] OBJECT { COMMAND | help }
        bridge [ -force ] -batch filename
@@ -35,8 +35,11 @@ async def bridge(ctx: ShellContext, argv: list[str]) -> int:
         if not options.words:
             ctx.err(COMMAND.usage)
             return 255
-        if options != Options(details=options.details, netns=options.netns, words=options.words):
-            raise not_emulated("an option of bridge other than -details and -netns")
+        if options.json or options.family or options.brief:
+            raise not_emulated("-json, -family or -brief for bridge")
+        if options.statistics or options.color or options.timestamp:
+            options.ignored.append("-statistics, -color or -timestamp")
+        ctx.err("".join(no_effect("bridge", each) for each in options.ignored))
         obj, verb, *rest = options.words if options.words[1:] else [*options.words, "show"]
         ns = ctx.kernel.netns(options.netns) if options.netns else ctx.ns
         request = Request(ctx, ns, options, verb, rest)

@@ -19,6 +19,7 @@ from podwire.emulator.net.addr import (
 from podwire.emulator.net.stack.show.ifconfig import render_ifconfig
 from podwire.emulator.net.stack.show.link import all_addresses, flags_of
 from podwire.emulator.userland.shell.commands.net.route import mask_length
+from podwire.emulator.userland.shell.commands.stats.netstat_counters import interfaces
 from podwire.emulator.userland.shell.context import Command, ShellContext, whole_number
 from podwire.emulator.userland.shell.options import OptionError, Syntax, not_emulated
 
@@ -34,7 +35,7 @@ _ERRNO_TEXTS: Final = (
     ("Invalid argument", "Invalid argument"),
 )
 _NOT_AVAILABLE: Final = "Cannot assign requested address"
-SYNTAX: Final = Syntax("a", missing="s v", in_order=True)
+SYNTAX: Final = Syntax("a s", inert="v", in_order=True)
 
 
 async def ifconfig(ctx: ShellContext, argv: list[str]) -> int:
@@ -60,6 +61,11 @@ async def ifconfig(ctx: ShellContext, argv: list[str]) -> int:
     shown = [
         link for link in links.values() if link.name in names or (not names and (every or link.up))
     ]
+    if "s" in args:
+        _title, head, *lines = interfaces(ctx.ns, include_down=True)
+        wanted = {link.name for link in shown}
+        ctx.out("\n".join([head, *(each for each in lines if each.split()[0] in wanted), ""]))
+        return 0
     if ctx.style != "busybox":
         ctx.out(render_ifconfig(shown, all_addresses(ctx.ns), everything=True))
         return 0

@@ -8,6 +8,7 @@ from podwire.emulator.net.addr import V6, Addr, format_ip, unmapped
 from podwire.emulator.net.stack.show.proc_net import all_sockets, inode_of, timer_of, uid_of
 from podwire.emulator.net.stack.sock.render import NETSTAT_STATES
 from podwire.emulator.net.stack.sock.tcp_state import State
+from podwire.emulator.userland.shell.commands.net.ifconfig import ifconfig
 from podwire.emulator.userland.shell.commands.net.route import print_routes
 from podwire.emulator.userland.shell.commands.net.socket_list import (
     protocols_of,
@@ -17,7 +18,7 @@ from podwire.emulator.userland.shell.commands.net.socket_list import (
 )
 from podwire.emulator.userland.shell.commands.stats.netstat_counters import interfaces, statistics
 from podwire.emulator.userland.shell.context import Command, ShellContext
-from podwire.emulator.userland.shell.options import Syntax, not_emulated
+from podwire.emulator.userland.shell.options import OptionError, Syntax
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -26,28 +27,30 @@ if TYPE_CHECKING:
 
 SYNTAX: Final = Syntax(
     "t|tcp u|udp l|listening a|all n|numeric p|programs o|timers e|extend W|wide 4|inet 6|inet6 "
-    "r|route s|statistics i|interfaces",
-    missing="g|groups M|masquerade v|verbose N|symbolic c|continuous F|fib C|cache Z|context "
-    "U|udplite S|sctp w|raw x|unix A|protocol numeric-hosts numeric-ports numeric-users "
-    "h V",
+    "r|route s|statistics i|interfaces w|raw x|unix S|sctp U|udplite numeric-hosts numeric-ports "
+    "numeric-users",
+    inert="v|verbose N|symbolic F|fib",
+    missing="g|groups M|masquerade c|continuous C|cache Z|context A|protocol h V",
     most=0,
     status=3,
 )
-# The options that each report other than the list of sockets accepts.
-_REPORTS: Final = {"r": "n46W", "s": "tuan46", "i": "an46W"}
+# Protocols that have no sockets here.
+_OTHER_PROTOCOLS: Final = frozenset("wxSU")
 _ADDRESS_WIDTH: Final = 23
 
 
 async def netstat(ctx: ShellContext, argv: list[str]) -> int:
     """Print sockets, routes (-r), counters (-s) or interfaces (-i)."""
     flags = SYNTAX.parse(argv).flags
-    for report, accepted in _REPORTS.items():
-        if report in flags and (others := flags - {report, *accepted}):
-            raise not_emulated(f"-{report} with -{min(others)}")
+    if len(flags & {*"rsi"}) > 1:
+        raise OptionError("use only one of -r, -s and -i", 3)
+    if flags >= {"i", "e"}:
+        ctx.out("Kernel Interface table\n")
+        return await ifconfig(ctx, ["ifconfig", *(["-a"] if "a" in flags else [])])
     versions = [version for version in (4, 6) if str(version) in flags]
     if "r" in flags:
         for version in versions or [4]:
-            print_routes(ctx, version, numeric="n" in flags, of_netstat=True)
+            print_routes(ctx, version, numeric="n" in flags, of_netstat="e" not in flags)
         return 0
     if "s" in flags:
         lines = statistics(ctx.ns, protocols_of(flags), versions or [4])
@@ -68,8 +71,8 @@ def _sockets(ctx: ShellContext, flags: set[str], versions: list[int]) -> Iterato
         + " PID/Program name    " * ("p" in flags)
         + " Timer" * ("o" in flags)
     )
-    services = {} if "n" in flags else service_names(ctx)
-    rows = [] if "n" in flags else table_rows(ctx, "/etc/hosts")
+    services = {} if flags & {"n", "numeric-ports"} else service_names(ctx)
+    rows = [] if flags & {"n", "numeric-hosts"} else table_rows(ctx, "/etc/hosts")
     hosts = {words[0]: words[1] for words in reversed(rows)}
 
     is_busybox = ctx.style == "busybox"
@@ -82,7 +85,7 @@ def _sockets(ctx: ShellContext, flags: set[str], versions: list[int]) -> Iterato
         room = None if "W" in flags else _ADDRESS_WIDTH - 1 - len(port)
         return f"{hosts.get(host, host)[:room]}:{port}".ljust(_ADDRESS_WIDTH)
 
-    protocols = protocols_of(flags) or {"tcp", "udp"}
+    protocols = protocols_of(flags) or flags & _OTHER_PROTOCOLS or {"tcp", "udp"}
     for info in sorted(all_sockets(ctx.ns), key=lambda info: (info.proto, info.version)):
         proto, tcp = info.proto, info.tcp
         is_server = tcp.state in (State.LISTEN, State.CLOSED)
@@ -98,7 +101,7 @@ def _sockets(ctx: ShellContext, flags: set[str], versions: list[int]) -> Iterato
             f"{end(proto, info.remote)} {NETSTAT_STATES[tcp.state]:<11}"
         )
         if "e" in flags:
-            user = uid_of(info) or ("0" if "n" in flags else "root")
+            user = uid_of(info) or ("0" if flags & {"n", "numeric-users"} else "root")
             line += f" {user:<10} {inode_of(info):<10}"
         if "p" in flags:
             owner = visible_owner(ctx, info)

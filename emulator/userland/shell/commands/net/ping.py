@@ -46,6 +46,8 @@ from podwire.emulator.userland.shell.names import ResolveError, version_of
 from podwire.emulator.userland.shell.options import OptionError, Syntax, not_emulated
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from podwire.emulator.net.aio.stack import StackPing
     from podwire.emulator.net.stack.sock.ping import EchoResponse
 
@@ -101,7 +103,9 @@ Send ICMP ECHO_REQUESTs to HOST
 # Addresses are always numeric (-n).
 SYNTAX: Final = Syntax(
     "4 6 a A b c= D i= I= M= n O p= q s= t= w= W=",
-    missing="B C d e f F l L m N Q r R S T U v V",
+    inert="B d L U v",
+    warned="Q=",
+    missing="C e f F l m N r R S T V",
     most=1,
 )
 MAX_PATTERN_BYTES: Final = 16
@@ -128,9 +132,9 @@ class Options:
     flags: frozenset[str] = frozenset()
 
 
-def parse_options(argv: list[str]) -> Options:
+def parse_options(argv: list[str], warn: Callable[[str], None]) -> Options:
     """Parse the command line; raises UsageError with ping's message."""
-    args = SYNTAX.parse(argv)
+    args = SYNTAX.parse(argv, warn)
     options = Options("".join(args.operands), quiet="q" in args, broadcast="b" in args)
     options.flags = frozenset(args.flags.intersection("46aADO"))
     if argv[0].endswith("6"):
@@ -199,7 +203,7 @@ async def ping(ctx: ShellContext, argv: list[str]) -> int:
     ctx = with_style_of(ctx, "ping")
     busybox = ctx.style == "busybox"
     try:
-        options = parse_options(argv)
+        options = parse_options(argv, ctx.err)
     except UsageError as error:
         ctx.err(f"ping: {error}\n")
         if "option" in str(error) and "only one" not in str(error):

@@ -10,6 +10,11 @@ from typing import TYPE_CHECKING, Final
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+# Follows the real tool's message.
+NET_ADMIN_HINT: Final = (
+    "hint: the container lacks NET_ADMIN; add it to securityContext.capabilities.add, "
+    "or use 'kubectl debug --profile=netadmin'"
+)
 _DENIED: Final = "Operation not permitted"
 _ABOUT_THE_TOOL: Final = frozenset(("-h", "--help", "help", "-V", "--version", "version"))
 _BRIDGE_VERBS: Final = frozenset(("add", "append", "del", "delete", "flush", "replace", "set"))

@@ -30,7 +30,10 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
 SYNTAX: Final = Syntax(
-    "n|numeric e|extend 4 6 F|fib A=", missing="C|cache v|verbose N|symbolic", in_order=True
+    "n|numeric e|extend 4 6 F|fib A=",
+    inert="v|verbose N|symbolic",
+    missing="C|cache",
+    in_order=True,
 )
 
 

@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import errno
 import socket
+from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import PodwireError
@@ -33,18 +34,24 @@ BANNER: Final = b"SSH-2.0-OpenSSH_7.4\r\n"
 KEY_FILE: Final = ".ssh/id_rsa"
 # There are no host keys, warnings, passwords or X11; a session has a prompt if the caller has one.
 _SYNTAX: Final = Syntax(
-    "p= l= i= o= 4 q T t x",
-    missing="6 A a B b C c D E e F f G g J K L M m N n O R S s V v W X Y",
+    "p= l= i= o= t n",
+    inert="4 a C c= g K k m= q T x y",
+    warned="A e= F= v X Y",
+    missing="6 B b D E f G J L M N O R S s V W",
     in_order=True,
     status=255,
 )
-_SETTINGS: Final = ("stricthostkeychecking", "userknownhostsfile", "loglevel", "batchmode")
+_SETTINGS: Final = (
+    "stricthostkeychecking", "userknownhostsfile", "globalknownhostsfile", "checkhostip",
+    "loglevel", "batchmode", "passwordauthentication", "identitiesonly", "compression",
+    "tcpkeepalive", "serveraliveinterval", "serveralivecountmax",
+)  # fmt: skip
 USAGE: Final = "usage: ssh [-p port] [-i file] [user@]host [command]\n"
 
 
 async def ssh(ctx: ShellContext, argv: list[str]) -> int:
     """Run the words after the host there, or a shell; returns the exit status."""
-    args = _SYNTAX.parse(argv)
+    args = _SYNTAX.parse(argv, ctx.err)
     words, port = args.operands, args.number("p", PORT, 1, 65535)
     connect_s = None
     for setting in args.values("o"):
@@ -60,6 +67,8 @@ async def ssh(ctx: ShellContext, argv: list[str]) -> int:
         return EXIT_FAILED
     if "t" in args and (words[1:] or ctx.send_prompt is None):
         ctx.err("ssh: -t: forcing a terminal is not emulated, and has no effect\n")
+    if "n" in args:
+        ctx = replace(ctx, stdin=None, send_prompt=None)
     user, _, host = words[0].rpartition("@")
     user = args.value("l", user)
     return await log_in(ctx, host, words[1:], port=port, connect_s=connect_s, user=user)

@@ -18,7 +18,8 @@ from podwire.emulator.userland.shell.proc_sys import (
 
 SYNTAX: Final = Syntax(
     "a|A|X|all b|binary e|ignore N|names n|values p|f|load=? q|quiet r|pattern= system w|write",
-    missing="d|h V o x deprecated dry-run",
+    inert="o x deprecated",
+    missing="d|h V dry-run",
 )
 _CONFIG: Final = "/etc/sysctl.conf"
 # For ``--system``; a file hides those of the same name in later directories.
@@ -145,6 +146,7 @@ class _Run:
             self._fail(f"error setting key '{name}': Read-only file system")
         else:
             self._fail(f'permission denied on key "{name}"')
+        self._ctx.err("hint: use the pod's securityContext.sysctls, or a privileged container\n")
 
     def _fail(self, text: str) -> None:
         self._ctx.err(f"sysctl: {text}\n")

@@ -20,7 +20,7 @@ from podwire.emulator.userland.shell.names import (
 )
 from podwire.emulator.userland.shell.options import Syntax
 
-_SYNTAX: Final = Syntax("4 6", missing="8 a b c d E e K k L l n r S X x", most=2)
+_SYNTAX: Final = Syntax("4 6", inert="8 a c d E e= K L l= r", missing="b k n S X x", most=2)
 
 
 async def telnet(ctx: ShellContext, argv: list[str]) -> int:

@@ -39,7 +39,9 @@ MAX_PACKET_BYTES: Final = 65000
 SYNTAX: Final = Syntax(
     "4 6 F|dont-fragment f|first= I|icmp T|tcp U|udp i|interface= m|max-hops= "
     "N|sim-queries= n p|port= q|queries= s|source= w|wait=",
-    missing="d|debug g|gateway t|tos l|flowlabel r z|sendwait e|extensions A|as-path-lookups "
+    inert="d|debug",
+    warned="z|sendwait=",
+    missing="g|gateway t|tos l|flowlabel r e|extensions A|as-path-lookups "
     "M|module O|options D|dccp P|protocol V v sport fwmark mtu back",
     most=2,
     status=2,
@@ -111,9 +113,9 @@ class _Trace:
             raise UsageError("first hop out of range")
         self._queries = _count(args, "q")
         self._slots = asyncio.Semaphore(args.number("N", SIMULTANEOUS, 1))
-        if "," in args.value("w", ""):
-            raise not_emulated("-w with HERE and NEAR", 2)
-        self._wait_s = args.seconds("w", 5.0)
+        # HERE and NEAR after a comma only shorten the wait for a reply that does not come.
+        longest = [(name, value.partition(",")[0]) for name, value in args.options]
+        self._wait_s = Arguments(longest, [], args.status).seconds("w", 5.0)
         self._source = parse_address(args.value("s", "0.0.0.0"))
         self._size: int | None = None
         for text in args.operands[1:]:
@@ -184,7 +186,7 @@ class _Trace:
 
 async def traceroute(ctx: ShellContext, argv: list[str]) -> int:
     """Print each hop with the times of its probes."""
-    args = SYNTAX.parse(argv)
+    args = SYNTAX.parse(argv, ctx.err)
     try:
         trace = _Trace(ctx, args)
     except OptionError:

@@ -6,7 +6,7 @@ import signal
 from typing import Final
 
 from podwire.emulator.userland.shell.context import Command, ShellContext, whole_number
-from podwire.emulator.userland.shell.options import not_emulated
+from podwire.emulator.userland.shell.options import OptionError
 
 
 def signal_name(word: str) -> str | None:
@@ -18,14 +18,22 @@ def signal_name(word: str) -> str | None:
     return names.get(name, name if name in names.values() else None)
 
 
+def _translated(word: str) -> str:
+    """Return the name for a signal's number or an exit status, and the number for a name."""
+    number = whole_number(word)
+    name = signal_name(word if number is None else str(number % 128))
+    if name is None or name == "EXIT":
+        raise OptionError(f"unknown signal name {word}")
+    return str(signal.Signals[f"SIG{name}"].value) if number is None else name
+
+
 async def kill(ctx: ShellContext, argv: list[str]) -> int:
     """Send a signal, TERM by default, to processes of this node or container."""
     words = list(argv[1:])
     wanted: str | None = "TERM"
     if words[:1] == ["-l"]:
-        if words[1:]:
-            raise not_emulated("-l with an operand")
-        ctx.out("".join(f"{each.value:2}) {each.name[3:]}\n" for each in signal.Signals))
+        lines = [f"{each.value:2}) {each.name[3:]}" for each in signal.Signals]
+        ctx.out("".join(f"{line}\n" for line in [*map(_translated, words[1:])] or lines))
         return 0
     if words[:1] == ["-s"] and len(words) > 1:
         wanted = signal_name(words[1])

@@ -6,19 +6,24 @@ import re
 from typing import Final
 
 from podwire.emulator.userland.shell.commands.processes.kill import signal_name
+from podwire.emulator.userland.shell.commands.processes.listing import Row, list_processes
 from podwire.emulator.userland.shell.context import Command, ShellContext
-from podwire.emulator.userland.shell.options import Syntax
+from podwire.emulator.userland.shell.options import Arguments, OptionError, Syntax
 
+_SELECTING: Final = "f|full x|exact c|count i|ignore-case n|newest o|oldest u|U|euid|uid= P|parent="
 _SYNTAXES: Final = {
     "pgrep": Syntax(
-        "f|full x|exact a|list-full l|list-name c|count",
-        missing="d G g i n o P s t U u v",
+        f"{_SELECTING} a|list-full l|list-name v|inverse d|delimiter=",
+        inert="w|lightweight",
+        missing="A F G g L O r s t",
         most=1,
         status=2,
     ),
-    "pkill": Syntax("f|full x|exact", missing="c e G g i n o P s t U u signal", most=1, status=2),
-    "pidof": Syntax("s", missing="c o q x"),
-    "killall": Syntax("q|quiet", missing="e g I i l r s u v w"),
+    "pkill": Syntax(
+        f"{_SELECTING} e|echo signal=", missing="A F G g L O q r s t", most=1, status=2
+    ),
+    "pidof": Syntax("s q o=", inert="c n w x", missing="d"),
+    "killall": Syntax("q|quiet signal|s=", inert="e|exact", missing="g I i l r u v w"),
 }
 
 
@@ -34,39 +39,44 @@ async def pgrep(ctx: ShellContext, argv: list[str]) -> int:
             rest.append(word)
     args = _SYNTAXES[tool].parse(rest)
     flags, words = args.flags, args.operands
-    if not words:
+    if not words and not flags & {"u", "P"}:
         ctx.err(f"{COMMAND.usage}\n")
         return 2
-    rows = {each.pid: each.command for each in ctx.processes.running.values()}
-    rows |= {pid: each.command for pid, each in ctx.processes.programs.items()}
-    try:
-        rows.setdefault(1, ctx.files.read("/proc/1/cmdline").decode().replace("\0", " ").strip())
-    except OSError:
-        rows.setdefault(1, "/sbin/init")
-    chosen = []
-    for pid, command in sorted(rows.items()):
-        name = command.partition(" ")[0].rpartition("/")[2].removesuffix(":")
-        if tool in ("pidof", "killall"):
-            is_meant = name in words
-        else:
-            text = command if "f" in flags else name
-            is_meant = bool(re.fullmatch(words[0], text) if "x" in flags
-                            else re.search(words[0], text))  # fmt: skip
-        if is_meant:
-            chosen.append(pid)
-    if tool in ("pkill", "killall"):
-        for pid in chosen:
-            ctx.processes.send_signal(pid, signal)
-        if not chosen and tool == "killall" and "q" not in flags:
-            ctx.err(f"killall: {words[0]}: no process killed\n")
-    elif tool == "pidof" and chosen:
-        ctx.out(" ".join(map(str, chosen[-1:] if "s" in flags else chosen[::-1])) + "\n")
-    elif "c" in flags:
-        ctx.out(f"{len(chosen)}\n")
+    wanted = signal_name(args.value("signal", signal))
+    if wanted is None:
+        raise OptionError(f"unknown signal '{args.value('signal')}'", args.status)
+    rows = list_processes(ctx)
+    if tool in ("pidof", "killall"):
+        rows = [row for row in rows if row.name in words and str(row.pid) not in args.values("o")]
     else:
-        shown = "{} {}\n" if flags & {"a", "l"} else "{}\n"
-        ctx.out("".join(shown.format(pid, rows[pid]) for pid in chosen))
-    return int(not chosen)
+        rows = [row for row in rows if _matches(row, args) != ("v" in args)]
+        rows = rows[-1:] if "n" in args else rows[:1] if "o" in args else rows
+    if tool in ("pkill", "killall"):
+        for row in rows:
+            ctx.processes.send_signal(row.pid, wanted)
+            ctx.out(f"{row.name} killed (pid {row.pid})\n" if "e" in args else "")
+        if not rows and tool == "killall" and "q" not in flags:
+            ctx.err(f"killall: {words[0]}: no process killed\n")
+    if "c" in flags:
+        ctx.out(f"{len(rows)}\n")
+    elif tool == "pidof" and rows and "q" not in flags:
+        ctx.out(
+            " ".join(str(row.pid) for row in (rows[-1:] if "s" in flags else rows[::-1])) + "\n"
+        )
+    elif tool == "pgrep" and rows:
+        shown = "{0.pid} {0.command}" if flags & {"a", "l"} else "{0.pid}"
+        ctx.out(args.value("d", "\n").join(map(shown.format, rows)) + "\n")
+    return int(not rows)
+
+
+def _matches(row: Row, args: Arguments) -> bool:
+    if not {row.user, str(row.uid)} & {*args.value("u", row.user).split(",")}:
+        return False
+    if str(row.ppid) not in args.value("P", str(row.ppid)).split(","):
+        return False
+    match = re.fullmatch if "x" in args else re.search
+    text = row.command if "f" in args else row.name
+    return bool(match("".join(args.operands), text, re.IGNORECASE if "i" in args else 0))
 
 
 COMMAND: Final = Command(pgrep, usage="usage: pgrep [-fx] PATTERN | pkill | pidof NAME | killall")

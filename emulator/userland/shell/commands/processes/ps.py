@@ -1,100 +1,152 @@
-"""ps: the first process, the shells' commands, ps itself, and with aux or -e all other programs."""
+"""ps, of procps and of BusyBox."""
 
 from __future__ import annotations
 
 import datetime
-from typing import TYPE_CHECKING, Final, NamedTuple
+import re
+from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.userland.shell.context import Command, ShellContext
-from podwire.emulator.userland.shell.options import Syntax
-from podwire.emulator.userland.shell.prompt import user_of
+from podwire.emulator.userland.shell.commands.processes.listing import (
+    Row,
+    list_processes,
+    shell_row,
+)
+from podwire.emulator.userland.shell.context import Command, ShellContext, whole_number
+from podwire.emulator.userland.shell.options import Arguments, OptionError, Syntax, not_emulated
 
 if TYPE_CHECKING:
-    from podwire.emulator.base.usage import Usage
+    from collections.abc import Iterable
 
-# Lines are never cut (w).
+# Lines are never truncated (w), and the time of children always counts (S).
 _SYNTAX: Final = Syntax(
-    "a A e f u x w",
-    missing="C c F G g H j L l O o p q r s T t U forest no-headers pid ppid sort",
+    "a A e f F j l u x o|format= p|q|pid|quick-pid= ppid= C= U|user|User= sort= "
+    "h|no-headers|no-heading",
+    inert="w S cols|columns|width= rows|lines= headers cumulative",
+    warned="H forest L m T",
+    missing="c d G g M N O P r s t y Z context deselect group sid tty",
     most=0,
 )
-
-
-class _Row(NamedTuple):
-    pid: int
-    command: str
-    user: str = "root"
-    started_at: float | None = None
-    usage: Usage | None = None
-
-    def time(self, *, with_hours: bool = False) -> str:
-        """The CPU time; all of a container's counts for its first process."""
-        minutes, seconds = divmod(int(self.usage.cpu_s) if self.usage else 0, 60)
-        if with_hours:
-            return f"{minutes // 60:02}:{minutes % 60:02}:{seconds:02}"
-        return f"{minutes}:{seconds:02}"
+# The options that select processes, and the columns that they compare.
+_SELECTORS: Final = {"p": ("pid",), "ppid": ("ppid",), "C": ("comm",), "U": ("user", "uid")}
+_FORMATS: Final = {
+    "u": "user,pid,pcpu,pmem,vsz,rss,tname,stat,start,bsdtime,args",
+    "l": "s,uid,pid,ppid,c,ni,tname,time,cmd",
+    "F": "user=UID,pid,ppid,c,rss,stime,tname,time,cmd",
+    "f": "user=UID,pid,ppid,c,stime,tname,time,cmd",
+    "j": "pid,pgid,sid,tname,time,cmd",
+    "": "pid,tname,time,cmd",
+}
+# The header and the width of each column; a negative width aligns it to the left.
+_COLUMNS: Final = {
+    "pid": ("PID", 7), "ppid": ("PPID", 7), "pgid": ("PGID", 7), "sid": ("SID", 7),
+    "user": ("USER", -8), "ruser": ("RUSER", -8), "uid": ("UID", 5), "group": ("GROUP", -8),
+    "comm": ("COMMAND", -15), "args": ("COMMAND", -27), "cmd": ("CMD", -27),
+    "stat": ("STAT", -4), "s": ("S", 1), "tty": ("TT", -8), "tname": ("TTY", -8), "ni": ("NI", 3),
+    "time": ("TIME", 8), "bsdtime": ("TIME", 6), "etime": ("ELAPSED", 11), "etimes": ("ELAPSED", 7),
+    "start": ("START", 5), "stime": ("STIME", 5), "c": ("C", 2), "nlwp": ("NLWP", 4),
+    "pcpu": ("%CPU", 4), "pmem": ("%MEM", 4), "vsz": ("VSZ", 6), "rss": ("RSS", 5),
+    "lstart": ("STARTED", 24), "pri": ("PRI", 3), "psr": ("PSR", 3), "wchan": ("WCHAN", -6),
+}  # fmt: skip
+_ALIASES: Final = {
+    "command": "args", "ucomm": "comm", "euser": "user", "state": "s", "nice": "ni",
+    "cputime": "time", "start_time": "start", "%cpu": "pcpu", "%mem": "pmem",
+    "uname": "user", "euid": "uid", "rssize": "rss", "vsize": "vsz", "tt": "tty",
+}  # fmt: skip
+_MAX_WIDTH: Final = 4096
+_BUSYBOX_WIDTHS: Final = {
+    "pid": 5, "ppid": 5, "pgid": 5, "sid": 5, "comm": -16, "tty": -6, "time": 5, "etime": 7,
+    "vsz": 4, "rss": 4,
+}  # fmt: skip
 
 
 async def ps(ctx: ShellContext, argv: list[str]) -> int:
-    """Print the processes."""
-    # BSD options have no dash.
-    letters = _SYNTAX.parse([f"-{word}" if word.isalpha() else word for word in argv]).flags
-    try:
-        first = ctx.files.read("/proc/1/cmdline").decode("utf-8", "replace")
-    except OSError:
-        first = "/sbin/init"
-    user = str(ctx.uid) if ctx.uid else user_of(ctx)
-    running = [_Row(each.pid, each.command, user) for each in ctx.processes.running.values()]
-    rows = [
-        _Row(
-            1,
-            first.replace("\0", " ").strip(),
-            user if ctx.uid else "root",
-            None,
-            ctx.processes.usage,
-        ),
-        *(each for each in running if each.command),
-    ]
-    if ctx.style == "busybox" or letters & {*"aeAx"}:
-        programs = ctx.processes.programs.items()
-        rows += [
-            _Row(pid, each.command, "root", each.started_at, each.usage) for pid, each in programs
-        ]
-    rows.append(_Row(ctx.processes.next_pid(), " ".join(argv), user, ctx.clock.time()))
-    rows.sort(key=lambda row: row.pid)
-    if ctx.style == "busybox":
-        ctx.out("PID   USER     TIME  COMMAND\n")
-        ctx.out(
-            "".join(f"{row.pid:5d} {row.user:8} {row.time():>5} {row.command}\n" for row in rows)
+    """Print the selected columns of the selected processes; returns 1 if there are none."""
+    args = _SYNTAX.parse(_with_dashes(argv), ctx.err)
+    is_busybox, selects = ctx.style == "busybox", args.flags & _SELECTORS.keys()
+    rows = list_processes(ctx, programs=bool(is_busybox or selects or args.flags & {*"aeAx"}))
+    own = shell_row(ctx, ctx.processes.next_pid(), " ".join(argv))
+    rows.append(own._replace(started_at=ctx.clock.time()))
+    table = [_cells(ctx, row) for row in rows]
+    if selects and not args.flags & {*"eA"}:
+        table = [cells for cells in table if _is_selected(cells, args)]
+    for key in reversed(_items(args.values("sort"))):
+        name = _column(key.lstrip("+-"))
+        table.sort(key=lambda cells: _sort_key(cells[name]), reverse=key.startswith("-"))
+    default = _FORMATS[next((flag for flag in _FORMATS if flag in args), "")]
+    columns, headers = [], []
+    for item in _items(args.values("o") or ["pid,user,time,args" if is_busybox else default]):
+        key, equals, header = item.partition("=")
+        key, _, digits = key.partition(":")
+        name = _column(key)
+        header, width = header if equals else _COLUMNS[name][0], _COLUMNS[name][1]
+        width = _BUSYBOX_WIDTHS.get(name, width) if is_busybox else width
+        align = "<" if width < 0 else ">"
+        width = max(min(whole_number(digits) or abs(width), _MAX_WIDTH), len(header))
+        columns.append(f"{{{name}:{align}{width}}}")
+        headers.append(f"{header:{'<' if is_busybox else align}{width}}")
+    lines = [" ".join(headers)] if "".join(headers).strip() and "h" not in args else []
+    lines += [" ".join(columns).format_map(cells) for cells in table]
+    ctx.out("".join(f"{line.rstrip()}\n" for line in lines))
+    return int(not table)
+
+
+def _with_dashes(argv: list[str]) -> list[str]:
+    """Give BSD's options a dash, and write ``-u USER`` as ``-U USER``."""
+    words = argv[:1]
+    for word in argv[1:]:
+        if re.fullmatch("-[efFjlw]*u", words[-1]) and not word.startswith("-"):
+            words[-1] = f"{words[-1][:-1]}U"
+        is_value = re.fullmatch("-[^-opqCU]*[opqCU]|--(format|[uU]ser|sort)", words[-1])
+        is_pid = word.isdigit() and not words[-1].startswith("--")
+        words.append(
+            word if is_value else f"-p{word}" if is_pid else f"-{word}" if word.isalpha() else word
         )
-    elif "u" in letters:
-        ctx.out("USER         PID %CPU %MEM    VSZ   RSS TTY      STAT START   TIME COMMAND\n")
-        # Processes share the node's memory, so theirs cannot be measured.
-        head = "{:<8} {:7d}    -    -      -     - ?        S    {:>5} {:>6} {}\n"
-        ctx.out("".join(head.format(r.user, r.pid, _clock(r), r.time(), r.command) for r in rows))
-    elif "f" in letters:
-        ctx.out("UID          PID    PPID  C STIME TTY          TIME CMD\n")
-        head = "{:<8} {:7d} {:7d}  - {:>5} ?        {} {}\n"
-        ctx.out(
-            "".join(
-                head.format(
-                    r.user, r.pid, int(r.pid > 1), _clock(r), r.time(with_hours=True), r.command
-                )
-                for r in rows
-            )
-        )
-    else:
-        ctx.out("    PID TTY          TIME CMD\n")
-        for row in rows:
-            ctx.out(f"{row.pid:7d} ?        {row.time(with_hours=True)} {row.command}\n")
-    return 0
+    return words
 
 
-def _clock(row: _Row) -> str:
-    """The time of day at which a process began, if that is known."""
-    if row.started_at is None:
-        return "-"
-    return f"{datetime.datetime.fromtimestamp(row.started_at, datetime.UTC):%H:%M}"
+def _items(lists: Iterable[str]) -> list[str]:
+    return " ".join(lists).replace(",", " ").split()
 
 
-COMMAND: Final = Command(ps, usage="ps [aux|-ef]")
+def _column(key: str) -> str:
+    name = _ALIASES.get(key, key)
+    if name not in _COLUMNS:
+        raise OptionError(f"{not_emulated(f'the column {key!r}')}; use {', '.join(_COLUMNS)}")
+    return name
+
+
+def _is_selected(cells: dict[str, str], args: Arguments) -> bool:
+    return any(
+        cells[name] in _items(args.values(option))
+        for option, names in _SELECTORS.items()
+        for name in names
+    )
+
+
+def _sort_key(cell: str) -> str:
+    return cell.zfill(20) if cell[:1].isdigit() else cell
+
+
+def _cells(ctx: ShellContext, row: Row) -> dict[str, str]:
+    """Return each column's value.  Processes share the node's memory, so theirs is unknown."""
+    cells = dict.fromkeys(_COLUMNS, "-") | {"tty": "?", "tname": "?", "ni": "0", "nlwp": "1"}
+    cells |= dict.fromkeys(("pid", "pgid", "sid"), str(row.pid))
+    cells |= dict.fromkeys(("user", "ruser", "group"), row.user)
+    cells |= {"args": row.command, "cmd": row.command, "comm": row.name[:15], "stat": "S", "s": "S"}
+    cells |= {"ppid": str(row.ppid), "uid": str(row.uid)}
+    # All of a container's CPU time counts for its first process.
+    minutes, seconds = divmod(int(row.usage.cpu_s) if row.usage else 0, 60)
+    cells["time"] = cells["bsdtime"] = f"{minutes}:{seconds:02}"
+    if ctx.style != "busybox":
+        cells["time"] = f"{minutes // 60:02}:{minutes % 60:02}:{seconds:02}"
+    if row.started_at is not None:
+        start = datetime.datetime.fromtimestamp(row.started_at, datetime.UTC)
+        cells["start"] = cells["stime"] = f"{start:%H:%M}"
+        cells["lstart"] = start.ctime()
+        age = int(ctx.clock.time() - row.started_at)
+        cells["etimes"] = str(age)
+        cells["etime"] = f"{age // 3600:02}:{age // 60 % 60:02}:{age % 60:02}".removeprefix("00:")
+    return cells
+
+
+COMMAND: Final = Command(ps, usage="ps [aux|-ef] [-o COLUMNS] [-p PIDS] [-C NAMES] [-u USERS]")

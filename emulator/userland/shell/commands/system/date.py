@@ -44,10 +44,7 @@ async def date(ctx: ShellContext, argv: list[str]) -> int:
         elif letter == "R":
             form = "%a, %d %b %Y %H:%M:%S +0000"
         elif letter == "d":
-            try:
-                moment = _parse(value, now)
-            except (UsageError, ValueError, OverflowError):
-                raise OptionError(f"invalid date '{value}'") from None
+            moment = parse_date(value, now)
         elif letter == "r":
             try:
                 changed = ctx.files.mtime(ctx.path(value))
@@ -82,6 +79,14 @@ def _formatted(moment: datetime.datetime, form: str) -> str:
         return (text.lstrip("0 ") or "0") if flag == "-" else text
 
     return re.sub(r"%([-_0-9]?)([a-zA-Z%])", convert, form)
+
+
+def parse_date(text: str, now: datetime.datetime) -> datetime.datetime:
+    """Parse the value of ``-d``; raises OptionError."""
+    try:
+        return _parse(text, now)
+    except (UsageError, ValueError, OverflowError):
+        raise OptionError(f"invalid date '{text}'") from None
 
 
 def _parse(text: str, now: datetime.datetime) -> datetime.datetime:

@@ -9,7 +9,9 @@ from podwire.emulator.userland.shell.context import Command, ShellContext
 from podwire.emulator.userland.shell.options import Syntax, not_emulated
 
 _SYNTAX: Final = Syntax(
-    "i|ip-address I|all-ip-addresses s|short f|fqdn|long d|domain", missing="A a b F y", most=1
+    "i|ip-address I|all-ip-addresses s|short f|fqdn|long|A|all-fqdns d|domain",
+    missing="a b F y",
+    most=1,
 )
 
 

@@ -12,7 +12,7 @@ from podwire.emulator.userland.shell.prompt import user_of
 _NUMBERS: Final = {"root": 0, "core": 500}
 # Real and effective IDs are the same (-r).
 _SYNTAX: Final = Syntax(
-    "u|user g|group G|groups n|name r|real", missing="a Z z context zero", most=1
+    "u|user g|group G|groups n|name r|real", inert="a", missing="Z z context zero", most=1
 )
 
 

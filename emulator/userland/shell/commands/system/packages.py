@@ -47,10 +47,13 @@ _INSTALL: Final = ("install", "add")
 _WITHOUT_EFFECT: Final = ("update", "upgrade", "clean", "autoclean", "autoremove", "makecache")
 # There are no prompts, caches, dependencies or documentation for these options to change.
 _SYNTAX: Final = Syntax(
-    "y|yes|assume-yes|assumeyes q|quiet|silent f|fix-broken U|u|update|update-cache "
-    "no-cache no-install-recommends no-install-suggests no-progress fix-missing "
-    "allow-unauthenticated force-yes nodocs",
-    missing="c d o s t X download-only dry-run enablerepo repository setopt simulate virtual",
+    "q|quiet|silent",
+    inert="y|yes|assume-yes|assumeyes f|fix-broken U|u|update|update-cache no-cache "
+    "no-install-recommends no-install-suggests no-progress m|fix-missing allow-unauthenticated "
+    "force-yes nodocs allow-downgrades allow-releaseinfo-change allow-untrusted auto-remove "
+    "autoremove purge reinstall upgrade no-upgrade nogpgcheck refresh v|verbose o|option= "
+    "setopt= enablerepo= X|repository= t|virtual|target-release=",
+    missing="c d s download-only dry-run simulate",
 )
 
 

@@ -10,11 +10,12 @@ from podwire.emulator.userland.shell.run import run_command
 
 # sudo never prompts (-n) and always keeps the environment (-E).
 _SUDO: Final = Syntax(
-    "i|login s|shell u|user= E|preserve-env H|set-home n|non-interactive",
-    missing="A b C D e g h K k l p R r S T t U v",
+    "i|login s|shell u|user= H|set-home",
+    inert="A|askpass E|preserve-env K k n|non-interactive p|prompt= S|stdin v|validate",
+    missing="b C D e g h l R r T t U",
     in_order=True,
 )
-_SU: Final = Syntax("l|login c|command=", missing="G g m p s w shell")
+_SU: Final = Syntax("l|login c|command=", inert="m|p|preserve-environment", missing="G g s w shell")
 _NOHUP: Final = Syntax(in_order=True, status=125)
 
 

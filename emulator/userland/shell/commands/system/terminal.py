@@ -2,25 +2,37 @@
 
 from __future__ import annotations
 
+import re
 from typing import Final
 
 from podwire.emulator.userland.shell.context import Command, ShellContext
-from podwire.emulator.userland.shell.options import Syntax, not_emulated
+from podwire.emulator.userland.shell.options import OptionError, Syntax, no_effect, not_emulated
 
-_SYNTAX: Final = Syntax(missing="a d f g s T x", most=0)
+_SYNTAXES: Final = {
+    "clear": Syntax("x", inert="T=", most=0),
+    "reset": Syntax(inert="Q", most=0),
+    "tty": Syntax("s|silent|quiet", most=0),
+    "sync": Syntax(inert="d|data f|file-system"),
+}
+_STTY_SETTING: Final = r"-?(echo\w*|icanon|isig|ixon|onlcr|raw|cooked)|cols|columns|rows|\d+|sane"
 
 
 async def terminal(ctx: ShellContext, argv: list[str]) -> int:
     """Clear the screen, or name the terminal."""
-    if argv[0] == "stty" and argv[1:] != ["sane"]:
-        raise not_emulated("reading or changing the terminal's settings")
-    if argv[0] != "stty":
-        _SYNTAX.parse(argv)
+    if argv[0] == "stty":
+        if not argv[1:] or not all(re.fullmatch(_STTY_SETTING, word) for word in argv[1:]):
+            raise not_emulated("reading the terminal's settings, or changing this one,")
+        ctx.err("" if argv[1:] == ["sane"] else no_effect("stty", " ".join(argv[1:])))
+        return 0
+    args = _SYNTAXES[argv[0]].parse(argv)
+    for name in args.operands:
+        if not ctx.files.exists(ctx.path(name)):
+            raise OptionError(f"error opening '{name}': No such file or directory")
     if argv[0] in ("clear", "reset"):
-        ctx.out("\x1b[H\x1b[2J\x1b[3J")
+        ctx.out("\x1b[H\x1b[2J" + ("" if "x" in args else "\x1b[3J"))
     elif argv[0] == "tty":
         has_terminal = ctx.tty or ctx.send_prompt is not None
-        ctx.out("/dev/pts/0\n" if has_terminal else "not a tty\n")
+        ctx.out("" if "s" in args else "/dev/pts/0\n" if has_terminal else "not a tty\n")
         return int(not has_terminal)
     return 0
 

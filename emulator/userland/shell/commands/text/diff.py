@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import difflib
-from typing import TYPE_CHECKING, Final
+import re
+from typing import TYPE_CHECKING, Final, Self
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.userland.shell.context import Command, ShellContext
@@ -17,16 +18,15 @@ if TYPE_CHECKING:
 MAX_LINES: Final = 20_000
 _SYNTAXES: Final = {
     "diff": Syntax(
-        "u|unified U= q|brief a|text",
-        missing="B b C c D d E e F I i l N n p r S s T t v W w X x y Z color context ed exclude "
-        "exclude-from expand-tabs from-file horizon-lines ifdef ignore-all-space "
-        "ignore-blank-lines ignore-case ignore-file-name-case ignore-matching-lines "
-        "ignore-space-change ignore-tab-expansion ignore-trailing-space initial-tab label "
-        "left-column line-format minimal new-file no-dereference no-ignore-file-name-case "
-        "normal paginate palette rcs recursive report-identical-files show-c-function "
-        "show-function-line side-by-side speed-large-files starting-file "
-        "strip-trailing-cr suppress-blank-empty suppress-common-lines tabsize to-file "
-        "unidirectional-new-file width",
+        "u|unified U= q|brief s|report-identical-files N|new-file i|ignore-case w|ignore-all-space "
+        "b|ignore-space-change Z|ignore-trailing-space",
+        inert="a|text d|minimal r|recursive normal no-dereference speed-large-files",
+        missing="B C c D E e F I l n p S T t v W X x y color context ed exclude exclude-from "
+        "expand-tabs from-file horizon-lines ifdef ignore-blank-lines ignore-file-name-case "
+        "ignore-matching-lines ignore-tab-expansion initial-tab label left-column line-format "
+        "no-ignore-file-name-case paginate palette rcs show-c-function show-function-line "
+        "side-by-side starting-file strip-trailing-cr suppress-blank-empty suppress-common-lines "
+        "tabsize to-file unidirectional-new-file width",
         least=2,
         most=2,
         status=2,
@@ -40,11 +40,31 @@ _SYNTAXES: Final = {
     ),
     "comm": Syntax(
         "1 2 3",
-        missing="z check-order nocheck-order output-delimiter total zero-terminated",
+        inert="nocheck-order",
+        missing="z check-order output-delimiter total zero-terminated",
         least=2,
         most=2,
     ),
 }
+
+
+class _Line(str):
+    """A line that equals those which differ only in what -b, -i, -w and -Z ignore."""
+
+    __slots__ = ("_key",)
+    _key: str
+
+    def __new__(cls, text: str, flags: set[str]) -> Self:
+        line = super().__new__(cls, text)
+        key = (text.lower() if "i" in flags else text).rstrip(None if flags & {*"bZ"} else "")
+        line._key = re.sub(r"\s+", " " * ("w" not in flags), key) if flags & {*"bw"} else key
+        return line
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, _Line) and self._key == other._key
+
+    def __hash__(self) -> int:
+        return hash(self._key)
 
 
 async def diff(ctx: ShellContext, argv: list[str]) -> int:
@@ -54,14 +74,20 @@ async def diff(ctx: ShellContext, argv: list[str]) -> int:
     context = args.number("U", 3)
     files = []
     for name in names:
-        files.append(await all_lines(ctx, [name], argv[0]))
+        is_absent = "N" in flags and name != "-" and not ctx.files.exists(ctx.path(name))
+        files.append([] if is_absent else await all_lines(ctx, [name], argv[0]))
         if ctx.status:
             return 2
     one, other = files
     if argv[0] == "comm":
         _print_common(ctx, one, other, flags)
         return 0
+    if flags & {*"biwZ"}:
+        one = [_Line(line, flags) for line in one]
+        other = [_Line(line, flags) for line in other]
     if one == other:
+        if argv[0] == "diff" and "s" in flags:
+            ctx.out(f"Files {names[0]} and {names[1]} are identical\n")
         return 0
     if argv[0] == "cmp":
         if "s" not in flags:

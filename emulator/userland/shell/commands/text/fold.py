@@ -11,7 +11,7 @@ from podwire.emulator.userland.shell.options import OptionError, Syntax
 # Numbers that ``shuf -i`` draws from.
 MAX_NUMBERS: Final = 1_000_000
 _SYNTAXES: Final = {
-    "fold": Syntax("w|width= s|spaces", missing="b bytes", digits="w"),
+    "fold": Syntax("w|width= s|spaces", inert="b|bytes", digits="w"),
     "shuf": Syntax(
         "i|input-range= n|head-count= e|echo",
         missing="o r z output random-source repeat zero-terminated",

@@ -16,7 +16,7 @@ from podwire.emulator.userland.shell.context import (
 )
 from podwire.emulator.userland.shell.input import input_lines
 from podwire.emulator.userland.shell.language.patterns import matches
-from podwire.emulator.userland.shell.options import Syntax, not_emulated
+from podwire.emulator.userland.shell.options import Syntax, no_effect
 from podwire.emulator.userland.shell.regex import translate
 
 if TYPE_CHECKING:
@@ -52,7 +52,7 @@ class _Options(NamedTuple):
 def _parse(ctx: ShellContext, argv: Sequence[str]) -> _Options:
     args = _SYNTAX.parse(argv)
     if args.value("color") in ("always", "yes", "force"):
-        raise not_emulated("--color=always", 2)
+        ctx.err(no_effect(argv[0], "--color=always"))
     patterns, operands = args.values("e"), args.operands
     for name in args.values("f"):
         patterns += ctx.files.read(ctx.path(name)).decode("utf-8", "replace").splitlines()

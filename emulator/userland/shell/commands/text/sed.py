@@ -6,12 +6,13 @@ from typing import Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.userland.shell.context import Command, ShellContext
-from podwire.emulator.userland.shell.options import Syntax
+from podwire.emulator.userland.shell.options import Syntax, not_emulated
 
 # Output is never buffered (-u).
 _SYNTAX: Final = Syntax(
-    "n|quiet|silent E|r|regexp-extended e|expression= f|file= i|in-place=? u|unbuffered",
-    missing="l s z debug follow-symlinks line-length null-data posix sandbox separate",
+    "n|quiet|silent E|r|regexp-extended e|expression= f|file= i|in-place=? s|separate",
+    inert="u|unbuffered follow-symlinks",
+    missing="l z debug line-length null-data posix sandbox",
 )
 
 
@@ -39,6 +40,8 @@ async def sed(ctx: ShellContext, argv: list[str]) -> int:
         editor = Editor(ctx, commands, is_quiet="n" in flags)
         if "i" in flags:
             return await editor.edit_files(names, suffix)
+        if "s" in flags and names[1:]:
+            raise not_emulated("-s with several files")
         return await editor.edit_input(names)
     except UsageError as error:
         ctx.err(f"sed: {error}\n")

@@ -33,12 +33,12 @@ _MONTHS: Final = [
 ]
 # -S and -T only tune the real tool's use of memory and temporary files.
 _SYNTAX: Final = Syntax(
-    "b|ignore-leading-blanks c|check|check d|dictionary-order f|ignore-case "
+    "b|ignore-leading-blanks c|check|check d|dictionary-order f|ignore-case i|ignore-nonprinting "
     "g|general-numeric-sort h|human-numeric-sort M|month-sort n|numeric-sort "
     "r|reverse s|stable u|unique V|version-sort k|key= t|field-separator= o|output= "
     "S|buffer-size= T|temporary-directory=",
-    missing="C i m R z batch-size compress-program debug files0-from ignore-nonprinting merge "
-    "parallel random-sort random-source sort zero-terminated",
+    inert="batch-size= compress-program= parallel=",
+    missing="C m R z debug files0-from merge random-sort random-source sort zero-terminated",
     status=2,
 )
 
@@ -99,6 +99,8 @@ def _order(text: str, flags: str) -> Any:
         return _MONTHS.index(month) if month in _MONTHS else -1
     if "d" in flags:
         text = "".join(char for char in text if char.isalnum() or char.isspace())
+    if "i" in flags:
+        text = "".join(filter(str.isprintable, text))
     return text.upper() if "f" in flags else text
 
 
@@ -123,7 +125,7 @@ async def sort(ctx: ShellContext, argv: list[str]) -> int:
         for line in lines:
             unique.setdefault(repr(orders(line)), line)
         lines = list(unique.values())
-    elif "s" not in flags and (keys or set(flags) & set("bdfghMnV")):
+    elif "s" not in flags and (keys or set(flags) & set("bdfghiMnV")):
         # Lines that are equal by their keys are in the order of their text.
         lines.sort(reverse="r" in flags)
     # Python's sort is stable, so that the first key is sorted by last.

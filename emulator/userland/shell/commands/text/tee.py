@@ -8,12 +8,12 @@ from podwire.emulator.userland.shell.context import Command, ShellContext, os_er
 from podwire.emulator.userland.shell.input import read_input
 from podwire.emulator.userland.shell.options import Syntax
 
-_SYNTAX: Final = Syntax("a|append", missing="i p ignore-interrupts output-error")
+_SYNTAX: Final = Syntax("a|append", warned="i|ignore-interrupts", missing="p output-error")
 
 
 async def tee(ctx: ShellContext, argv: list[str]) -> int:
     """Copy standard input to each file and to standard output."""
-    args = _SYNTAX.parse(argv)
+    args = _SYNTAX.parse(argv, ctx.err)
     flags, names = args.flags, args.operands
     try:
         for name in names:

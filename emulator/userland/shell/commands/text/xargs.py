@@ -23,8 +23,9 @@ _WORD = re.compile(r"""(?:[^\s'"\\]|\\.|'[^'\n]*'|"[^"\n]*")+""", re.DOTALL)
 _QUOTED = re.compile(r"""\\(.)|'([^'\n]*)'|"([^"\n]*)\"""", re.DOTALL)
 _SYNTAX: Final = Syntax(
     "0|null r|no-run-if-empty t|verbose n|max-args= L|max-lines= I= P|max-procs= d|delimiter=",
-    missing="a E e i l o p s x arg-file eof exit interactive max-chars open-tty "
-    "process-slot-var replace show-limits",
+    warned="s|max-chars=",
+    missing="a E e i l o p x arg-file eof exit interactive open-tty process-slot-var replace "
+    "show-limits",
     in_order=True,
 )
 # The limit of commands that run concurrently with -P.
@@ -33,7 +34,7 @@ MAX_PARALLEL: Final = 256
 
 async def xargs(ctx: ShellContext, argv: list[str]) -> int:
     """Run a command with the words of the input as additional arguments."""
-    args = _SYNTAX.parse(argv)
+    args = _SYNTAX.parse(argv, ctx.err)
     words, flags = args.operands, args.flags
     values = {letter: args.value(letter, "") for letter in "nLId"}
     for letter in "nL":
