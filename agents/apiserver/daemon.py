@@ -47,6 +47,7 @@ from podwire.emulator.kube.apimachinery.kinds.core.service import with_families
 from podwire.emulator.kube.apimachinery.kinds.table import load_kinds
 from podwire.emulator.kube.apimachinery.objects import name_of
 from podwire.emulator.kube.apimachinery.release import VERSION
+from podwire.emulator.kube.apimachinery.request_size import PARSER_LIMITS
 from podwire.emulator.kube.apimachinery.resources import Registry
 from podwire.emulator.kube.metallb.definitions import DEFINITIONS as METALLB_DEFINITIONS
 
@@ -256,6 +257,7 @@ async def serve_at(
             access_log=None,
             keepalive_timeout=KEEP_ALIVE_S,
             logger=env.log,
+            **PARSER_LIMITS,
         )
         runner = web.ServerRunner(server, shutdown_timeout=0.5)
         await runner.setup()

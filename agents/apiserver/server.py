@@ -23,6 +23,7 @@ from podwire.emulator.base.stalls import Measured, StepClock
 from podwire.emulator.kube.apimachinery.kinds.core.binding import KIND as BINDING
 from podwire.emulator.kube.apimachinery.lifecycle import new_uid
 from podwire.emulator.kube.apimachinery.objects import sub
+from podwire.emulator.kube.apimachinery.request_size import check_url_size
 from podwire.emulator.kube.apimachinery.status import (
     StatusError,
     bad_request,
@@ -150,6 +151,7 @@ class ApiServer:
     async def handle(self, request: Request, user: UserInfo | None = None) -> web.StreamResponse:
         """Serve one request; ``user`` is given if the caller has already authenticated it."""
         try:
+            check_url_size(request.target)
             user = user or self._authenticator.user(request)
             if user is ANONYMOUS and self._gate is None:
                 _require_public(request)

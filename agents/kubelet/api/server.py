@@ -23,6 +23,7 @@ from podwire.agents.kubelet.api.tunnel import serve_tunnel
 from podwire.agents.kubelet.core.texts import exec_failed
 from podwire.agents.kubelet.logs import LogOptions, read_log
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.kube.apimachinery.request_size import PARSER_LIMITS
 from podwire.emulator.kube.client.meta import parse_time
 
 if TYPE_CHECKING:
@@ -120,6 +121,7 @@ class KubeletServer:
             access_log=None,
             shutdown_timeout=SHUTDOWN_S,
             handler_cancellation=True,
+            **PARSER_LIMITS,
         )
         await self._runner.setup()
         await web.SockSite(self._runner, self._socket, ssl_context=self._tls).start()

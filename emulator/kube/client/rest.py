@@ -7,10 +7,12 @@ import contextlib
 from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple
 
 import aiohttp
+from yarl import URL
 
 from podwire.emulator.base.notices import reason_of
 from podwire.emulator.base.rng import real_rng
 from podwire.emulator.kube.apimachinery.objects import dump_json, name_of, namespace_of
+from podwire.emulator.kube.apimachinery.request_size import check_url_size
 from podwire.emulator.kube.client.backoff import Backoff, BackoffPolicy
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kube.client.resource import EVENTS
@@ -323,10 +325,11 @@ class RestClient:
     async def web_socket(
         self, path: str, *, params: Sequence[tuple[str, str]], protocols: tuple[str, ...]
     ) -> aiohttp.ClientWebSocketResponse:
-        """Open a WebSocket; raises aiohttp's errors."""
-        return await self._open().ws_connect(
-            self.config.server + path, params=params, protocols=protocols, max_msg_size=0
-        )
+        """Open a WebSocket; raises aiohttp's errors, and StatusError if the URL is too long."""
+        url = URL(self.config.server + path).extend_query(params)
+        # A failed handshake would not keep the server's explanation.
+        check_url_size(url.raw_path_qs)
+        return await self._open().ws_connect(url, protocols=protocols, max_msg_size=0)
 
     # The wire
 

@@ -51,6 +51,8 @@ async def test_exec_carries_output_input_and_exit_code(tmp_path: Path, client: s
         result = await world.kubectl("exec", "web", "--", "echo", "hello world")
         assert (result.code, result.out) == (0, "echo hello world\n")
         assert "to stderr" in result.err
+        long = "x" * 50_000
+        assert await world.ok("exec", "web", "--", "echo", long) == f"echo {long}\n"
         assert (await world.kubectl("exec", "web", "--", "exit", "7")).code == 7
         result = await world.kubectl("exec", "-i", "web", "--", "cat", stdin="typed\n")
         assert (result.code, result.out) == (0, "cat\nTYPED\n")

@@ -118,6 +118,24 @@ def test_standard_input_and_the_exit_code_of_exec(which: str, cluster: Podwire) 
     assert (done.code, done.out) == (3, "hello\n")
 
 
+@both
+def test_exec_accepts_a_long_script(which: str, cluster: Podwire) -> None:
+    line = "test -d /tmp && echo 'one more step is done'\n"
+    command = ("exec", "web", "--", "sh", "-c")
+    assert kubectl(cluster, which, *command, line * 1000).out == "one more step is done\n" * 1000
+
+
+@both
+def test_exec_names_the_limit_of_a_command(which: str, cluster: Podwire) -> None:
+    words = ["%" * 90_000] * 4  # percent-encoding triples the length
+    command = [*KUBECTL, "--name", cluster.name, which, "exec", "web", "--", "echo", *words]
+    done = subprocess.run(
+        command, env=cluster.env, capture_output=True, text=True, timeout=COMMAND_TIMEOUT_S
+    )
+    assert done.returncode == 1
+    assert "the limit is 1048576; pass a long script on standard input" in done.stderr
+
+
 def test_the_built_in_one_reads_local_files_and_urls(
     cluster: Podwire, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

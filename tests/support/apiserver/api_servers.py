@@ -28,6 +28,7 @@ from podwire.agents.apiserver.daemon import serve
 from podwire.agents.apiserver.storage.store import Change, Stored, Written
 from podwire.emulator.base.clock import real_clock
 from podwire.emulator.host.role import RoleEnv
+from podwire.emulator.kube.apimachinery.request_size import PARSER_LIMITS
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Sequence
@@ -370,7 +371,7 @@ async def kubelet(pki: Pki) -> AsyncIterator[tuple[Kubelet, int]]:
     app.router.add_get("/containerLogs/{ns}/{pod}/{container}", fake._logs)
     for verb in ("exec", "attach"):
         app.router.add_get(f"/{verb}/{{ns}}/{{pod}}/{{container}}", fake._exec)
-    runner = web.AppRunner(app, shutdown_timeout=0.2)
+    runner = web.AppRunner(app, shutdown_timeout=0.2, **PARSER_LIMITS)
     await runner.setup()
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(pki.cert, pki.key)

@@ -24,6 +24,7 @@ from podwire.emulator.cluster.multihost.hub.api.requests import Requests
 from podwire.emulator.cluster.multihost.hub.api.upstream import Upstream
 from podwire.emulator.cluster.state.credentials import NODE, Credentials
 from podwire.emulator.kube.apimachinery.kinds.table import load_kinds
+from podwire.emulator.kube.apimachinery.request_size import PARSER_LIMITS
 from podwire.emulator.kube.apimachinery.resources import Registry
 
 if TYPE_CHECKING:
@@ -80,6 +81,7 @@ class ApiHub:
             access_log=None,
             keepalive_timeout=KEEP_ALIVE_S,
             logger=env.log,
+            **PARSER_LIMITS,
         )
         tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         tls.minimum_version = ssl.TLSVersion.TLSv1_2

@@ -10,6 +10,7 @@ import aiohttp
 from aiohttp import web
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.kube.apimachinery.request_size import PARSER_LIMITS
 from podwire.emulator.net.aio.stack_http import StackConnector, StackSite
 from podwire.emulator.userland.shell.commands.kubectl.core.arguments import Option
 from podwire.emulator.userland.shell.commands.kubectl.verbs.table import Verb
@@ -70,7 +71,7 @@ async def proxy(kube: Session) -> int:
             await response.write_eof()
         return response
 
-    runner = web.ServerRunner(web.Server(forward))
+    runner = web.ServerRunner(web.Server(forward, **PARSER_LIMITS))
     await runner.setup()
     try:
         # A browser outside reaches the machine at its own address, not at its loopback's.
