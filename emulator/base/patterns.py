@@ -94,8 +94,11 @@ class Pattern:
     __slots__ = ("_compiled", "groupindex", "groups", "pattern")
 
     def __init__(self, text: str, flags: re.RegexFlag = re.NOFLAG) -> None:
-        """Raises what ``re.compile`` does."""
-        self._compiled = re.compile(text, flags)
+        """Raise re.error for any expression that cannot be compiled."""
+        try:
+            self._compiled = re.compile(text, flags)
+        except (OverflowError, RecursionError) as error:
+            raise re.error(str(error)) from None
         self.pattern = text
         self.groups = self._compiled.groups
         self.groupindex = self._compiled.groupindex

@@ -11,12 +11,8 @@ from typing import Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.patterns import Pattern
+from podwire.emulator.userland.shell.language.patterns import CLASSES
 
-_CLASSES: Final = {
-    "alnum": "0-9A-Za-z", "alpha": "A-Za-z", "blank": " \\t", "digit": "0-9", "lower": "a-z",
-    "punct": "!-/:-@\\[-`{-~", "space": "\\s", "upper": "A-Z", "xdigit": "0-9A-Fa-f",
-    "cntrl": "\\x00-\\x1f\\x7f", "graph": "!-~", "print": " -~",
-}  # fmt: skip
 _SET = re.compile(r"\[(\^?)(\]?(?:\[:[a-z]+:\]|[^\]])*)\]", re.DOTALL)
 _SET_ITEM = re.compile(r"\[:([a-z]+):\]|(\\[ntr/\\])|(.)", re.DOTALL)
 _BOUNDS = re.compile(r"\{(\d*)(,?)(\d*)(\\?)\}")
@@ -38,7 +34,7 @@ def compile_posix(
     text = translate(pattern, extended=extended, end="$" if multiline else r"\Z")
     try:
         return Pattern(text, flags)
-    except (re.error, OverflowError, RecursionError) as error:
+    except re.error as error:
         raise UsageError(f"bad regex '{pattern}': {error}") from None
 
 
@@ -109,13 +105,13 @@ def _set(items: str, *, negated: bool) -> str:
     found = _SET_ITEM.findall(items)
     for index, (name, escape, plain) in enumerate(found):
         if name:
-            if name not in _CLASSES:
+            if name not in CLASSES:
                 raise UsageError(f"invalid character class '{name}'")
-            out.append(_CLASSES[name])
+            out.append(CLASSES[name])
         elif escape:
             out.append(escape)
         elif plain == "-" and 0 < index < len(found) - 1 and not found[index - 1][0]:
-            out.append("-")
+            out.append("\\-" if out[-1] == "-" else "-")
         else:
             out.append(re.escape(plain))
     return f"[{'^' if negated else ''}{''.join(out)}]"

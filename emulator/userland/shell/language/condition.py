@@ -6,14 +6,27 @@ import re
 from typing import TYPE_CHECKING, cast
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.base.patterns import Pattern
 from podwire.emulator.userland.shell.commands.system.test import evaluate
 from podwire.emulator.userland.shell.language.patterns import matches
 from podwire.emulator.userland.shell.language.tree import Condition
+from podwire.emulator.userland.shell.regex import compile_posix
 
 if TYPE_CHECKING:
     from podwire.emulator.userland.shell.language.interpreter import Interpreter
     from podwire.emulator.userland.shell.language.tree import Word
+
+
+class ConditionError(Exception):
+    """An invalid operand; the script continues."""
+
+
+async def run_condition(shell: Interpreter, tree: Condition) -> int:
+    """Return the exit status of an expression, 2 if it is invalid."""
+    try:
+        return int(not await is_true(shell, tree))
+    except ConditionError as error:
+        shell.ctx.complain(str(error), "[[")
+        return 2
 
 
 async def is_true(shell: Interpreter, tree: Condition) -> bool:
@@ -43,7 +56,7 @@ async def is_true(shell: Interpreter, tree: Condition) -> bool:
     try:
         return evaluate(shell.ctx, expression)
     except ValueError as error:
-        raise UsageError(str(error)) from None
+        raise ConditionError(str(error)) from None
 
 
 async def _matches_expression(shell: Interpreter, text: str, word: Word) -> bool:
@@ -51,22 +64,11 @@ async def _matches_expression(shell: Interpreter, text: str, word: Word) -> bool
     expression = ""
     for part in word:
         each = await shell.expand.text((part,))
-        expression += re.escape(each) if part.quoted else each
+        expression += re.sub(r"[.[\\()*+?{|^$]", r"\\\g<0>", each) if part.quoted else each
     try:
-        found = Pattern(translate(expression)).search(text)
-    except re.error as error:
-        raise UsageError(f"[[: {expression}: {error}") from None
-    if found:
+        pattern = compile_posix(expression, extended=True)
+    except UsageError as error:
+        raise ConditionError(str(error)) from None
+    if found := pattern.search(text):
         shell.state.assign(shell.ctx.env, "BASH_REMATCH", found[0])
     return found is not None
-
-
-def translate(expression: str) -> str:
-    """An extended regular expression of POSIX in Python's syntax."""
-    return re.sub(r"\[\[:(\w+):\]\]", lambda each: _CLASSES.get(each[1], each[0]), expression)
-
-
-_CLASSES = {
-    "digit": "[0-9]", "alpha": "[A-Za-z]", "alnum": "[0-9A-Za-z]", "space": r"\s",
-    "upper": "[A-Z]", "lower": "[a-z]",
-}  # fmt: skip

@@ -332,9 +332,9 @@ class Interpreter:
             case Calculation():
                 return int(await self.expand.calculate(node.expression) == 0)
             case Condition():
-                from podwire.emulator.userland.shell.language.condition import is_true
+                from podwire.emulator.userland.shell.language.condition import run_condition
 
-                return int(not await is_true(self, node))
+                return await run_condition(self, node)
             case Redirected():
                 return await self._with_streams(node.redirects, self.node(node.command))
 

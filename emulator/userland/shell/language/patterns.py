@@ -16,15 +16,15 @@ if TYPE_CHECKING:
 
 # The limit of the names a pattern expands to; real shells fail at the size of an argument list.
 MAX_NAMES: Final = 20_000
-_CLASSES: Final = {
+CLASSES: Final = {
     "alnum": "0-9A-Za-z", "alpha": "A-Za-z", "blank": " \\t", "digit": "0-9", "lower": "a-z",
     "punct": "!-/:-@\\[-`{-~", "space": "\\s", "upper": "A-Z", "xdigit": "0-9A-Fa-f",
     "cntrl": "\\x00-\\x1f\\x7f", "graph": "!-~", "print": " -~",
 }  # fmt: skip
-_SET = re.compile(r"\[([!^]?)(\]?(?:\[:[a-z]+:\]|\\.|[^\]\\])*)\]", re.DOTALL)
-_SET_ITEM = re.compile(r"\[:([a-z]+):\]|\\(.)|(.)", re.DOTALL)
+_SET = re.compile(r"\[([!^]?+)(\]?+(?:\[:[a-z]+:\]|\\.|[^\]\\])*)\]", re.DOTALL)
+_SET_ITEM = re.compile(r"\[:([a-z]+):\]|\\?(.)(?:-\\?(.))?", re.DOTALL)
 _MAGIC = re.compile(r"\\.|([*?\[])", re.DOTALL)
-_SPECIAL = re.compile(r"([*?\[\]\\])")
+_SPECIAL = re.compile(r"([*?\[\]\\!^-])")
 
 
 def quote(text: str) -> str:
@@ -45,17 +45,13 @@ def has_magic(pattern: str) -> bool:
 def character_set(items: str, *, negated: bool) -> str:
     """The regular expression of a bracket expression's inside."""
     out = ""
-    for name, escaped, plain in _SET_ITEM.findall(items):
+    for name, first, last in _SET_ITEM.findall(items):
         if name:
-            out += _CLASSES.get(name, "")
-        elif plain == "-":
-            out += "-"
-        else:
-            out += re.escape(escaped or plain)
-    if out.startswith("-"):
-        out = "\\" + out
-    if out.endswith("-") and not out.endswith("\\-"):
-        out = out[:-1] + "\\-"
+            out += CLASSES.get(name, "")
+        elif first <= (last or first):  # a reversed range is empty
+            out += f"{re.escape(first)}-{re.escape(last or first)}"
+    if not out:
+        return "." if negated else "(?!)"
     return f"[{'^' if negated else ''}{out}]"
 
 
@@ -121,8 +117,6 @@ def without_suffix(pattern: str, text: str, *, longest: bool) -> str:
 
 def replace(pattern: str, text: str, replacement: str, where: str) -> str:
     """Replace the first match; ``where``: ``/`` all, ``#`` at the beginning, ``%`` at the end."""
-    if not pattern:
-        return text
     if where == "%":
         rest = without_suffix(pattern, text, longest=True)
         ends = len(rest) < len(text) or matches(pattern, "")
@@ -131,7 +125,8 @@ def replace(pattern: str, text: str, replacement: str, where: str) -> str:
     if where == "#":
         found = expression.match(text)
         return replacement + text[found.end() :] if found else text
-    return expression.sub(lambda _: replacement, text, count=0 if where == "/" else 1)
+    count = 0 if where == "/" and not matches(pattern, "") else 1
+    return expression.sub(lambda _: replacement, text, count=count) if pattern else text
 
 
 def expand_names(files: Files, directory: str, pattern: str) -> list[str]:

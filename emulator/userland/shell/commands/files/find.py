@@ -17,6 +17,7 @@ from podwire.emulator.userland.shell.context import (
 from podwire.emulator.userland.shell.files import normalize
 from podwire.emulator.userland.shell.language.patterns import matches
 from podwire.emulator.userland.shell.options import not_emulated
+from podwire.emulator.userland.shell.regex import compile_posix
 from podwire.emulator.userland.shell.run import run_command
 
 if TYPE_CHECKING:
@@ -206,7 +207,11 @@ class _Finder:
             case "-path" | "-wholename":
                 return matches(value, path)
             case "-regex":
-                return re.fullmatch(value, path) is not None
+                # In the syntax of Emacs, these operators need a backslash; + and ? do not.
+                text = re.sub(
+                    r"\\([()|])|([()|{])|(\\.)", lambda m: m[1] or m[3] or f"\\{m[2]}", value
+                )
+                return compile_posix(text, extended=True).fullmatch(path) is not None
             case "-type":
                 return ("d" if files.is_dir(found) else "f") in value
             case "-empty":

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import errno
-import re
 from typing import Final
 
 from podwire.emulator.userland.shell.context import Command, ShellContext
@@ -15,6 +14,7 @@ from podwire.emulator.userland.shell.proc_sys import (
     sysctl_name,
     sysctl_path,
 )
+from podwire.emulator.userland.shell.regex import compile_posix
 
 SYNTAX: Final = Syntax(
     "a|A|X|all b|binary e|ignore N|names n|values p|f|load=? q|quiet r|pattern= system w|write",
@@ -29,11 +29,7 @@ _DIRECTORIES: Final = ("/etc", "/run", "/usr/local/lib", "/usr/lib", "/lib")
 async def sysctl(ctx: ShellContext, argv: list[str]) -> int:
     """Print and change sysctls of the network namespace."""
     args = SYNTAX.parse(argv)
-    try:
-        pattern = re.compile(args.value("r", ""))
-    except re.error as error:
-        raise OptionError(f"invalid pattern: {error}") from None
-    run = _Run(ctx, args, pattern)
+    run = _Run(ctx, args)
     if args.flags & {"a", "system"} and args.operands:
         raise OptionError(f"extra operand '{args.operands[0]}'")
     if "a" in args:
@@ -70,10 +66,10 @@ def _system_files(ctx: ShellContext) -> list[str]:
 class _Run:
     """One invocation, which continues after an error."""
 
-    def __init__(self, ctx: ShellContext, args: Arguments, pattern: re.Pattern[str]) -> None:
+    def __init__(self, ctx: ShellContext, args: Arguments) -> None:
         self._ctx = ctx
         self._args = args
-        self._pattern = pattern
+        self._pattern = compile_posix(args.value("r", ""), extended=True)
         self.status = 0
 
     def show(self, name: str) -> None:

@@ -62,7 +62,7 @@ async def tr(ctx: ShellContext, argv: list[str]) -> int:
         changed = dict(zip(first, targets, strict=False))
         table = bytes(changed.get(byte, byte) for byte in range(256))
     squeezed = None
-    if "s" in flags:
+    if "s" in flags and (second or first):
         repeated = b"".join(re.escape(bytes([byte])) for byte in set(second or first))
         squeezed = re.compile(b"([" + repeated + b"])\\1+")
     last = b""
