@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gc
+import logging
 import os
 import signal
 import sys
@@ -71,6 +72,16 @@ def _refuse_processes(event: str, args: tuple[Any, ...]) -> None:
 
 
 sys.addaudithook(_refuse_processes)
+
+
+def _raise_logged(record: logging.LogRecord) -> bool:
+    """Fail the test on an internal error of the shell, which users see only as one line."""
+    if record.exc_info and record.exc_info[1]:
+        raise record.exc_info[1]
+    return True
+
+
+logging.getLogger("podwire.shell").addFilter(_raise_logged)
 
 
 def pytest_configure(config: pytest.Config) -> None:

@@ -370,6 +370,7 @@ class Container:
             groups=(int(self.spec.security.get("runAsGroup") or 0), *groups_of(self.spec)),
             warn=self.warn if self.spec.security.get("privileged") else None,
             may_set_sysctls=bool(self.spec.security.get("privileged")),
+            log=self.role.log,
         )
 
     def can_execute(self, word: str) -> bool:
@@ -427,7 +428,3 @@ class Container:
             if caller is not None and caller.cancelling():
                 raise
             return EXIT_KILLED
-        # As in ``run``: the exception must not reach the pod's worker or the exec stream.
-        except Exception:
-            stderr.write(traceback.format_exc().encode())
-            return EXIT_CRASH

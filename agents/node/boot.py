@@ -181,5 +181,6 @@ def root_shell(
         prompts=login.prompts,
         clock=env.clock,
         rng=env.rng,
+        log=env.log,
         **streams,
     )

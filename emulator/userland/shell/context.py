@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 import os
 import posixpath
 from dataclasses import dataclass, field, replace
@@ -236,6 +237,10 @@ class ShellContext:
     shell_path: str = ""
     script: str = ""
     line: int = 1
+    # True if an enclosing shell waits for the background jobs that write to its output.
+    is_in_shell: bool = False
+    # The node's log, for the tracebacks of internal errors.
+    log: logging.Logger = field(default_factory=lambda: logging.getLogger("podwire.shell"))
 
     @property
     def has_bash(self) -> bool:

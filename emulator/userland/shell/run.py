@@ -7,7 +7,7 @@ import contextlib
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.owner import CURRENT_OWNER, Owner
 from podwire.emulator.userland.shell.context import os_error_text
 from podwire.emulator.userland.shell.net_files import with_net_files
@@ -28,6 +28,8 @@ _ADMIN_TOOLS: Final = frozenset(
         *("ip6tables", "ipset", "iptables", "nft", "route"),
     )
 )
+# EX_SOFTWARE of sysexits.h; with 1, a failure of grep or test would look like a result.
+EXIT_INTERNAL: Final = 70
 EXIT_NOT_FOUND: Final = 127
 EXIT_SIGINT: Final = 128 + 2
 EXIT_SIGPIPE: Final = 128 + 13
@@ -73,6 +75,32 @@ async def run_command(ctx: ShellContext, argv: Sequence[str]) -> int:
     """
     if not argv:
         return 0
+    try:
+        return await _run(ctx, argv)
+    except Exception as error:
+        return report_failure(ctx, base_name(argv[0]), error)
+
+
+def report_failure(ctx: ShellContext, name: str, error: Exception) -> int:
+    """Print one line for the exception that ended a command, and return the exit status."""
+    if isinstance(error, BrokenPipeError):
+        return EXIT_SIGPIPE
+    status = error.status if isinstance(error, OptionError) else 1
+    if isinstance(error, PodwireError):
+        text = str(error)
+    elif isinstance(error, OSError):
+        # Commands report errors of the files they are given; the rest are those of their output.
+        text = f"{error.filename or 'write error'}: {os_error_text(error)}"
+    else:
+        ctx.log.error("internal error of the command %r on %s", name, ctx.hostname, exc_info=error)
+        text = f"internal error ({type(error).__name__}); the node's log has the details"
+        status = EXIT_INTERNAL
+    with contextlib.suppress(OSError):  # standard error may be closed
+        ctx.err(f"{name}: {text}\n")
+    return status
+
+
+async def _run(ctx: ShellContext, argv: Sequence[str]) -> int:
     if "/" in argv[0] and is_script(ctx.files, ctx.path(argv[0])):
         argv = _script_line(ctx, argv)
     name = base_name(argv[0])
@@ -91,15 +119,6 @@ async def run_command(ctx: ShellContext, argv: Sequence[str]) -> int:
         status = await (_until_interrupted(ctx, work) if command.interruptible else work)
         await ctx.stdout.drain()
         await ctx.stderr.drain()
-    except BrokenPipeError:
-        return EXIT_SIGPIPE
-    except UsageError as error:
-        ctx.err(f"{name}: {error}\n")
-        return error.status if isinstance(error, OptionError) else 1
-    except OSError as error:
-        # Commands report errors of the files they are given; the rest are those of their output.
-        ctx.err(f"{name}: {error.filename or 'write error'}: {os_error_text(error)}\n")
-        return 1
     finally:
         # The garbage collector closes an abandoned coroutine in another context.
         with contextlib.suppress(ValueError):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import signal
 from dataclasses import replace
 from types import MappingProxyType
@@ -39,7 +40,12 @@ from podwire.emulator.userland.shell.language.tree import (
     can_fail,
 )
 from podwire.emulator.userland.shell.processes import Process
-from podwire.emulator.userland.shell.run import EXIT_SIGINT, EXIT_SIGPIPE, run_command
+from podwire.emulator.userland.shell.run import (
+    EXIT_SIGINT,
+    EXIT_SIGPIPE,
+    report_failure,
+    run_command,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Iterable, Mapping, Sequence
@@ -208,8 +214,13 @@ class Interpreter:
         except ReturnError as return_:
             return return_.status
         except UsageError as error:
-            report(self.ctx, error)
+            with contextlib.suppress(OSError):  # standard error may be closed
+                report(self.ctx, error)
             return EXIT_SYNTAX
+        except (ShellExitError, BrokenPipeError):
+            raise
+        except Exception as error:
+            return report_failure(self.ctx, self.ctx.shell, error)
 
     async def _substitute(self, script: Script) -> str:
         """The output of a command substitution."""

@@ -477,7 +477,7 @@ async def test_a_command_ends_with_its_container(tmp_path: Path) -> None:
 
 
 async def test_a_command_that_breaks_ends_itself_only(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     async def breaks(ctx: ShellContext, argv: list[str]) -> int:
         raise RuntimeError("unforeseen")
@@ -490,8 +490,9 @@ async def test_a_command_that_breaks_ends_itself_only(
         await world.running("web")
         await world.api.until(lambda: "Unhealthy" in world.reasons("web"))
         _, err, status = await execute(world, "web", "which")
-        assert b"RuntimeError: unforeseen" in err
-        assert status["details"]["causes"] == [{"reason": "ExitCode", "message": "1"}]
+        assert err == b"which: internal error (RuntimeError); the node's log has the details\n"
+        assert "RuntimeError: unforeseen" in caplog.text
+        assert status["details"]["causes"] == [{"reason": "ExitCode", "message": "70"}]
         assert "FailedSync" not in world.reasons("web")
         assert world.container("web")["restartCount"] == 0
 
