@@ -297,6 +297,7 @@ class ShellContext:
             send_prompt=self.send_prompt if same_stdin else None,
             stdin=stdin if stdin is not None else self.stdin,
             stdout=stdout if stdout is not None else self.stdout,
+            is_in_shell=self.is_in_shell and stdout is None,
             stderr=stderr if stderr is not None else self.stderr,
         )
 

@@ -11,6 +11,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from podwire.emulator.base.usage import Usage
+    from podwire.emulator.userland.shell.context import ByteSink
 
 # The limit of processes in the background; Kubernetes' default for a pod is some thousand.
 MAX_PROCESSES: Final = 256
@@ -25,6 +26,8 @@ class Process:
     handle: Callable[[str], bool]
     command: str = ""
     signal: int = 0
+    # The standard output of a background job, unless the job redirects it.
+    output: ByteSink | None = None
 
     def send_signal(self, name: str) -> None:
         """Deliver a signal; a process without a handler terminates."""
@@ -81,6 +84,11 @@ class Processes:
         """Register a process until it exits."""
         self.running[process.pid] = process
         process.task.add_done_callback(lambda _: self.running.pop(process.pid, None))
+
+    def writers(self, output: ByteSink | None) -> list[Process]:
+        """Return the running background jobs that keep a stream open."""
+        running = self.running.values() if output is not None else ()
+        return [each for each in running if each.output is output and not each.task.done()]
 
     def signal_first(self, name: str) -> None:
         """Deliver a signal to the container's own program; KILL is its owner's business."""

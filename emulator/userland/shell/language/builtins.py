@@ -32,7 +32,7 @@ _NAME = re.compile(r"[A-Za-z_]\w*", re.ASCII)
 _DECLARE: Final = Syntax("g r x", missing="A a F f I i l n p t u", least=1, in_order=True)
 # There are no links, so -L and -P are the same.
 _CD: Final = Syntax("L P", missing="e", in_order=True, most=1)
-_JOBS: Final = Syntax("p", missing="l n r s x", most=0)
+_JOBS: Final = Syntax("p r", missing="l n s x", most=0)
 _UMASK: Final = Syntax(missing="p S", most=1)
 _UNSET: Final = Syntax("f v", missing="n", in_order=True)
 _WAIT: Final = Syntax("n", missing="f p", in_order=True)
@@ -329,18 +329,22 @@ async def _wait_for_first(shell: Interpreter, chosen: list[Job]) -> int:
 
 
 async def _jobs(shell: Interpreter, words: list[str]) -> int:
-    if _parsed(shell, _JOBS, words) is None:
+    args = _parsed(shell, _JOBS, words)
+    if args is None:
         return 2
-    for job in list(shell.state.jobs.values()):
+    jobs = shell.state.jobs or shell.state.parent_jobs
+    for job in list(jobs.values()):
         state = "Running"
         if job.process.task.done():
+            if job.is_reported or "r" in args:
+                continue
+            job.is_reported = True
+            if "p" not in args:
+                del jobs[job.process.pid]
             status = job.process.status()
             state = f"Done({status})" if status else "Done"
-            del shell.state.jobs[job.process.pid]
-        if "-p" in words:
-            shell.ctx.out(f"{job.process.pid}\n")
-        else:
-            shell.ctx.out(f"[{job.number}]+  {state:26} {job.process.command}\n")
+        line = f"[{job.number}]+  {state:26} {job.process.command}"
+        shell.ctx.out(f"{job.process.pid if 'p' in args else line}\n")
     return 0
 
 

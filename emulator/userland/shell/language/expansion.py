@@ -11,7 +11,13 @@ from podwire.emulator.userland.shell.context import MAX_EXPANSION_BYTES, whole_n
 from podwire.emulator.userland.shell.language import patterns
 from podwire.emulator.userland.shell.language.arithmetic import evaluate
 from podwire.emulator.userland.shell.language.tokens import BLANKS
-from podwire.emulator.userland.shell.language.tree import Arithmetic, Parameter, Substitution, Text
+from podwire.emulator.userland.shell.language.tree import (
+    Arithmetic,
+    Declaration,
+    Parameter,
+    Substitution,
+    Text,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
@@ -50,9 +56,11 @@ class Expander:
         for word in words:
             if _is_plain(word):
                 found.append(word[0].text)
-                continue
-            for each in self._braces(word):
-                found += await self._fields(each)
+            elif isinstance(word, Declaration):
+                found.append(await self.text(word))
+            else:
+                for each in self._braces(word):
+                    found += await self._fields(each)
         return found
 
     async def text(self, word: Word) -> str:
@@ -70,7 +78,7 @@ class Expander:
     async def calculate(self, expression: Word) -> int:
         """The value of an arithmetic expression, which can assign variables."""
         text = await self.text(expression)
-        return evaluate(text, _Numbers(self._ctx.env, self._state))
+        return evaluate(text, _Numbers(self._ctx.env, self._state, self.value))
 
     def _braces(self, word: Word) -> list[Word]:
         """``{1..3}`` and ``{a,b}`` of bash; other shells leave them as they are."""
@@ -190,14 +198,12 @@ class Expander:
 
     async def _default(self, part: Parameter, *, split: bool) -> list[_Piece]:
         """The word in ``${NAME:-WORD}``, whose unquoted text is split too."""
-        pieces: list[_Piece] = []
+        pieces: list[_Piece] = [(_QUOTED, "")] if part.quoted else []
         for each in part.argument:
             if isinstance(each, Text) and not each.quoted:
                 pieces += self._value(each.text, quoted=part.quoted, split=split)
             else:
                 pieces += await self._part(each, split=split)
-        if part.quoted:
-            return [(_QUOTED, "".join([text for _, text in pieces]))]
         return pieces
 
     async def _arguments(self, part: Parameter, *, split: bool) -> list[_Piece]:
@@ -207,7 +213,8 @@ class Expander:
         if operator == "length":
             return [(_QUOTED, str(len(values)))]
         if operator.removeprefix(":") in ("-", "+", "=", "?"):
-            if any(values) == (operator[-1] == "+"):
+            is_set = bool(" ".join(values) if operator[0] == ":" else values)
+            if is_set == (operator[-1] == "+"):
                 return await self._default(part, split=split)
             if operator[-1] == "+":
                 return []
@@ -265,6 +272,12 @@ class Expander:
                 return "".join(sorted(each for each in self._state.options if len(each) == 1))
             case "RANDOM" if self._ctx.env.get(name) is None:
                 return str(self._ctx.rng.randrange(32768))
+            case "SECONDS" if self._ctx.has_bash:
+                start = self._ctx.env.get(name, "0")
+                # Debian's sh has no such timer, so its scripts may keep other numbers there.
+                if start == "0" or self._ctx.shell == "bash":
+                    passed = self._state.now() - self._state.seconds_since
+                    return str((whole_number(start) or 0) + int(passed))
             case "PWD":
                 return self._ctx.cwd
             case "IFS":
@@ -287,15 +300,19 @@ def _is_plain(word: Word) -> TypeGuard[tuple[Text]]:
 class _Numbers(dict[str, str]):
     """The variables that an arithmetic expression reads and assigns."""
 
-    def __init__(self, env: dict[str, str], state: State) -> None:
+    def __init__(
+        self, env: dict[str, str], state: State, value: Callable[[str], str | None]
+    ) -> None:
         super().__init__()
+        self._value = value
         self._env = env
         self._state = state
 
     def get(self, name: str, default: str = "") -> str:  # type: ignore[override]
-        if name not in self._env and "u" in self._state.options:
+        value = self._value(name)
+        if value is None and "u" in self._state.options:
             raise UsageError(f"{name}: parameter not set")
-        return self._env.get(name, default)
+        return default if value is None else value
 
     def __setitem__(self, name: str, value: str) -> None:
         self._state.assign(self._env, name, value)

@@ -77,7 +77,9 @@ class Interpreter:
         self.ctx = ctx
         if state is None:
             pid = ctx.processes.first_pid if ctx.is_first else ctx.processes.next_pid()
-            state = State(list(arguments), set(ctx.env), pid)
+            state = State(
+                list(arguments), set(ctx.env), pid, ctx.clock.monotonic, ctx.clock.monotonic()
+            )
         self.state = state
         self.state.set_options(options, on=True)
         self.expand = Expander(ctx, self.state, self._substitute)
@@ -87,6 +89,9 @@ class Interpreter:
         self.signalled = asyncio.Event()
         # The last command of a container's first process.
         self._last: Node | None = None
+        # Only the outermost shell waits for background jobs, on behalf of its output's reader.
+        self._output = None if ctx.is_in_shell else ctx.stdout
+        ctx.is_in_shell = True
 
     async def run_text(self, text: str) -> int:
         """Run a whole script and return its exit status, 2 for a syntax error."""
@@ -111,10 +116,10 @@ class Interpreter:
             self.hang_up()
 
     def hang_up(self) -> None:
-        """End the jobs whose output has lost its reader."""
-        for job in self.state.jobs.values():
-            if job.writes and not job.process.task.done():
-                job.process.send_signal("HUP")
+        """End the jobs whose output has lost its reader, and those of a shell that was killed."""
+        own = [job.process for job in self.state.jobs.values() if job.process.output]
+        for process in (*own, *self.ctx.processes.writers(self._output)):
+            process.send_signal("HUP")
 
     def register(self, task: asyncio.Task[int]) -> Process:
         """Let ``kill`` find this shell."""
@@ -137,7 +142,7 @@ class Interpreter:
         return await self._catch_errors(self._sequence(tree))
 
     async def finish(self, status: int) -> int:
-        """End the shell: run the trap for EXIT, then end or wait for background jobs."""
+        """End the shell: run the trap for EXIT, and let its background jobs continue."""
         state = self.state
         if action := state.traps.pop("EXIT", ""):
             self.ctx.status = status
@@ -145,11 +150,10 @@ class Interpreter:
                 await self._catch_errors(self.run_lines(action))
             except ShellExitError as exit_:
                 status = exit_.status
-        # What can still write to this shell's output keeps its reader waiting.
-        waiting = [job.process.task for job in state.jobs.values() if job.writes]
+        state.jobs.clear()
         is_interactive = self.ctx.tty or self.ctx.send_prompt is not None
-        if waiting and not (is_interactive or self.ctx.is_first):
-            await pipelines.until_interrupted(self, asyncio.wait(waiting))
+        if not (is_interactive or self.ctx.is_first):
+            await pipelines.wait_for_writers(self, self._output)
         return status
 
     async def call(self, words: Sequence[str]) -> int:
@@ -231,6 +235,7 @@ class Interpreter:
             status = await inner.subshell(inner._sequence(script))
         except BrokenPipeError:
             status = EXIT_SIGPIPE
+        await pipelines.wait_for_writers(inner, buffer)
         self._substituted = status
         return buffer.data.decode("utf-8", "surrogateescape").replace("\0", "").rstrip("\n")
 
@@ -336,6 +341,7 @@ class Interpreter:
                 if not node.subshell:
                     return await self._sequence(node.body)
                 inner = self.fork()
+                inner.state.parent_jobs = {}
                 return await inner.subshell(inner._sequence(node.body))
             case Function():
                 self.state.functions[node.name] = node.body

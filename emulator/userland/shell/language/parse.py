@@ -26,6 +26,7 @@ from podwire.emulator.userland.shell.language.tree import (
     Case,
     Condition,
     CountingFor,
+    Declaration,
     For,
     Function,
     Group,
@@ -46,6 +47,7 @@ if TYPE_CHECKING:
 __all__ = ["MAX_NESTING", "parse"]
 
 _RESERVED = frozenset(("then", "do", "done", "fi", "else", "elif", "esac", "}"))
+_DECLARING = frozenset(("declare", "export", "local", "readonly", "typeset"))
 _ASSIGNMENT = re.compile(r"([A-Za-z_]\w*)(\+?)=", re.ASCII)
 _NAME = re.compile(r"[A-Za-z_]\w*", re.ASCII)
 _FUNCTION_NAME = re.compile(r"[\w.:+@-]+")
@@ -307,7 +309,7 @@ class _Parser:
         redirects: list[Redirect] = []
         if self._lexer.peek().kind == "word" and self._lexer.peek().text in _RESERVED:
             self.unexpected()
-        line = self._lexer.line
+        name, line = "", self._lexer.line
         while True:
             token = self._lexer.peek()
             if token.kind == "redirect":
@@ -321,7 +323,10 @@ class _Parser:
                 value = _value(token.word, assignment.end())
                 assignments.append((assignment[1], value, bool(assignment[2])))
                 continue
-            words.append(token.word)
+            name, word = name or token.text, token.word
+            if assignment and name in _DECLARING:
+                word = Declaration((Text(assignment[0], True), *_value(word, assignment.end())))
+            words.append(word)
             if len(words) == 1 and not assignments and not redirects and self._op("("):
                 if not _FUNCTION_NAME.fullmatch(token.text):
                     raise ScriptSyntaxError("syntax error: bad function name")
@@ -396,6 +401,6 @@ def _value(word: Word, length: int) -> Word:
     first = word[0]
     assert isinstance(first, Text)
     rest = first.text[length:]
-    if rest == "~" or rest.startswith("~/"):
+    if (rest == "~" and len(word) == 1) or rest.startswith("~/"):
         return (home_directory(), Text(rest[1:], False), *word[1:])
     return (Text(rest, False), *word[1:])

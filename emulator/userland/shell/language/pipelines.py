@@ -18,8 +18,10 @@ from podwire.emulator.userland.shell.run import EXIT_SIGPIPE
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Sequence
 
+    from podwire.emulator.userland.shell.context import ByteSink
     from podwire.emulator.userland.shell.language.interpreter import Interpreter
     from podwire.emulator.userland.shell.language.tree import AndOr, Node
+    from podwire.emulator.userland.shell.processes import Processes
 
 
 async def run_piped(shell: Interpreter, commands: Sequence[Node]) -> int:
@@ -50,9 +52,24 @@ async def _stage(shell: Interpreter, command: Node, source: Pipe | None, sink: P
         return EXIT_SIGPIPE
     finally:
         if sink is not None:
-            sink.close_write()
+            _close_after_jobs(ctx.processes, sink)
         if source is not None:
             source.close_read()
+
+
+def _close_after_jobs(processes: Processes, pipe: Pipe) -> None:
+    """Close a pipe's write end when the last background job that has it open exits."""
+    if writers := processes.writers(pipe):
+        writers[0].task.add_done_callback(lambda _: _close_after_jobs(processes, pipe))
+    else:
+        pipe.close_write()
+
+
+async def wait_for_writers(shell: Interpreter, output: ByteSink | None) -> None:
+    """Wait until no background job has a stream open, as the stream's reader would."""
+    while tasks := [each.task for each in shell.ctx.processes.writers(output)]:
+        if await until_interrupted(shell, asyncio.wait(tasks)):
+            return
 
 
 async def start_job(shell: Interpreter, tree: AndOr) -> int:
@@ -61,9 +78,9 @@ async def start_job(shell: Interpreter, tree: AndOr) -> int:
     if len(processes.running) >= MAX_PROCESSES:
         raise UsageError(f"can't fork: more than {MAX_PROCESSES} background processes")
     inner = shell.fork(keeps_stack=False)
-    inner.ctx.stdin, inner.ctx.tty, inner.ctx.send_prompt = reader_of(b""), False, None
+    inner.ctx.stdin, inner.ctx.tty, inner.ctx.send_prompt = reader_of(""), False, None
     inner.ctx.interrupt = asyncio.Event()
-    inner.state.conditions = 0
+    inner.state.conditions, inner.state.parent_jobs = 0, {}
 
     async def run() -> int:
         CURRENT_OWNER.set(Owner(inner.ctx.shell, pid, processes.running))
@@ -75,9 +92,10 @@ async def start_job(shell: Interpreter, tree: AndOr) -> int:
     pid = processes.next_pid()
     task = asyncio.create_task(run(), name=f"shell.job.{pid}")
     process = Process(pid, task, inner.receive_signal, tree.background)
+    process.output = shell.ctx.stdout if _writes(tree) else None
     processes.add(process)
     number = max((job.number for job in state.jobs.values()), default=0) + 1
-    state.jobs[pid] = Job(number, process, writes=_writes(tree))
+    state.jobs[pid] = Job(number, process)
     state.background = str(pid)
     if shell.ctx.tty or shell.ctx.send_prompt is not None:
         shell.ctx.err(f"[{number}] {pid}\n")

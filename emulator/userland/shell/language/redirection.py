@@ -104,10 +104,10 @@ async def _connect(ctx: ShellContext, path: str) -> _Connection:
         interrupted.cancel()
 
 
-def reader_of(data: bytes) -> asyncio.StreamReader:
+def reader_of(text: str) -> asyncio.StreamReader:
     """A stream with this content."""
     reader = asyncio.StreamReader()
-    reader.feed_data(data)
+    reader.feed_data(text.encode("utf-8", "surrogateescape"))
     reader.feed_eof()
     return reader
 
@@ -175,11 +175,11 @@ async def _redirect(
     for each in redirects:
         fd, mode = each.fd, each.mode
         if isinstance(each.target, HereDocument):
-            streams[fd] = reader_of((await expander.text(each.target.body)).encode())
+            streams[fd] = reader_of(await expander.text(each.target.body))
             continue
         name = await expander.text(each.target)
         if mode == "<<<":
-            streams[fd] = reader_of(f"{name}\n".encode())
+            streams[fd] = reader_of(f"{name}\n")
             continue
         if mode in ("<&", ">&") and (name == "-" or name.isdecimal()):
             if name != "-" and int(name) not in streams:

@@ -9,7 +9,7 @@ from podwire.emulator.base.errors import UsageError
 
 if TYPE_CHECKING:
     import asyncio
-    from collections.abc import Iterable
+    from collections.abc import Callable, Iterable
 
     from podwire.emulator.userland.shell.context import ByteSink
     from podwire.emulator.userland.shell.language.tree import Node
@@ -51,11 +51,12 @@ class ReturnError(Exception):
 
 @dataclass(slots=True)
 class Job:
-    """A process that a shell has started in the background; ``writes`` to the shell's output."""
+    """A process that a shell has started in the background."""
 
     number: int
     process: Process
-    writes: bool
+    # ``jobs -p`` lists a finished job once; ``wait`` still returns its status.
+    is_reported: bool = False
 
 
 @dataclass(slots=True)
@@ -70,6 +71,9 @@ class State:
     arguments: list[str]
     exported: set[str]
     pid: int
+    now: Callable[[], float]
+    # When the shell started, or SECONDS was last assigned.
+    seconds_since: float
     readonly: set[str] = field(default_factory=set)
     functions: dict[str, Node] = field(default_factory=dict)
     options: set[str] = field(default_factory=set)
@@ -79,6 +83,8 @@ class State:
     # What ``local -r`` and ``-x`` have marked: the function's depth, the letter and the name.
     local_marks: list[tuple[int, str, str]] = field(default_factory=list)
     jobs: dict[int, Job] = field(default_factory=dict)
+    # Those of the parent shell, which ``jobs`` lists in ``$(…)`` and in a pipeline.
+    parent_jobs: dict[int, Job] = field(default_factory=dict)
     signals: list[str] = field(default_factory=list)
     background: str = ""
     # The number of enclosing loops, and of enclosing conditions, in which errexit does not count.
@@ -104,6 +110,7 @@ class State:
             scopes=[dict(scope) for scope in self.scopes],
             local_marks=list(self.local_marks),
             jobs={},
+            parent_jobs=dict(self.jobs or self.parent_jobs),
             signals=[],
         )
 
@@ -118,6 +125,8 @@ class State:
             if self.used > MAX_VARIABLES_CHARS:
                 raise UsageError(f"variables exceed {MAX_VARIABLES_CHARS} characters")
         env[name] = value
+        if name == "SECONDS":
+            self.seconds_since = self.now()
         if "a" in self.options:
             self.exported.add(name)
 

@@ -381,6 +381,9 @@ class Lexer:
         """The word up to one of the characters ``ends``, which is taken too."""
         text = self.text
         parts: list[Part] = []
+        if has_quotes and text.startswith(("~/", "~}"), self.at):
+            parts.append(home_directory())
+            self.at += 1
         while self.at < len(text):
             char = text[self.at]
             if char in ends:

@@ -61,6 +61,10 @@ Part = Text | Parameter | Substitution | Arithmetic
 Word = tuple[Part, ...]
 
 
+class Declaration(Word):
+    """``NAME=VALUE`` after ``export`` or ``local``; as in an assignment, it is not split."""
+
+
 class HereDocument:
     """The text after ``<<``, which is read when its line has ended."""
 
