@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import re
 from typing import Final
 
 from podwire.emulator.userland.shell.commands.processes.kill import signal_name
 from podwire.emulator.userland.shell.commands.processes.listing import Row, list_processes
 from podwire.emulator.userland.shell.context import Command, ShellContext
 from podwire.emulator.userland.shell.options import Arguments, OptionError, Syntax
+from podwire.emulator.userland.shell.regex import compile_posix
 
 _SELECTING: Final = "f|full x|exact c|count i|ignore-case n|newest o|oldest u|U|euid|uid= P|parent="
 _SYNTAXES: Final = {
@@ -74,9 +74,9 @@ def _matches(row: Row, args: Arguments) -> bool:
         return False
     if str(row.ppid) not in args.value("P", str(row.ppid)).split(","):
         return False
-    match = re.fullmatch if "x" in args else re.search
+    pattern = compile_posix("".join(args.operands), extended=True, ignore_case="i" in args)
     text = row.command if "f" in args else row.name
-    return bool(match("".join(args.operands), text, re.IGNORECASE if "i" in args else 0))
+    return bool(pattern.fullmatch(text) if "x" in args else pattern.search(text))
 
 
 COMMAND: Final = Command(pgrep, usage="usage: pgrep [-fx] PATTERN | pkill | pidof NAME | killall")
