@@ -8,8 +8,10 @@ nodesPerMachine: 10
 # It cannot change after the installation.
 network: ""
 # The text of a cluster file without `nodes`: --set-file clusterFile=cluster.yaml
-# It cannot change after the installation.
+# It cannot change after the installation, unless the first machine rejects it.
 clusterFile: ""
+# The names of the plug-in networks in your image, which the cluster file may then select.
+networkPlugins: []
 
 # Build the image from the Dockerfile, and push it to a registry that your cluster can reach.
 image:
@@ -67,3 +69,6 @@ machine:
   tolerations: []
   affinity: {}
   podAnnotations: {}
+  # Fields that replace those of the container's restricted security context.  Real images need
+  # user namespaces: {privileged: true, allowPrivilegeEscalation: true}
+  securityContext: {}

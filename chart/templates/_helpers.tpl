@@ -23,6 +23,14 @@ helm.sh/chart: {{ $root.Chart.Name }}-{{ $root.Chart.Version | replace "+" "_" }
 {{ (fromYaml .Values.clusterFile).name | default "podwire" }}
 {{- end }}
 
+{{/* The image settings that each machine must allow itself, as JSON; empty if there are none. */}}
+{{- define "podwire.images" -}}
+{{- $images := (fromYaml .Values.clusterFile).images -}}
+{{- if and (kindIs "map" $images) (or $images.hostPaths (ne (toString ($images.source | default "built-in")) "built-in")) -}}
+{{ pick $images "source" "hostPaths" | toJson }}
+{{- end -}}
+{{- end }}
+
 {{/* The first machine's address for the other pods. */}}
 {{- define "podwire.address" -}}
 {{ .Release.Name }}:{{ .Values.service.port | int }}
@@ -55,16 +63,19 @@ imagePullSecrets: {{ toJson . }}
 {{- end }}
 {{- end }}
 
-{{/* What all containers have in common.  It ends within the list `env`. */}}
+{{/*
+What all containers have in common.  Takes (list $ SECURITY-CONTEXT), whose fields replace the
+restricted ones.  It ends within the list `env`.
+*/}}
 {{- define "podwire.container" -}}
+{{- $security := dict "allowPrivilegeEscalation" false "readOnlyRootFilesystem" true "capabilities" (dict "drop" (list "ALL")) -}}
+{{- range $field, $value := last . }}{{ $_ := set $security $field $value }}{{ end -}}
+{{- with first . -}}
 {{- $tag := .Values.image.tag -}}
 image: {{ printf "%s:%v" .Values.image.repository (kindIs "string" $tag | ternary $tag (int64 $tag)) | quote }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 terminationMessagePolicy: FallbackToLogsOnError
-securityContext:
-  allowPrivilegeEscalation: false
-  readOnlyRootFilesystem: true
-  capabilities: {drop: [ALL]}
+securityContext: {{ toJson $security }}
 env:
   - {name: HOME, value: /var/lib/podwire}
   {{- /* A subdirectory, because the root of a volume belongs to root. */}}
@@ -72,6 +83,7 @@ env:
   - name: PODWIRE_TOKEN
     valueFrom:
       secretKeyRef: {name: {{ include "podwire.secret" . | quote }}, key: token}
+{{- end }}
 {{- end }}
 
 {{/* After its first success, the check takes 20 s on purpose, so that it runs rarely. */}}

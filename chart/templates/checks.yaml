@@ -22,17 +22,9 @@
 {{- if hasKey $file "nodes" }}
 {{- fail "clusterFile must not have the field nodes: set machines and nodesPerMachine instead" }}
 {{- end }}
-{{- $fields := list
-  "apiVersion" "kind" "name" "nodes" "network" "serviceCIDR" "nodeNetwork" "controlPlane" "etcd"
-  "nodePortRange" "dockerBridge" "dns" "externalDNS" "controlTraffic" "era" "open" "nodeNames"
-  "timings" "rbac" "systemPods" "images" "kubeProxy" "zones" "loadBalancerMode" "loadBalancerPool"
-  "ipFamily" "addons" "clients" "racks" "spines" "routers" "links" }}
 {{- range $field, $value := $file }}
 {{- if and $value (has $field (list "racks" "spines" "routers" "links")) }}
 {{- fail (printf "clusterFile has the field %s, but routers on many machines are not emulated" $field) }}
-{{- end }}
-{{- if not (has $field $fields) }}
-{{- fail (printf "clusterFile has the unknown field %s (see docs/cluster-file.md)" $field) }}
 {{- end }}
 {{- end }}
 
@@ -71,5 +63,17 @@
 {{- range until (sub 24 $length | int) }}{{ $subnets = mul $subnets 2 }}{{ end }}
 {{- if ge $nodes $subnets }}
 {{- fail (printf "network.podCIDR %s is too small for %d nodes: use a shorter prefix" $podCIDR $nodes) }}
+{{- end }}
+{{- end }}
+
+{{- /* An upgrade does not validate the file with which the cluster was installed. */}}
+{{- $installed := lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-cluster" .Release.Name) }}
+{{- if ne .Values.clusterFile (dig "data" "clusterFile" "" $installed) }}
+{{- $schema := .Files.Get "files/cluster.schema.json" | fromJson }}
+{{- include "podwire.validate" (list $schema (omit $file "network") "") }}
+{{- if hasKey $schema.definitions (toString $type) }}
+{{- include "podwire.validate" (list (get $schema.definitions $type) $network "network") }}
+{{- else if not (has $type (.Values.networkPlugins | default list)) }}
+{{- fail (printf "clusterFile has the unknown network %v: use one of %s, or list your image's plug-in in networkPlugins" $type (keys $schema.definitions | sortAlpha | join ", ")) }}
 {{- end }}
 {{- end }}

@@ -15,9 +15,9 @@ spec:
   template:
     metadata:
       labels: {{- include "podwire.selector" (list . "first") | nindent 8 }}
-      {{- with .Values.first.podAnnotations }}
-      annotations: {{ toJson . }}
-      {{- end }}
+      {{- /* A corrected cluster file replaces the pod, instead of waiting for its back-off. */}}
+      {{- $checksum := dict "podwire.dev/cluster-file" (sha256sum .Values.clusterFile) }}
+      annotations: {{ merge $checksum .Values.first.podAnnotations | toJson }}
     spec:
       {{- include "podwire.pod" (list . .Values.first) | nindent 6 }}
       containers:
@@ -28,8 +28,8 @@ spec:
             - /etc/podwire/cluster/cluster.yaml
             {{- end }}
             - --nodes=0
-            {{- /* Not the pod's address: kubectl port-forward connects to loopback. */}}
-            - --listen=0.0.0.0
+            {{- /* Both IP families, and not only the pod's address: kubectl port-forward connects to loopback. */}}
+            - --listen=[::]
             {{- with .Values.network }}
             - --network={{ . }}
             {{- end }}
@@ -46,7 +46,7 @@ spec:
             {{- if $etcd.userSecret }}
             - --user=$(ETCD_USER)
             {{- end }}
-          {{- include "podwire.container" . | nindent 10 }}
+          {{- include "podwire.container" (list . dict) | nindent 10 }}
             {{- with $etcd.userSecret }}
             - name: ETCD_USER
               valueFrom:

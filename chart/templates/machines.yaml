@@ -30,8 +30,15 @@ spec:
       containers:
         - name: podwire
           {{- /* A machine has the name of its pod, so a replaced pod gets the same nodes. */}}
-          args: [machines, join, {{ include "podwire.address" . | quote }}, --nodes={{ $own }}]
-          {{- include "podwire.container" . | nindent 10 }}
+          args:
+            - machines
+            - join
+            - {{ include "podwire.address" . | quote }}
+            - --nodes={{ $own }}
+            {{- with include "podwire.images" . }}
+            - {{ printf "--images=%s" . | quote }}
+            {{- end }}
+          {{- include "podwire.container" (list . .Values.machine.securityContext) | nindent 10 }}
           ports:
             - {name: machines, containerPort: 6444}
           {{- include "podwire.probe" . | nindent 10 }}

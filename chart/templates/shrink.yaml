@@ -29,7 +29,7 @@ spec:
             - -c
             - | {{- .Files.Get "files/shrink.py" | nindent 14 }}
           args: {{ list (include "podwire.address" .) (include "podwire.cluster" .) .Release.Name (int .Values.machines | toString) | toJson }}
-          {{- include "podwire.container" . | nindent 10 }}
+          {{- include "podwire.container" (list . dict) | nindent 10 }}
           resources:
             requests: {cpu: 100m, memory: {{ div (include "podwire.machineBytes" .) 1000000 }}M}
           volumeMounts:

@@ -1,10 +1,14 @@
-"""Writes the generated files of docs/: ``make generate``."""
+"""Writes the generated files of docs/ and chart/: ``make generate``."""
 
 from __future__ import annotations
+
+import json
 
 from docs.tools import ROOT, api_reference, cli_reference, cluster_reference
 from podwire.agents import networks
 from podwire.emulator.cluster.spec.schema import cluster_schema, schema_text
+
+DOCUMENTATION = ("description", "default")
 
 
 def generated() -> dict[str, str]:
@@ -16,7 +20,18 @@ def generated() -> dict[str, str]:
         "docs/extension-api.md": api_reference.generate_extensions(),
         "docs/cluster-file.md": cluster_reference.generate(page, cluster_schema(networks.NAMES)),
         "docs/cluster.schema.json": schema_text(networks.NAMES),
+        "chart/files/cluster.schema.json": _chart_schema(),
     }
+
+
+def _chart_schema() -> str:
+    """Return the schema without documentation; a chart can read only its own files."""
+
+    def without_documentation(schema: dict[str, object]) -> dict[str, object]:
+        return {key: value for key, value in schema.items() if key not in DOCUMENTATION}
+
+    schema = json.loads(schema_text(networks.NAMES), object_hook=without_documentation)
+    return json.dumps(schema, separators=(",", ":")) + "\n"
 
 
 def main() -> None:

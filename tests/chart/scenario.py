@@ -19,8 +19,11 @@ from tests.support.paths import ROOT
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+    from tests.support.harness import Done
+
 CHART: Final = str(ROOT / "chart")
 WAIT_S: Final = 300
+SMALL: Final = {"machines": 1, "nodesPerMachine": 1, "persistence": {"enabled": False}}
 # The kubelets have no storage provisioner.
 VOLUME: Final = """
 apiVersion: v1
@@ -158,6 +161,17 @@ def test_a_deleted_pod_returns_with_its_nodes(lab: Lab) -> None:
     assert lab.nodes() == before
 
 
+def test_a_deleted_pod_returns_with_a_new_token(lab: Lab) -> None:
+    replaced = lab.real.kubectl(
+        "exec", "lab-first-0", "--", "podwire", "machines", "token", "--new"
+    )
+    assert "Secret" in replaced.err
+    patch = json.dumps({"stringData": {"token": replaced.out.strip()}})
+    lab.real.kubectl("patch", "secret", "lab-token", "--patch-file=/dev/stdin", stdin=patch)
+    lab.replace_pod("lab-machine-1")
+    wait_for("the page arrives", lab.gets_page, WAIT_S)
+
+
 def test_scale_up(lab: Lab) -> None:
     def pods() -> set[str]:
         return {pod["metadata"]["uid"] for pod in lab.real.get("pods")["items"]}
@@ -191,11 +205,10 @@ def test_a_cluster_file_and_an_external_etcd(lab: Lab, tmp_path: Path) -> None:
     options = [f"--{kind}-client-urls={url}" for kind in ("listen", "advertise")]
     options += ["--listen-peer-urls=http://127.0.0.1:12380", f"--data-dir={tmp_path}/etcd"]
     values = {
-        "machines": 1,
-        "nodesPerMachine": 1,
-        "clusterFile": "apiVersion: podwire.dev/v1alpha1\nkind: Cluster\nname: other\n",
+        **SMALL,
+        "clusterFile": "apiVersion: podwire.dev/v1alpha1\nkind: Cluster\nname: other\n"
+        "images: {source: local}\n",
         "network": "gossip",
-        "persistence": {"enabled": False},
         "etcd": {"endpoints": [url]},
     }
     install = ["helm", "install", "other", CHART, "--values=-", "--wait", f"--timeout={WAIT_S}s"]
@@ -209,3 +222,40 @@ def test_a_cluster_file_and_an_external_etcd(lab: Lab, tmp_path: Path) -> None:
             assert "gossip" in str(found["network"])
         finally:
             etcd.kill()
+
+
+def test_an_upgrade_corrects_a_rejected_cluster_file(lab: Lab) -> None:
+    def helm(action: str, file: str, *options: str) -> Done:
+        values = {**SMALL, "clusterFile": file}
+        command = ["helm", action, "typo", CHART, "--values=-", f"--timeout={WAIT_S}s", *options]
+        return lab.real.run(command, stdin=json.dumps(values), timeout_s=2 * WAIT_S, check=False)
+
+    def is_rejected() -> bool:
+        return "cluster.yaml: " in lab.real.kubectl("describe", "pod/typo-first-0", check=False).out
+
+    # The schema does not cover rules between fields.
+    assert helm("install", "{serviceCIDR: 10.2.0.0/16, network: {podCIDR: 10.2.0.0/16}}").code == 0
+    wait_for("the first machine rejects the file", is_rejected, WAIT_S)
+    corrected = helm("upgrade", "serviceCIDR: 10.4.0.0/16", "--wait")
+    assert corrected.code == 0, corrected.err
+    assert "clusterFile cannot change" in helm("upgrade", "serviceCIDR: 10.5.0.0/16").err
+    lab.real.run(["helm", "uninstall", "typo"])
+
+
+def test_a_real_image_runs_in_a_privileged_machine(lab: Lab) -> None:
+    security = {"privileged": True, "allowPrivilegeEscalation": True}
+    values = {
+        **SMALL,
+        "clusterFile": "images: {source: local}",
+        "machine": {"securityContext": security},
+    }
+    install = ["helm", "install", "real", CHART, "--namespace=open", "--create-namespace", "--wait"]
+    lab.real.run([*install, "--values=-"], stdin=json.dumps(values), timeout_s=2 * WAIT_S)
+    podwire = ["exec", "--namespace=open", "--stdin", "real-machine-0", "--", "podwire"]
+    with open(f"{os.environ['LAB']}/pause.tar", "rb") as image:
+        load = ["kubectl", *podwire, "images", "load", "-"]
+        subprocess.run(load, stdin=image, env=lab.real.env, check=True, timeout=WAIT_S)
+    lab.real.kubectl(*podwire, "kubectl", "run", "pause", "--image=localhost/pause:1", stdin="")
+    wait = ["kubectl", "wait", "--for=condition=Ready", "pod/pause", "--timeout=50s"]
+    ready = lab.real.kubectl(*podwire, *wait, stdin="", check=False)
+    assert ready.code == 0, lab.real.kubectl(*podwire, "kubectl", "describe", "pods", stdin="").out

@@ -89,8 +89,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--listen",
         metavar="HOST[:PORT]",
-        help="let other machines join at this address (default port: 6444); the join token is "
-        "PODWIRE_TOKEN, or a random one",
+        help="let other machines join at this address (default port: 6444; '[::]' is every IPv4 "
+        "and IPv6 address); the join token is PODWIRE_TOKEN, or a random one",
     )
     parser.add_argument(
         "--machine",

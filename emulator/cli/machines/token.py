@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+import sys
 from typing import TYPE_CHECKING
 
 from podwire.emulator.base.errors import UsageError
@@ -25,6 +27,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
+    from podwire.emulator.cluster.multihost.first.opening import TOKEN_VARIABLE
     from podwire.emulator.cluster.multihost.link.identity import new_token, read_token
 
     check_cluster_name(args.name)
@@ -45,4 +48,10 @@ def run(args: argparse.Namespace) -> int:
         raise
     except OSError as error:
         raise UsageError(f"{error.filename or directory}: {error.strerror}") from None
+    if args.new and os.environ.get(TOKEN_VARIABLE):
+        print(
+            f"podwire: {TOKEN_VARIABLE} has an old token, with which no machine can join; update "
+            "it where it is set (with Helm, in the release's Secret)",
+            file=sys.stderr,
+        )
     return 0

@@ -138,6 +138,20 @@ def test_it_passes_lint_and_matches_this_release(helm: Helm) -> None:
         ({"clusterFile": "network: {podCIDR: 10.244.0.0/16}", "machines": 26}, "too small"),
         ({"clusterFile": "nodeNetwork: {cidr: 172.17.4.0/24}", "machines": 6}, "too small"),
         ({"clusterFile": "netwrk: calico"}, "unknown field netwrk"),
+        ({"clusterFile": "name: Lab_1"}, 'invalid name "Lab_1": it must match'),
+        ({"clusterFile": f"name: {'a' * 41}"}, "at most 40 characters"),
+        ({"clusterFile": "network: {type: falnnel}"}, "unknown network falnnel"),
+        ({"clusterFile": "network: falnnel"}, "unknown network falnnel"),
+        ({"clusterFile": "network: {backend: udp}"}, "use one of vxlan, host-gw"),
+        ({"clusterFile": "network: {blockSize: 26}"}, "unknown field network.blockSize"),
+        ({"clusterFile": "network: {blockSize: 8}", "network": "calico"}, "the minimum is 20"),
+        ({"clusterFile": "rbac: maybe"}, "of the type boolean"),
+        ({"clusterFile": "clients: 1.5"}, "of the type integer"),
+        ({"clusterFile": "clients: 101"}, "the maximum is 100"),
+        ({"clusterFile": "zones: {delay: 1ms}"}, "the field count is missing"),
+        ({"clusterFile": "images: local"}, "of the type object"),
+        ({"clusterFile": "images: {hostPaths: [srv]}"}, "invalid images.hostPaths[0]"),
+        ({"first": {"securityContext": {"privileged": True}}}, "securityContext"),
         ({"image": {"repository": "registry.example/podwire:0.2.0"}}, "set image.tag"),
         ({"service": {"nodePort": 30444}}, "service.nodePort needs"),
     ],
@@ -154,7 +168,7 @@ def test_podwire_accepts_the_arguments(helm: Helm) -> None:
         container(objects[f"StatefulSet/lab-{each}"]) for each in ("first", "machine")
     )
     up = complete_parser().parse_args(first["args"])
-    assert (up.nodes, up.network) == (0, "calico")
+    assert (up.nodes, up.network, up.listen) == (0, "calico", "[::]")
     assert up.etcd_endpoints == "https://etcd-0:2379,https://etcd-1:2379"
     assert complete_parser().parse_args(machine["args"]).nodes == 10
     assert "lab:7000" in machine["args"]
@@ -169,6 +183,36 @@ def test_every_field_of_a_cluster_file_is_known(helm: Helm) -> None:
     fields = json.loads((ROOT / "docs/cluster.schema.json").read_text())["properties"]
     file = json.dumps(dict.fromkeys(fields.keys() - {"nodes"}))
     assert helm.render({"clusterFile": file, "image": {"repository": "registry.example:5000/a"}})
+
+
+@pytest.mark.parametrize("network", networks.NAMES)
+def test_the_defaults_of_a_cluster_file_are_valid(helm: Helm, network: str) -> None:
+    def defaults(schema: dict[str, Any]) -> Any:
+        fields = schema.get("properties", {})
+        if fields and "required" not in schema:
+            return {name: defaults(each) for name, each in fields.items()}
+        return schema.get("default")
+
+    schema = json.loads((ROOT / "docs/cluster.schema.json").read_text())
+    file = defaults(schema) | {"spines": None}
+    file["network"] = defaults(schema["definitions"][network]) | {"type": network}
+    del file["nodes"]
+    assert helm.render({"clusterFile": json.dumps(file)})
+
+
+def test_a_listed_plugin_network_is_accepted(helm: Helm) -> None:
+    assert helm.render({"clusterFile": "network: {type: own, size: 1}", "networkPlugins": ["own"]})
+
+
+def test_machines_allow_the_images_of_the_cluster_file(helm: Helm) -> None:
+    images = {"source": "registry", "hostPaths": ["/srv"]}
+    security = {"privileged": True, "allowPrivilegeEscalation": True}
+    file = json.dumps({"images": images | {"unknown": "stand-in"}})
+    objects = helm.render({"clusterFile": file, "machine": {"securityContext": security}})
+    machine = container(objects["StatefulSet/lab-machine"])
+    assert complete_parser().parse_args(machine["args"]).images == images
+    assert machine["securityContext"].items() > security.items()
+    assert "privileged" not in container(objects["StatefulSet/lab-first"])["securityContext"]
 
 
 def test_ip_families_and_pairs_of_ranges_are_checked(helm: Helm) -> None:

@@ -48,7 +48,7 @@ class Channel(asyncio.Protocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast("asyncio.Transport", transport)
-        self.peer_host = (transport.get_extra_info("peername") or ("",))[0]
+        self.peer_host = unmapped((transport.get_extra_info("peername") or ("",))[0])
         self._transport.set_write_buffer_limits(BUFFER_BYTES)
         sock = transport.get_extra_info("socket")
         with contextlib.suppress(OSError, AttributeError):
@@ -154,3 +154,8 @@ class Channel(asyncio.Protocol):
             link.lose("the connection ended")
         elif self._is_open:
             self._transport.resume_reading()
+
+
+def unmapped(host: str) -> str:
+    """Return the IPv4 address of a peer that a socket for both families reports as IPv6."""
+    return host.removeprefix("::ffff:") if "." in host else host

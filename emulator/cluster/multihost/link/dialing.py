@@ -35,7 +35,9 @@ def parse_address(text: str) -> tuple[str, int]:
         host, port = found[1] or found[2], int(found[3] or DEFAULT_PORT)
         if port < 1 << 16 and all(0 < len(each) < 64 for each in host.removesuffix(".").split(".")):
             return host, port
-    raise UsageError(f"invalid address {text!r}: expected HOST or HOST:PORT")
+    is_bare = text.count(":") > 1 and "[" not in text
+    hint = "; put an IPv6 address in brackets, as in '[fd00::1]' or '[::]:6444'" if is_bare else ""
+    raise UsageError(f"invalid address {text!r}: expected HOST or HOST:PORT{hint}")
 
 
 def format_address(address: tuple[str, int]) -> str:

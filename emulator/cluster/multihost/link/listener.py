@@ -14,7 +14,13 @@ from typing import TYPE_CHECKING, Final, cast
 
 from podwire.emulator.base.errors import UsageError, WireError
 from podwire.emulator.base.rate_limited_warnings import RateLimitedWarnings
-from podwire.emulator.cluster.multihost.link.channel import ENROLL_S, HANDSHAKE_S, Channel, Rejected
+from podwire.emulator.cluster.multihost.link.channel import (
+    ENROLL_S,
+    HANDSHAKE_S,
+    Channel,
+    Rejected,
+    unmapped,
+)
 from podwire.emulator.cluster.multihost.link.frames import (
     MAX_NOTE_BYTES,
     Kind,
@@ -60,11 +66,15 @@ async def listen(
 
     ``is_known(name, fingerprint)`` decides whether a machine may link.  ``on_link`` sets a link's
     callbacks before its first frame.  ``on_application(application, host)`` raises UsageError to
-    reject the applicant, and OSError to make it try again.
+    reject the applicant, and OSError to make it try again.  The host ``::`` serves both families.
     """
+    if host == "::" and not socket.has_dualstack_ipv6():
+        host = "0.0.0.0"
     found = await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM)
     family, _, _, _, address = min(found, key=lambda each: each[0] != socket.AF_INET)
-    sock = socket.create_server(address, family=family, backlog=MAX_UNAUTHENTICATED)
+    sock = socket.create_server(
+        address, family=family, backlog=MAX_UNAUTHENTICATED, dualstack_ipv6=host == "::"
+    )
     sock.setblocking(False)
     return Listener(sock, identity, _Callbacks(is_known, on_link, on_application, token))
 
@@ -109,7 +119,7 @@ class Listener:
             return
         if len(self._unauthenticated) >= MAX_UNAUTHENTICATED:
             self._evict()
-        task = self._loop.create_task(self._serve(sock, host))
+        task = self._loop.create_task(self._serve(sock, unmapped(host)))
         self._handshakes.add(task)
         self._unauthenticated[task] = host
         task.add_done_callback(self._forget)
