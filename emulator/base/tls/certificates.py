@@ -34,15 +34,16 @@ def new_certificate(
     public_key: ec.EllipticCurvePublicKey,
     now: datetime.datetime,
     rng: random.Random | None = None,
+    since: datetime.datetime | None = None,
 ) -> x509.CertificateBuilder:
-    """A certificate that is valid from now on, for its issuer to add extensions and sign."""
+    """Begin a certificate that is valid from ``since`` or now, for its issuer to sign."""
     return (
         x509.CertificateBuilder()
         .subject_name(subject)
         .issuer_name(issuer)
         .public_key(public_key)
         .serial_number(x509.random_serial_number() if rng is None else rng.getrandbits(158) + 1)
-        .not_valid_before(now - BACKDATE)
+        .not_valid_before(since or now - BACKDATE)
         .not_valid_after(now + VALID_FOR)
     )
 

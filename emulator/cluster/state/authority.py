@@ -162,8 +162,10 @@ class Authority:
         alternatives = [general_name(name) for name in names]
         server, client = ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH
         purposes = [server, client] if is_peer else [server if alternatives else client]
+        # Valid whenever the CA is, so that a host whose clock is behind accepts a new certificate.
+        issuer, since = self._cert.subject, self._cert.not_valid_before_utc
         builder = (
-            new_certificate(x509.Name(attributes), self._cert.subject, key, self._now, self._rng)
+            new_certificate(x509.Name(attributes), issuer, key, self._now, self._rng, since)
             .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
             .add_extension(_usage(sign_certs=False), critical=True)
             .add_extension(x509.ExtendedKeyUsage(purposes), critical=False)

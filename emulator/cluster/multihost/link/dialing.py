@@ -9,7 +9,7 @@ import hmac
 import re
 import secrets
 import ssl
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, Final, cast
 
 from podwire.emulator.base.errors import UsageError, WireError
 from podwire.emulator.cluster.multihost.core.roster import DEFAULT_PORT
@@ -26,6 +26,8 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.multihost.link.identity import Identity
 
 __all__ = ["Rejected", "dial", "enroll", "format_address", "parse_address"]
+# OpenSSL's X509_V_ERR_CERT_NOT_YET_VALID and X509_V_ERR_CERT_HAS_EXPIRED.
+_OUTSIDE_VALIDITY: Final = (9, 10)
 
 
 def parse_address(text: str) -> tuple[str, int]:
@@ -111,6 +113,8 @@ async def _connect(
     except TimeoutError:
         raise TimeoutError(errno.ETIMEDOUT, f"{where} does not respond") from None
     except ssl.SSLCertVerificationError as error:
+        if error.verify_code in _OUTSIDE_VALIDITY:
+            raise Rejected(f"{where}: {error.verify_message}; check both hosts' clocks") from None
         raise Rejected(
             f"{where}: not a machine of this cluster ({error.verify_message}); "
             "if the cluster was re-created, join it again"

@@ -12,6 +12,7 @@ import hmac
 import re
 import secrets
 import ssl
+import time
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, Literal
 
@@ -80,6 +81,21 @@ def new_context(protocol: int) -> ssl.SSLContext:
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     context.check_hostname = False
     return context
+
+
+def check_clock(authority: bytes) -> None:
+    """Raise UsageError if this host's clock is outside the validity of a CA's certificate."""
+    context, now = new_context(ssl.PROTOCOL_TLS_CLIENT), time.time()
+    with contextlib.suppress(ssl.SSLError, ValueError):  # ``Identity.load`` reports a damaged one
+        context.load_verify_locations(cadata=authority.decode())
+    for found in context.get_ca_certs():
+        start, end = str(found["notBefore"]), str(found["notAfter"])
+        if not ssl.cert_time_to_seconds(start) <= now <= ssl.cert_time_to_seconds(end):
+            raise UsageError(
+                f"this host's clock shows {time.strftime('%b %e %T %Y GMT', time.gmtime(now))}, "
+                f"but the cluster's certificates are valid from {start} to {end}; synchronize the "
+                "clocks of this host and the first machine"
+            )
 
 
 def prove(

@@ -16,6 +16,7 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.replace_file import replace_file
 from podwire.emulator.cluster.multihost.core.roster import DEFAULT_PORT
 from podwire.emulator.cluster.multihost.link.dialing import enroll, format_address, parse_address
+from podwire.emulator.cluster.multihost.link.identity import check_clock
 from podwire.emulator.cluster.multihost.link.protocol import greeting
 from podwire.emulator.cluster.multihost.member.welcome import FILES, MACHINE_CA, read_welcome
 from podwire.emulator.cluster.multihost.plans import plan_of, read_roster, write_roster
@@ -67,7 +68,9 @@ def inquire(applicant: Applicant) -> Offer:
         "request": b"",
         "kubelet_request": b"",
     }
-    return asyncio.run(_send(applicant, inquiry))
+    offer = asyncio.run(_send(applicant, inquiry))
+    check_clock(offer.files[MACHINE_CA])
+    return offer
 
 
 async def _send(applicant: Applicant, application: Application) -> Offer:
@@ -201,6 +204,7 @@ def resume(directory: ClusterDirectory, request: Request) -> ClusterPlan:
     record, roster = read_record(directory.path), read_roster(directory.path)
     if record is None or roster is None:
         raise UsageError(f"{directory.path} is incomplete; run 'podwire machines join' again")
+    check_clock(_stored_ca(directory.path))
     directory.claim_shared_range(record.loopback_range)
     if request.listen is not None and _bind(parse_address(request.listen)) is None:
         request = request._replace(listen=None)  # the host has another address now

@@ -188,3 +188,27 @@ def test_addresses():
     for text in ("", "a:", "a:70000", "a..b", "https://a", "a b"):
         with pytest.raises(UsageError, match="expected HOST or HOST:PORT"):
             parse_address(text)
+
+
+def shift_clock(monkeypatch, days):
+    now = datetime.datetime.now(datetime.UTC) + datetime.timedelta(days=days)
+    monkeypatch.setattr(enrollment, "_now", lambda: now)
+
+
+async def test_a_member_whose_clock_is_behind_accepts_new_certificates(
+    first, monkeypatch, tmp_path
+):
+    shift_clock(monkeypatch, 1)
+    await first.dial(await first.join())
+    ca, kubelet = (
+        x509.load_pem_x509_certificate((tmp_path / "b" / f"{name}.crt").read_bytes())
+        for name in ("ca", "kubelet")
+    )
+    assert kubelet.not_valid_before_utc == ca.not_valid_before_utc
+
+
+async def test_a_link_that_fails_for_the_time_names_the_clocks(tmp_path, monkeypatch):
+    shift_clock(monkeypatch, 1)
+    async with first_machine(tmp_path) as first:
+        with pytest.raises(Rejected, match="not yet valid; check both hosts' clocks"):
+            await first.dial(await first.join())
