@@ -73,16 +73,12 @@ async def broadcast(
 async def _relay(store: FaultStore) -> AsyncIterator[SharingClient]:
     from podwire.emulator.host.control.sharing import SharingClient  # most clusters have none
 
+    client = SharingClient(store.relay, store.connector)
     try:
-        async with (
-            asyncio.timeout(RELAY_TIMEOUT_S),
-            SharingClient(store.relay, store.connector) as client,
-        ):
+        async with asyncio.timeout(RELAY_TIMEOUT_S), client:
             yield client
     except TimeoutError:
-        raise PodwireError(
-            f"the supervisor has not responded for {RELAY_TIMEOUT_S:.0f} s"
-        ) from None
+        raise PodwireError(f"the supervisor does not respond{client.outcome}") from None
 
 
 async def change_faults(store: FaultStore, change: Callable[[Faults], Faults]) -> None:

@@ -92,6 +92,7 @@ class SharingMethod(StrEnum):
     APPLY_FAULTS = auto()
     LOGS = auto()
     PROBE_NODES = auto()
+    CLOCK = auto()
 
 
 class GatewayMethod(StrEnum):

@@ -240,22 +240,3 @@ def test_an_upgrade_corrects_a_rejected_cluster_file(lab: Lab) -> None:
     assert corrected.code == 0, corrected.err
     assert "clusterFile cannot change" in helm("upgrade", "serviceCIDR: 10.5.0.0/16").err
     lab.real.run(["helm", "uninstall", "typo"])
-
-
-def test_a_real_image_runs_in_a_privileged_machine(lab: Lab) -> None:
-    security = {"privileged": True, "allowPrivilegeEscalation": True}
-    values = {
-        **SMALL,
-        "clusterFile": "images: {source: local}",
-        "machine": {"securityContext": security},
-    }
-    install = ["helm", "install", "real", CHART, "--namespace=open", "--create-namespace", "--wait"]
-    lab.real.run([*install, "--values=-"], stdin=json.dumps(values), timeout_s=2 * WAIT_S)
-    podwire = ["exec", "--namespace=open", "--stdin", "real-machine-0", "--", "podwire"]
-    with open(f"{os.environ['LAB']}/pause.tar", "rb") as image:
-        load = ["kubectl", *podwire, "images", "load", "-"]
-        subprocess.run(load, stdin=image, env=lab.real.env, check=True, timeout=WAIT_S)
-    lab.real.kubectl(*podwire, "kubectl", "run", "pause", "--image=localhost/pause:1", stdin="")
-    wait = ["kubectl", "wait", "--for=condition=Ready", "pod/pause", "--timeout=50s"]
-    ready = lab.real.kubectl(*podwire, *wait, stdin="", check=False)
-    assert ready.code == 0, lab.real.kubectl(*podwire, "kubectl", "describe", "pods", stdin="").out

@@ -69,6 +69,9 @@ def test_a_cluster_of_the_oldest_compatible_release_is_upgraded_in_steps(tmp_pat
         join(c, a)
         until_web_responds(b, "node-1")
         assert versions(c) == {"a": OLD_VERSION, "b": OLD_VERSION, "c": version()}
+        for fault in (("cut", "node-0", "node-1"), ("hang", "node-0")):
+            c.podwire(*fault)
+            c.podwire("heal")
 
         # The first machine is upgraded while the others run.
         a.podwire("stop")

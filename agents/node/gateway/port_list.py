@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 from typing import TYPE_CHECKING, Final
 
@@ -15,6 +16,7 @@ if TYPE_CHECKING:
 # each neighbor whose connections are signed (TCP MD5), and the key.
 PORTS: Final = ".ports"
 KEYS: Final = ".keys"
+RETRY_S: Final = 1.0
 
 
 class PortList:
@@ -24,9 +26,13 @@ class PortList:
         self._path = directory / name
         self._log = log
         self._written: Sequence[object] | None = None
+        self._retry: asyncio.TimerHandle | None = None
 
     def write(self, entries: Sequence[object]) -> None:
-        """Replace the list atomically."""
+        """Replace the list atomically; retry if that fails, as on a full disk."""
+        failed_before, self._retry = self._retry, None
+        if failed_before is not None:
+            failed_before.cancel()
         if entries == self._written:
             return
         draft = self._path.with_suffix(".new")
@@ -38,6 +44,8 @@ class PortList:
             else:
                 self._path.unlink(missing_ok=True)
         except OSError as error:
-            self._log.error("cannot describe this node's ports to other machines: %s", error)
+            if failed_before is None:
+                self._log.error("cannot describe this node's ports to other machines: %s", error)
+            self._retry = asyncio.get_running_loop().call_later(RETRY_S, self.write, entries)
         else:
             self._written = entries

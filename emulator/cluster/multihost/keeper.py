@@ -27,6 +27,7 @@ if TYPE_CHECKING:
 
 # A gateway binds a few sockets for each new node.  One that is down reads the roster at its start.
 SYNC_TIMEOUT_S: Final = 10.0
+WRITE_RETRY_S: Final = 1.0
 
 
 class RosterKeeper:
@@ -38,6 +39,10 @@ class RosterKeeper:
         self._document = self.roster.to_json()
         self._changed = asyncio.Condition()
         self._applying = asyncio.Lock()
+        self._stored = self.roster
+        # New nodes, which read the stored roster when they start.
+        self._unstarted: list[ComponentState] = []
+        self._write_error = ""
         self.introductions = Introductions(supervisor)
         self.handlers: dict[str, Handler] = {
             SupervisorMethod.ROSTER: self._serve_roster,
@@ -53,14 +58,16 @@ class RosterKeeper:
     async def apply(self, roster: Roster) -> None:
         """Store a roster, and start and stop this machine's nodes accordingly.
 
-        Raises OSError, and changes nothing, if it cannot be stored.
+        If it cannot be stored, the first machine raises OSError and changes nothing.  A member
+        applies it, and ``keep_stored`` stores it later.
         """
         supervisor = self._supervisor
         async with self._applying:
             if roster == self.roster:
                 return
             before = supervisor.plan
-            await asyncio.to_thread(write_roster, before.directory, roster)
+            if before.runs_servers:
+                await self._store(roster)
             plan = with_roster(before, roster)
             left = [node.spec.name for node in _missing(before.nodes, plan.nodes)]
             await self._stop(left)
@@ -74,10 +81,37 @@ class RosterKeeper:
                 self._changed.notify_all()
             await self._sync_gateway()
             await self._tell_nodes(before, plan)
-            for state in added:
-                self._log.info("%s joins", state.component)
-                plan.node_root(state.component).mkdir(parents=True, exist_ok=True)
-                supervisor.spawn(state)
+            self._unstarted += added
+            await self._store_and_start()
+
+    async def keep_stored(self) -> None:
+        """Retry the writes that failed, as on a full disk, until cancelled."""
+        while True:
+            await asyncio.sleep(WRITE_RETRY_S)
+            async with self._applying:
+                await self._store_and_start()
+
+    async def _store(self, roster: Roster) -> None:
+        if roster is not self._stored:
+            await asyncio.to_thread(write_roster, self._supervisor.plan.directory, roster)
+            self._stored = roster
+
+    async def _store_and_start(self) -> None:
+        plan = self._supervisor.plan
+        try:
+            await self._store(self.roster)
+            for state in [*self._unstarted]:
+                if not state.is_leaving:
+                    plan.node_root(state.component).mkdir(parents=True, exist_ok=True)
+                    self._log.info("%s joins", state.component)
+                    self._supervisor.spawn(state)
+                self._unstarted.remove(state)
+        except OSError as error:
+            if not self._write_error:
+                self._write_error = f"cannot write to {plan.directory}: {error.strerror}"
+                self._log.warning("%s; retrying", self._write_error)
+        else:
+            self._write_error = ""
 
     async def _sync_gateway(self) -> None:
         socket = self._supervisor.plan.socket("gateway")
@@ -125,7 +159,11 @@ class RosterKeeper:
         name, components = call.param("node", str), self._supervisor.components
         async with self._changed:
             await self._changed.wait_for(lambda: name in components)
-        await self._supervisor.until_started(components[name], SERVERS)
+        state = components[name]
+        async with self._applying:
+            if state in self._unstarted:
+                raise PodwireError(f"{name} cannot start: its machine {self._write_error}")
+        await self._supervisor.until_started(state, SERVERS)
 
     async def _retire_nodes(self, call: Call) -> None:
         """Stop nodes that the first machine is about to remove, and delete their files."""

@@ -30,8 +30,7 @@ class Machines:
     def __init__(self, supervisor: Supervisor, log: logging.Logger) -> None:
         self._supervisor = supervisor
         self._log = log
-        keeper = RosterKeeper(supervisor, log)
-        self._introductions = keeper.introductions
+        self._keeper = keeper = RosterKeeper(supervisor, log)
         # Each has ``handlers`` and ``run``.
         self._parts: list[Deciding | Following] = []
         self._following: Following | None = None
@@ -49,7 +48,8 @@ class Machines:
 
     def start(self) -> None:
         jobs = {type(part).__name__: part.run() for part in self._parts}
-        jobs["introductions"] = self._introductions.run()
+        jobs["introductions"] = self._keeper.introductions.run()
+        jobs["roster"] = self._keeper.keep_stored()
         jobs["sharing"] = self.sharing.run()
         if path := os.environ.get(healthcheck.VARIABLE):
             jobs["health"] = self._answer_health_checks(path)

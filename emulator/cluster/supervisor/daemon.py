@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import errno
 import os
 import signal
 import socket
@@ -69,6 +70,7 @@ STOP_GRACE_S: Final = 3.0
 MAX_FORKS_IN_FLIGHT: Final = 16
 # How often processes are polled whose parent, the zygote, died; they end within milliseconds.
 ORPHAN_POLL_S: Final = 0.02
+_DISK_FULL: Final = (os.strerror(errno.ENOSPC), os.strerror(errno.EDQUOT))
 
 
 class Supervisor:
@@ -311,7 +313,8 @@ class Supervisor:
             state.last_exit, state.error = f"{how}: podwire {state.fault}", ""
             return
         error, state.error = state.error, ""
-        if code == 2 and error and state.component == "gateway" and not self.plan.runs_servers:
+        is_final = code == 2 and error and not any(text in error for text in _DISK_FULL)
+        if is_final and state.component == "gateway" and not self.plan.runs_servers:
             self.reject(error)
             return
         if not self._up and code == 2 and error:

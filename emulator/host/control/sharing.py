@@ -2,15 +2,23 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, TypedDict, cast
+import asyncio
+import errno
+import math
+import time
+from typing import TYPE_CHECKING, Any, Final, TypedDict, cast
 
 from podwire.emulator.base.control_methods import SharingMethod
+from podwire.emulator.base.errors import UsageError
 from podwire.emulator.host.control.client import TypedClient
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, AsyncIterator, Mapping, Sequence
 
     from podwire.emulator.host.control.node_messages import FaultMessage, PodReport
+
+# A supervisor discards a change that it reads later than this.  Callers wait longer.
+CHANGE_TIMEOUT_S: Final = 7.0
 
 
 class StoredFaults(TypedDict):
@@ -37,9 +45,30 @@ class Update(TypedDict):
 class SharingClient(TypedClient):
     """A connection to a supervisor, with one method for each ``SharingMethod``."""
 
+    # The end of the error message if the supervisor stops responding.
+    outcome = ""
+
+    async def deadline(self) -> float:
+        """Return the time by which a change must arrive, on the supervisor's monotonic clock.
+
+        Raises TimeoutError.  Earlier releases have no deadlines.
+        """
+        started_at = time.monotonic()
+        self.outcome = "; nothing was changed"
+        try:
+            async with asyncio.timeout(CHANGE_TIMEOUT_S):
+                clock = await self._call(SharingMethod.CLOCK)
+        except UsageError:
+            return math.inf
+        except TimeoutError:
+            raise TimeoutError(errno.ETIMEDOUT, f"no response{self.outcome}") from None
+        return float(clock) + CHANGE_TIMEOUT_S - (time.monotonic() - started_at)
+
     async def forward(self, method: str, params: Mapping[str, Any]) -> object:
-        """Pass on a request for a ``SupervisorMethod``."""
-        return await self._call(method, **params)
+        """Request a change, which a suspended supervisor does not apply when it resumes."""
+        deadline = await self.deadline()
+        self.outcome = "; the change may have been applied (see 'podwire status')"
+        return await self._call(method, **{**params, "deadline": deadline})
 
     def share(self, machine: str, reports: AsyncIterator[Any]) -> AsyncGenerator[Update, None]:
         """Send a member's reports to the first machine, and yield its updates."""
@@ -51,7 +80,9 @@ class SharingClient(TypedClient):
 
     async def edit_faults(self, old: list[dict[str, Any]], new: list[dict[str, Any]]) -> Edited:
         """Have the first machine store new faults, unless its list is no longer ``old``."""
-        return cast("Edited", await self._call(SharingMethod.EDIT_FAULTS, old=old, new=new))
+        return cast(
+            "Edited", await self.forward(SharingMethod.EDIT_FAULTS, {"old": old, "new": new})
+        )
 
     async def spread_faults(self, message: FaultMessage, skip: str = "") -> list[PodReport]:
         """Send a message to the nodes of all machines, except ``skip``; return their reports."""

@@ -161,6 +161,8 @@ class Deciding:
         following = [(str(name), "") for name in call.param("following", list, [])]
         if not self._supervisor.was_up:
             raise UsageError(f"cluster {self._supervisor.plan.spec.name!r} is still starting")
+        assert self._supervisor.sharing is not None
+        await self._supervisor.sharing.peers.check_responsive(machine)
         name = await self._change(self._add(machine, [wanted, *following]))
         async with self._supervisor_of(machine) as owner:
             await owner.await_node(name)

@@ -93,10 +93,7 @@ class Following:
         elif member.fingerprint != self._fingerprint:
             supervisor.reject(f"another host has joined cluster {cluster!r} as {self._name}")
         else:
-            try:
-                await self._keeper.apply(roster)
-            except OSError as error:
-                supervisor.fail(f"cannot store the cluster's machines: {error}")
+            await self._keeper.apply(roster)
             self._is_current.set()
 
     async def _forward(self, call: Call) -> object:
@@ -109,10 +106,12 @@ class Following:
                 client = await stack.enter_async_context(SharingClient(self._first))
                 rosters = await stack.enter_async_context(SupervisorClient(self._first))
                 # The stand-in of a lost machine accepts the connection, and then closes it.
-                await _current_revision(rosters)
+                await client.deadline()
             except (PodwireError, OSError):
+                # The caller of a removal has already drained the nodes.
+                undone = "changed" if call.method == SupervisorMethod.ADD_NODE else "removed"
                 raise PodwireError(
-                    f"the first machine, {first}, does not respond; nothing was changed"
+                    f"the first machine, {first}, does not respond; nothing was {undone}"
                 ) from None
             if is_own_removal:
                 return await self._remove_self(client, call)

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
+import time
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.node.core.fault_state import faults_message
@@ -17,7 +18,7 @@ from podwire.emulator.base.control_methods import SharingMethod
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.files.replace_file import replace_file
 from podwire.emulator.cluster.faults.stores import FileStore
-from podwire.emulator.cluster.multihost.sharing.peers import UnreachableError
+from podwire.emulator.cluster.multihost.sharing.peers import UnreachableError, check_deadline
 from podwire.emulator.cluster.spec.names import LAPTOP
 from podwire.emulator.cluster.state.contents import SHARED_FAULTS
 from podwire.emulator.net.faults import from_json, pod_links, to_json
@@ -26,6 +27,7 @@ if TYPE_CHECKING:
     import logging
     from collections.abc import Callable
 
+    from podwire.agents.node.fault_store import Faults
     from podwire.emulator.cluster.multihost.sharing.peers import Peers
     from podwire.emulator.cluster.supervisor.daemon import Supervisor
     from podwire.emulator.host.control.node_messages import FaultMessage, PodReport
@@ -51,7 +53,9 @@ class SharedFaults:
         self._local = FileStore(supervisor.plan.directory, peers.address(peers.own))
         self._path = supervisor.plan.directory / SHARED_FAULTS
         self.stored: StoredFaults = {"revision": -1, "faults": []}
+        self._faults: Faults = ()
         self._applied = -1
+        self._is_written = True
         self._adopted = asyncio.Event()
         self.handlers: dict[str, Handler] = {
             SharingMethod.EDIT_FAULTS: self._serve_edit,
@@ -78,23 +82,40 @@ class SharedFaults:
     def adopt(self, stored: StoredFaults, *, force: bool = False) -> None:
         """Make a newer list the one that starting nodes read; raises PodwireError."""
         if force or stored["revision"] > self.stored["revision"]:
-            faults = from_json(stored["faults"])
-            self._local.change(lambda _: faults)
+            self._faults = from_json(stored["faults"])
             self.stored = stored
+            self._write()
             self._adopted.set()
+
+    def _write(self) -> None:
+        """Write the list for starting nodes.  Running ones get it even if the disk is full."""
+        try:
+            self._local.change(lambda _: self._faults)
+        except PodwireError as error:
+            if self._is_written:
+                self._log.warning("%s; retrying", error)
+            self._is_written = False
+        else:
+            if not self._is_written:
+                self._applied = -1  # nodes may have read the old list meanwhile
+            self._is_written = True
 
     async def keep_applied(self) -> None:
         """Apply the changes that nobody has distributed to this machine, until cancelled."""
         while await self._adopted.wait():
             self._adopted.clear()
             await asyncio.sleep(CATCH_UP_AFTER_S)
+            if not self._is_written:
+                self._write()
             if self._applied != self.stored["revision"] and not self._adopted.is_set():
                 await self.catch_up()
+            if not self._is_written:
+                self._adopted.set()
 
     async def catch_up(self) -> None:
         """Have this machine's nodes apply the list, and learn which pods it affects."""
         try:
-            if pod_links(self._local.read()[1]):
+            if pod_links(self._faults):
                 await distribute(self._local)
             else:
                 await self._apply(self._current({}), "")
@@ -117,6 +138,8 @@ class SharedFaults:
                 ) from None
             self.adopt(edited["stored"])
             return edited
+        await asyncio.gather(*map(self._peers.check_responsive, self._peers.live))
+        check_deadline(call)
         is_current = from_json(old) == from_json(self.stored["faults"])
         if is_current:
             faults = [*map(to_json, from_json(new))]
@@ -166,7 +189,7 @@ class SharedFaults:
         """Send a message to this machine's nodes, except ``skip``, and return their reports."""
         if "faults" in message:
             self.adopt({"revision": int(message["version"]), "faults": message["faults"]})
-            message = message | faults_message(*self._local.read())
+            message = message | faults_message(time.monotonic(), self._faults)
             if not message.get("preliminary"):
                 self._applied = self.stored["revision"]
         supervisor = self._supervisor

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import math
 import time
 from typing import TYPE_CHECKING, Final
 
@@ -19,11 +20,14 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.multihost.core.messages import LinkStatus
     from podwire.emulator.cluster.multihost.core.roster import Roster
     from podwire.emulator.cluster.spec.plan import ClusterPlan
+    from podwire.emulator.host.sockets.control import Call
 
 RETRY_S: Final = 0.1
 GATEWAY_TIMEOUT_S: Final = 3.0
 # The gateway closes a lost machine's streams shortly before it reports the loss.
 REPORT_LAG_S: Final = 0.3
+# Longer than a dead machine takes to count as lost, and shorter than a change's deadline.
+RESPONSIVE_S: Final = 6.0
 
 
 class UnreachableError(PodwireError):
@@ -112,16 +116,35 @@ class Peers:
         """Connect to a machine's supervisor; raises UnreachableError, also for the calls inside."""
         if lost := self.lost(machine):
             raise UnreachableError(lost)
-        is_connected = False
+        client, is_connected = SharingClient(self.address(machine)), False
+        started_at = time.monotonic()
         try:
-            async with asyncio.timeout(timeout_s), SharingClient(self.address(machine)) as client:
+            async with asyncio.timeout(timeout_s), client:
                 is_connected = True
                 yield client
         except TimeoutError:
-            raise UnreachableError(lost_text(machine, timeout_s or 0)) from None
+            lost = lost_text(machine, time.monotonic() - started_at)
+            raise UnreachableError(lost + client.outcome) from None
         except (UsageError, DisconnectedError, ConnectionError) as error:
             if is_connected and isinstance(error, UsageError):
                 raise
             await asyncio.sleep(REPORT_LAG_S)
             lost = self.lost(machine) or f"machine {machine} is not responding"
-            raise UnreachableError(lost) from None
+            raise UnreachableError(lost + client.outcome) from None
+
+    async def check_responsive(self, machine: str) -> None:
+        """Raise UnreachableError if a machine that is not lost would apply a change only later."""
+        if machine not in self.live:
+            return
+        try:
+            async with self.reach(machine, RESPONSIVE_S) as client:
+                await client.deadline()
+        except UnreachableError:
+            if machine in self.live:
+                raise
+
+
+def check_deadline(call: Call) -> None:
+    """Raise PodwireError if the caller may have stopped waiting; see ``SharingClient.forward``."""
+    if time.monotonic() > call.param("deadline", float, math.inf):
+        raise PodwireError("a machine responded too late; nothing was changed")

@@ -13,7 +13,7 @@ from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cluster.multihost.sharing.exchange import Exchange
 from podwire.emulator.cluster.multihost.sharing.faults import MACHINE_TIMEOUT_S, SharedFaults
 from podwire.emulator.cluster.multihost.sharing.local import probe_nodes, stream_logs
-from podwire.emulator.cluster.multihost.sharing.peers import Peers, UnreachableError
+from podwire.emulator.cluster.multihost.sharing.peers import Peers, UnreachableError, check_deadline
 from podwire.emulator.cluster.multihost.sharing.view import RemoteView
 from podwire.emulator.cluster.spec.names import LAPTOP
 from podwire.emulator.cluster.supervisor.process_faults import reset_connections
@@ -62,10 +62,11 @@ class Sharing:
             SharingMethod.REPORT: self._serve_report,
             SharingMethod.LOGS: self._serve_logs,
             SharingMethod.PROBE_NODES: self._serve_probe,
+            SharingMethod.CLOCK: _serve_clock,
         }
         if self.peers.is_first:
             handlers[SharingMethod.SHARE] = self._exchange.serve
-        return handlers
+        return {name: functools.partial(_serve_in_time, each) for name, each in handlers.items()}
 
     async def until_synced(self) -> None:
         """Return when a node that starts would read the cluster's current faults."""
@@ -177,3 +178,14 @@ class Sharing:
         names = [name for name in call.param("nodes", list) if name in self._supervisor.components]
         fields, timeout_s = call.param("fields", list), call.param("timeout_s", float)
         return await probe_nodes(self._supervisor.plan, names, fields, timeout_s)
+
+
+async def _serve_clock(call: Call) -> float:
+    return time.monotonic()
+
+
+def _serve_in_time(
+    handler: Handler, call: Call
+) -> Awaitable[object] | AsyncGenerator[object, None]:
+    check_deadline(call)
+    return handler(call)

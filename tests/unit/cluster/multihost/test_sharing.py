@@ -3,21 +3,25 @@
 from __future__ import annotations
 
 import logging
+import time
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, cast
 
 import msgpack
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from podwire.agents.node.fault_store import change_faults
 from podwire.emulator.base.control_methods import SharingMethod
+from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cli.env import client_environment
 from podwire.emulator.cluster.faults.stores import FileStore, MemoryStore
 from podwire.emulator.cluster.multihost.core.reports import Reports, difference, merged
 from podwire.emulator.cluster.multihost.sharing.exchange import Exchange
 from podwire.emulator.cluster.multihost.sharing.faults import SharedFaults
 from podwire.emulator.host.control.in_process import InProcess
+from podwire.emulator.host.control.sharing import CHANGE_TIMEOUT_S
 from podwire.emulator.host.sockets.control import Call, ControlServer
 from podwire.emulator.net.faults import HANG, ProcessFault
 
@@ -38,6 +42,7 @@ def first_machine(directory: Path) -> tuple[Any, SharedFaults]:
     peers: Any = SimpleNamespace(
         own="a", is_first=True, roster=SimpleNamespace(by_name={}), address=lambda name: name
     )
+    peers.live, peers.check_responsive = [], None
     supervisor: Any = SimpleNamespace(
         plan=SimpleNamespace(directory=directory), faults=SimpleNamespace(observe=lambda _: None)
     )
@@ -109,6 +114,22 @@ async def test_an_edit_of_an_outdated_copy_loses_no_fault(tmp_path: Path) -> Non
     assert FileStore(tmp_path).read()[1] == (one, two)
     assert first_machine(tmp_path)[1].stored == faults.stored
     assert faults.stored["revision"] == 2
+
+
+async def test_an_edit_after_its_deadline_is_discarded(tmp_path: Path) -> None:
+    async def clock_before_a_suspension(call: Call) -> float:
+        return time.monotonic() - CHANGE_TIMEOUT_S
+
+    _, faults = first_machine(tmp_path)
+    handlers = {**faults.handlers, SharingMethod.CLOCK: clock_before_a_suspension}
+    transport, server = InProcess(), ControlServer(handlers, LOG)
+    await server.listen("a", transport)
+    store = MemoryStore(transport)
+    store.relay = "a"
+    with pytest.raises(PodwireError, match="too late; nothing was changed"):
+        await change_faults(store, lambda _: (ProcessFault(HANG, "node-0", "kubelet"),))
+    await server.close()
+    assert faults.stored == {"revision": 0, "faults": []}
 
 
 def test_no_proxy_of_10000_nodes_fits_into_a_variable() -> None:
