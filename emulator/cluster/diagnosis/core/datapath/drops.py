@@ -63,7 +63,7 @@ def removal(place: Place, rule: MatchedRule) -> Command:
     table, chain = rule["table"], rule["chain"]
     if rule["tool"] == "nftables":
         family = "ip6" if place.version == 6 else "ip"
-        return place.command(("nft", "flush", "chain", family, table, chain))
+        return place.command(("nft", "flush", "table", family, table))
     iptables = ("iptables",) if table == "filter" else ("iptables", "-t", table)
     if not rule["number"]:
         return place.command((*iptables, "-P", chain, "ACCEPT"))
