@@ -85,5 +85,5 @@ def test_a_new_pod_costs_the_same_among_ten_times_as_many(where: str) -> None:
         assert sum("192.168.9.1" in members for members in sets_of(node.world).values()) == 2
         return lines
 
-    # The first may find the process's caches empty, or full of what other tests have left.
-    assert min(cost(300), cost(300)) < 1.05 * cost(30)
+    cost(30)  # fills the process's caches
+    assert cost(300) < 1.05 * cost(30)
