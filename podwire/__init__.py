@@ -17,8 +17,8 @@ from podwire.exports import lazy
 
 if TYPE_CHECKING:
     from podwire.emulator.base.errors import PodwireError, UsageError
-    from podwire.emulator.cluster.diagnosis.core.finding import Depth, Finding, Subject
-    from podwire.emulator.cluster.diagnosis.core.matrix import Matrix
+    from podwire.emulator.diagnosis.core.finding import Depth, Finding, Subject
+    from podwire.emulator.diagnosis.core.matrix import Matrix
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.errors import ApiError
     from podwire.emulator.net.addr import Addr, Prefix
@@ -134,8 +134,8 @@ __all__ = [
 
 _SOURCES = {
     "emulator.base.errors": "PodwireError UsageError",
-    "emulator.cluster.diagnosis.core.finding": "Depth Finding Subject",
-    "emulator.cluster.diagnosis.core.matrix": "Matrix",
+    "emulator.diagnosis.core.finding": "Depth Finding Subject",
+    "emulator.diagnosis.core.matrix": "Matrix",
     "emulator.kube.apimachinery.objects": "Object",
     "emulator.kube.client.errors": "ApiError",
     "emulator.net.addr": "Addr Prefix",

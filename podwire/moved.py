@@ -256,3 +256,8 @@ def _all_moves() -> dict[str, str]:
 MOVED: Final = _all_moves()
 # Packages whose modules went to several others.
 DISSOLVED: Final = ("emulator.runtime",)
+# Moves since then, in order: the old and the new name of a module or a package.
+LATER: Final = (
+    ("emulator.cluster.diagnosis", "emulator.diagnosis"),
+    ("emulator.cluster.map", "emulator.map"),
+)

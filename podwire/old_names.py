@@ -99,7 +99,15 @@ MOVED_CLASSES: Final[dict[str, tuple[str, ...]]] = {
 
 
 def _follow_moves(name: str) -> str:
-    """Return today's name of a module of release 0.2.0."""
+    """Return today's name of a module of release 0.2.0 or later."""
+    name = _follow_first_moves(name)
+    for old, new in moved.LATER:
+        if name == old or name.startswith(f"{old}."):
+            name = new + name.removeprefix(old)
+    return name
+
+
+def _follow_first_moves(name: str) -> str:
     package = name
     while package and package not in moved.MOVED:
         package = package.rpartition(".")[0]

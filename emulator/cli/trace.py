@@ -10,12 +10,12 @@ from typing import TYPE_CHECKING
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async
 from podwire.emulator.cluster.client.faults import injector_of
-from podwire.emulator.cluster.diagnosis.matrix import trace_matrix
-from podwire.emulator.cluster.diagnosis.probing import DEFAULT_TIMEOUT_S, PATIENT_TIMEOUT_S
-from podwire.emulator.cluster.diagnosis.tracing import trace
-from podwire.emulator.cluster.map import trace_files
+from podwire.emulator.diagnosis.matrix import trace_matrix
+from podwire.emulator.diagnosis.probing import DEFAULT_TIMEOUT_S, PATIENT_TIMEOUT_S
+from podwire.emulator.diagnosis.tracing import trace
 from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.rest import RestClient
+from podwire.emulator.map import trace_files
 
 if TYPE_CHECKING:
     import argparse

@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING
 
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cluster.client.pod_names import locate_pod
-from podwire.emulator.cluster.diagnosis.matrix import trace_matrix
-from podwire.emulator.cluster.diagnosis.settling import settled_findings
 from podwire.emulator.cluster.faults.checks import check_impairment, ineffective_setting
 from podwire.emulator.cluster.faults.units import impairment_of, parse_setting
+from podwire.emulator.diagnosis.matrix import trace_matrix
+from podwire.emulator.diagnosis.settling import settled_findings
 from podwire.emulator.net.faults import CRASH, HANG, POWEROFF, SLOW, Impairment
 from podwire.emulator.testing.blocks import (
     block,
@@ -29,9 +29,9 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Sequence
     from contextlib import AbstractAsyncContextManager
 
-    from podwire.emulator.cluster.diagnosis.core.finding import Finding
-    from podwire.emulator.cluster.diagnosis.core.matrix import Matrix
     from podwire.emulator.cluster.faults.injector import Injector
+    from podwire.emulator.diagnosis.core.finding import Finding
+    from podwire.emulator.diagnosis.core.matrix import Matrix
     from podwire.emulator.net.faults import Fault
     from podwire.emulator.testing.observed import CapturedPacket
     from podwire.emulator.testing.schedule import Timetable

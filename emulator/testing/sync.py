@@ -19,8 +19,8 @@ if TYPE_CHECKING:
     from contextlib import AbstractAsyncContextManager, AbstractContextManager
     from pathlib import Path
 
-    from podwire.emulator.cluster.diagnosis.core.finding import Finding
-    from podwire.emulator.cluster.diagnosis.core.matrix import Matrix
+    from podwire.emulator.diagnosis.core.finding import Finding
+    from podwire.emulator.diagnosis.core.matrix import Matrix
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.net.events import Event
     from podwire.emulator.net.topology import Topology

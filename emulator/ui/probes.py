@@ -8,15 +8,15 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.emulator.base.commands import suggesting_for
 from podwire.emulator.cluster.client.faults import injector_of
 from podwire.emulator.cluster.client.status import fetch_status
-from podwire.emulator.cluster.diagnosis.tracing import trace
-from podwire.emulator.cluster.map.core.probe.report import report_of
-from podwire.emulator.cluster.map.core.probe.way import way_of
+from podwire.emulator.diagnosis.tracing import trace
 from podwire.emulator.kube.apimachinery.status import StatusError
+from podwire.emulator.map.core.probe.report import report_of
+from podwire.emulator.map.core.probe.way import way_of
 from podwire.emulator.ui.commands import command_line, probe_request
 
 if TYPE_CHECKING:
-    from podwire.emulator.cluster.map.core.probe.way import Way
-    from podwire.emulator.cluster.map.source import MapSource
+    from podwire.emulator.map.core.probe.way import Way
+    from podwire.emulator.map.source import MapSource
 
 MAX_KEPT: Final = 16
 

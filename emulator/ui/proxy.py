@@ -19,7 +19,7 @@ from podwire.emulator.kube.client.rest import REQUEST_TIMEOUT_S
 if TYPE_CHECKING:
     from podwire.agents.apiserver.protocol.request import Request
     from podwire.agents.apiserver.protocol.streaming import Write
-    from podwire.emulator.cluster.map.source import MapSource
+    from podwire.emulator.map.source import MapSource
 
 # Successful reads are streamed; other responses are buffered up to this size.
 MAX_BUFFERED_BYTES: Final = 16 * 1024 * 1024

@@ -21,9 +21,9 @@ from podwire.agents.apiserver.dashboard import files, live_map, topology
 from podwire.agents.apiserver.protocol.request import Request
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cluster.client.topology import events_of
-from podwire.emulator.cluster.map.core.probe.overlay import overlay_of
-from podwire.emulator.cluster.map.source import MapSource, view_of
 from podwire.emulator.kube.apimachinery.status import StatusError, bad_request, no_such_path
+from podwire.emulator.map.core.probe.overlay import overlay_of
+from podwire.emulator.map.source import MapSource, view_of
 from podwire.emulator.ui.access import ADDRESS, Access, token_of
 from podwire.emulator.ui.actions import act
 from podwire.emulator.ui.probes import Probes

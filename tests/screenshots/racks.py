@@ -6,12 +6,12 @@ import asyncio
 from typing import Final
 
 import podwire
-from podwire.emulator.cluster.map.core.probe.overlay import overlay_of
-from podwire.emulator.cluster.map.core.probe.way import way_of
-from podwire.emulator.cluster.map.core.scene import draw
-from podwire.emulator.cluster.map.core.scene.markup import svg_file
-from podwire.emulator.cluster.map.core.snapshot import LAYERS, Snapshot, View
-from podwire.emulator.cluster.map.styles import stylesheet
+from podwire.emulator.map.core.probe.overlay import overlay_of
+from podwire.emulator.map.core.probe.way import way_of
+from podwire.emulator.map.core.scene import draw
+from podwire.emulator.map.core.scene.markup import svg_file
+from podwire.emulator.map.core.snapshot import LAYERS, Snapshot, View
+from podwire.emulator.map.styles import stylesheet
 from tests.support.cluster.diagnosis import evidence_of, set_scene
 from tests.support.paths import ROOT
 

@@ -31,9 +31,9 @@ if TYPE_CHECKING:
 
     from podwire.agents.node.system_pods.manifests import SystemPod
     from podwire.emulator.cluster.components.controlplane import ControlPlaneConfig
-    from podwire.emulator.cluster.map.source import MapSource
     from podwire.emulator.cluster.spec.plan import ClusterPlan
     from podwire.emulator.host.role import RoleEnv
+    from podwire.emulator.map.source import MapSource
     from podwire.emulator.net.events import Event
 
 # New objects after which the collector looks at them.  Requests leave few cycles, and with Python's
@@ -99,7 +99,7 @@ def _topology_events(cluster: str) -> AsyncGenerator[Event]:
 
 @functools.cache
 def _map_source(cluster: str) -> MapSource:
-    from podwire.emulator.cluster.map.source import MapSource
+    from podwire.emulator.map.source import MapSource
 
     return MapSource(cluster)
 

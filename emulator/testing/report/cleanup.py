@@ -6,12 +6,12 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from podwire.emulator.cluster.client.following import OUTSIDE_PROGRAM
-from podwire.emulator.cluster.diagnosis.core import causes
+from podwire.emulator.diagnosis.core import causes
 from podwire.emulator.kube.apimachinery.objects import dig
 from podwire.emulator.kube.client.meta import key_of
 
 if TYPE_CHECKING:
-    from podwire.emulator.cluster.diagnosis.core.finding import Finding
+    from podwire.emulator.diagnosis.core.finding import Finding
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.testing.report.observing import Observation
 

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents import networks
 from podwire.agents.networkpolicy.core.flows import End, Flow
-from podwire.emulator.cluster.diagnosis.core.policies.drops import is_allowed, why_denied
-from podwire.emulator.cluster.diagnosis.core.services.objects import external_addresses, label
+from podwire.emulator.diagnosis.core.policies.drops import is_allowed, why_denied
+from podwire.emulator.diagnosis.core.services.objects import external_addresses, label
 from podwire.emulator.kube.apimachinery.objects import dig, namespace_of
 from podwire.emulator.kube.client.meta import key_of, parse_time, pod_ips
 from podwire.emulator.net.addr import bracketed, format_ip
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping, Sequence
 
     from podwire.agents.networkpolicy.core.flows import Direction
-    from podwire.emulator.cluster.diagnosis.core.evidence import Evidence
+    from podwire.emulator.diagnosis.core.evidence import Evidence
     from podwire.emulator.host.control.node_state import DroppedFlow
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.testing.report.observing import Observation

@@ -9,10 +9,10 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.cluster.client.status import machines_of
-from podwire.emulator.cluster.diagnosis.core import causes
-from podwire.emulator.cluster.diagnosis.core.evidence import Evidence
-from podwire.emulator.cluster.diagnosis.gather import gather
-from podwire.emulator.cluster.diagnosis.settling import settled_findings
+from podwire.emulator.diagnosis.core import causes
+from podwire.emulator.diagnosis.core.evidence import Evidence
+from podwire.emulator.diagnosis.gather import gather
+from podwire.emulator.diagnosis.settling import settled_findings
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.resource import NETWORKPOLICIES, PODS, SERVICES
@@ -22,7 +22,7 @@ from podwire.emulator.testing.report.containers import failing_containers
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
 
-    from podwire.emulator.cluster.diagnosis.core.finding import Finding
+    from podwire.emulator.diagnosis.core.finding import Finding
     from podwire.emulator.host.control.node_state import DroppedFlow
     from podwire.emulator.kube.client.resource import Resource
     from podwire.emulator.kube.client.responses import WatchEvent

@@ -56,6 +56,21 @@ def test_a_moved_module_is_found_at_its_old_place(old: str) -> None:
     assert spec is not None
 
 
+def test_later_moves_keep_the_old_import_paths() -> None:
+    program = """
+from importlib import import_module
+from pathlib import Path
+from podwire.moved import LATER
+for old, new in LATER:
+    assert not Path(old.replace(".", "/") + ".py").exists(), f"the alias would hide {old}"
+    assert import_module(f"podwire.{old}") is import_module(f"podwire.{new}"), old
+from podwire.emulator.cluster.diagnosis.core.finding import Finding
+import podwire
+print(Finding is podwire.Finding)
+"""
+    assert run(program, ROOT) == "True\n"
+
+
 def test_moved_modules_and_classes_work_from_their_old_places() -> None:
     program = """
 from agents.bird.speaker import Speaker

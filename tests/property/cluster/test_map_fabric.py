@@ -11,13 +11,13 @@ from xml.etree import ElementTree as ET
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from podwire.emulator.cluster.diagnosis.core.evidence import Evidence
-from podwire.emulator.cluster.map.core.details import details
-from podwire.emulator.cluster.map.core.scene import draw, layout
-from podwire.emulator.cluster.map.core.scene.markup import markup
-from podwire.emulator.cluster.map.core.snapshot import LAYERS, Flow, NicLoad, Snapshot, View, key
 from podwire.emulator.cluster.spec.cluster_file import load_spec
 from podwire.emulator.cluster.spec.default_topology import default_topology
+from podwire.emulator.diagnosis.core.evidence import Evidence
+from podwire.emulator.map.core.details import details
+from podwire.emulator.map.core.scene import draw, layout
+from podwire.emulator.map.core.scene.markup import markup
+from podwire.emulator.map.core.snapshot import LAYERS, Flow, NicLoad, Snapshot, View, key
 
 ALL = View(layers=frozenset(LAYERS))
 CHAIN = {

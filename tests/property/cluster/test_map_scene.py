@@ -10,12 +10,12 @@ from xml.etree import ElementTree as ET
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from podwire.emulator.cluster.diagnosis.core.evidence import Evidence
-from podwire.emulator.cluster.diagnosis.core.finding import Depth, Finding, Subject
-from podwire.emulator.cluster.map.core.scene import draw, layout
-from podwire.emulator.cluster.map.core.scene.markup import markup, svg_file
-from podwire.emulator.cluster.map.core.snapshot import LAYERS, Flow, Snapshot, View, key
-from podwire.emulator.cluster.map.styles import stylesheet
+from podwire.emulator.diagnosis.core.evidence import Evidence
+from podwire.emulator.diagnosis.core.finding import Depth, Finding, Subject
+from podwire.emulator.map.core.scene import draw, layout
+from podwire.emulator.map.core.scene.markup import markup, svg_file
+from podwire.emulator.map.core.snapshot import LAYERS, Flow, Snapshot, View, key
+from podwire.emulator.map.styles import stylesheet
 from podwire.emulator.net.addr import Prefix
 from podwire.emulator.net.topology import Address, Interface, Machine, Segment, Topology
 

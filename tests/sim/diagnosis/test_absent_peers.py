@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
-from podwire.emulator.cluster.diagnosis.core.evidence import Evidence
-from podwire.emulator.cluster.diagnosis.core.routing.machines import failed_machines
-from podwire.emulator.cluster.diagnosis.core.routing.sessions import failed_sessions
+from podwire.emulator.diagnosis.core.evidence import Evidence
+from podwire.emulator.diagnosis.core.routing.machines import failed_machines
+from podwire.emulator.diagnosis.core.routing.sessions import failed_sessions
 from podwire.emulator.net.topology import Machine, Topology
 
 

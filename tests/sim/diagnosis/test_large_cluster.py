@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.cluster.diagnosis.tracing import SMALL_CLUSTER
+from podwire.emulator.diagnosis.tracing import SMALL_CLUSTER
 from podwire.emulator.host.control.node import NodeClient
 from tests.support.cluster.diagnosis import set_scene
 

@@ -8,14 +8,14 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.cluster.diagnosis.gather import gather
-from podwire.emulator.cluster.map import trace_files
-from podwire.emulator.cluster.map.core.frame import Observation, frame_of
-from podwire.emulator.cluster.map.core.last_known import without_objects
-from podwire.emulator.cluster.map.core.probe.way import way_of
-from podwire.emulator.cluster.map.core.scene import draw
-from podwire.emulator.cluster.map.core.scene.markup import markup
-from podwire.emulator.cluster.map.core.snapshot import Snapshot, View
+from podwire.emulator.diagnosis.gather import gather
+from podwire.emulator.map import trace_files
+from podwire.emulator.map.core.frame import Observation, frame_of
+from podwire.emulator.map.core.last_known import without_objects
+from podwire.emulator.map.core.probe.way import way_of
+from podwire.emulator.map.core.scene import draw
+from podwire.emulator.map.core.scene.markup import markup
+from podwire.emulator.map.core.snapshot import Snapshot, View
 from tests.support.cluster.diagnosis import pod, service
 
 if TYPE_CHECKING:

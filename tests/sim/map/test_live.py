@@ -8,12 +8,12 @@ from typing import TYPE_CHECKING, Any
 
 import podwire
 from podwire.agents.node.control import inspection, traffic
-from podwire.emulator.cluster.diagnosis import settling
-from podwire.emulator.cluster.map.core import pace
-from podwire.emulator.cluster.map.core.snapshot import View
-from podwire.emulator.cluster.map.live import LINGER_S, LiveMap
-from podwire.emulator.cluster.map.objects import WatchedObjects
+from podwire.emulator.diagnosis import settling
 from podwire.emulator.kube.client import resource
+from podwire.emulator.map.core import pace
+from podwire.emulator.map.core.snapshot import View
+from podwire.emulator.map.live import LINGER_S, LiveMap
+from podwire.emulator.map.objects import WatchedObjects
 from podwire.emulator.net.sim.world import EPOCH_S
 from tests.support.cluster.diagnosis import set_scene, sh
 

@@ -13,23 +13,23 @@ from xml.etree import ElementTree as ET
 import pytest
 
 import podwire
-from podwire.emulator.cluster.diagnosis.core.causes import diagnose
-from podwire.emulator.cluster.diagnosis.gather import gather
-from podwire.emulator.cluster.map import trace_files
-from podwire.emulator.cluster.map.core.probe.document import as_html, as_svg
-from podwire.emulator.cluster.map.core.probe.overlay import overlay_of
-from podwire.emulator.cluster.map.core.probe.report import report_of
-from podwire.emulator.cluster.map.core.probe.way import Leg, Stop, Way, way_of
-from podwire.emulator.cluster.map.core.scene import draw, layout
-from podwire.emulator.cluster.map.core.scene.markup import markup
-from podwire.emulator.cluster.map.core.snapshot import Snapshot, View
+from podwire.emulator.diagnosis.core.causes import diagnose
+from podwire.emulator.diagnosis.gather import gather
+from podwire.emulator.map import trace_files
+from podwire.emulator.map.core.probe.document import as_html, as_svg
+from podwire.emulator.map.core.probe.overlay import overlay_of
+from podwire.emulator.map.core.probe.report import report_of
+from podwire.emulator.map.core.probe.way import Leg, Stop, Way, way_of
+from podwire.emulator.map.core.scene import draw, layout
+from podwire.emulator.map.core.scene.markup import markup
+from podwire.emulator.map.core.snapshot import Snapshot, View
 from tests.support.cluster.diagnosis import pod, service, set_scene, sh
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from podwire.emulator.cluster.diagnosis.traced import Traced
-    from podwire.emulator.cluster.map.core.scene import Box, Layout
+    from podwire.emulator.diagnosis.traced import Traced
+    from podwire.emulator.map.core.scene import Box, Layout
 
 HOSTILE = "</text></style><script>alert(1)</script><img src=x onerror=alert(1)>]]>&amp;\"'"
 NAMES = ("delivered", "ping", "no endpoints", "refused", "unsent", "no route", "firewall")

@@ -5,12 +5,12 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Any
 
-from podwire.emulator.cluster.diagnosis.gather import gather
+from podwire.emulator.diagnosis.gather import gather
 from podwire.emulator.kube.client.resource import PODS
 
 if TYPE_CHECKING:
     from podwire import Cluster
-    from podwire.emulator.cluster.diagnosis.core.evidence import Evidence
+    from podwire.emulator.diagnosis.core.evidence import Evidence
 
 CONVERGENCE_S = 120
 

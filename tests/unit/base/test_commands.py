@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
+from podwire.emulator import diagnosis
 from podwire.emulator.base.commands import in_terminal, suggest
 from podwire.emulator.base.printable import printable
-from podwire.emulator.cluster import diagnosis
 
 
 @pytest.mark.parametrize(

@@ -10,9 +10,9 @@ import pytest
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cli.trace import _run
-from podwire.emulator.cluster.diagnosis.targets import Target, Targets
 from podwire.emulator.cluster.spec.cluster_file import load_spec
 from podwire.emulator.cluster.spec.default_topology import default_topology
+from podwire.emulator.diagnosis.targets import Target, Targets
 from podwire.emulator.kube.client.errors import ApiError
 
 NODES = {

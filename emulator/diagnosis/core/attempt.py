@@ -1,0 +1,120 @@
+"""What a client did to reach a target, and what happened to its packets."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Literal, NamedTuple
+
+from podwire.emulator.diagnosis.core.families import only
+
+if TYPE_CHECKING:
+    from podwire.emulator.host.control.node_messages import Step
+
+Protocol = Literal["tcp", "udp", "icmp"]
+Purpose = Literal["lookup", "connect", "full-size", "request"]
+Result = Literal[
+    "ok", "timeout", "refused", "unreachable", "not-sent", "tls-error", "http-error", "no-reply"
+]
+
+
+class Client(NamedTuple):
+    """Where the probes start; ``pod`` is "" for a machine.
+
+    ``ip`` is the one of its ``addresses`` that has the IP version of the trace.
+    """
+
+    label: str
+    node: str
+    ip: str
+    pod: str = ""
+    namespace: str = "default"
+    addresses: tuple[str, ...] = ()
+
+    def of_version(self, version: int) -> Client:
+        """Return the client with its address of an IP version, which may be ""."""
+        return self._replace(ip="".join(only(self.addresses or (self.ip,), version)[:1]))
+
+
+class Destination(NamedTuple):
+    """The target as the user gave it.
+
+    ``host`` is an address or a name, and ``scheme`` is "" unless the target is a URL.  If it stands
+    for a Kubernetes object, ``kind``, ``name`` and ``namespace`` identify that object.
+    """
+
+    label: str
+    host: str
+    port: int
+    protocol: Protocol
+    scheme: str = ""
+    path: str = ""
+    kind: str = ""
+    name: str = ""
+    namespace: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Exchange:
+    """One traced packet and its reply.
+
+    ``endpoint`` is the address that the packet had after all translation.  ``no-reply`` is the
+    result of a UDP datagram that was delivered and not answered, which is no failure.
+    """
+
+    purpose: Purpose
+    protocol: Protocol
+    address: str
+    port: int
+    result: Result
+    # The result in words, such as "no response within 1 s".
+    text: str
+    # Oldest first.
+    steps: tuple[Step, ...] = ()
+    endpoint: str = ""
+    endpoint_port: int = 0
+    round_trip_s: float | None = None
+    http_status: int = 0
+
+    @property
+    def failed(self) -> bool:
+        """Whether the client would see an error."""
+        return self.result not in ("ok", "no-reply")
+
+
+@dataclass(frozen=True, slots=True)
+class Lookup:
+    """The resolution of a name by the client's hosts file and resolver.
+
+    ``error`` is "" on success, otherwise NXDOMAIN, SERVFAIL, REFUSED, NODATA, ``timeout`` or
+    ``unreachable``.  ``servers`` and ``search`` are from its resolv.conf.
+    """
+
+    name: str
+    source: Literal["hosts", "dns", "api"]
+    addresses: tuple[str, ...] = ()
+    aliases: tuple[str, ...] = ()
+    error: str = ""
+    servers: tuple[str, ...] = ()
+    search: tuple[str, ...] = ()
+    duration_s: float = 0.0
+
+
+@dataclass(frozen=True, slots=True)
+class Attempt:
+    """Everything that one ``podwire trace`` did.
+
+    ``lookup`` is None if the target is an address.  ``sent`` and ``lost`` count the repeated probes
+    that measure partial loss; ``losses`` are the lost ones, which are not among ``exchanges``.
+    ``routers`` are the names of the cluster's routers.
+    """
+
+    client: Client
+    destination: Destination
+    lookup: Lookup | None = None
+    exchanges: tuple[Exchange, ...] = ()
+    sent: int = 0
+    lost: int = 0
+    losses: tuple[Exchange, ...] = ()
+    routers: frozenset[str] = frozenset()
+    # The routers that rejected a full-size packet, each with the MTU that it reported.
+    mtus: tuple[tuple[str, int], ...] = ()

@@ -1,0 +1,175 @@
+"""Combines the explanations of all layers."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.diagnosis.core.datapath.addresses import explain_duplicate
+from podwire.emulator.diagnosis.core.datapath.anomalies import explain_race, explain_reset
+from podwire.emulator.diagnosis.core.datapath.checks import check_kernels
+from podwire.emulator.diagnosis.core.datapath.diversions import (
+    check_addresses,
+    explain_redirect,
+)
+from podwire.emulator.diagnosis.core.datapath.explain import explain_loss
+from podwire.emulator.diagnosis.core.dns.clients import check_clients
+from podwire.emulator.diagnosis.core.dns.lookups import explain_lookup
+from podwire.emulator.diagnosis.core.dns.names import check_aliases
+from podwire.emulator.diagnosis.core.dns.server import check_server
+from podwire.emulator.diagnosis.core.families import version_of
+from podwire.emulator.diagnosis.core.finding import Depth
+from podwire.emulator.diagnosis.core.policies.addons import check_addon_policies
+from podwire.emulator.diagnosis.core.policies.blocks import check_blocks
+from podwire.emulator.diagnosis.core.policies.drops import explain_drop
+from podwire.emulator.diagnosis.core.policies.ineffective import (
+    check_policies,
+    explain_not_blocked,
+)
+from podwire.emulator.diagnosis.core.policies.ports import check_ports
+from podwire.emulator.diagnosis.core.routing import consequences
+from podwire.emulator.diagnosis.core.routing.reach import obstacles, survey
+from podwire.emulator.diagnosis.core.services.checks import check as check_services
+from podwire.emulator.diagnosis.core.services.explainer import explain as explain_services
+from podwire.emulator.diagnosis.core.services.gateways import check_gateways
+from podwire.emulator.diagnosis.core.services.other_family import explain_other_family
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable
+
+    from podwire.emulator.diagnosis.core.attempt import Attempt
+    from podwire.emulator.diagnosis.core.evidence import Evidence
+    from podwire.emulator.diagnosis.core.finding import Finding
+
+
+_SILENT: Final = ("timeout", "unreachable")
+
+
+def _explain_lookup(attempt: Attempt, evidence: Evidence) -> Finding | None:
+    lookup = attempt.lookup
+    if lookup and lookup.error in _SILENT and lookup.servers:
+        # The name server may have another IP version than the target.
+        version = version_of(lookup.servers[0])
+        if version != evidence.version and version in evidence.versions:
+            queries = tuple(each for each in attempt.exchanges if each.purpose == "lookup")
+            client = attempt.client.of_version(version)
+            attempt = replace(attempt, client=client, exchanges=queries)
+            evidence = evidence.of_version(version)
+    return explain_lookup(attempt, evidence, explain)
+
+
+def _explain_in_fabric(attempt: Attempt, evidence: Evidence) -> Finding | None:
+    if not evidence.topology.is_routed or not (fabric := survey(evidence)[0]):
+        return None
+    from podwire.emulator.diagnosis.core.fabric.explain import explain_in_fabric
+
+    return explain_in_fabric(attempt, fabric)
+
+
+# Each returns the cause of a failed or degraded attempt, or None if it is not in its layer.
+EXPLAINERS: Final[tuple[Callable[[Attempt, Evidence], Finding | None], ...]] = (
+    explain_other_family,
+    explain_race,
+    explain_duplicate,
+    explain_reset,
+    _explain_lookup,
+    explain_drop,
+    _explain_in_fabric,
+    explain_services,
+    explain_not_blocked,
+    explain_loss,
+    explain_redirect,
+)
+
+# Each returns the problems of its layer, without a probe; ``diagnose`` adds those of routing.
+CHECKS: Final[tuple[Callable[[Evidence], Iterable[Finding]], ...]] = (
+    check_server,
+    check_clients,
+    check_aliases,
+    check_services,
+    check_gateways,
+    check_policies,
+    check_addon_policies,
+    check_ports,
+    check_blocks,
+    check_kernels,
+    check_addresses,
+)
+# Cluster DNS has only the primary IP version.
+_OF_PRIMARY: Final = (check_server, check_clients, check_aliases)
+_PER_VERSION: Final = (Depth.FIREWALL, Depth.KERNEL, Depth.SESSION)
+# A device serves both versions, even if only one of them reports its fault.
+_OF_DEVICES: Final = ("mtu", "device-down", "pod-detached", "bridge-missing", "hairpin-off")
+
+
+def explain(attempt: Attempt, evidence: Evidence) -> Finding | None:
+    """Return the root cause of a failed or degraded attempt; None if it is unknown."""
+    found = next(filter(None, (each(attempt, evidence) for each in EXPLAINERS)), None)
+    if found is None or found.depth is Depth.UNKNOWN:
+        return consequences.explain(attempt, evidence) or found
+    root = consequences.root_of(found, evidence, obstacles(evidence))
+    if root is None:
+        return found
+    root.add_effects([found.cause])
+    return root.finding
+
+
+def diagnose(evidence: Evidence) -> list[Finding]:
+    """Return the problems of a cluster, the most likely root cause first.
+
+    Some may be transient; see ``lasting``.
+    """
+    merged: dict[tuple[str, str], Finding] = {}
+    versions: dict[tuple[str, str], set[int]] = {}
+    is_dual = len(evidence.versions) > 1
+    for version in evidence.versions:
+        for finding in _findings(evidence.of_version(version)):
+            # Each version has its own firewall, so equal rules in both are two faults.
+            is_rule = is_dual and finding.depth is Depth.FIREWALL
+            key = finding.cause, finding.remedy if is_rule else ""
+            known = merged.get(key, finding)
+            effects = tuple(dict.fromkeys((*known.effects, *finding.effects)))
+            merged[key] = replace(known, effects=effects)
+            versions.setdefault(key, set()).add(version)
+    # What is a root cause in one version can be an effect in the other.
+    consequent = {effect for each in merged.values() for effect in each.effects}
+    found = [
+        _with_family(each, versions[key]) if is_dual and each.cause not in consequent else each
+        for key, each in merged.items()
+    ]
+    # At one depth, what explains more comes first.
+    return sorted(found, key=lambda finding: (finding.depth, -len(finding.effects)))
+
+
+def _with_family(finding: Finding, versions: set[int]) -> Finding:
+    """Name the IP version of a fault that only one of two versions has."""
+    family = f"IPv{min(versions)}"
+    is_shared = len(versions) > 1 or finding.kind in _OF_DEVICES
+    if is_shared or finding.depth not in _PER_VERSION or family in finding.cause:
+        return finding
+    return replace(finding, cause=f"{family}: {finding.cause}")
+
+
+def _findings(evidence: Evidence) -> list[Finding]:
+    is_primary = evidence.version == evidence.versions[0]
+    checks = [each for each in CHECKS if is_primary or each not in _OF_PRIMARY]
+    fabric, roots = survey(evidence)
+    others: list[Finding] = []
+    if fabric is not None:
+        from podwire.emulator.diagnosis.core.fabric.balancers import unreachable_balancers
+
+        others += unreachable_balancers(fabric)
+    for finding in (finding for check in checks for finding in check(evidence)):
+        if (root := consequences.root_of(finding, evidence, roots)) is not None:
+            root.add_effects([finding.cause])
+        else:
+            others.append(finding)
+    return [*(root.finding for root in roots), *others]
+
+
+def lasting(findings: Iterable[Finding], earlier: Iterable[Finding]) -> list[Finding]:
+    """Omit the findings that a converging cluster can have, unless ``earlier`` has them too."""
+    seen = {(each.kind, each.subject) for each in earlier}
+    return [
+        each for each in findings if each.depth < Depth.KERNEL or (each.kind, each.subject) in seen
+    ]

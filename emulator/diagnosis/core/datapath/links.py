@@ -1,0 +1,78 @@
+"""Names the impaired link on a path that loses or delays packets."""
+
+from __future__ import annotations
+
+from itertools import pairwise
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.base.commands import suggest
+from podwire.emulator.diagnosis.core.finding import Depth, Finding, Subject
+from podwire.emulator.diagnosis.core.path import duration
+from podwire.emulator.diagnosis.core.routing.obstacle import heal_all
+from podwire.emulator.net.faults import MACHINE, LinkFault, ProcessFault
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from podwire.emulator.diagnosis.core.attempt import Attempt
+    from podwire.emulator.diagnosis.core.evidence import Evidence
+    from podwire.emulator.diagnosis.core.journey import Journey
+    from podwire.emulator.net.topology import ActiveFault
+
+# Shorter round trips need no explanation.
+SLOW_S: Final = 0.05
+
+
+def pod_links(evidence: Evidence) -> Iterator[tuple[ActiveFault, LinkFault]]:
+    """Yield the links of running pods that are cut or impaired."""
+    for active in evidence.topology.faults:
+        if isinstance(active.fault, LinkFault) and active.fault.involves_pods and active.pods:
+            yield active, active.fault
+
+
+def pod_link_finding(active: ActiveFault, effect: str = "") -> Finding:
+    """Describe one of ``pod_links``."""
+    namespace, _, name = active.pods[0][0].rpartition("/")
+    cause = f"The link {active.fault}{effect}."
+    return Finding("link", Depth.LINK, cause, heal_all(), Subject("Pod", name, namespace))
+
+
+def failed_pods(evidence: Evidence) -> Iterator[tuple[str, Finding]]:
+    """Yield the address of each pod that an injected fault stops or slows, and its finding."""
+    for active in evidence.topology.faults:
+        fault = active.fault
+        if isinstance(fault, ProcessFault) and fault.pods is not None:
+            for key, address in active.pods:
+                namespace, _, name = key.rpartition("/")
+                cause = (
+                    f"Pod {name if namespace == 'default' else key} has an injected fault: {fault}."
+                )
+                remedy = str(suggest("heal", fault.place))
+                subject = Subject("Pod", name, namespace)
+                yield address, Finding("pod-fault", Depth.LINK, cause, remedy, subject)
+
+
+def degraded(attempt: Attempt, journey: Journey, evidence: Evidence) -> Finding | None:
+    """Return the impaired link that explains an attempt's loss or latency, or None."""
+    connects = (each for each in attempt.exchanges if each.purpose == "connect")
+    slowest = max((each.round_trip_s or 0.0 for each in connects), default=0.0)
+    if attempt.lost:
+        effect, word = f", so {attempt.lost} of {attempt.sent} probes were lost", "loses"
+    elif slowest >= SLOW_S:
+        effect, word = f", so the round trip takes {duration(slowest)}", "delays"
+    else:
+        return None
+    for near, far in pairwise(step["node"] for step in journey.steps):
+        for link in evidence.nodes[near]["links"] if near in evidence.nodes else ():
+            if far != near and far in link["peers"] and word in link["effect"]:
+                cause = f"The link between {near} and {far} {link['effect']}{effect}."
+                subject = Subject("Machine", near)
+                return Finding("link", Depth.LINK, cause, heal_all(), subject, node=near, peer=far)
+    passed = {step["header"]["src"] for step in journey.steps}
+    for active, fault in pod_links(evidence):
+        ends = len(passed & {address for _, address in active.pods})
+        # A machine on one side of the link is not among its pods.
+        has_two_pods = fault.far and all(each.kind != MACHINE for each in fault.targets)
+        if ends >= (2 if has_two_pods else 1) and word in fault.impairment.describe():
+            return pod_link_finding(active, effect)
+    return None

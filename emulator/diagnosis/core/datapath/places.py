@@ -1,0 +1,126 @@
+"""Network namespaces as users know them: a machine or a pod."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from podwire.emulator.base.commands import Command, suggest
+from podwire.emulator.diagnosis.core.finding import Finding, Subject
+from podwire.emulator.diagnosis.core.journey import ROOT
+from podwire.emulator.diagnosis.core.routing.obstacle import words
+from podwire.emulator.diagnosis.core.services.objects import kubectl, label, machine_of
+from podwire.emulator.net.addr import Prefix, parse_address
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+
+    from podwire.emulator.diagnosis.core.evidence import Evidence, Object
+    from podwire.emulator.diagnosis.core.finding import Depth
+    from podwire.emulator.host.control.node_state import Device, NamespaceState
+    from podwire.emulator.net.topology import Interface
+
+
+@dataclass(frozen=True)
+class Place:
+    """A network namespace; ``pod`` is None for a machine's own and for one without a pod."""
+
+    node: str
+    state: NamespaceState
+    pod: Object | None = None
+    version: int = 4
+
+    def __str__(self) -> str:
+        if self.pod is not None:
+            return f"pod {label(self.pod)}"
+        return self.node if self.is_machine else f"namespace {self.state['name']} of {self.node}"
+
+    @property
+    def is_machine(self) -> bool:
+        """Whether it is the root namespace of its machine."""
+        return self.state["name"] == ROOT
+
+    def device(self, name: str) -> Device | None:
+        """Return a device, or None."""
+        return next((each for each in self.state["devices"] if each["name"] == name), None)
+
+    def command(self, line: str | Sequence[str]) -> Command:
+        """Return the command that runs ``line`` (see ``words``) here, for this IP version."""
+        argv = words(line)
+        if self.version == 6 and argv[0] == "iptables":
+            argv = ("ip6tables", *argv[1:])
+        elif self.version == 6 and argv[:2] in (("ip", "route"), ("ip", "rule")):
+            argv = ("ip", "-6", *argv[1:])
+        if self.pod is not None:
+            return kubectl("exec", self.pod, "", "--", *argv)
+        enter = () if self.is_machine else ("ip", "netns", "exec", self.state["name"])
+        return suggest("exec", self.node, "--", *enter, *argv)
+
+    def finding(self, kind: str, depth: Depth, cause: str, remedy: str, peer: str = "") -> Finding:
+        """Return a finding about this place."""
+        subject = Subject("Machine", self.node)
+        if self.pod is not None:
+            meta = self.pod["metadata"]
+            subject = Subject("Pod", meta["name"], meta.get("namespace", ""))
+        if cause.startswith(("pod ", "namespace ")):
+            cause = cause[0].upper() + cause[1:]
+        return Finding(kind, depth, f"{cause}.", remedy, subject, node=self.node, peer=peer)
+
+
+def _place(evidence: Evidence, node: str, state: NamespaceState) -> Place:
+    addresses = (each for device in state["devices"] for each in device["addresses"])
+    pods = (evidence.pods_by_address.get(each.partition("/")[0]) for each in addresses)
+    pod = None if state["name"] == ROOT else next(filter(None, pods), None)
+    return Place(node, state, pod, evidence.version)
+
+
+def places(evidence: Evidence) -> Iterator[Place]:
+    """Yield the machines that responded, and their pods."""
+    for name, node in evidence.nodes.items():
+        found = (_place(evidence, name, each) for each in node["namespaces"])
+        yield from (each for each in found if each.is_machine or each.pod is not None)
+
+
+def place_at(evidence: Evidence, node: str, netns: str = ROOT) -> Place | None:
+    """Return a namespace of a machine; None if it is gone or the machine is silent."""
+    states = evidence.nodes[node]["namespaces"] if node in evidence.nodes else ()
+    return next((_place(evidence, node, each) for each in states if each["name"] == netns), None)
+
+
+def place_with(evidence: Evidence, address: str) -> Place | None:
+    """Return the namespace that has an address, or None."""
+    owner = evidence.owners.get(address)
+    return owner and _place(evidence, owner.node, owner.namespace)
+
+
+def machine_with(evidence: Evidence, address: str) -> str:
+    """Return the machine that has an address, itself or in a pod, even if it is silent; or ""."""
+    if owner := evidence.owners.get(address):
+        return owner.node
+    if machine := evidence.topology.by_address.get(parse_address(address)):
+        return machine.name
+    pod = evidence.pods_by_address.get(address)
+    return machine_of(pod["spec"].get("nodeName", ""), evidence) if pod else ""
+
+
+def is_in(address: str, prefix: str) -> bool:
+    """Whether an address is in a range, which may be ""."""
+    return bool(prefix) and parse_address(address) in Prefix.parse_any(prefix)
+
+
+def is_router(evidence: Evidence, name: str) -> bool:
+    """Whether a machine is a router."""
+    machine = evidence.topology.by_name.get(name)
+    return machine is not None and machine.kind == "router"
+
+
+def nics_of(evidence: Evidence, name: str) -> dict[str, Interface]:
+    """Return a machine's interfaces as the cluster file configures them, by name."""
+    machine = evidence.topology.by_name.get(name)
+    return {each.name: each for each in machine.interfaces} if machine else {}
+
+
+def is_node(evidence: Evidence, name: str) -> bool:
+    """Whether a machine runs pods."""
+    machine = evidence.topology.by_name.get(name)
+    return machine is not None and machine.kind == "node"

@@ -1,0 +1,77 @@
+"""Kernel settings with which a node loses packets."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.diagnosis.core.finding import Depth
+from podwire.emulator.diagnosis.core.routing.obstacle import on_node, reported
+from podwire.emulator.host.control.wants import BRIDGE_FILTERING_OF, FORWARDING_OF
+
+if TYPE_CHECKING:
+    from podwire.emulator.diagnosis.core.datapath.places import Place
+    from podwire.emulator.diagnosis.core.finding import Finding
+
+_CONNTRACK_MAX: Final = "net.netfilter.nf_conntrack_max"
+_AMPLE_CONNTRACK_MAX: Final = 131072
+
+
+def not_forwarding(place: Place, device: str, *, is_router: bool = False) -> Finding | None:
+    """Describe a machine that does not forward what arrives on a device, or return None."""
+    sysctls, own = place.state["sysctls"], f"net.ipv4.conf.{device}.forwarding"
+    name, what = FORWARDING_OF[place.version][0], "forwards no packets"
+    everywhere = sysctls.get(name, 0)
+    if place.version == 6:
+        # A device's setting does not decide whether IPv6 is forwarded.
+        own, what = name, "forwards no IPv6 packets"
+    if sysctls.get(own, everywhere):
+        return None
+    if everywhere:
+        name = f"net.ipv4.conf.{device.replace('.', '/')}.forwarding"
+        what = f"does not forward packets from {device}"
+    effect = (
+        "the flows routed to it are lost" if is_router else "its pods are cut off from other nodes"
+    )
+    cause = f"{place} {what}, because {name} is 0, so {effect}"
+    remedy = f"Enable forwarding: {place.command(f'sysctl -w {name}=1')}"
+    return place.finding("not-forwarding", Depth.KERNEL, cause, remedy)
+
+
+def bridge_bypasses_rules(place: Place) -> Finding | None:
+    """Describe a node whose bridge does not undo a Service's translation, or return None."""
+    bridge = next((each["master"] for each in place.state["devices"] if each["master"]), "")
+    name = BRIDGE_FILTERING_OF[place.version][0]
+    if not bridge or place.state["sysctls"].get(name):
+        return None
+    cause = (
+        f"{name.rpartition('.')[2]} is 0 on {place}, so replies between its pods cross {bridge} "
+        "past iptables and keep the pod's address instead of the Service's"
+    )
+    remedy = f"Set it to 1: {place.command(f'sysctl -w {name}=1')}"
+    return place.finding("bridge-nf-call", Depth.KERNEL, cause, remedy)
+
+
+def filtered_discovery(place: Place) -> Finding | None:
+    """Describe a firewall that drops neighbor discovery, or return None."""
+    found = next((each for each in place.state["filtered"] if each["kind"] == "ndp"), None)
+    if found is None:
+        return None
+    cause = (
+        f"{place}'s firewall drops ICMPv6 neighbor discovery by '{found['rule']}'; unlike ARP it "
+        "passes ip6tables, so IPv6 fails when the neighbor entries expire"
+    )
+    repair = place.command(reported(found["repair"]))
+    remedy = f"Accept ICMPv6 types 135 and 136, or remove the rule: {repair}"
+    return place.finding("ndp-filtered", Depth.FIREWALL, cause, remedy)
+
+
+def conntrack_full(place: Place) -> Finding:
+    """Describe a conntrack table that has reached its limit."""
+    limit = place.state["conntrack_max"]
+    cause = (
+        f"The conntrack table of {place} is full (nf_conntrack_max is {limit}), so it drops the "
+        "first packet of new connections"
+    )
+    larger = max(2 * limit, _AMPLE_CONNTRACK_MAX)
+    remedy = f"Raise the limit: {on_node(place.node, [f'sysctl -w {_CONNTRACK_MAX}={larger}'])}"
+    return place.finding("conntrack-full", Depth.KERNEL, cause, remedy)

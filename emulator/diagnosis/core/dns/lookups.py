@@ -1,0 +1,203 @@
+"""Explains a lookup that failed, was slow, or gave the wrong address."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from itertools import pairwise
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.base.commands import suggest
+from podwire.emulator.diagnosis.core.attempt import Attempt, Destination
+from podwire.emulator.diagnosis.core.dns import clients, names, server
+from podwire.emulator.diagnosis.core.finding import Depth, Finding, Subject
+from podwire.emulator.diagnosis.core.path import duration
+from podwire.emulator.diagnosis.core.services.objects import label, listed, quoted
+from podwire.emulator.diagnosis.core.services.pods import TRANSIENT
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from podwire.emulator.diagnosis.core.attempt import Exchange, Lookup
+    from podwire.emulator.diagnosis.core.evidence import Evidence
+
+    Explainer = Callable[[Attempt, Evidence], Finding | None]
+
+# A lookup is slow if it takes this long, and much longer than the connection's round trip.
+SLOW_S: Final = 0.5
+SLOW_ROUND_TRIPS: Final = 20
+_SILENT: Final = ("timeout", "unreachable")
+
+
+def explain_lookup(attempt: Attempt, evidence: Evidence, explain: Explainer) -> Finding | None:
+    """Return the cause of a problem with the lookup; ``explain`` finds that of a lost packet."""
+    lookup = attempt.lookup
+    if lookup is None:
+        return None
+    case = _Case(attempt, lookup, evidence, explain)
+    probes = tuple(each for each in attempt.exchanges if each.purpose != "lookup")
+    has_failed = any(each.failed for each in probes)
+    if not lookup.error:
+        return case.wrong_address() if has_failed else None if attempt.lost else case.slowness()
+    found = case.failure() or case.unknown()
+    if has_failed and lookup.error in _SILENT:
+        # The Service's address was tried too.  What breaks both is best shown by the connection.
+        other = explain(replace(attempt, lookup=None, exchanges=probes), evidence)
+        if other is not None and _is_root(other, found, attempt.client.pod):
+            return replace(other, effects=(*other.effects, f"{lookup.name} does not resolve"))
+    return found
+
+
+def _is_root(of_connection: Finding, of_lookup: Finding, client: str) -> bool:
+    """Whether the connection's cause also explains the lookup, at which the client stops."""
+    about = of_connection.subject
+    is_of_server = about.kind == "Pod" and about.name != client and about != of_lookup.subject
+    if is_of_server and of_lookup.depth is not Depth.UNKNOWN:
+        return False
+    return of_connection.depth <= of_lookup.depth and of_connection.depth is not Depth.UNKNOWN
+
+
+class _Case:
+    """One lookup, with the pod that made it and the Service that it probably meant."""
+
+    def __init__(
+        self, attempt: Attempt, lookup: Lookup, evidence: Evidence, explain: Explainer
+    ) -> None:
+        self._attempt, self._lookup, self._evidence = attempt, lookup, evidence
+        self._explain = explain
+        client = attempt.client
+        self._pod = evidence.get("Pod", client.pod, client.namespace)
+        name = self._name = names.parse_name(lookup.name, client.namespace, evidence)
+        self._service = evidence.get("Service", name.service, name.namespace) if name else None
+        self._server = server.service_at(lookup.servers[0], evidence) if lookup.servers else None
+        self._query = next((each for each in attempt.exchanges if each.purpose == "lookup"), None)
+
+    def failure(self) -> Finding | None:
+        """Return the reason why the name does not resolve."""
+        lookup, evidence = self._lookup, self._evidence
+        if evidence.api_error:
+            return self._lost_query()
+        found = self._resolver_problem() if lookup.source == "dns" else None
+        is_misnamed = self._name is not None and self._service is None
+        if found is not None and not (is_misnamed and found.kind in TRANSIENT):
+            return found
+        # If the server answers other queries, it is waiting for its upstream.
+        is_lost = self._query is not None and self._query.failed and not self._is_unanswered()
+        if lookup.error in _SILENT and is_lost:
+            return None
+        if self._name is None:
+            return names.why_not_external(lookup, evidence)
+        if self._service is None:
+            return names.why_no_service(self._name, evidence)
+        parts = (self._name.host, name_of(self._service), namespace_of(self._service), "svc")
+        full_name = ".".join(filter(None, (*parts, server.DOMAIN)))
+        return (
+            (self._pod and clients.wrong_search(self._pod, lookup, full_name))
+            or server.wrong_zone(evidence, self._name.namespace)
+            or names.why_no_records(self._name, self._service, lookup, evidence)
+        )
+
+    def _resolver_problem(self) -> Finding | None:
+        """Return the reason why the queries reach no server that knows Services."""
+        lookup, evidence, pod = self._lookup, self._evidence, self._pod
+        is_silent = lookup.error in _SILENT
+        if pod is not None:
+            if self._service is not None and (found := clients.asks_node(pod)):
+                return found
+            is_vacant = bool(lookup.servers) and not server.may_serve(lookup.servers[0], evidence)
+            is_wrong = is_vacant if is_silent else self._service is not None and not self._server
+            if is_wrong and (found := clients.wrong_server(pod, lookup.servers, evidence)):
+                return found
+        if self._server is not None and (found := server.why_down(self._server, evidence)):
+            return found
+        return self._lost_query() if is_silent else None
+
+    def _is_unanswered(self) -> bool:
+        """Whether a query reached the server, which may be waiting for its upstream."""
+        steps = self._query.steps if self._query else ()
+        has_arrived = any(each["event"] == "deliver" and not each["outer"] for each in steps)
+        return has_arrived and all(
+            each["direction"] == "request" and each["event"] != "drop" for each in steps
+        )
+
+    def _lost_query(self) -> Finding | None:
+        query = self._query
+        if query is None or query.result == "ok" or self._is_unanswered():
+            return None
+        drops = [each for each in query.steps if each["event"] == "drop"]
+        if any("cluster DNS" in each["detail"] for each in drops):
+            return server.not_responding()
+        # Unlike other datagrams, a query that is not answered has failed.
+        found = self._explain_as_packet(
+            replace(query, result="timeout") if not query.failed else query
+        )
+        if found is None or found.depth is Depth.UNKNOWN:
+            return None
+        if found.kind == "policy-dns":
+            return found
+        effect = f"the DNS queries of {self._attempt.client.label} are lost"
+        cause = f"{effect[0].upper()}{effect[1:]}: {found.cause}"
+        return replace(found, cause=cause, effects=(*found.effects, effect))
+
+    def _explain_as_packet(self, query: Exchange) -> Finding | None:
+        target = Destination(query.address, query.address, query.port, query.protocol)
+        packet = replace(query, purpose="connect")
+        return self._explain(Attempt(self._attempt.client, target, None, (packet,)), self._evidence)
+
+    def unknown(self) -> Finding:
+        """Describe a failure whose cause is not known."""
+        lookup = self._lookup
+        servers = listed(lookup.servers) or "no name server"
+        cause = f"The cause is unknown: asking {servers} for {lookup.name} ends with {lookup.error}"
+        remedy = f"Read the log of CoreDNS: kubectl -n {server.NAMESPACE} logs -l k8s-app=kube-dns"
+        if lookup.error in _SILENT and self._query and self._query.steps:
+            last = self._query.steps[-1]
+            cause = (
+                f"The cause is unknown: the DNS queries of {self._attempt.client.label} get no "
+                f"response; last seen on {last['node']}: {quoted(last['detail'])}"
+            )
+        elif self._service is not None and lookup.error not in _SILENT:
+            cause += f", although Service {label(self._service)} exists"
+            remedy = f"Check the Corefile, and make CoreDNS load it: {server.RESTART}"
+        return Finding("unknown", Depth.UNKNOWN, cause, remedy, Subject("Name", lookup.name))
+
+    def wrong_address(self) -> Finding | None:
+        """Return a finding if the hosts file misled a client whose connection then failed."""
+        if self._lookup.source != "hosts" or self._pod is None or self._service is None:
+            return None
+        return clients.shadowed(self._pod, self._lookup, self._service, self._evidence)
+
+    def slowness(self) -> Finding | None:
+        """Return the reason why the lookup took much longer than the connection."""
+        lookup, query = self._lookup, self._query
+        probes = (each for each in self._attempt.exchanges if each.purpose == "connect")
+        round_trip_s = max((each.round_trip_s or 0.0 for each in probes), default=0.0)
+        if lookup.duration_s < max(SLOW_S, SLOW_ROUND_TRIPS * round_trip_s):
+            return None
+        took = (
+            f"The lookup of {lookup.name} takes {duration(lookup.duration_s)}, the connection only "
+            f"{duration(round_trip_s)}"
+        )
+        found = self._slow_server(query) if query else None
+        if found is None and self._pod and not server.may_serve(lookup.servers[0], self._evidence):
+            found = clients.wrong_server(self._pod, lookup.servers, self._evidence)
+        found = found or self._lost_query()
+        if found is None and query and (query.round_trip_s or 0.0) >= SLOW_S:
+            found = self._explain_as_packet(query)
+        if found is None or found.depth is Depth.UNKNOWN:
+            cause = f"{took}: DNS queries or their responses are lost or late"
+            remedy = f"Trace it again, or watch the queries with '{suggest('capture')}'"
+            return Finding("dns-slow", Depth.UNKNOWN, cause, remedy, Subject("Name", lookup.name))
+        return replace(found, cause=f"{took}. {found.cause}")
+
+    def _slow_server(self, query: Exchange) -> Finding | None:
+        """Return a finding if the time passes between the DNS pod and its node."""
+        owner = self._evidence.owners.get(query.endpoint)
+        if owner is None or self._server is None:
+            return None
+        for before, after in pairwise(query.steps):
+            seconds = after["at"] - before["at"]
+            is_reply = before["direction"] == "reply" and before["node"] == after["node"]
+            if is_reply and before["netns"] == owner.namespace["name"] and seconds >= SLOW_S / 2:
+                return server.slow(seconds)
+        return None

@@ -1,0 +1,210 @@
+"""Explains why a name that reached a working name server does not resolve."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from podwire.emulator.diagnosis.core.dns import server
+from podwire.emulator.diagnosis.core.finding import Depth, Finding, Subject
+from podwire.emulator.diagnosis.core.services.endpoints import why_no_endpoints
+from podwire.emulator.diagnosis.core.services.objects import (
+    about_service,
+    is_headless,
+    kubectl,
+    label,
+    listed,
+    similar,
+    slices_of,
+)
+from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from podwire.emulator.diagnosis.core.attempt import Lookup
+    from podwire.emulator.diagnosis.core.evidence import Evidence, Object
+
+_NODE_RESOLVER: Final = "/etc/resolv.conf"
+
+
+class ServiceName(NamedTuple):
+    """The parts of ``[HOST.]SERVICE[.NAMESPACE[.svc[.DOMAIN]]]``."""
+
+    service: str
+    namespace: str
+    host: str = ""
+    domain: str = ""
+
+
+def parse_name(name: str, namespace: str, evidence: Evidence) -> ServiceName | None:
+    """Return the Service that a name seems to mean in a namespace; None for an external name."""
+    parts, domain = name.lower().rstrip(".").split("."), ""
+    is_certain = "svc" in parts[1:]
+    if is_certain:
+        at = parts.index("svc", 1)
+        parts, domain = parts[:at], ".".join(parts[at + 1 :])
+    elif name.lower().rstrip(".").endswith(f".{server.DOMAIN}"):
+        parts, is_certain = parts[:-2], True
+    namespaces = [name_of(each) for each in evidence.all("Namespace")]
+    services = [name_of(each) for each in evidence.all("Service")]
+    match parts:
+        case [service]:
+            return ServiceName(service, namespace, "", domain)
+        case [host, service] if (
+            not is_certain
+            and service not in namespaces
+            and evidence.get("Service", service, namespace)
+        ):
+            return ServiceName(service, namespace, host, domain)
+        case [service, space] if (
+            is_certain
+            or space in namespaces
+            or (service in services and similar(space, namespaces))
+        ):
+            return ServiceName(service, space, "", domain)
+        case [host, service, space] if is_certain or space in namespaces:
+            return ServiceName(service, space, host, domain)
+    return None
+
+
+def _about_name(kind: str, name: ServiceName, cause: str, remedy: str) -> Finding:
+    about = Subject("Service", name.service, name.namespace)
+    return Finding(kind, Depth.SERVICE, cause, remedy, about)
+
+
+def why_no_service(name: ServiceName, evidence: Evidence) -> Finding:
+    """Say which Service was probably meant by the name of one that does not exist."""
+    services, wanted = evidence.all("Service"), name.service
+    here = [name_of(each) for each in services if namespace_of(each) == name.namespace]
+    absent = f"There is no Service {wanted} in namespace {name.namespace}"
+    if spaces := [namespace_of(each) for each in services if name_of(each) == wanted]:
+        space = similar(name.namespace, spaces) or spaces[0]
+        cause = f"{absent}; {wanted} is in namespace {listed(spaces)}"
+        return _about_name("name-namespace", name, cause, f"Use the name {wanted}.{space}")
+    if near := similar(wanted, here):
+        return _about_name(
+            "name-misspelled",
+            name,
+            f"{absent}; there is {near}",
+            f"Use the name {near}" + ("" if name.namespace == "default" else f".{name.namespace}"),
+        )
+    for kind in ("Deployment", "Pod"):
+        if (found := evidence.get(kind, wanted, name.namespace)) is not None:
+            cause = f"{absent}; {wanted} is a {kind}, which has no DNS name without a Service"
+            remedy = f"Create a Service: {kubectl('expose', found, kind.lower(), '--port=PORT')}"
+            return _about_name("name-not-a-service", name, cause, remedy)
+    by_name = {name_of(each): each for each in services if namespace_of(each) != server.NAMESPACE}
+    if near := similar(wanted, by_name):
+        space = namespace_of(by_name[near])
+        cause = f"{absent}; there is {near} in namespace {space}"
+        return _about_name("name-misspelled", name, cause, f"Use the name {near}.{space}")
+    remedy = "Create it, or use a name from: kubectl get services -A"
+    return _about_name("name-unknown", name, absent, remedy)
+
+
+def why_no_records(
+    name: ServiceName, service: Object, lookup: Lookup, evidence: Evidence
+) -> Finding | None:
+    """Return the reason why an existing Service has no address under a name."""
+    if service["spec"].get("type") == "ExternalName":
+        return _broken_alias(service, evidence) or _external_alias(service, lookup, evidence)
+    if (is_headless(service) or name.host) and (found := why_no_endpoints(service, evidence)):
+        why = f"{lookup.name} has no address, as a headless Service's name stands for its endpoints"
+        return replace(found, cause=f"{found.cause}. {why}")
+    endpoints = [
+        each for piece in slices_of(service, evidence) for each in items(piece, "endpoints")
+    ]
+    hosts = [
+        each["hostname"]
+        for each in endpoints
+        if "hostname" in each and dig(each, "conditions", "ready") is not False
+    ]
+    if name.host and name.host not in hosts:
+        cause = f"Service {label(service)} has no ready pod with the hostname {name.host}"
+        cause += f"; it has {listed(hosts)}" if hosts else ""
+        remedy = f"Use a ready pod that has hostname {name.host} and subdomain {name.service}"
+        return about_service("name-no-host", service, cause, remedy)
+    return None
+
+
+def _alias(service: Object, why: str, remedy: str) -> Finding:
+    target = service["spec"]["externalName"]
+    cause = f"Service {label(service)} is an alias of {target}, which does not resolve: {why}"
+    return about_service("external-name", service, cause, remedy)
+
+
+def _broken_alias(service: Object, evidence: Evidence) -> Finding | None:
+    """Return a finding if an ExternalName cannot resolve, whatever external servers know."""
+    target = service["spec"].get("externalName", "").rstrip(".")
+    edit = kubectl("edit", service, "service")
+    if target.replace(".", "").isdigit():
+        remedy = "For an address, use a Service without a selector, and an EndpointSlice"
+        return _alias(
+            service, "externalName is looked up as a name, not used as an address", remedy
+        )
+    name = parse_name(target, namespace_of(service), evidence)
+    if name is None:
+        return None
+    if evidence.get("Service", name.service, name.namespace) is None:
+        if name.domain != server.DOMAIN:
+            return None
+        why = why_no_service(name, evidence).cause
+        return _alias(service, why[0].lower() + why[1:], f"Correct its externalName: {edit}")
+    if not name.domain:
+        full = ".".join(
+            filter(None, (name.host, name.service, name.namespace, "svc", server.DOMAIN))
+        )
+        why = "search domains do not apply to an alias"
+        return _alias(service, why, f"Set its externalName to {full}: {edit}")
+    return None
+
+
+def _external_alias(service: Object, lookup: Lookup, evidence: Evidence) -> Finding:
+    target = service["spec"]["externalName"]
+    name = parse_name(target, namespace_of(service), evidence)
+    behind = name and evidence.get("Service", name.service, name.namespace)
+    found = why_no_endpoints(behind, evidence) if behind else _no_upstream(target, lookup, evidence)
+    remedy = f"Correct its externalName: {kubectl('edit', service, 'service')}"
+    if found is None:
+        if name is None:
+            remedy = f"Set 'externalDNS: true' in the cluster file if it is off, or c{remedy[1:]}"
+        return _alias(service, "cluster DNS gets no address for it", remedy)
+    why = found.cause.removeprefix(f"{target} is outside the cluster, and ")
+    return _alias(service, why, f"{found.remedy}; or c{remedy[1:]}")
+
+
+def why_not_external(lookup: Lookup, evidence: Evidence) -> Finding:
+    """Return the reason why a name outside the cluster does not resolve."""
+    cause = f"{lookup.name} is not a Service, and the upstream name server has no address for it"
+    about = Subject("Name", lookup.name)
+    unknown = Finding("name-unknown", Depth.SERVICE, cause, "Check the name's spelling", about)
+    return _no_upstream(lookup.name, lookup, evidence) or unknown
+
+
+def _no_upstream(name: str, lookup: Lookup, evidence: Evidence) -> Finding | None:
+    is_direct = not any(server.service_at(each, evidence) for each in lookup.servers)
+    upstreams = [_NODE_RESOLVER] if is_direct else server.upstreams(evidence, name)
+    if not is_direct and server.has_no_upstream(evidence, name):
+        why = "the Corefile forwards no queries for it"
+        remedy = f"Add 'forward . {_NODE_RESOLVER}': {server.EDIT_COREFILE}"
+    elif lookup.error in ("NXDOMAIN", "NODATA"):
+        return None
+    elif _NODE_RESOLVER not in upstreams and upstreams:
+        why = f"CoreDNS gets no answer from its upstream server {listed(upstreams)}"
+        remedy = f"Forward to a server that it can reach: {server.EDIT_COREFILE}"
+    elif lookup.error == "REFUSED":
+        why = "the cluster has no upstream name server"
+        remedy = "Set 'externalDNS: true' in the cluster file"
+    else:
+        why = f"the upstream name server does not answer ({lookup.error})"
+        remedy = "Check externalDNS in the cluster file, and that CoreDNS can reach its upstream"
+    cause = f"{name} is outside the cluster, and {why}"
+    return Finding("dns-upstream", Depth.CONFIGURATION, cause, remedy, Subject("Name", name))
+
+
+def check_aliases(evidence: Evidence) -> Iterator[Finding]:
+    """Yield the ExternalName Services that cannot resolve."""
+    for service in evidence.all("Service"):
+        if service["spec"].get("externalName") and (found := _broken_alias(service, evidence)):
+            yield found

@@ -1,0 +1,130 @@
+"""The state of a cluster, from which causes are derived."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field, replace
+from functools import cached_property
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from podwire.emulator.diagnosis.core import families
+from podwire.emulator.net.topology import Topology
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+    from podwire.emulator.host.control.node_state import NamespaceState, NodeState
+
+Object = dict[str, Any]
+
+
+class Owner(NamedTuple):
+    """The machine and network namespace that have an address."""
+
+    node: str
+    namespace: NamespaceState
+
+
+@dataclass(frozen=True)
+class Evidence:
+    """A cluster at one moment.
+
+    ``objects`` has the API's objects by kind, such as ``Pod``, or ``IPPool.crd.projectcalico.org``
+    for a custom resource.  It is empty if the API server is unavailable, and ``api_error`` has the
+    reason.  ``nodes`` are the machines that responded, and ``silent`` has the reason for each other
+    one.
+
+    Addresses, routes and rules are those of one IP ``version``; see ``of_version``.
+    """
+
+    network: str = ""
+    pod_cidr: str = ""
+    service_cidr: str = ""
+    topology: Topology = field(default_factory=Topology)
+    objects: Mapping[str, Sequence[Object]] = field(default_factory=dict)
+    api_error: str = ""
+    nodes: Mapping[str, NodeState] = field(default_factory=dict)
+    silent: Mapping[str, str] = field(default_factory=dict)
+    # The last lines of the log of each DNS pod that is not ready, by its name.
+    dns_logs: Mapping[str, str] = field(default_factory=dict)
+    # The length of the pauses of each slow machine.
+    slow: Mapping[str, float] = field(default_factory=dict)
+    # The machines that ``podwire heal`` would restore.
+    healable: frozenset[str] = frozenset()
+    # False if the components were started separately, in terminals or containers.
+    is_supervised: bool = True
+    # Only in a cluster on many real machines: the one that runs each node or server, and for each
+    # lost one a sentence such as "machine c has not responded for 12 s".
+    hosts: Mapping[str, str] = field(default_factory=dict)
+    lost: Mapping[str, str] = field(default_factory=dict)
+    version: int = 4
+    # Only in a cluster with IPv6: the pod and Service ranges of each version, the primary one
+    # first, and the evidence from which each version's is projected.
+    ranges: Mapping[int, tuple[str, str]] = field(default_factory=dict)
+    origin: Evidence | None = field(default=None, repr=False)
+
+    @property
+    def versions(self) -> tuple[int, ...]:
+        """The IP versions of pods and Services, the primary one first."""
+        return (*self.ranges,) or (4,)
+
+    def of_version(self, version: int) -> Evidence:
+        """Return the cluster as another of its IP versions sees it."""
+        origin = self.origin or self
+        if version not in self.ranges or (self.origin and version == self.version):
+            return self
+        pod_cidr, service_cidr = self.ranges[version]
+        return replace(
+            origin,
+            version=version,
+            origin=origin,
+            pod_cidr=pod_cidr,
+            service_cidr=service_cidr,
+            topology=families.topology_in(origin.topology, version),
+            objects=families.objects_in(origin.objects, version),
+            nodes={name: families.node_in(each, version) for name, each in origin.nodes.items()},
+        )
+
+    @cached_property
+    def starting(self) -> frozenset[str]:
+        """The machines that are starting or shutting down, so their state is incomplete."""
+        machines = self.topology.machines
+        return frozenset(each.name for each in machines if each.state in ("starting", "stopping"))
+
+    def all(self, kind: str) -> Sequence[Object]:
+        """Return the objects of a kind, in all namespaces."""
+        return self.objects.get(kind, ())
+
+    def get(self, kind: str, name: str, namespace: str = "") -> Object | None:
+        """Return an object, or None."""
+        return self._by_name.get((kind, namespace, name))
+
+    @cached_property
+    def _by_name(self) -> Mapping[tuple[str, str, str], Object]:
+        return {
+            (kind, each["metadata"].get("namespace", ""), each["metadata"]["name"]): each
+            for kind, found in self.objects.items()
+            for each in found
+        }
+
+    @cached_property
+    def pods_by_address(self) -> Mapping[str, Object]:
+        """The pods that have their own network namespace and have not finished."""
+        return {
+            pod["status"]["podIP"]: pod
+            for pod in self.all("Pod")
+            if pod.get("status", {}).get("podIP")
+            and not pod["spec"].get("hostNetwork")
+            and pod["status"].get("phase") not in ("Succeeded", "Failed")
+        }
+
+    @cached_property
+    def owners(self) -> Mapping[str, Owner]:
+        """The owner of each address on a device, except those of loopback and dummy devices."""
+        return {
+            address.partition("/")[0]: Owner(name, namespace)
+            for name, node in self.nodes.items()
+            for namespace in node["namespaces"]
+            for device in namespace["devices"]
+            if device["kind"] not in ("lo", "dummy")
+            for address in device["addresses"]
+        }

@@ -1,0 +1,130 @@
+"""Addresses of LoadBalancer Services to which the routers have no route."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.diagnosis.core.finding import Depth, Finding
+from podwire.emulator.diagnosis.core.routing.obstacle import listed, on_node
+from podwire.emulator.diagnosis.core.services.objects import (
+    endpoints_of,
+    label,
+    machine_of,
+    subject,
+)
+from podwire.emulator.kube.apimachinery.objects import items
+from podwire.emulator.kube.client.announcements import (
+    ADD_POOL,
+    BY_BGP,
+    NO_SESSION,
+    announced_condition,
+    uses_bgp,
+)
+from podwire.emulator.net.addr import format_ip, parse_address
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from podwire.emulator.diagnosis.core.evidence import Object
+    from podwire.emulator.diagnosis.core.fabric.paths import Fabric
+    from podwire.emulator.diagnosis.core.routing.obstacle import Obstacle
+
+
+_ENDS: Final = ("no-route", "no-answer")
+
+
+def unreachable_balancers(fabric: Fabric) -> Iterator[Finding]:
+    """Yield the addresses that clients cannot reach; an obstacle gets them as effects."""
+    known = fabric.topology.by_name
+    clients = [name for name in fabric.groups() if known[name].kind == "client"]
+    for service in fabric.evidence.all("Service") if clients else ():
+        entries = items(service, "status", "loadBalancer", "ingress")
+        if not endpoints_of(service, None, fabric.evidence):
+            continue
+        for ip in (parse_address(each["ip"]) for each in entries if each.get("ip")):
+            ends = (end for name in clients for end in fabric.walk(name, ip).dead_ends)
+            router = next((end.path[-1] for end in ends if end.kind in _ENDS), "")
+            if router and (root := silenced_by(fabric, router, service, ip)):
+                root.add_effects([f"{router} has no route to {_address(service, ip)}."])
+            elif router:
+                yield unannounced(fabric, router, service, ip)
+
+
+def _address(service: Object, ip: int) -> str:
+    return f"Service {label(service)}'s address {format_ip(ip)}"
+
+
+def _announcers(fabric: Fabric, service: Object) -> list[str]:
+    """Return the nodes that may announce a Service."""
+    if service["spec"].get("externalTrafficPolicy") != "Local":
+        return [each.name for each in fabric.topology.of_kind("node")]
+    endpoints = endpoints_of(service, None, fabric.evidence)
+    return [machine_of(each.node, fabric.evidence) for each in endpoints if each.node]
+
+
+def silenced_by(fabric: Fabric, router: str, service: Object, ip: int) -> Obstacle | None:
+    """Return the obstacle that keeps all announcements of an address from a router, or None."""
+    if owner := dict(fabric.topology.floating).get(ip):
+        # The router has no route to the owner's own link, if the address is on that.
+        is_on_link = any(ip in nic.addresses[0].subnet for nic in fabric.nics(owner))
+        return next(iter(fabric.cut_set(router, owner)), None) if is_on_link else None
+    condition = announced_condition(service)
+    if condition.get("status") == "False" and condition.get("reason") != "NoSession":
+        return None
+    names = _announcers(fabric, service)
+    cuts = [fabric.cut_set(router, name, needs_sessions=True) for name in names]
+    return cuts[0][0] if cuts and all(cuts) else None
+
+
+def unannounced(fabric: Fabric, router: str, service: Object, ip: int) -> Finding:
+    """Describe why a router does not reach a Service's address, although the fabric works."""
+    address, owner = _address(service, ip), dict(fabric.topology.floating).get(ip, "")
+    informed = [name for name in fabric.routers if name != router and fabric.lookup(name, ip)]
+    routes, condition = fabric.lookup(router, ip), announced_condition(service)
+    message = condition.get("message", "")
+    is_on_link = any(ip in nic.addresses[0].subnet for nic in fabric.nics(owner))
+    # If BGP is meant to carry the address, ARP is not the cause.
+    if owner and not is_on_link and not uses_bgp(service):
+        kind = "layer-2-behind-router"
+        effect = (
+            f"asks for it on another link ({routes[0]['dst']})" if routes else "has no route to it"
+        )
+        cause = (
+            f"{owner} announces {address} by ARP (layer 2), which reaches only its own link, and "
+            f"{router} {effect}"
+        )
+        remedy = (
+            "Announce it by BGP (loadBalancerMode bgp, or a BGPAdvertisement), or take the "
+            "address from the subnet of the nodes"
+        )
+    elif informed and not routes:
+        kind = "route-missing"
+        cause = f"{router} has no route to {address}, unlike {listed(informed, 'routers')}"
+        remedy = f"Add a route there, or see what BGP brings: {on_node(router, ['ip route'])}"
+        if BY_BGP in message:
+            remedy = (
+                "Remove the community no-advertise (65535:65282) or no-export (65535:65281) if "
+                "the BGPAdvertisement has one, or add a route there; see what BGP brings: "
+                + on_node(router, ["ip route"])
+            )
+    else:
+        kind = "not-announced"
+        effect = "gets no ARP reply for it" if routes else "has no route to it"
+        cause = f"No node announces {address}{'' if routes else ' by BGP'}, so {router} {effect}"
+        if message and (owner or condition.get("status") == "False"):
+            cause += f" ({message.removesuffix('; see podwire diagnose')})"
+        remedy = (
+            "Check that an advertisement covers the address, that the nodes peer with their "
+            "routers, and that they lack the label "
+            "node.kubernetes.io/exclude-from-external-load-balancers"
+        )
+        if setting := message.partition(ADD_POOL)[2]:
+            remedy = f"Add the pool's range to {setting}"
+        elif NO_SESSION in message:
+            remedy = "Give each node a BGPPeer with the address and AS of a router on its link"
+        elif routes:
+            remedy = (
+                f"Make a node in {routes[0]['dst']} eligible (with externalTrafficPolicy Local, it "
+                "needs an endpoint), or announce the address by BGP"
+            )
+    return Finding(kind, Depth.SERVICE, f"{cause}.", remedy, subject("Service", service))

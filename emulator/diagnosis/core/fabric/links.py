@@ -1,0 +1,147 @@
+"""Interfaces of routers and multihomed machines that fail, and what a failed part costs."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from podwire.emulator.base.commands import suggest
+from podwire.emulator.diagnosis.core.fabric.paths import address_of
+from podwire.emulator.diagnosis.core.finding import Depth, Finding, Subject
+from podwire.emulator.diagnosis.core.routing.machines import default_route, is_multihomed
+from podwire.emulator.diagnosis.core.routing.obstacle import (
+    Breaks,
+    Obstacle,
+    listed,
+    on_node,
+    sides,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+
+    from podwire.emulator.diagnosis.core.fabric.paths import Fabric
+    from podwire.emulator.host.control.node_state import Device
+    from podwire.emulator.net.topology import Interface, Machine
+
+
+def _device(fabric: Fabric, name: str, nic: Interface) -> Device | None:
+    state = fabric.evidence.nodes.get(name)
+    devices = state["namespaces"][0]["devices"] if state else ()
+    return next((each for each in devices if each["name"] == nic.name), None)
+
+
+def _described(fabric: Fabric, name: str, nic: Interface) -> str:
+    others = {each.machine.name for each in fabric.others_on(name, nic)}
+    return f"{name}'s {nic.name} (to {listed(others, 'machines')})" if others else nic.name
+
+
+def failed_interfaces(fabric: Fabric, roots: Sequence[Obstacle]) -> Iterator[Obstacle]:
+    """Yield the interfaces that are down or lack their carrier, address or MTU."""
+    found: list[Obstacle] = []
+    dark: list[tuple[Machine, Interface]] = []
+    for name in fabric.evidence.nodes.keys() - fabric.evidence.starting:
+        for nic in fabric.nics(name):
+            machine, device = fabric.topology.by_name[name], _device(fabric, name, nic)
+            if device is None:
+                continue
+            if device["up"] and not device["carrier"]:
+                dark.append((machine, nic))
+            found += _wrong_settings(fabric, machine, nic, device)
+    yield from sorted(found, key=lambda each: each.finding.cause)
+    for machine, nic in sorted(dark, key=lambda each: each[0].name):
+        name, others = machine.name, fabric.others_on(machine.name, nic)
+        causes = (
+            each
+            for each in (*roots, *found)
+            if each.is_physical and Breaks.PODS in each.breaks and each.segment in ("", nic.segment)
+            if any(each.adjoins(name, port.machine.name) for port in others)
+        )
+        if root := next(causes, None):
+            root.add_effects([f"{name}'s {nic.name} has no carrier."])
+        else:
+            remedy = f"Check that the other end of the link runs and is up: {suggest('status')}"
+            found.append(_failed(fabric, name, nic, "no-carrier", "has no carrier", remedy))
+            yield found[-1]
+
+
+def _wrong_settings(
+    fabric: Fabric, machine: Machine, nic: Interface, device: Device
+) -> Iterator[Obstacle]:
+    name, address = machine.name, nic.addresses[0]
+    has_gateway = any(ip in address.subnet for ip in machine.gateways)
+    route = default_route(machine) if has_gateway else []
+    present = {each.partition("/")[0] for each in device["addresses"]}
+    if not is_multihomed(machine):
+        pass  # ``failed_links`` reports that the whole machine is cut off
+    elif not device["up"]:
+        remedy = f"Set it up: {on_node(name, [f'ip link set {nic.name} up', *route])}"
+        yield _failed(fabric, name, nic, "nic-down", "is down", remedy)
+    elif str(address).partition("/")[0] not in present:
+        remedy = f"Restore it: {on_node(name, [f'ip addr add {address} dev {nic.name}', *route])}"
+        yield _failed(fabric, name, nic, "nic-address", f"has lost its address {address}", remedy)
+    if (mtu := device["mtu"]) != nic.mtu:
+        ends = (_device(fabric, e.machine.name, e.interface) for e in fabric.others_on(name, nic))
+        if other := next((each["mtu"] for each in ends if each and each["mtu"] != mtu), 0):
+            cause = (
+                f"{_described(fabric, name, nic)} has MTU {mtu} and the other end has {other}, so "
+                f"packets over {min(mtu, other)} bytes can be lost while small ones pass."
+            )
+            remedy = f"Restore it: {on_node(name, [f'ip link set {nic.name} mtu {nic.mtu}'])}"
+            finding = Finding(
+                "mtu", Depth.KERNEL, cause, remedy, Subject("Machine", name), (), name
+            )
+            yield Obstacle(finding, Breaks.NOTHING, frozenset([name]))
+
+
+def _failed(
+    fabric: Fabric, name: str, nic: Interface, kind: str, predicate: str, remedy: str
+) -> Obstacle:
+    peers = frozenset(each.machine.name for each in fabric.others_on(name, nic))
+    cause = f"{_described(fabric, name, nic)} {predicate}, so no packet passes that link."
+    peer = min(peers) if len(peers) == 1 else ""
+    finding = Finding(kind, Depth.LINK, cause, remedy, Subject("Machine", name), (), name, peer)
+    # Without peers, an obstacle would separate the machine from all others.
+    breaks = Breaks.EVERYTHING if peers else Breaks.NOTHING
+    return Obstacle(finding, breaks, frozenset([name]), peers, segment=nic.segment)
+
+
+def state_consequence(fabric: Fabric, obstacle: Obstacle) -> None:
+    """Make the cause of a failed router, link or session say what it does to the traffic now."""
+    groups = fabric.groups()
+    severed: list[tuple[str, str]] = []
+    protocols: set[str] = set()
+    is_needed = False
+    for source, target, ip in fabric.address_pairs():
+        is_needed = True
+        walk = fabric.walk(source, ip)
+        protocols |= {route["protocol"] for each, route in walk.hits if each is obstacle}
+        is_lost = bool(walk.hits or walk.dead_ends)
+        if is_lost and any(each is obstacle for each in fabric.cut_set(source, target.name)):
+            severed.append((source, target.name))
+    if severed:
+        near, far = (
+            listed([name for each in side for name in groups[each]], "machines")
+            for side in next(sides(severed))
+        )
+        consequence = f"{near} cannot reach {far}"
+    elif "bird" in protocols:
+        consequence = "the flows that hash to it are lost until BGP's hold time ends"
+    elif protocols:
+        consequence = "the flows that static routes still send there are lost"
+    elif is_needed and obstacle.is_physical and _has_detour(fabric, obstacle):
+        consequence = "traffic takes the remaining paths, with less capacity and redundancy"
+    else:
+        return
+    cause = f"{obstacle.finding.cause.rpartition(', so ')[0]}, so {consequence}."
+    obstacle.finding = replace(obstacle.finding, cause=cause)
+
+
+def _has_detour(fabric: Fabric, obstacle: Obstacle) -> bool:
+    """Whether the hosts next to an obstacle still reach each other's addresses."""
+    if not obstacle.peers:
+        return True
+    near, far = min(obstacle.nodes), min(obstacle.peers)
+    if near in fabric.routers or far in fabric.routers:
+        return not fabric.cut_set(near, far)
+    return not fabric.walk(near, address_of(fabric.topology.by_name[far])).hits

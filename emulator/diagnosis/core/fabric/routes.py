@@ -1,0 +1,227 @@
+"""Routers that lack a route, send packets in a circle, or do not forward them."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from podwire.emulator.diagnosis.core.datapath import addresses, settings
+from podwire.emulator.diagnosis.core.datapath.places import place_at
+from podwire.emulator.diagnosis.core.fabric.paths import address_of
+from podwire.emulator.diagnosis.core.finding import Depth, Finding, Subject
+from podwire.emulator.diagnosis.core.path import route_text
+from podwire.emulator.diagnosis.core.routing.obstacle import (
+    Breaks,
+    Obstacle,
+    in_order,
+    listed,
+    on_node,
+    reported,
+)
+from podwire.emulator.net.addr import Prefix, format_ip
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+
+    from podwire.emulator.diagnosis.core.fabric.paths import Crossing, DeadEnd, Fabric
+    from podwire.emulator.host.control.node_state import NodeState, Route
+    from podwire.emulator.net.topology import Machine
+
+
+def dead_ends(fabric: Fabric) -> Iterator[Obstacle]:
+    """Yield what is wrong with routers' tables and settings, unless an obstacle explains it."""
+    groups = fabric.groups()
+    found: dict[str, tuple[Finding, set[tuple[str, str]]]] = {}
+    for source, target, ip in (*fabric.address_pairs(), *_pod_pairs(fabric)):
+        for end in fabric.walk(source, ip).dead_ends:
+            router = end.path[-1]
+            if end.kind == "no-route" and (
+                root := withdrawn_by(fabric, router, target, ip, source)
+            ):
+                root.add_effects([f"{router} has no route to {_prefix(fabric, target, ip)}."])
+            elif finding := describe(fabric, end, target, ip):
+                _, pairs = found.setdefault(finding.cause, (finding, set()))
+                targets = groups.get(target.name, [target.name])
+                pairs |= {(near, far) for near in groups[source] for far in targets}
+    for router in sorted(fabric.routers - fabric.evidence.starting):
+        place = place_at(fabric.evidence, router)
+        for nic in fabric.nics(router) if place else ():
+            if place and (finding := settings.not_forwarding(place, nic.name, is_router=True)):
+                found.setdefault(finding.cause, (finding, set()))
+    for finding, pairs in found.values():
+        yield Obstacle(
+            finding,
+            Breaks.EVERYTHING,
+            frozenset(),
+            lies_between=frozenset(pairs | {(far, near) for near, far in pairs}).__contains__,
+        )
+
+
+def _subnets(state: NodeState) -> list[Prefix]:
+    """Return the subnets of a node's pods; a range such as "a-b" has no route."""
+    return [Prefix.parse_any(each) for each in state["subnets"] if "-" not in each]
+
+
+def _pod_pairs(fabric: Fabric) -> Iterator[tuple[str, Machine, int]]:
+    """Yield the pods' subnets that nodes send to a router without a tunnel."""
+    for source in fabric.groups():
+        for name, state in fabric.evidence.nodes.items():
+            for subnet in _subnets(state)[:1] if name != source else ():
+                ip = subnet.network + 1
+                routes = fabric.lookup(source, ip)
+                if (
+                    routes
+                    and Prefix.parse_any(routes[0]["dst"]) == subnet
+                    and name in fabric.topology.by_name
+                ):
+                    yield source, fabric.topology.by_name[name], ip
+
+
+def withdrawn_by(
+    fabric: Fabric, router: str, target: Machine, ip: int, source: str, *, is_tunnel: bool = False
+) -> Obstacle | None:
+    """Return the obstacle because of which a router has not learned a route, or None."""
+    is_on_link = any(ip in nic.addresses[0].subnet for nic in fabric.nics(target.name))
+    # A router announces a link's subnet, whatever happens to the hosts on it.
+    own = (nic for nic in fabric.nics(target.name) if ip in nic.addresses[0].subnet)
+    ports = [port for nic in own for port in fabric.topology.ports[nic.segment]]
+    origins = [port.machine.name for port in ports if port.machine.name in fabric.routers]
+    segments = {port.interface.segment for port in ports}
+    for each in fabric.obstacles:
+        if each.segment in segments and each.nodes.intersection(origins):
+            return each
+    for origin in origins if is_on_link else [target.name]:
+        if origin != router and (cut := fabric.cut_set(router, origin, needs_sessions=True)):
+            return cut[0]
+    if ip in target.addresses and (not is_tunnel or fabric.path(router, target.name)):
+        return None
+    settings_between = (
+        each
+        for each in fabric.obstacles
+        if each.finding.depth is Depth.CONFIGURATION and each.adjoins(source, target.name)
+    )
+    return next(settings_between, None)
+
+
+def describe(fabric: Fabric, end: DeadEnd, target: Machine, ip: int) -> Finding | None:
+    """Describe where the packets for an address of ``target``, or of its pods, end."""
+    place = place_at(fabric.evidence, end.path[-1])
+    if place is None:
+        return None
+    if end.kind == "no-route":
+        return missing(fabric, place.node, target, ip)
+    if end.kind == "loop":
+        return loop(fabric, end.path[end.path.index(place.node) : -1], target, ip)
+    if end.kind == "not-forwarding":
+        return settings.not_forwarding(place, end.device, is_router=True)
+    if end.kind == "rp-filter":
+        source = format_ip(address_of(fabric.topology.by_name[end.path[0]]))
+        return addresses.reverse_path(place, source, end.device, fabric.evidence)
+    assert end.route is not None
+    return (
+        useless(place.node, end.route)
+        if end.kind != "no-answer" or end.route["protocol"] != "kernel"
+        else None
+    )
+
+
+def useless(router: str, route: Route) -> Finding:
+    """Describe a router's route that discards packets, or whose gateway does not exist."""
+    text = route_text(route)
+    effect = "leads to a gateway that no machine has"
+    if route["type"] != "unicast":
+        effect = "discards the packets for these addresses"
+    elif not route["via"]:
+        effect = "has no gateway, and looks for these addresses on the wrong link"
+    remedy = f"Correct or remove it: {on_node(router, [f'ip route del {text}'])}"
+    return _finding("stray-route", router, f"{router}'s route '{text}' {effect}", remedy)
+
+
+def _prefix(fabric: Fabric, target: Machine, ip: int) -> Prefix:
+    """Return the subnet of a machine or of its pods that has an address."""
+    state = fabric.evidence.nodes.get(target.name)
+    subnets = [nic.addresses[0].subnet for nic in fabric.nics(target.name)]
+    subnets += _subnets(state) if state else ()
+    return next((each for each in subnets if ip in each), Prefix.single(ip))
+
+
+def _whom(fabric: Fabric, target: Machine, ip: int) -> str:
+    prefix = _prefix(fabric, target, ip)
+    if ip not in target.addresses:
+        return f"{prefix} (the pods of {target.name})"
+    names = [each.name for each in fabric.hosts if any(own in prefix for own in each.addresses)]
+    return f"{prefix} ({listed(names or [target.name], 'machines')})"
+
+
+def _via(fabric: Fabric, crossing: Crossing) -> str:
+    nic = next(each for each in fabric.nics(crossing.far) if each.segment == crossing.segment)
+    return format_ip(nic.addresses[0].ip)
+
+
+def missing(fabric: Fabric, router: str, target: Machine, ip: int) -> Finding:
+    """Describe a route that a router lacks although its links and sessions work."""
+    prefix, path = _prefix(fabric, target, ip), fabric.path(router, target.name)
+    cause = f"{router} has no route to {_whom(fabric, target, ip)}"
+    if not path:
+        cause += ": no links through routers lead there"
+        remedy = "Connect them in the cluster file's links, or use an address on a common link"
+        return _finding("route-missing", router, cause, remedy, target.name)
+    known = fabric.topology.by_name
+    static = [each.near for each in path if not known[each.near].speaks_bgp]
+    lacking = [each for each in path if not fabric.lookup(each.near, ip)]
+    remedy = "Add the route: " + " && ".join(
+        on_node(each.near, [f"ip route add {prefix} via {_via(fabric, each)}"])
+        for each in lacking or path[:1]
+    )
+    state = fabric.evidence.nodes.get(router)
+    lost = (each for each in (state["mismatches"] if state else ()) if each["kind"] == "route")
+    if wanted := next((each for each in lost if ip in Prefix.parse_any(each["subject"])), None):
+        cause += f"; {wanted['daemon']} has learned one, but the kernel lacks it"
+        repair = reported(wanted["repair"]) or f"systemctl restart {wanted['daemon']}"
+        remedy = f"Restore it: {on_node(router, [repair])}"
+    elif static:
+        verb = "learns" if router in static else "announces"
+        who = "it" if router in static else static[0]
+        cause += f"; {who} has 'bgp: false', and {verb} no routes by itself"
+    elif ip not in target.addresses:
+        cause += ": nodes send pods' packets without a tunnel, and none announces them by BGP"
+        remedy = "Use a tunnel between subnets, or let the nodes peer with their routers"
+    else:
+        remedy = f"See what its neighbors announce: {on_node(router, ['birdc show route all'])}"
+    return _finding("route-missing", router, cause, remedy, target.name)
+
+
+def loop(fabric: Fabric, routers: Sequence[str], target: Machine | None, ip: int) -> Finding:
+    """Describe routers that pass the packets for an address around, in this order."""
+    first = routers.index(min(routers))
+    routers = [*routers[first:], *routers[:first]]
+    routes = {name: found[0] for name in routers if (found := fabric.lookup(name, ip))}
+
+    def detour(name: str) -> int:
+        """Return how much farther from the target the next router of the loop is."""
+        after = routers[(routers.index(name) + 1) % len(routers)]
+        distances = [len(fabric.path(each, target.name)) for each in (name, after) if target]
+        return distances[1] - distances[0] if distances else 0
+
+    name = max(
+        routes or routers,
+        key=lambda each: (each in routes and routes[each]["protocol"] != "bird", detour(each)),
+    )
+    whom = _whom(fabric, target, ip) if target else format_ip(ip)
+    cause = f"Packets for {whom} circle between {in_order(routers)} until their TTL expires"
+    remedy = f"Compare their routes, as in: {on_node(name, ['ip route'])}"
+    if route := routes.get(name):
+        cause += f": {name} has the route '{route_text(route)}'"
+        line = f"ip route del {route_text(route)}"
+        path = fabric.path(name, target.name) if target else []
+        if target and path[1:] and not fabric.topology.by_name[name].speaks_bgp:
+            via = _via(fabric, path[0])
+            if via != route["via"]:
+                prefixes = _prefix(fabric, target, ip), Prefix.parse_any(route["dst"])
+                line = f"ip route replace {max(prefixes, key=lambda each: each.length)} via {via}"
+        remedy = f"Correct the route: {on_node(name, [line])}"
+    return _finding("routing-loop", name, cause, remedy)
+
+
+def _finding(kind: str, router: str, cause: str, remedy: str, peer: str = "") -> Finding:
+    subject = Subject("Machine", router)
+    return Finding(kind, Depth.KERNEL, f"{cause}.", remedy, subject, node=router, peer=peer)

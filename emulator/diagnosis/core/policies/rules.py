@@ -1,0 +1,182 @@
+"""Evaluates Kubernetes NetworkPolicies for one flow, and says which conditions it misses."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from podwire.agents.networkpolicy.core.flows import Miss, Ruling, distance, labels_text
+from podwire.emulator.diagnosis.core.families import DEFAULT_ROUTES, host_prefix, version_of
+from podwire.emulator.diagnosis.core.services.objects import kubectl, listed, similar
+from podwire.emulator.kube.apimachinery.labels import Requirement, from_label_selector
+from podwire.emulator.kube.apimachinery.objects import items, name_of, namespace_of
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Mapping
+
+    from podwire.agents.networkpolicy.core.flows import End, Flow
+    from podwire.emulator.diagnosis.core.evidence import Object
+
+DNS_PORT: Final = 53
+NAMESPACE_NAME: Final = "kubernetes.io/metadata.name"
+# The distances of misses.  SLIP is a likely mistake in the right rule; FAR suggests another rule.
+SLIP, PORT, OTHER, FAR = 1.0, 1.5, 2.0, 3.0
+
+
+def unmet(selector: Object | None, labels: Mapping[str, str]) -> list[Requirement]:
+    """Return the terms of a label selector that the labels do not satisfy."""
+    parsed = from_label_selector(selector)
+    return [each for each in parsed.requirements if not each.matches(labels)] if parsed else []
+
+
+def selector_text(selector: Object) -> str:
+    """Return a label selector in kubectl's syntax."""
+    terms = from_label_selector({"matchExpressions": selector.get("matchExpressions")})
+    pairs = [f"{key}={value}" for key, value in (selector.get("matchLabels") or {}).items()]
+    return ",".join([*pairs, *map(str, terms.requirements if terms else ())])
+
+
+def is_misspelled(terms: list[Requirement], labels: Mapping[str, str]) -> bool:
+    """Whether each unmet term differs from one of the labels by a slip in its key or value."""
+    return all(
+        term.operator == "in"
+        and any(
+            (key == term.key and similar(value, term.values))
+            or (value in term.values and key != term.key)
+            for key, value in labels.items()
+        )
+        for term in terms
+    )
+
+
+def relevant_labels(terms: list[Requirement], labels: Mapping[str, str]) -> str:
+    """Describe the labels that correspond to unmet terms."""
+    found = {
+        key: value
+        for key, value in labels.items()
+        if any(key == term.key or value in term.values for term in terms)
+    }
+    return labels_text(found) if found else f"no label {listed(term.key for term in terms)}"
+
+
+def directions(policy: Object) -> list[str]:
+    """Return the directions in which a policy isolates its pods."""
+    spec = policy["spec"]
+    types = spec.get("policyTypes") or ["Ingress", *(["Egress"] if spec.get("egress") else [])]
+    return [each.lower() for each in types]
+
+
+def selects(policy: Object, pod: Object) -> bool:
+    """Whether a policy is for a pod, in either direction."""
+    terms = unmet(policy["spec"].get("podSelector"), pod["metadata"].get("labels") or {})
+    return namespace_of(policy) == namespace_of(pod) and not terms
+
+
+def covers(policy: Object, flow: Flow) -> bool:
+    """Whether a policy is for the namespace and direction of a flow, whichever pods it selects."""
+    return namespace_of(policy) == flow.own.namespace and flow.direction in directions(policy)
+
+
+def applies(policy: Object, flow: Flow) -> bool:
+    """Whether a policy isolates the flow's pod."""
+    return covers(policy, flow) and not unmet(policy["spec"].get("podSelector"), flow.own.labels)
+
+
+def ruling_of(policy: Object, flow: Flow) -> Ruling:
+    """Return what a policy's rules decide about a flow."""
+    edit = kubectl("edit", policy, "networkpolicy")
+    ruling = Ruling("NetworkPolicy", name_of(policy), namespace_of(policy), str(edit))
+    near = []
+    for number, rule in enumerate(items(policy, "spec", flow.direction), 1):
+        peers = items(rule, flow.preposition) or [{}]
+        for peer in peers:
+            misses = (*_peer_misses(peer, flow), *_port_misses(items(rule, "ports"), peer, flow))
+            if not misses:
+                return ruling._replace(action="allow", rule=number)
+            near.append(misses)
+    return ruling._replace(misses=min(near, key=distance, default=()))
+
+
+def _peer_misses(peer: Object, flow: Flow) -> Iterator[Miss]:
+    end, word = flow.peer, flow.preposition
+    pods, spaces = peer.get("podSelector"), peer.get("namespaceSelector")
+    if peer.get("ipBlock"):
+        yield from _block_misses(peer["ipBlock"], end, word)
+        return
+    if pods is None and spaces is None:
+        return
+    which = f"pods with {terms}" if (terms := selector_text(pods or {})) else "pods"
+    where = f"namespace {flow.own.namespace}"
+    if spaces is not None:
+        text = selector_text(spaces)
+        where = f"namespaces with {text}" if text else "any namespace"
+    wanted = f"{word} {which} in {where}"
+    if end.pod is None:
+        found = f"{end.name} is not on the pod network, so no selector matches it"
+        yield Miss(FAR, wanted, found, f"Add an ipBlock for {host_prefix(end.ip)}")
+        return
+    of_pod, of_namespace = unmet(pods, end.labels), unmet(spaces, end.namespace_labels or {})
+    is_foreign = spaces is None and end.namespace != flow.own.namespace
+    by_name = f"{NAMESPACE_NAME}={end.namespace}"
+    # Selectors in one entry must both match, although they are often meant as alternatives.
+    is_half = bool(pods and spaces) and bool(of_pod) != bool(of_namespace)
+    both = " (one entry, so both must match)" if is_half else ""
+    split = ", or make the two selectors separate entries" if is_half else ""
+    if is_foreign:
+        remedy = f"Add a namespaceSelector for {by_name} to the rule's podSelector"
+        yield Miss(OTHER if of_pod else SLIP, wanted, f"{end.name} is in {end.namespace}", remedy)
+    if of_namespace:
+        has = relevant_labels(of_namespace, end.namespace_labels or {})
+        found = f"{end.name} is in namespace {end.namespace}, which has {has}"
+        remedy = f"Select the namespace by {by_name}{split}"
+        yield Miss(PORT if is_half else OTHER + 0.1, wanted + both, found, remedy)
+    if of_pod:
+        wanted = f"{word} {which}" if spaces is None and not is_foreign else wanted + both
+        found = f"{end.name} has {relevant_labels(of_pod, end.labels)}"
+        remedy = f"Label {end.name} to match, or select it in the rule{split}"
+        is_close = is_misspelled(of_pod, end.labels)
+        yield Miss(SLIP if is_close else OTHER + (len(of_pod) - 1) / 10, wanted, found, remedy)
+
+
+def _block_misses(block: Object, end: End, word: str) -> Iterator[Miss]:
+    cidr, found = block["cidr"], f"{end.name} has the address {end.ip}"
+    if (version := version_of(end.ip)) != version_of(cidr):
+        is_all = cidr in DEFAULT_ROUTES.values()
+        block_of_version = DEFAULT_ROUTES[version] if is_all else host_prefix(end.ip)
+        found += f", and an IPv{version_of(cidr)} ipBlock matches no IPv{version} address"
+        remedy = f"Add an ipBlock for {block_of_version}"
+        # A block of the right version is the likelier mistake, unless this one allows everything.
+        yield Miss(SLIP if is_all else FAR - 0.4, f"{word} {cidr}", found, remedy)
+    elif not end.is_in(cidr):
+        remedy = (
+            f"Select {end.name} with a podSelector" if end.pod else f"Allow {host_prefix(end.ip)}"
+        )
+        yield Miss(FAR - 0.5 if end.pod else OTHER, f"{word} {cidr}", found, remedy)
+    elif excepted := next(filter(end.is_in, items(block, "except")), None):
+        remedy = f"Remove or narrow the exception {excepted}"
+        yield Miss(SLIP, f"{word} {cidr} except {excepted}", found, remedy)
+
+
+def _port_misses(ports: list[Object], peer: Object, flow: Flow) -> Iterator[Miss]:
+    end, texts, notes = flow.destination, [], []
+    for each in ports:
+        protocol, port, last = each.get("protocol") or "TCP", each.get("port"), each.get("endPort")
+        number = end.port_named(port, protocol.lower()) if isinstance(port, str) else port
+        is_in_range = port is None or (number and number <= end.port <= (last or number))
+        if protocol.lower() == flow.protocol and is_in_range:
+            return
+        if port is None:
+            texts.append(protocol)
+        elif isinstance(port, int):
+            texts.append(f"{protocol} ports {port}-{last}" if last else f"{protocol} port {port}")
+        else:
+            texts.append(f"the {protocol} port named {port}" + (f" ({number})" if number else ""))
+            notes += [] if number else [f"{end.name} declares no {protocol} port named {port}"]
+    if ports:
+        is_for_dns = all(each.get("port") == DNS_PORT for each in ports)
+        is_meant = end.port == DNS_PORT if is_for_dns else bool(peer)
+        found = notes[0] if notes else f"the packet is for {flow.port_text}"
+        remedy = f"Allow {flow.port_text}"
+        if flow.protocol == "icmp":
+            found = "a rule with ports never matches ICMP"
+            remedy = "Test a port instead, or add a rule without ports"
+        yield Miss(PORT if is_meant else FAR, f"on {listed(texts)}", found, remedy)

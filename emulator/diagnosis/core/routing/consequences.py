@@ -1,0 +1,81 @@
+"""Attributes the findings of other layers, and lost probes, to the obstacles of this one."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from podwire.emulator.diagnosis.core.finding import Depth
+from podwire.emulator.diagnosis.core.routing.obstacle import API_SERVER, Breaks
+from podwire.emulator.diagnosis.core.routing.reach import (
+    is_idle_daemon,
+    obstacles,
+    why_unreachable,
+)
+from podwire.emulator.net.addr import parse_address
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from podwire.emulator.diagnosis.core.attempt import Attempt
+    from podwire.emulator.diagnosis.core.evidence import Evidence, Object
+    from podwire.emulator.diagnosis.core.finding import Finding, Subject
+    from podwire.emulator.diagnosis.core.routing.obstacle import Obstacle
+
+
+def root_of(finding: Finding, evidence: Evidence, found: Sequence[Obstacle]) -> Obstacle | None:
+    """Return the obstacle that disables all pods that a finding is about, if there is one."""
+    suspects = [each for each in found if each.pods or Breaks.KUBELET in each.breaks]
+    # A wrong port or selector remains wrong when the node is back.
+    if not suspects or finding.depth < Depth.WORKLOAD:
+        return None
+    pods = _pods_of(finding.subject, evidence)
+    roots = [next((o for o in suspects if _disables(o, pod, evidence)), None) for pod in pods]
+    return roots[0] if roots and all(roots) else None
+
+
+def explain(attempt: Attempt, evidence: Evidence) -> Finding | None:
+    """Return the obstacle between the client's node and the node of an unreachable target."""
+    target = attempt.destination
+    if target.kind == "Pod" and not attempt.exchanges:
+        key = target.namespace, target.name
+        return next((each.finding for each in obstacles(evidence) if key in each.pods), None)
+    for exchange in attempt.exchanges:
+        if exchange.purpose == "connect" and exchange.result in ("timeout", "unreachable"):
+            far = _machine_at(exchange.endpoint or exchange.address, evidence)
+            if far and (found := why_unreachable(evidence, attempt.client.node, far)):
+                has_crossed = any(step["node"] == far for step in exchange.steps)
+                if not (has_crossed and is_idle_daemon(found)):
+                    return found
+    return None
+
+
+def _machine_at(address: str, evidence: Evidence) -> str:
+    if (pod := evidence.pods_by_address.get(address)) is not None:
+        return str(pod["spec"].get("nodeName", ""))
+    machine = evidence.topology.by_address.get(parse_address(address)) if address else None
+    return "" if machine is None else machine.name
+
+
+def _pods_of(subject: Subject, evidence: Evidence) -> Sequence[Object]:
+    about = evidence.get(*subject)
+    if about is None or subject.kind == "Pod":
+        return [about] if about else []
+    selector = about.get("spec", {}).get("selector") or {}
+    labels = selector if subject.kind == "Service" else selector.get("matchLabels") or {}
+    return [
+        pod
+        for pod in (evidence.all("Pod") if labels else ())
+        if pod["metadata"].get("namespace") == subject.namespace
+        and labels.items() <= (pod["metadata"].get("labels") or {}).items()
+    ]
+
+
+def _disables(obstacle: Obstacle, pod: Object, evidence: Evidence) -> bool:
+    if obstacle.pods:
+        return (pod["metadata"].get("namespace"), pod["metadata"]["name"]) in obstacle.pods
+    name = pod["spec"].get("nodeName", "")
+    if not obstacle.separates(name, API_SERVER) or (obstacle.daemon and name not in obstacle.nodes):
+        return False
+    conditions = (evidence.get("Node", name) or {}).get("status", {}).get("conditions", ())
+    is_ready = any(each["type"] == "Ready" and each["status"] == "True" for each in conditions)
+    return not is_ready or pod.get("status", {}).get("phase") == "Pending"

@@ -1,0 +1,258 @@
+"""Finds machines, links and daemons that are down or slow."""
+
+from __future__ import annotations
+
+from itertools import product
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.base.commands import Command, log_of, suggest
+from podwire.emulator.diagnosis.core.finding import Depth, Finding, Subject
+from podwire.emulator.diagnosis.core.routing.obstacle import (
+    API_SERVER,
+    ETCD,
+    Breaks,
+    Obstacle,
+    heal_all,
+    listed,
+    on_node,
+    sides,
+)
+from podwire.emulator.net.addr import format_ip
+from podwire.emulator.net.faults import MACHINE, LinkFault, impairments
+from podwire.emulator.net.faults import machine as endpoint
+from podwire.emulator.net.topology import MANAGEMENT
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from podwire.emulator.diagnosis.core.evidence import Evidence
+    from podwire.emulator.host.control.node_state import NamespaceState
+    from podwire.emulator.net.topology import Machine
+
+_STATES: Final = {"crashed": "has crashed", "powered-off": "has no power", "hung": "hangs"}
+_SERVERS: Final = {
+    API_SERVER: ("The API server", "pods, Services and their rules on nodes are not updated"),
+    ETCD: ("etcd", "no change of an object, a subnet or a route can be stored"),
+}
+_DAEMON_STATES: Final = {
+    "stopped": "is stopped",
+    "crashed": "is down",
+    "hung": "hangs",
+    "no-pod": "has no running pod",
+}
+_DAEMONS: Final = {
+    "kube-proxy": (Breaks.SERVICES, "the node's rules do not follow Services and their endpoints"),
+    "kubelet": (Breaks.KUBELET, "no pod starts there and the node becomes NotReady"),
+    "speaker": (Breaks.ROUTES, "the node announces no Service addresses by BGP"),
+}
+_NETWORK_DAEMON: Final = (Breaks.ROUTES, "the node's pod network is not kept up to date")
+_ROUTER_DAEMON: Final = (Breaks.ROUTES, "the router neither learns nor announces routes")
+
+
+def failed_machines(evidence: Evidence) -> Iterator[Obstacle]:
+    """Yield the nodes and servers that do not respond, or only slowly."""
+    known = evidence.topology.by_name
+    silent = dict(evidence.silent)
+    silent |= {name: "" for name in _SERVERS if name in known and known[name].state in _STATES}
+    if evidence.api_error and not silent.keys() & _SERVERS.keys():
+        silent[API_SERVER] = evidence.api_error
+    yield from _lost_hosts(evidence)
+    for name, reason in silent.items():
+        if evidence.hosts.get(name) in evidence.lost:
+            continue
+        state = known[name].state if name in known else "running"
+        if name in evidence.slow or (name in evidence.starting and name not in _SERVERS):
+            continue
+        label, consequence = _SERVERS.get(name, (name, "it and its pods are unreachable"))
+        if name in known and known[name].kind == "router":
+            label, consequence = f"Router {name}", "it forwards no packets"
+        cause = f"{label} {_STATES.get(state, 'does not respond')}, so {consequence}."
+        remedy = f"Restore it: {suggest('heal', name)}"
+        if state not in _STATES or name not in evidence.healable:
+            remedy = _restart(evidence, name)
+        effects = (reason,) if state not in _STATES else ()
+        subject = Subject("Machine", name)
+        finding = Finding("machine-down", Depth.MACHINE, cause, remedy, subject, effects, name)
+        yield Obstacle(finding, Breaks.EVERYTHING, frozenset([name]))
+    for name, pause_s in evidence.slow.items():
+        label = _SERVERS.get(name, (name,))[0]
+        cause = f"{label} is slow: it pauses for {pause_s:g} s at a time, which delays its replies."
+        remedy, subject = f"Restore it: {suggest('heal', name)}", Subject("Machine", name)
+        finding = Finding("machine-slow", Depth.MACHINE, cause, remedy, subject, node=name)
+        yield Obstacle(finding, Breaks.NOTHING, frozenset([name]))
+
+
+def _restart(evidence: Evidence, name: str) -> str:
+    """Return the remedy for a process that no injected fault has stopped."""
+    log = log_of(name, is_supervised=evidence.is_supervised)
+    if evidence.is_supervised:
+        return f"Start or resume its process; its log may say why: {log}"
+    remedy = f"Start or resume its process (Compose: docker compose up -d); for its log, {log}"
+    if evidence.get("Node", name) is not None:
+        delete = Command("kubectl delete node", (name,))
+        remedy += f". If you removed it on purpose, delete its Node: {delete}"
+    return remedy
+
+
+def _lost_hosts(evidence: Evidence) -> Iterator[Obstacle]:
+    """Yield the real machines that are lost, each with all that it runs."""
+    for host, sentence in evidence.lost.items():
+        names = [name for name, each in evidence.hosts.items() if each == host]
+        if not names:
+            continue
+        nodes = [name for name in names if name not in _SERVERS]
+        parts = ["the API server"] if API_SERVER in names else []
+        parts += [f"the pods of {listed(nodes)}"] if nodes else []
+        cause = f"{sentence[:1].upper()}{sentence[1:]}, so nothing reaches {' or '.join(parts)}."
+        remedy = "Check that machine's network, and start Podwire there again"
+        remove = suggest("machines remove", host)
+        remedy += "." if API_SERVER in names else f", or remove it: {remove}"
+        subject = Subject("Machine", names[0])
+        finding = Finding("machine-lost", Depth.MACHINE, cause, remedy, subject, node=names[0])
+        yield Obstacle(finding, Breaks.EVERYTHING, frozenset(names))
+
+
+def failed_links(evidence: Evidence, failed: frozenset[str]) -> Iterator[Obstacle]:
+    """Yield the NICs that are down and the impaired links, except those to ``failed`` machines."""
+    pairs: dict[tuple[str, bool], list[tuple[str, str]]] = {}
+    for name, node in evidence.nodes.items():
+        machine = evidence.topology.by_name.get(name)
+        # A machine with several links is not cut off by one of them.
+        machine = None if machine is None or is_multihomed(machine) else machine
+        nic = machine.nic.name if machine is not None and machine.interfaces else ""
+        root = node["namespaces"][0]
+        if machine is not None and any(d["name"] == nic and not d["up"] for d in root["devices"]):
+            cause = f"{name}'s {nic} is down, so the node and its pods reach no other machine."
+            command = on_node(name, [f"ip link set {nic} up", *default_route(machine)])
+            remedy = f"Set it up, and restore the default route that Linux removed: {command}"
+            subject = Subject("Machine", name)
+            finding = Finding("nic-down", Depth.LINK, cause, remedy, subject, node=name)
+            yield Obstacle(finding, Breaks.EVERYTHING, frozenset([name]))
+        elif machine is not None and nic and name not in evidence.starting:
+            yield from _lost_addresses(machine, root)
+        for link in node["links"] if name not in failed else ():
+            found = pairs.setdefault((link["effect"], link["loss"] == 100), [])
+            found += [(name, peer) for peer in link["peers"] if peer not in failed]
+    machines = {each.name for each in evidence.topology.machines if each.interfaces} - failed
+    machines -= {each.name for each in evidence.topology.of_kind("gateway")}
+    for (effect, is_cut), found in pairs.items():
+        for near, far in sides(found):
+            is_isolated = len(far) > 1 and machines <= near | far
+            others = "all other machines" if is_isolated else listed(far, "machines")
+            consequence = ", so no packet passes between them" if is_cut else ""
+            if is_cut and (relays := _relays(evidence, near, far)):
+                consequence = f", so their pods' packets go through {listed(relays, 'machines')}"
+            elif is_cut and (way := _one_way(evidence, near, far)):
+                consequence = f" in one direction, so no packet passes {way}"
+            first = min(near)
+            finding = Finding(
+                "link-cut" if is_cut else "link-impaired",
+                Depth.LINK,
+                f"The link between {listed(near, 'machines')} and {others} {effect}{consequence}.",
+                _heal(evidence, near, far),
+                Subject("Machine", first),
+                node=first,
+                peer=min(far) if len(far) == 1 else "",
+            )
+            yield Obstacle(finding, Breaks.EVERYTHING if is_cut else Breaks.NOTHING, near, far)
+
+
+def _relays(evidence: Evidence, near: frozenset[str], far: frozenset[str]) -> frozenset[str]:
+    """Return the nodes that forward between the sides; none unless every pair has a detour."""
+    found = frozenset(
+        evidence.nodes[source]["detours"].get(target, "") if source in evidence.nodes else ""
+        for source, target in (*product(near, far), *product(far, near))
+    )
+    return frozenset() if "" in found else found
+
+
+def _heal(evidence: Evidence, near: frozenset[str], far: frozenset[str]) -> str:
+    """Return the remedy for a link, which spares other faults if only one can be responsible."""
+    faults = [
+        each.fault
+        for each in evidence.topology.faults
+        if isinstance(each.fault, LinkFault)
+        and any(
+            impairments([each.fault], endpoint(source), endpoint(target))
+            for source, target in (*product(near, far), *product(far, near))
+        )
+    ]
+    if len(faults) != 1 or any(each.kind != MACHINE for each in faults[0].targets):
+        return heal_all()
+    ends = (",".join(each.name for each in side) for side in (faults[0].near, faults[0].far))
+    return f"Restore the link: {suggest('heal', *filter(None, ends))}"
+
+
+def _one_way(evidence: Evidence, near: frozenset[str], far: frozenset[str]) -> str:
+    """Return "from a to b" if the link is cut in only that direction, otherwise ""."""
+    faults = [each.fault for each in evidence.topology.faults if isinstance(each.fault, LinkFault)]
+    ways = [
+        f"from {listed(sources, 'machines')} to {listed(targets, 'machines')}"
+        for sources, targets in ((near, far), (far, near))
+        if any(
+            each.loss == 100
+            for source, target in product(sources, targets)
+            for each in impairments(faults, endpoint(source), endpoint(target))
+        )
+    ]
+    return ways[0] if len(ways) == 1 else ""
+
+
+def is_multihomed(machine: Machine) -> bool:
+    """Whether a machine is a router, or has several links."""
+    return machine.kind == "router" or sum(e.segment != MANAGEMENT for e in machine.interfaces) > 1
+
+
+def default_route(machine: Machine) -> list[str]:
+    """Return the command that restores a machine's default route, if it has a gateway."""
+    word = "nexthop via" if machine.gateways[1:] else "via"
+    hops = " ".join(f"{word} {format_ip(each)}" for each in machine.gateways)
+    return [f"ip route replace default {hops}"] if hops else []
+
+
+def _lost_addresses(machine: Machine, root: NamespaceState) -> Iterator[Obstacle]:
+    name, nic = machine.name, machine.nic
+    present = {each.partition("/")[0] for d in root["devices"] for each in d["addresses"]}
+    for address in map(str, nic.addresses[:1]):
+        if address.partition("/")[0] not in present:
+            cause = (
+                f"{name}'s {nic.name} has lost its address {address}, so no other machine reaches "
+                "the node or its pods."
+            )
+            commands = [f"ip addr add {address} dev {nic.name}", *default_route(machine)]
+            remedy, subject = f"Restore it: {on_node(name, commands)}", Subject("Machine", name)
+            finding = Finding("nic-address", Depth.LINK, cause, remedy, subject, node=name)
+            yield Obstacle(finding, Breaks.EVERYTHING, frozenset([name]))
+
+
+def failed_daemons(evidence: Evidence) -> Iterator[Obstacle]:
+    """Yield the daemons that do not work; nodes with the same fault share a finding."""
+    routers = {each.name for each in evidence.topology.of_kind("router")}
+    groups: dict[tuple[str, str, float, bool], list[str]] = {}
+    for name, node in evidence.nodes.items():
+        if name not in evidence.starting:
+            for each in node["daemon_faults"]:
+                key = each["daemon"], each["state"], each["delay_s"], name in routers
+                groups.setdefault(key, []).append(name)
+    for (daemon, state, delay_s, is_router), names in groups.items():
+        breaks, consequence = _ROUTER_DAEMON if is_router else _DAEMONS.get(daemon, _NETWORK_DAEMON)
+        predicate = _DAEMON_STATES.get(state, f"is slow by {delay_s:g} s")
+        if state == "slow":
+            breaks, consequence = Breaks.NOTHING, "changes take effect late"
+        first = names[0]
+        command = str(suggest("heal", f"{first}/{daemon}"))
+        if state == "stopped":
+            command = on_node(first, [f"systemctl start {daemon}"])
+        remedy = f"Restore it{' on each node, as in' if names[1:] else ''}: {command}"
+        if state == "no-pod":
+            remedy = "Check its DaemonSet and pods: kubectl get daemonsets,pods -A -o wide"
+        who = f"{daemon} on {listed(names)}" if names[1:] else f"{first}'s {daemon}"
+        finding = Finding(
+            f"daemon-{state}",
+            Depth.DAEMON,
+            f"{who} {predicate}, so {consequence}.",
+            remedy,
+            Subject("Machine", first),
+            node=first,
+        )
+        yield Obstacle(finding, breaks, frozenset(names), daemon=daemon)

@@ -1,0 +1,83 @@
+"""Follows the evidence back to why a node does not reach another node or the API server."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from podwire.emulator.diagnosis.core.finding import Depth
+from podwire.emulator.diagnosis.core.routing import (
+    firewalls,
+    kernels,
+    machines,
+    sessions,
+    settings,
+)
+from podwire.emulator.diagnosis.core.routing.obstacle import API_SERVER, ETCD, Breaks
+
+if TYPE_CHECKING:
+    from podwire.emulator.diagnosis.core.evidence import Evidence
+    from podwire.emulator.diagnosis.core.fabric.paths import Fabric
+    from podwire.emulator.diagnosis.core.finding import Finding
+    from podwire.emulator.diagnosis.core.routing.obstacle import Obstacle
+
+
+def obstacles(evidence: Evidence) -> list[Obstacle]:
+    """Return the root causes of this layer with their effects, the most fundamental first."""
+    return survey(evidence)[1]
+
+
+def survey(evidence: Evidence) -> tuple[Fabric | None, list[Obstacle]]:
+    """Return the fabric of a routed cluster, and ``obstacles``."""
+    roots = list(machines.failed_machines(evidence))
+    roots += machines.failed_links(evidence, frozenset().union(*(each.nodes for each in roots)))
+    roots += firewalls.blocking_firewalls(evidence)
+    roots += machines.failed_daemons(evidence)
+    roots += settings.misconfigurations(evidence)
+    roots += settings.unconnected_pods(evidence)
+    fabric = None
+    if evidence.topology.is_routed:
+        from podwire.emulator.diagnosis.core.fabric.checks import examine
+
+        fabric, roots = examine(evidence, roots)
+    else:
+        roots += [*kernels.mismatches(evidence, roots), *sessions.failed_sessions(evidence, roots)]
+    return fabric, sorted(roots, key=lambda each: each.finding.depth)
+
+
+def why_unreachable(evidence: Evidence, near: str, far: str) -> Finding | None:
+    """Return why packets do not pass between the pods of two nodes; None if nothing is known.
+
+    Call it only after packets were lost, or a route was missing: a session can be down while its
+    routes still work.
+    """
+    found = obstacles(evidence)
+    between = [each for each in found if each.separates(near, far)]
+    ranked = (
+        *(each for each in between if Breaks.PODS in each.breaks),
+        # A daemon that has nothing to do with sessions, such as a policy controller, comes later.
+        *(each for each in between if Breaks.ROUTES in each.breaks and each.finding.effects),
+        *(each for each in between if Breaks.ROUTES in each.breaks),
+        *(
+            each
+            for each in found
+            if Breaks.ROUTES in each.breaks
+            and not each.daemon
+            and (each.separates(near, ETCD) or each.separates(far, ETCD))
+        ),
+    )
+    return ranked[0].finding if ranked else None
+
+
+def is_idle_daemon(finding: Finding) -> bool:
+    """Whether a finding is a failed daemon of whose work nothing is known to be missing."""
+    return finding.depth is Depth.DAEMON and not finding.effects
+
+
+def why_stale(evidence: Evidence, node: str) -> Finding | None:
+    """Return why a node's rules for Services are outdated or missing; None if nothing is known."""
+    for each in obstacles(evidence):
+        is_own = each.finding.depth >= Depth.DAEMON
+        applies = node in each.nodes if is_own else each.separates(node, API_SERVER)
+        if applies and Breaks.SERVICES in each.breaks:
+            return each.finding
+    return None

@@ -1,0 +1,92 @@
+"""Finds settings of the pod network that cannot work, and pods that it gives no address."""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.base.commands import Command, suggest
+from podwire.emulator.diagnosis.core.finding import Depth, Finding, Subject
+from podwire.emulator.diagnosis.core.routing.obstacle import Breaks, Obstacle, listed
+from podwire.emulator.net.addr import Prefix
+from podwire.emulator.net.topology import Address
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from podwire.emulator.diagnosis.core.evidence import Evidence
+    from podwire.emulator.host.control.node_state import Misconfigured
+
+# What the IPAM plugins say when their range is full.
+_EXHAUSTED: Final = re.compile(r"no IP addresses available|No IPs available|Assigned 0 out of")
+
+
+def misconfigurations(evidence: Evidence) -> Iterator[Obstacle]:
+    """Yield the reported settings; obstacles with the same cause have equal findings."""
+    for name, node in evidence.nodes.items():
+        for each in node["misconfigurations"]:
+            if each["needs_failed_session"] and all(s["up"] for s in node["sessions"]):
+                continue
+            is_local = each["is_local"]
+            finding = Finding(
+                each["kind"],
+                Depth.CONFIGURATION,
+                each["cause"],
+                _remedy(each),
+                Subject("Machine", name) if is_local else Subject("Network", evidence.network),
+                node=name if is_local else "",
+            )
+            breaks = Breaks.ROUTES if each["needs_failed_session"] else Breaks.ROUTES | Breaks.PODS
+            yield Obstacle(finding, breaks, frozenset([name]), frozenset(each["peers"]))
+
+
+def _remedy(setting: Misconfigured) -> str:
+    # Nodes of earlier releases report no command.
+    if not (command := setting.get("command")):
+        return setting["remedy"]
+    program, *rest = command
+    suggested = suggest(*rest) if program == "podwire" else Command(program, tuple(rest))
+    return f"{setting['remedy']}: {suggested}"
+
+
+def unconnected_pods(evidence: Evidence) -> Iterator[Obstacle]:
+    """Yield the nodes on which the network plugin fails to connect new pods."""
+    waiting: dict[tuple[str, bool], dict[tuple[str, str], str]] = {}
+    for event in evidence.all("Event"):
+        if event.get("reason") != "FailedCreatePodSandBox":
+            continue
+        about = event.get("involvedObject", {})
+        key = about.get("namespace", ""), about.get("name", "")
+        pod = evidence.get("Pod", key[1], key[0])
+        if pod is None or pod["metadata"].get("uid") != about.get("uid"):
+            continue
+        if not pod.get("status", {}).get("podIP") and not pod["metadata"].get("deletionTimestamp"):
+            message = " ".join(event.get("message", "").split())
+            group = pod["spec"].get("nodeName", ""), bool(_EXHAUSTED.search(message))
+            waiting.setdefault(group, {})[key] = message
+    for (node, is_full), pods in waiting.items():
+        (namespace, first), message = min(pods.items())
+        names = listed([name for _, name in pods], "pods")
+        stuck = f"{names} stay{'' if len(pods) > 1 else 's'} in ContainerCreating"
+        kind = "no-pod-network"
+        cause = f"{node}'s network plugin fails, so {stuck}: {message.rpartition('(add): ')[2]}"
+        describe = Command("kubectl describe pod", ("-n", namespace, first))
+        remedy = f"Read the plugin's error: {describe}"
+        if is_full:
+            kind = "no-free-address"
+            cause = f"{node}'s {_range_of(evidence, node)} has no free address, so {stuck}."
+            remedy = "Delete pods or move them to other nodes, or use larger subnets or pools."
+        depth = Depth.CONFIGURATION if is_full else Depth.WORKLOAD
+        finding = Finding(kind, depth, cause, remedy, Subject("Machine", node), node=node)
+        yield Obstacle(finding, Breaks.NOTHING, frozenset([node]), pods=frozenset(pods))
+
+
+def _range_of(evidence: Evidence, node: str) -> str:
+    """Name the range of a node's pods: the subnet of its bridge, if that is in the pod network."""
+    state = evidence.nodes.get(node)
+    for device in state["namespaces"][0]["devices"] if state and evidence.pod_cidr else ():
+        for address in device["addresses"] if device["kind"] == "bridge" else ():
+            subnet = Address.parse(address).subnet
+            if subnet.network in Prefix.parse_any(evidence.pod_cidr):
+                return f"subnet {subnet}"
+    return "address pool"

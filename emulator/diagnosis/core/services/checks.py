@@ -1,0 +1,119 @@
+"""Finds the problems of Services, pods and Ingresses without a probe."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.diagnosis.core.finding import Finding, Subject
+from podwire.emulator.diagnosis.core.services.addresses import invalid_endpoint, is_within
+from podwire.emulator.diagnosis.core.services.endpoints import why_no_endpoints
+from podwire.emulator.diagnosis.core.services.fallback_pool import uses_fallback_pool
+from podwire.emulator.diagnosis.core.services.ingresses import (
+    backend_of,
+    class_problem,
+    routes_of,
+)
+from podwire.emulator.diagnosis.core.services.listeners import (
+    is_closed,
+    listeners_at,
+    missing_image,
+    why_endpoint_closed,
+)
+from podwire.emulator.diagnosis.core.services.objects import (
+    endpoints_of,
+    is_headless,
+    ports_of,
+    protocol_of,
+    punctuated,
+    selected_pods,
+    subject,
+)
+from podwire.emulator.diagnosis.core.services.pods import TRANSIENT, why_not_ready
+from podwire.emulator.diagnosis.core.services.traffic import (
+    pending_load_balancer,
+    unannounced_on_segment,
+)
+from podwire.emulator.kube.apimachinery.objects import dig, items
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from podwire.emulator.diagnosis.core.evidence import Evidence, Object
+
+# The checks of the DNS layer cover this Service and its pods.
+_CLUSTER_DNS: Final = Subject("Service", "kube-dns", "kube-system")
+_REFUSALS_AT_START: Final = 3
+_NOT_REPORTED: Final = TRANSIENT | {"endpoints-stale"}
+
+
+def check(evidence: Evidence) -> list[Finding]:
+    """Return the problems of Services, pods and Ingresses, one of each kind per object."""
+    found: dict[tuple[str, Subject], Finding] = {}
+    for each in _problems(evidence):
+        if each is not None and each.kind not in _NOT_REPORTED:
+            found.setdefault((each.kind, each.subject), each)
+    return [*map(punctuated, found.values())]
+
+
+def _problems(evidence: Evidence) -> Iterator[Finding | None]:
+    dns_pods = set()
+    for service in evidence.all("Service"):
+        if subject("Service", service) == _CLUSTER_DNS:
+            dns_pods = {subject("Pod", pod) for pod in selected_pods(service, evidence)}
+        else:
+            yield from _of_service(service, evidence)
+    for pod in evidence.all("Pod"):
+        problem = None if subject("Pod", pod) in dns_pods else why_not_ready(pod, evidence)
+        if problem and not (problem.kind == "pod-probe" and _is_warming_up(pod, evidence)):
+            yield problem
+    for ingress in evidence.all("Ingress"):
+        yield class_problem(ingress, evidence)
+        for route in routes_of(ingress):
+            backend = backend_of(route, evidence)
+            yield backend if isinstance(backend, Finding) else None
+
+
+def _is_warming_up(pod: Object, evidence: Evidence) -> bool:
+    """Whether a pod's probes may fail only because its server has not started yet."""
+    statuses = items(pod, "status", "containerStatuses")
+    if not statuses or any(
+        "running" not in each["state"] or each["restartCount"] for each in statuses
+    ):
+        return False
+    if not all(each.get("started", True) for each in statuses):
+        return True
+    failures = [
+        each
+        for each in evidence.all("Event")
+        if each.get("reason") == "Unhealthy"
+        and dig(each, "involvedObject", "uid") == pod["metadata"]["uid"]
+    ]
+    return bool(failures) and all(
+        "refused" in each.get("message", "") and each.get("count", 1) < _REFUSALS_AT_START
+        for each in failures
+    )
+
+
+def _of_service(service: Object, evidence: Evidence) -> Iterator[Finding | None]:
+    yield pending_load_balancer(service, evidence)
+    yield uses_fallback_pool(service)
+    yield unannounced_on_segment(service, evidence)
+    if not ports_of(service):
+        yield why_no_endpoints(service, evidence)
+    for port in ports_of(service):
+        yield why_no_endpoints(service, evidence, port)
+        for each in endpoints_of(service, port, evidence):
+            if is_within(each.ip, evidence.pod_cidr) or is_within(each.ip, evidence.service_cidr):
+                yield invalid_endpoint(service, each.ip, evidence)
+            # The sockets of a real container are not visible, and a headless Service's port is
+            # often a placeholder.
+            pod = evidence.pods_by_address.get(each.ip)
+            is_stand_in = pod and each.ip in evidence.owners and missing_image(pod, each.port)
+            if is_headless(service) or not (is_stand_in or listeners_at(each.ip, evidence)):
+                continue
+            if evidence.owners[each.ip].namespace["redirects"]:
+                continue
+            if protocol_of(port) != "sctp" and is_closed(
+                each.ip, each.port, protocol_of(port), evidence
+            ):
+                yield why_endpoint_closed(service, port, each, evidence)

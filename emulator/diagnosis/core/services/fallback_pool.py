@@ -1,0 +1,28 @@
+"""Reports the Services that have an address only because of the cluster file's pool."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from podwire.emulator.diagnosis.core.services.objects import about_service, label
+from podwire.emulator.kube.client.announcements import addresses_of
+from podwire.emulator.kube.client.meta import annotations_of
+from podwire.emulator.kube.metallb.allocation import FALLBACK_REASON
+
+if TYPE_CHECKING:
+    from podwire.emulator.diagnosis.core.evidence import Object
+    from podwire.emulator.diagnosis.core.finding import Finding
+
+
+def uses_fallback_pool(service: Object) -> Finding | None:
+    """Explain why MetalLB would not give a Service the address that it has."""
+    reason = annotations_of(service).get(FALLBACK_REASON)
+    if not reason or not addresses_of(service):
+        return None
+    cause = (
+        f"Service {label(service)} uses the cluster file's loadBalancerPool; MetalLB would leave "
+        f"it pending: {reason}"
+    )
+    pools = "kubectl get ipaddresspools -A -o yaml"
+    remedy = f"Make one IPAddressPool serve all of the Service's IP families: {pools}"
+    return about_service("load-balancer-fallback", service, cause, remedy)

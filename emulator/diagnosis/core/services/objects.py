@@ -1,0 +1,204 @@
+"""Reads Services, endpoints and pods from the evidence, and names them in sentences."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import replace
+from difflib import get_close_matches
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from podwire.emulator.base.commands import Command
+from podwire.emulator.diagnosis.core.finding import Depth, Finding, Subject
+from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
+from podwire.emulator.net.addr import format_ip
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from podwire.emulator.diagnosis.core.evidence import Evidence, Object
+
+MAX_LISTED: Final = 3
+MAX_QUOTED_CHARACTERS: Final = 160
+
+
+class Endpoint(NamedTuple):
+    """A backend of one port of a Service; ``node`` is the name of its Node object, or ""."""
+
+    ip: str
+    port: int
+    node: str
+    ready: bool
+
+
+def label(obj: Object) -> str:
+    """Return an object's name, with its namespace unless that is ``default``."""
+    namespace = namespace_of(obj)
+    return name_of(obj) if namespace in ("", "default") else f"{namespace}/{name_of(obj)}"
+
+
+def kubectl(verb: str, obj: Object, kind: str = "", *arguments: str) -> Command:
+    """Return a kubectl command for an object; without a ``kind``, the verb implies a pod."""
+    namespace, name = namespace_of(obj), name_of(obj)
+    option = () if namespace in ("", "default") else ("-n", namespace)
+    # Alone, a name that begins with a dash would be an option.
+    target = (f"{kind or 'pod'}/{name}",) if name.startswith("-") else filter(None, (kind, name))
+    return Command("kubectl", (*option, *verb.split(), *target, *arguments))
+
+
+def patch_service(service: Object, field: str, value: str) -> Command:
+    """Return the command that sets a field of a Service's spec."""
+    patch = json.dumps({"spec": {field: value}}, separators=(",", ":"))
+    return kubectl("patch", service, "service", "-p", patch)
+
+
+def listed(words: Iterable[object]) -> str:
+    """Join the first few distinct words: ``a, b and c``."""
+    unique = [*dict.fromkeys(map(str, words))]
+    if len(unique) > MAX_LISTED + 1:
+        unique[MAX_LISTED:] = [f"{len(unique) - MAX_LISTED} more"]
+    return " and ".join(filter(None, (", ".join(unique[:-1]), *unique[-1:])))
+
+
+def quoted(message: str) -> str:
+    """Shorten a component's message to part of one line."""
+    line = " ".join(message.split()).rstrip(".")
+    return line if len(line) <= MAX_QUOTED_CHARACTERS else f"{line[:MAX_QUOTED_CHARACTERS]}..."
+
+
+def similar(word: str, known: Iterable[str]) -> str:
+    """Return the known word of which ``word`` may be a misspelling, or ""."""
+    by_lower = {each.lower(): each for each in known}
+    return next((by_lower[each] for each in get_close_matches(word.lower(), by_lower, n=1)), "")
+
+
+def punctuated(finding: Finding) -> Finding:
+    """End the sentences of a finding with periods, unless they end with a command to paste."""
+    has_command = ": " in finding.remedy
+    remedy = finding.remedy if has_command else f"{finding.remedy.removesuffix('.')}."
+    return replace(finding, cause=f"{finding.cause.removesuffix('.')}.", remedy=remedy)
+
+
+def subject(kind: str, obj: Object) -> Subject:
+    """Return the subject of a finding about an object."""
+    return Subject(kind, name_of(obj), namespace_of(obj))
+
+
+def about_service(kind: str, service: Object, cause: str, remedy: str, node: str = "") -> Finding:
+    """Return a finding about a Service."""
+    return Finding(kind, Depth.SERVICE, cause, remedy, subject("Service", service), node=node)
+
+
+def condition(obj: Object, kind: str) -> Object:
+    """Return a condition of an object's status; empty if it has none of this type."""
+    return next((each for each in items(obj, "status", "conditions") if each["type"] == kind), {})
+
+
+def last_warning(obj: Object, evidence: Evidence, *reasons: str, part: str = "") -> str:
+    """Return the message of an object's latest event with one of the reasons, or "".
+
+    ``part`` restricts the events to those of one container.
+    """
+    found = [
+        event
+        for event in evidence.all("Event")
+        if event.get("reason") in reasons
+        and dig(event, "involvedObject", "uid") == obj["metadata"].get("uid")
+        and (not part or (event["involvedObject"].get("fieldPath") or "}").endswith(f"{{{part}}}"))
+    ]
+    found.sort(key=lambda event: event.get("lastTimestamp") or "")
+    return str(found[-1].get("message", "")) if found else ""
+
+
+def machine_of(node_name: str, evidence: Evidence) -> str:
+    """Return the machine of a Node object, which may have another name."""
+    if node_name in evidence.nodes or node_name in evidence.silent:
+        return node_name
+    node = evidence.get("Node", node_name)
+    addresses = {each["address"] for each in items(node, "status", "addresses")}
+    machines = evidence.topology.by_name.values()
+    return next(
+        (each.name for each in machines if each.interfaces and format_ip(each.ip) in addresses),
+        node_name,
+    )
+
+
+def has_finished(pod: Object) -> bool:
+    """Whether a pod's containers have exited and will not be restarted."""
+    return dig(pod, "status", "phase") in ("Succeeded", "Failed")
+
+
+def selects(selector: Object, metadata: Object | None) -> bool:
+    """Whether a Service's selector matches the labels in the metadata."""
+    return bool(selector) and selector.items() <= (dig(metadata, "labels") or {}).items()
+
+
+def selected_pods(service: Object, evidence: Evidence) -> list[Object]:
+    """Return the pods that a Service selects, whatever their state."""
+    selector, namespace = service["spec"].get("selector") or {}, namespace_of(service)
+    return [
+        pod
+        for pod in evidence.all("Pod")
+        if namespace_of(pod) == namespace and selects(selector, pod["metadata"])
+    ]
+
+
+def ports_of(service: Object) -> list[Object]:
+    """Return the ports of a Service."""
+    return items(service, "spec", "ports")
+
+
+def protocol_of(port: Object) -> str:
+    """Return the protocol of a Service's or a container's port, in lower case."""
+    return str(port.get("protocol", "TCP")).lower()
+
+
+def container_ports(pod: Object) -> list[Object]:
+    """Return the ports that a pod's containers declare."""
+    containers = (*items(pod, "spec", "containers"), *items(pod, "spec", "initContainers"))
+    return [port for container in containers for port in items(container, "ports")]
+
+
+def is_headless(service: Object) -> bool:
+    """Whether a Service's name resolves to the addresses of its pods."""
+    return bool(service["spec"].get("clusterIP") == "None")
+
+
+def external_addresses(service: Object) -> list[str]:
+    """Return a Service's load balancer addresses and external IPs."""
+    balanced = items(service, "status", "loadBalancer", "ingress")
+    return [
+        *(each["ip"] for each in balanced if "ip" in each),
+        *items(service, "spec", "externalIPs"),
+    ]
+
+
+def slices_of(service: Object, evidence: Evidence) -> list[Object]:
+    """Return the EndpointSlices of a Service."""
+    return [
+        each
+        for each in evidence.all("EndpointSlice")
+        if dig(each, "metadata", "labels", "kubernetes.io/service-name") == name_of(service)
+        and namespace_of(each) == namespace_of(service)
+    ]
+
+
+def endpoints_of(service: Object, port: Object | None, evidence: Evidence) -> list[Endpoint]:
+    """Return the endpoints that get the connections to a port, or to any port if it is None.
+
+    Terminating endpoints that still serve get them if no endpoint is ready.
+    """
+    found = []
+    for piece in slices_of(service, evidence):
+        numbers = [
+            each.get("port") or 0
+            for each in items(piece, "ports")
+            if port is None or (each.get("name") or "") == (port.get("name") or "")
+        ]
+        if port is None:
+            numbers = numbers[:1] or [0]
+        for each in items(piece, "endpoints"):
+            ready = dig(each, "conditions", "ready") is not False
+            if ready or dig(each, "conditions", "serving"):
+                ip, node = each["addresses"][0], each.get("nodeName") or ""
+                found += [Endpoint(ip, number, node, ready) for number in numbers]
+    return [each for each in found if each.ready] or found

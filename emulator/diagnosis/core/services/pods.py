@@ -1,0 +1,282 @@
+"""Explains why a pod is not ready."""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.base.commands import suggest
+from podwire.emulator.diagnosis.core.families import ANY_ADDRESS, version_of
+from podwire.emulator.diagnosis.core.finding import Depth, Finding
+from podwire.emulator.diagnosis.core.services.objects import (
+    condition,
+    has_finished,
+    kubectl,
+    label,
+    last_warning,
+    machine_of,
+    quoted,
+    subject,
+)
+from podwire.emulator.kube.apimachinery.objects import dig, items
+from podwire.emulator.kube.client.meta import pod_ips
+from podwire.emulator.net.addr import join_host_port
+from podwire.emulator.net.faults import ProcessFault
+
+if TYPE_CHECKING:
+    from podwire.emulator.diagnosis.core.evidence import Evidence, Object
+
+# The kinds of findings that also occur in a healthy cluster, and pass without intervention.
+TRANSIENT: Final = frozenset(("pod-starting", "pod-terminating", "pod-finished"))
+_PULL_ERRORS: Final = ("ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName")
+_STARTING: Final = ("", "ContainerCreating", "PodInitializing")
+_HTTP_STATUS: Final = re.compile(r"statuscode: (\d+)")
+
+# A finding's kind, what follows the pod's name in its cause, and its remedy.
+_Problem = tuple[str, str, str]
+
+
+def is_ready(pod: Object) -> bool:
+    """Whether a pod is ready and not terminating."""
+    is_terminating = "deletionTimestamp" in pod["metadata"]
+    return condition(pod, "Ready").get("status") == "True" and not is_terminating
+
+
+def why_not_ready(pod: Object, evidence: Evidence) -> Finding | None:
+    """Return the reason why a pod is not ready, or None if it is.
+
+    The cause begins with ``Pod NAME``.  See ``TRANSIENT`` for the reasons that are not faults.
+    """
+    if is_ready(pod):
+        return None
+    node = machine_of(pod["spec"].get("nodeName", ""), evidence)
+    kind, text, remedy = (
+        _node_problem(pod, node, evidence)
+        or _lifecycle_problem(pod)
+        or _container_problem(pod, evidence)
+        or _setup_problem(pod, node, evidence)
+        or _gate_problem(pod)
+        or ("pod-starting", "is still starting", f"Wait for it: {_wait(pod)}")
+    )
+    cause = f"Pod {label(pod)} {text}"
+    return Finding(kind, Depth.WORKLOAD, cause, remedy, subject("Pod", pod), node=node)
+
+
+def _wait(pod: Object) -> str:
+    return str(kubectl("wait --for=condition=Ready", pod, "pod"))
+
+
+def _node_problem(pod: Object, node: str, evidence: Evidence) -> _Problem | None:
+    if not node or has_finished(pod):
+        return None
+    if node in evidence.silent:
+        text = f"is on {node}, which is down"
+        return "pod-node-down", text, f"Restore {node}, or run the pod on another node"
+    registered = evidence.get("Node", pod["spec"]["nodeName"])
+    if registered is None:
+        text = f"is assigned to the node {node}, which does not exist"
+        return "pod-node-missing", text, "Recreate the pod with a nodeName from: kubectl get nodes"
+    ready = condition(registered, "Ready")
+    if ready.get("status", "True") != "True":
+        text = f"is on {node}, which is not ready: {quoted(ready.get('message', 'no status'))}"
+        return "pod-node-down", text, f"Check the node: {kubectl('describe', registered, 'node')}"
+    return None
+
+
+def _lifecycle_problem(pod: Object) -> _Problem | None:
+    describe = kubectl("describe", pod, "pod")
+    if "deletionTimestamp" in pod["metadata"]:
+        return "pod-terminating", "is terminating", "Wait for its replacement, or create one"
+    if dig(pod, "status", "reason") == "SysctlForbidden":
+        why = pod["status"].get("message", "").removeprefix("Pod was rejected: ")
+        remedy = (
+            "Remove the sysctl from its securityContext; a privileged init container can set it"
+        )
+        # A workload's rejected pods remain after it has been corrected.
+        kind = "pod-finished" if pod["metadata"].get("ownerReferences") else "pod-rejected"
+        return kind, f"was rejected by the kubelet: {quoted(why)}", remedy
+    if has_finished(pod):
+        states = [dig(each, "state", "terminated") for each in _statuses(pod)]
+        code = max((each["exitCode"] for each in states if each), default=None)
+        how = f"exit code {code}" if code is not None else pod["status"].get("message", "no status")
+        text = f"has finished ({quoted(how)}) and will not be restarted"
+        return "pod-finished", text, f"Find out why, then recreate it: {describe}"
+    scheduled = condition(pod, "PodScheduled")
+    if scheduled.get("status") == "False":
+        why = scheduled.get("message", "no node fits").partition(" preemption:")[0]
+        why = why.partition(" no new claims")[0]
+        remedy = f"Change its requirements or the nodes; see: {describe}"
+        return "pod-unschedulable", f"cannot be scheduled: {quoted(why)}", remedy
+    return None
+
+
+def _statuses(pod: Object) -> list[Object]:
+    return [
+        *items(pod, "status", "initContainerStatuses"),
+        *items(pod, "status", "containerStatuses"),
+    ]
+
+
+def _container_problem(pod: Object, evidence: Evidence) -> _Problem | None:
+    key = f"{pod['metadata'].get('namespace')}/{pod['metadata']['name']}"
+    for active in evidence.topology.faults:
+        fault = active.fault
+        if isinstance(fault, ProcessFault) and fault.pods is not None and key in dict(active.pods):
+            text = f"has an injected fault: {fault}"
+            return "pod-fault", text, str(suggest("heal", fault.place))
+    inits = {each["name"]: each for each in items(pod, "spec", "initContainers")}
+    specs = inits | {each["name"]: each for each in items(pod, "spec", "containers")}
+    for status in _statuses(pod):
+        spec = specs.get(status["name"])
+        if spec is None or status.get("ready"):
+            continue
+        is_init = spec["name"] in inits and spec.get("restartPolicy") != "Always"
+        what = f"its {'init ' if is_init else ''}container {spec['name']}"
+        logs = str(kubectl("logs", pod, "", "-c", spec["name"]))
+        problem = (
+            _exited(pod, spec, status, what)
+            or _not_created(pod, spec, status, what)
+            or _probe_failure(pod, spec, status, evidence)
+            or _crash(status, what, logs, is_init=is_init)
+        )
+        if problem:
+            return problem
+        if is_init and dig(status, "state", "running") is not None:
+            return "pod-starting", f"is waiting for {what} to finish", f"Read its log: {logs}"
+    return None
+
+
+def _exited(pod: Object, spec: Object, status: Object, what: str) -> _Problem | None:
+    ended = dig(status, "state", "terminated")
+    policy = spec.get("restartPolicy") or pod["spec"].get("restartPolicy", "Always")
+    if not ended or policy == "Always" or (policy == "OnFailure" and ended["exitCode"]):
+        return None
+    text = f"is not ready: {what} has ended with exit code {ended['exitCode']}"
+    return "pod-finished", text, "Recreate the pod with restartPolicy Always"
+
+
+def _not_created(pod: Object, spec: Object, status: Object, what: str) -> _Problem | None:
+    waiting = dig(status, "state", "waiting") or {}
+    reason = waiting.get("reason", "")
+    if reason in _PULL_ERRORS:
+        text = f"cannot pull the image {spec.get('image')} ({reason})"
+        return "pod-image", text, "Correct the image's name; 'podwire images' lists the known ones"
+    if reason not in (*_STARTING, "CrashLoopBackOff"):
+        text = f"cannot start {what}: {quoted(waiting.get('message', reason))}"
+        remedy = f"Correct the pod or create what it needs; see: {kubectl('describe', pod, 'pod')}"
+        return "pod-configuration", text, remedy
+    return None
+
+
+def _crash(status: Object, what: str, logs: str, *, is_init: bool) -> _Problem | None:
+    ended = dig(status, "state", "terminated") or dig(status, "lastState", "terminated")
+    # One restart, after which the container runs, is not a crash loop.
+    has_recovered = dig(status, "state", "running") is not None and status["restartCount"] < 2
+    if not ended or has_recovered or (is_init and not ended["exitCode"]):
+        return None
+    # The kubelet reports this reason for the containers that ended with their node.
+    if ended.get("reason") == "Unknown":
+        text = f"is starting again: {what} ended when its node restarted"
+        return "pod-starting", text, "Wait for the kubelet to restart it"
+    code = ended["exitCode"]
+    if not code:
+        text = f"keeps restarting: {what} ends with exit code 0 instead of running"
+        return "pod-crash", text, "Give the container a command that keeps running"
+    detail = ended.get("message") or ended.get("reason", "Error")
+    note = "" if detail == "Error" else f" ({quoted(detail)})"
+    text = f"keeps crashing: {what} ends with exit code {code}{note}"
+    return "pod-crash", text, f"Read its log: {logs}"
+
+
+def _probe_failure(
+    pod: Object, spec: Object, status: Object, evidence: Evidence
+) -> _Problem | None:
+    message = last_warning(pod, evidence, "Unhealthy", part=spec["name"])
+    head, _, output = message.partition(" probe failed:")
+    kind = head.lower()
+    probe = spec.get(f"{kind}Probe")
+    is_running = dig(status, "state", "running") is not None
+    # A container that exits by itself also fails its probes.
+    was_killed = "probe" in last_warning(pod, evidence, "Killing", part=spec["name"])
+    if not probe or not (is_running or was_killed):
+        return None
+    if kind == "readiness" and was_killed and not is_running:
+        kind = "liveness" if "livenessProbe" in spec else "startup"
+        probe, output = spec.get(f"{kind}Probe") or probe, ""
+    state = "keeps being restarted" if was_killed and kind != "readiness" else "is not ready"
+    text = f"{state}: its {kind} probe {_probe_target(probe)} {_probe_result(output)}"
+    if "connection refused" in output and (wrong := _other_family(pod, spec, probe, evidence)):
+        return "pod-probe-family", f"{text}, because {wrong[0]}", wrong[1]
+    return "pod-probe", text, f"Correct the {kind}Probe of container {spec['name']}, or the server"
+
+
+def _other_family(
+    pod: Object, spec: Object, probe: Object, evidence: Evidence
+) -> tuple[str, str] | None:
+    """Return the cause and the remedy if the server lacks the IP version of a probe."""
+    action = probe.get("httpGet") or probe.get("tcpSocket") or probe.get("grpc")
+    owner = evidence.owners.get(dig(pod, "status", "podIP") or "")
+    if not action or action.get("host") or owner is None:
+        return None
+    named = {each.get("name"): each["containerPort"] for each in items(spec, "ports")}
+    port = named.get(action["port"], action["port"])
+    # Probes use the primary address, whichever version is being examined.
+    ip = pod_ips(pod)[0]
+    version, other = (6, 4) if version_of(ip) == 6 else (4, 6)
+    listeners = *owner.namespace["listeners"], *owner.namespace.get("real_listeners", ())
+    bound = [e for e in listeners if (e["protocol"], e["port"]) == ("tcp", port)]
+    addresses = {each["address"] for each in bound}
+    if ANY_ADDRESS[other] not in addresses or addresses & {ip, ANY_ADDRESS[version]}:
+        return None
+    if any(each["address"] == "::" and not each.get("v6only") for each in bound):
+        return None
+    return (
+        f"the server listens on {ANY_ADDRESS[other]} for IPv{other} only and the kubelet "
+        f"connects to {ip}",
+        f"Make the server also listen on {join_host_port(ANY_ADDRESS[version], port)}",
+    )
+
+
+def _probe_target(probe: Object) -> str:
+    if request := probe.get("httpGet"):
+        return f"of {request.get('path', '/')} on port {request['port']}"
+    if connection := probe.get("tcpSocket") or probe.get("grpc"):
+        return f"of port {connection['port']}"
+    return f"'{quoted(' '.join(items(probe, 'exec', 'command')))}'"
+
+
+def _probe_result(output: str) -> str:
+    if status := _HTTP_STATUS.search(output):
+        return f"gets HTTP {status[1]}"
+    if "connection refused" in output:
+        return "is refused"
+    if "timeout" in output.lower():
+        return "times out"
+    return f"fails: {quoted(output)}" if output.strip() else "fails"
+
+
+def _setup_problem(pod: Object, node: str, evidence: Evidence) -> _Problem | None:
+    if dig(pod, "status", "podIP") and not pod["spec"].get("hostNetwork"):
+        return None
+    if any("waiting" not in each.get("state", {}) for each in _statuses(pod)):
+        return None
+    message = last_warning(pod, evidence, "FailedCreatePodSandBox", "FailedMount")
+    describe = kubectl("describe", pod, "pod")
+    if "sandbox" in message:
+        why = message.rpartition("failed (add): ")[2].rpartition("container init: ")[2]
+        text = f"cannot get a network sandbox on {node}: {quoted(why)}"
+        return "pod-sandbox", text, f"Correct the error, which is shown in full by: {describe}"
+    if message:
+        text = f"cannot mount a volume: {quoted(message)}"
+        return "pod-volume", text, f"Create what the volume refers to; see: {describe}"
+    return None
+
+
+def _gate_problem(pod: Object) -> _Problem | None:
+    if condition(pod, "ContainersReady").get("status") == "True":
+        for gate in items(pod, "spec", "readinessGates"):
+            name = gate["conditionType"]
+            if condition(pod, name).get("status") != "True":
+                text = f"is not ready: its readiness gate {name} is not True"
+                return "pod-gate", text, "Set the condition in the pod's status, or remove the gate"
+    return None

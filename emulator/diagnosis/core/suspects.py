@@ -1,0 +1,46 @@
+"""Chooses the machines of a large cluster that can explain a failure without being on its path."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from podwire.emulator.diagnosis.core.services.objects import machine_of
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from podwire.emulator.diagnosis.core.attempt import Attempt
+    from podwire.emulator.diagnosis.core.evidence import Evidence
+
+
+def suspects(attempt: Attempt, evidence: Evidence) -> list[str]:
+    """Return the machines that ``evidence`` lacks, the most likely first."""
+    known = {*evidence.nodes, *evidence.silent}
+    names = dict.fromkeys(_candidates(attempt, evidence))
+    return [name for name in names if name and name not in known]
+
+
+def _candidates(attempt: Attempt, evidence: Evidence) -> Iterator[str]:
+    target = attempt.destination
+    # The pods behind the target, also those that are not ready and so got no probe.
+    services = [
+        each
+        for each in evidence.all("Service")
+        if each["spec"].get("clusterIP") in {exchange.address for exchange in attempt.exchanges}
+        or each["metadata"]["name"] in (target.name, target.host.partition(".")[0])
+    ]
+    selectors = [
+        (each["metadata"]["namespace"], each["spec"]["selector"].items())
+        for each in services
+        if each["spec"].get("selector")
+    ]
+    for pod in evidence.all("Pod"):
+        meta, labels = pod["metadata"], (pod["metadata"].get("labels") or {}).items()
+        is_selected = any(meta["namespace"] == ns and wanted <= labels for ns, wanted in selectors)
+        if is_selected or (meta["name"], meta["namespace"]) == (target.name, target.namespace):
+            yield machine_of(pod["spec"].get("nodeName") or "", evidence)
+    # A route reflector or a relay.
+    for state in evidence.nodes.values():
+        yield from (each["peer"] for each in state["sessions"] if not each["up"])
+    for state in evidence.nodes.values():
+        yield from (each["peer"] for each in state["sessions"] if each["protocol"] == "BGP")

@@ -1,0 +1,417 @@
+"""Finds what the arguments of ``podwire trace`` stand for."""
+
+from __future__ import annotations
+
+import contextlib
+import re
+from typing import TYPE_CHECKING, Final, NamedTuple
+from urllib.parse import quote, urlsplit
+
+from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.cluster.client.pod_names import find_pod, kind_called
+from podwire.emulator.cluster.client.status import machines_of
+from podwire.emulator.cluster.faults.targets import laptop_hint
+from podwire.emulator.diagnosis.core.attempt import Client, Destination
+from podwire.emulator.diagnosis.core.families import only, version_of
+from podwire.emulator.diagnosis.gather import versions_of
+from podwire.emulator.kube.apimachinery.labels import format_label_selector, format_labels
+from podwire.emulator.kube.apimachinery.names import port_name
+from podwire.emulator.kube.client.errors import ApiError
+from podwire.emulator.kube.client.meta import pod_ips, service_versions
+from podwire.emulator.kube.client.resource import (
+    DEPLOYMENTS,
+    ENDPOINTSLICES,
+    INGRESSES,
+    PODS,
+    REPLICATIONCONTROLLERS,
+    SERVICES,
+)
+from podwire.emulator.net.addr import address_or_none, format_ip, ip_version, is_port
+from podwire.emulator.net.topology import Topology
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from podwire.emulator.diagnosis.core.attempt import Protocol
+    from podwire.emulator.diagnosis.core.evidence import Object
+    from podwire.emulator.host.control.supervisor_messages import ClusterStatus, ComponentStatus
+    from podwire.emulator.kube.client.resource import Resource
+    from podwire.emulator.kube.client.rest import RestClient
+
+DEFAULT_PORTS: Final = {"http": 80, "https": 443}
+_INGRESS: Final = ("ingress", "ingresses", "ing")
+# A host name that is safe in an HTTP header and in a DNS question.
+_HOST: Final = re.compile(r"(?=.{1,253}$)[\w-]{1,63}(\.[\w-]{1,63})*\.?", re.ASCII)
+# An IPv6 address that is followed by %DEVICE, also in brackets or in a URL.
+_SCOPED: Final = re.compile(r"(\w+://\[|\[)?[0-9a-f]*:[0-9a-f]*:[0-9a-f:.]*%", re.IGNORECASE)
+MAX_ALIASES: Final = 8
+# In place of the rules or paths of an Ingress that has only a default backend.
+_DEFAULT: Final[tuple[Object, ...]] = ({},)
+
+
+class Target(NamedTuple):
+    """A destination and the addresses that the API has for it.
+
+    ``name`` is what a pod would look up, or "".  ``requests`` are the URLs of an Ingress.
+    """
+
+    destination: Destination
+    addresses: tuple[str, ...] = ()
+    name: str = ""
+    requests: tuple[Destination, ...] = ()
+
+
+class Endpoints(NamedTuple):
+    """The number of pods among which an address's Service chooses, and their nodes."""
+
+    total: int = 0
+    nodes: frozenset[str] = frozenset()
+
+
+class Targets:
+    """Resolves names in one namespace, to addresses of one IP ``version``."""
+
+    def __init__(
+        self, api: RestClient, status: ClusterStatus, namespace: str, version: int = 0
+    ) -> None:
+        """Without a ``version``, an address or a Service decides, and otherwise the cluster."""
+        self._api, self._status, self._namespace = api, status, namespace
+        self._is_chosen = bool(version)
+        self.version = version or versions_of(status)[0]
+
+    def machine(self, name: str) -> str:
+        """Return the machine of a Node, which Kubernetes may call by its address."""
+        machines = machines_of(self._status)
+        return next((each["name"] for each in machines if each.get("node_name") == name), name)
+
+    async def client(self, label: str) -> Client:
+        """Return the source, with no address for a pod that has none yet."""
+        namespace = self._namespace
+        for node in machines_of(self._status):
+            if label and label in (node["name"], node.get("node_name")):
+                own = addresses_of(self._status, node)
+                return Client(label, node["name"], own[0], "", namespace, own)
+        name = await find_pod(self._api, label, namespace)
+        pod = await self._get(PODS, name, namespace)
+        if pod is None:
+            raise UsageError(
+                f"FROM: {name!r} is neither a node nor a pod in namespace {namespace!r}"
+                f"{laptop_hint(name)}"
+            )
+        node_name = self.machine(pod["spec"].get("nodeName") or "")
+        own = pod_ips(pod)
+        return Client(name, node_name, "".join(own[:1]), name, namespace, own)
+
+    async def target(self, label: str, *, udp: bool) -> Target:
+        """Return the target; without addresses and a kind, nothing in the API matches it."""
+        if _SCOPED.match(label):
+            raise UsageError(
+                f"TO: {label!r} has a scope, which trace does not support; "
+                "use an address that is not link-local"
+            )
+        if "://" in label:
+            if udp:
+                raise UsageError("TO: a URL cannot be probed with UDP; use HOST:PORT")
+            url = _url(label)
+            found = await self._find(url, url.host)
+            is_known = found.addresses or found.destination.kind
+            return found if is_known else await self._served(url) or found
+        name, colon, port_text = _split(label)
+        if "/" in port_text:
+            raise UsageError(f"TO: {port_text!r} is not a port; for a path, use http://{label}")
+        port = await self._port(name, port_text) if colon else 0
+        if udp and not port:
+            raise UsageError(f"TO: a UDP probe needs a port: {name}:PORT")
+        protocol: Protocol = "udp" if udp else "tcp" if port else "icmp"
+        wanted = Destination(label, name, port, protocol)
+        kind, slash, own = name.partition("/")
+        if slash and kind.lower().partition(".")[0] in _INGRESS:
+            if udp:
+                raise UsageError("TO: an Ingress cannot be probed with UDP")
+            return await self._ingress(wanted, own)
+        return await self._find(wanted, name)
+
+    async def _find(self, wanted: Destination, name: str) -> Target:
+        if (ip := address_or_none(name)) is not None:
+            if self._is_chosen and ip_version(ip) != self.version:
+                raise UsageError(f"TO: {name} is not an IPv{self.version} address")
+            self.version = ip_version(ip)
+            return Target(wanted._replace(host=format_ip(ip)), (format_ip(ip),))
+        for node in machines_of(self._status):
+            if name and name in (node["name"], node.get("node_name")):
+                return Target(
+                    wanted._replace(kind="Node", name=node["name"]),
+                    only(addresses_of(self._status, node), self.version),
+                )
+        if kind := kind_called(name):
+            return await self._of_kind(wanted, kind, name)
+        if not _HOST.fullmatch(name):
+            return Target(wanted)
+        # NAME, NAME.NAMESPACE, or that followed by svc and the cluster's domain.
+        first, *rest = name.lower().removesuffix(".").split(".")
+        if rest[1:2] in ([], ["svc"]):
+            found = await self._service_or_pod(wanted, first, rest[0] if rest else self._namespace)
+            if found is not None:
+                return found
+        status = self._status
+        machines = Topology.from_json(status["topology"]).by_name if "topology" in status else {}
+        if name in machines:
+            own = [*map(format_ip, machines[machines[name].runs_on or name].addresses)]
+            if not self._is_chosen and not only(own, self.version):
+                self.version = 4
+            if not only(own, self.version):
+                raise UsageError(f"TO: {name} has no IPv{self.version} address")
+            return Target(wanted, only(own, self.version)[:1])
+        return Target(wanted, name=name)
+
+    async def _service_or_pod(
+        self, wanted: Destination, name: str, namespace: str
+    ) -> Target | None:
+        service = await self._get(SERVICES, name, namespace)
+        ports = () if service is None else service["spec"].get("ports") or ()
+        # The name of both a pod and a Service, as of 'podwire run', means the Service at its ports.
+        if not any(each.get("port") == wanted.port for each in ports) and (
+            pod := await self._get(PODS, name, namespace)
+        ):
+            return Target(_of(wanted, "Pod", name, namespace), self._addresses([pod]))
+        if service is None:
+            return None
+        found = await self._service(wanted, service, name, namespace)
+        return found._replace(name=wanted.host)
+
+    async def _of_kind(self, wanted: Destination, kind: Resource, name: str) -> Target:
+        own, namespace = name.partition("/")[2], self._namespace
+        found = await self._get(kind, own, namespace)
+        if found is None:
+            raise UsageError(f"TO: {name!r} not found in namespace {namespace!r}")
+        if kind == SERVICES:
+            return await self._service(wanted._replace(host=own), found, own, namespace)
+        pods: Sequence[Object] = [found]
+        if kind != PODS:
+            selector = found["spec"].get("selector")
+            is_map = kind == REPLICATIONCONTROLLERS
+            text = format_labels(selector) if is_map else format_label_selector(selector)
+            listed = (await self._api.list(PODS, namespace, label_selector=text)).items
+            pods = [each for each in listed if not each["metadata"].get("deletionTimestamp")]
+            if not pods:
+                raise UsageError(f"{name!r} has no pods")
+            if not self._addresses(pods):
+                kind, own = PODS, pods[0]["metadata"]["name"]
+        return Target(_of(wanted, kind.kind, own, namespace), self._addresses(pods))
+
+    def _addresses(self, pods: Sequence[Object]) -> tuple[str, ...]:
+        return only((ip for pod in pods for ip in pod_ips(pod)), self.version)
+
+    async def _service(
+        self, wanted: Destination, service: Object, name: str, namespace: str
+    ) -> Target:
+        spec, destination = service["spec"], _of(wanted, "Service", name, namespace)
+        if spec.get("type") == "ExternalName":
+            return Target(destination, await self._alias(spec["externalName"]), name)
+        if not self._is_chosen and service_versions(service)[0] in versions_of(self._status):
+            self.version = service_versions(service)[0]
+        if spec.get("clusterIP") not in (None, "", "None"):
+            return Target(destination, only(_cluster_ips(spec), self.version))
+        ready = await self._ready(name, namespace, self.version)
+        return Target(destination, tuple(sorted({each["addresses"][0] for each in ready})))
+
+    async def _alias(self, name: str) -> tuple[str, ...]:
+        """Return the addresses of the Service to which the alias of an ExternalName leads."""
+        for _ in range(MAX_ALIASES):
+            first, *rest = name.split(".")
+            service = await self._get(SERVICES, first, rest[0]) if rest[1:2] == ["svc"] else None
+            if service is None:
+                break
+            if service["spec"].get("type") != "ExternalName":
+                nowhere = Destination(name, name, 0, "icmp")
+                return (await self._service(nowhere, service, first, rest[0])).addresses
+            name = service["spec"]["externalName"]
+        return ()
+
+    async def _ingress(self, wanted: Destination, name: str) -> Target:
+        ingress = await self._get(INGRESSES, name, self._namespace)
+        if ingress is None:
+            raise UsageError(f"TO: {wanted.host!r} not found in namespace {self._namespace!r}")
+        addresses = self._balanced(ingress)
+        spec, urls = ingress["spec"], []
+        secure = {host for each in spec.get("tls") or () for host in each.get("hosts") or ()}
+        for rule in spec.get("rules") or _DEFAULT:
+            is_secure = wanted.port == 443 if wanted.port else rule.get("host") in secure
+            scheme = "https" if is_secure else "http"
+            host = (rule.get("host") or "").replace("*", "any") or (*addresses, name)[0]
+            base = _of(wanted, "Ingress", name, self._namespace)._replace(
+                host=host, port=wanted.port or DEFAULT_PORTS[scheme], protocol="tcp", scheme=scheme
+            )
+            for path in (rule.get("http") or {}).get("paths") or _DEFAULT:
+                # The literal start of a regular expression.
+                literal = re.split(r"[(\[*?$]", path.get("path") or "/")[0]
+                urls.append(base._replace(path=quote(literal or "/")))
+        return Target(urls[0], addresses, requests=tuple(urls))
+
+    async def _served(self, url: Destination) -> Target | None:
+        """Return the Ingress that has a rule for the host of a URL."""
+        patterns = url.host, f"*.{url.host.partition('.')[2]}"
+        ingresses = (await self._api.list(INGRESSES)).items
+        matches = [
+            (not url.path.startswith(path.get("path") or "/"), -len(path.get("path") or ""), index)
+            for index, each in enumerate(ingresses)
+            for rule in each["spec"].get("rules") or ()
+            if rule.get("host") in patterns
+            for path in (rule.get("http") or {}).get("paths") or _DEFAULT
+        ]
+        if not matches:
+            return None
+        ingress = ingresses[min(matches)[2]]
+        meta = ingress["metadata"]
+        destination = _of(url, "Ingress", meta["name"], meta["namespace"])
+        return Target(destination, self._balanced(ingress))
+
+    def _balanced(self, ingress: Object) -> tuple[str, ...]:
+        addresses = _balancer_addresses(ingress)
+        if addresses and not self._is_chosen:
+            self.version = version_of(addresses[0])
+        return only(addresses, self.version)
+
+    async def endpoints(self, address: str, port: int) -> Endpoints:
+        """Return the endpoints behind a Service's address or node port, and an address's node."""
+        with contextlib.suppress(PodwireError, OSError):
+            is_node = any(
+                address in (each["ip"], *addresses_of(self._status, each))
+                for each in machines_of(self._status)
+            )
+            for service in (await self._api.list(SERVICES)).items:
+                spec, meta = service["spec"], service["metadata"]
+                own = *_cluster_ips(spec), *(spec.get("externalIPs") or ())
+                is_own = address in (*own, *_balancer_addresses(service))
+                if any(
+                    (is_own and each["port"] == port) or (is_node and each.get("nodePort") == port)
+                    for each in spec.get("ports") or ()
+                ):
+                    ready = await self._ready(meta["name"], meta["namespace"], version_of(address))
+                    nodes = {self.machine(each.get("nodeName") or "") for each in ready}
+                    return Endpoints(
+                        len({each["addresses"][0] for each in ready}), frozenset(nodes)
+                    )
+            # The API selects only by the primary address.
+            selector = "" if versions_of(self._status)[1:] else f"status.podIP={address}"
+            listed = await self._api.list(PODS, field_selector=selector)
+            pods = (each for each in listed.items if address in pod_ips(each))
+            nodes = {self.machine(each["spec"].get("nodeName") or "") for each in pods}
+            return Endpoints(0, frozenset(nodes))
+        return Endpoints()
+
+    async def has_dns(self) -> bool:
+        """Whether cluster DNS is installed, even if only in part."""
+        service = await self._get(SERVICES, "kube-dns", "kube-system")
+        return bool(service or await self._get(DEPLOYMENTS, "coredns", "kube-system"))
+
+    async def is_dns_starting(self) -> bool:
+        """Whether the first rollout of cluster DNS, which follows the cluster's start, goes on."""
+        with contextlib.suppress(PodwireError, OSError):
+            found = await self._get(DEPLOYMENTS, "coredns", "kube-system")
+            if found is not None and found["metadata"].get("generation") == 1:
+                conditions = found.get("status", {}).get("conditions") or ()
+                return all(each.get("reason") != "NewReplicaSetAvailable" for each in conditions)
+        return False
+
+    async def namespaces_with(self, service: str) -> list[str]:
+        """Return the namespaces that have a Service of this name."""
+        services = (await self._api.list(SERVICES)).items
+        return [s["metadata"]["namespace"] for s in services if s["metadata"]["name"] == service]
+
+    async def _ready(self, service: str, namespace: str, version: int) -> list[Object]:
+        selector = f"kubernetes.io/service-name={service}"
+        slices = await self._api.list(ENDPOINTSLICES, namespace, label_selector=selector)
+        return [
+            each
+            for piece in slices.items
+            if piece.get("addressType") == f"IPv{version}"
+            for each in piece.get("endpoints") or ()
+            if (each.get("conditions") or {}).get("ready", True)
+        ]
+
+    async def _port(self, name: str, text: str) -> int:
+        """Return a port's number; a Service or a container may have a name for it."""
+        if is_port(text):
+            return int(text)
+        if not port_name(text):
+            first, _, rest = name.rpartition("/")[2].partition(".")
+            namespace = rest.partition(".")[0] or self._namespace
+            service = await self._get(SERVICES, first, namespace)
+            for each in () if service is None else service["spec"].get("ports") or ():
+                if each.get("name") == text:
+                    return int(each["port"])
+            if kind_called(name) not in (None, SERVICES):
+                first = await find_pod(self._api, name, namespace)
+            pod = await self._get(PODS, first, namespace)
+            for container in () if pod is None else pod["spec"].get("containers") or ():
+                for each in container.get("ports") or ():
+                    if each.get("name") == text:
+                        return int(each["containerPort"])
+        raise UsageError(f"TO: {text!r} is not a port")
+
+    async def _get(self, resource: Resource, name: str, namespace: str) -> Object | None:
+        try:
+            return dict(await self._api.get(resource, namespace, name))
+        except ApiError as error:
+            if error.status != 404:
+                raise
+            return None
+
+
+def addresses_of(status: ClusterStatus, machine: ComponentStatus) -> tuple[str, ...]:
+    """Return a machine's address of each IP version.
+
+    Of a node with two routers, it is the one that both can reach.
+    """
+    known = status["topology"]["machines"] if machine.get("rack") else ()
+    own = (each.get("loopback") for each in known if each["name"] == machine["name"])
+    return tuple(filter(None, (str(next(own, None) or machine["ip"]), machine.get("ip6"))))
+
+
+def _split(label: str) -> tuple[str, str, str]:
+    """Split a target at the colon before its port; an IPv6 address needs brackets for a port."""
+    if label.startswith("["):
+        name, bracket, rest = label[1:].partition("]")
+        if bracket and ":" in name and address_or_none(name) is not None and rest[:1] in ("", ":"):
+            return name, rest[:1], rest[1:]
+    elif label.count(":") < 2:
+        return label.partition(":")
+    elif address_or_none(label) is not None:
+        return label, "", ""
+    raise UsageError(f"TO: {label!r} is not an IPv6 address such as fd00::1 or [fd00::1]:80")
+
+
+def _url(text: str) -> Destination:
+    try:
+        parts = urlsplit(text)
+        port = parts.port
+    except ValueError as error:
+        raise UsageError(f"TO: {text!r} is not a valid URL: {error}") from None
+    if parts.scheme not in DEFAULT_PORTS:
+        raise UsageError(f"TO: {text!r} is not an http or https URL; use HOST:PORT")
+    host = parts.hostname or ""
+    if not (_HOST.fullmatch(host) or address_or_none(host)) or port == 0 or "@" in parts.netloc:
+        raise UsageError(f"TO: {text!r} is not a URL of the form {parts.scheme}://HOST[:PORT]/PATH")
+    path = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
+    return Destination(
+        text,
+        host,
+        port or DEFAULT_PORTS[parts.scheme],
+        "tcp",
+        parts.scheme,
+        quote(path, safe="%/?&=:;,+@!$'()*", errors="replace"),
+    )
+
+
+def _of(wanted: Destination, kind: str, name: str, namespace: str) -> Destination:
+    return wanted._replace(kind=kind, name=name, namespace=namespace)
+
+
+def _cluster_ips(spec: Object) -> Sequence[str]:
+    return spec.get("clusterIPs") or (spec.get("clusterIP") or "",)
+
+
+def _balancer_addresses(found: Object) -> tuple[str, ...]:
+    balancer = (found.get("status") or {}).get("loadBalancer") or {}
+    return tuple(each["ip"] for each in balancer.get("ingress") or () if each.get("ip"))

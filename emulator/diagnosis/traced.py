@@ -1,0 +1,142 @@
+"""The result of ``podwire trace``, as text and as JSON."""
+
+from __future__ import annotations
+
+from dataclasses import asdict, dataclass, field
+from typing import TYPE_CHECKING, Any
+
+from podwire.emulator.base.printable import printable
+from podwire.emulator.cluster.client.trace_text import last_seen
+from podwire.emulator.diagnosis.core.evidence import Evidence
+from podwire.emulator.diagnosis.core.finding import Depth
+from podwire.emulator.diagnosis.core.path import short_path
+from podwire.emulator.diagnosis.core.text import render
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+    from podwire.emulator.diagnosis.core.attempt import Attempt
+    from podwire.emulator.diagnosis.core.exchanges import Probed
+    from podwire.emulator.diagnosis.core.finding import Finding
+    from podwire.emulator.diagnosis.core.path import Stage
+    from podwire.emulator.host.control.node_messages import Step
+
+
+@dataclass(frozen=True)
+class Traced:
+    """An attempt and its diagnosis."""
+
+    attempt: Attempt
+    probes: Sequence[Probed]
+    # The pods by the names of their network namespaces.
+    pods: Mapping[str, str]
+    finding: Finding | None
+    # The pod network's comments that a rule is shown without.
+    hidden_comments: str = ""
+    # Injected faults that leave no step, and what was not tried.
+    notes: Sequence[str] = ()
+    # After a delivery, it has only the machines that the probes passed.
+    evidence: Evidence = field(default_factory=Evidence, repr=False)
+
+    @property
+    def delivered(self) -> bool:
+        """Whether the client would succeed."""
+        lookup, exchanges = self.attempt.lookup, self.attempt.exchanges
+        is_tried = any(each.purpose == "connect" for each in exchanges)
+        return is_tried and not (lookup and lookup.error) and not any(e.failed for e in exchanges)
+
+    @property
+    def cause(self) -> str:
+        """The root cause of a failure or a degradation, or ""."""
+        return self.finding.cause if self.finding else ""
+
+    @property
+    def remedy(self) -> str:
+        """How to repair the cause, or ""."""
+        return self.finding.remedy if self.finding else ""
+
+    @property
+    def _shown(self) -> Probed | None:
+        """The first probe that failed, otherwise the first one to the target."""
+        failed = (each for each in self.probes if each.exchange.failed)
+        connects = (each for each in self.probes if each.exchange.purpose == "connect")
+        return next(iter((*failed, *connects, *self.probes)), None)
+
+    @property
+    def steps(self) -> Sequence[Step]:
+        """The steps of that probe, oldest first; for an HTTP request, those of its connection."""
+        shown = self._shown
+        same = (each for each in self.probes if shown and each.probe is shown.probe)
+        return next((each.exchange.steps for each in same), ())
+
+    @property
+    def path(self) -> list[Stage]:
+        """The stages of the short path."""
+        return short_path(self.attempt, self.pods)
+
+    @property
+    def outcome(self) -> str:
+        """What the client sees."""
+        attempt, shown = self.attempt, self._shown
+        if attempt.lookup and attempt.lookup.error:
+            return f"{attempt.lookup.name} does not resolve: {attempt.lookup.error}"
+        if shown is None:
+            without = attempt.destination.label if attempt.client.ip else attempt.client.label
+            return f"not sent: {without} has no address"
+        last = attempt.exchanges[-1]
+        return last.text if self.delivered and last.purpose == "request" else shown.exchange.text
+
+    @property
+    def _known_cause(self) -> str:
+        is_known = self.finding is not None and self.finding.depth != Depth.UNKNOWN
+        return self.cause if is_known and not self.delivered else ""
+
+    @property
+    def reason(self) -> str:
+        """The outcome, where an unanswered probe was last seen, and the cause of a failure."""
+        shown = self._shown
+        is_silent = shown is not None and not shown.answered
+        seen = last_seen(self.steps, self.pods) if is_silent else ""
+        return printable("; ".join(filter(None, (self.outcome, seen, self._known_cause))))
+
+    def text(self, *, verbose: bool = False) -> str:
+        """Return the path, and then the result, the cause and the remedy."""
+        return render(
+            self.attempt,
+            self.pods,
+            result=self.outcome,
+            cause=self.cause,
+            remedy=self.remedy,
+            notes=self.notes,
+            verbose=verbose,
+            hidden_comments=self.hidden_comments,
+        )
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the document of ``-o json``; each step also names its pod, "" outside of pods."""
+        attempt, shown = self.attempt, self._shown
+        target = attempt.destination
+        unsent = {"kind": target.protocol, "src": attempt.client.ip, "dst": "", "port": target.port}
+        probe = shown.probe if shown else {**unsent, "number": 0, "ident": 0, "description": ""}
+        exchanges = (
+            {key: getattr(each, key) for key in each.__slots__ if key != "steps"}
+            for each in attempt.exchanges
+        )
+        return {
+            "probe": {key: value for key, value in probe.items() if key != "token"},
+            "steps": [{**step, "pod": self.pods.get(step["netns"], "")} for step in self.steps],
+            "answer": {
+                "ok": self.delivered,
+                "text": self.outcome,
+                "answered": shown is not None and shown.answered,
+                "cause": self._known_cause,
+            },
+            "path": self.path,
+            "lookup": attempt.lookup and asdict(attempt.lookup),
+            "exchanges": list(exchanges),
+            "sent": attempt.sent,
+            "lost": attempt.lost,
+            "notes": list(self.notes),
+            "cause": self.cause,
+            "remedy": self.remedy,
+        }

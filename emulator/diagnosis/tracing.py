@@ -1,0 +1,250 @@
+"""``podwire trace``: probes a target as a client would, and explains the result."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any, Final, cast
+
+from podwire.agents import networks
+from podwire.emulator.base.commands import Command, suggest
+from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.cluster.client.status import machines_of
+from podwire.emulator.cluster.faults.targets import laptop_hint
+from podwire.emulator.diagnosis.core import symptoms
+from podwire.emulator.diagnosis.core.attempt import Attempt
+from podwire.emulator.diagnosis.core.causes import explain
+from podwire.emulator.diagnosis.core.finding import Depth, Finding, Subject
+from podwire.emulator.diagnosis.core.policies.addons import check_addon_policies
+from podwire.emulator.diagnosis.core.routing.settings import unconnected_pods
+from podwire.emulator.diagnosis.core.services.explainer import judged
+from podwire.emulator.diagnosis.core.services.objects import external_addresses
+from podwire.emulator.diagnosis.core.services.pods import why_not_ready
+from podwire.emulator.diagnosis.core.suspects import suspects
+from podwire.emulator.diagnosis.gather import gather, versions_of, why_down
+from podwire.emulator.diagnosis.probing import Options, Prober
+from podwire.emulator.diagnosis.sender import Sender
+from podwire.emulator.diagnosis.targets import Targets
+from podwire.emulator.diagnosis.traced import Traced
+from podwire.emulator.host.control.transport import UNIX_SOCKETS
+from podwire.emulator.kube.client.errors import ApiUnreachableError
+from podwire.emulator.net.addr import address_or_none, format_ip, is_port
+from podwire.emulator.net.faults import SLOW, Incident, LinkFault, ProcessFault
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator, Container, Iterator, Sequence
+
+    from podwire.emulator.cluster.faults.injector import Injector
+    from podwire.emulator.diagnosis.core.evidence import Evidence
+    from podwire.emulator.diagnosis.core.exchanges import Probed
+    from podwire.emulator.diagnosis.targets import Target
+    from podwire.emulator.host.control.supervisor_messages import ClusterStatus
+    from podwire.emulator.host.control.transport import Connector
+    from podwire.emulator.kube.client.rest import RestClient
+
+# A failed trace inspects a cluster of up to this size whole.
+SMALL_CLUSTER: Final = 16
+# In a larger one, the machines that it inspects in addition to those that its probes reached.
+MAX_SUSPECTS: Final = 16
+
+
+async def trace(
+    api: RestClient,
+    status: ClusterStatus,
+    injector: Injector,
+    source: str,
+    target: str,
+    *,
+    namespace: str = "default",
+    udp: bool = False,
+    timeout_s: float | None = None,
+    insecure: bool = False,
+    version: int = 0,
+    transport: Connector = UNIX_SOCKETS,
+) -> Traced:
+    """Probe ``target`` from a machine or a pod; ``version`` chooses the IP version of a name.
+
+    Raises UsageError for a name that matches nothing, PodwireError if the source is silent.
+    """
+    # An API server that hangs would delay the trace by a minute.
+    why = why_down(status["controlplane"])
+    targets = Targets(cast("RestClient", _NoApi()) if why else api, status, namespace, version)
+    try:
+        client, wanted = await targets.client(source), await targets.target(target, udp=udp)
+    except ApiUnreachableError:
+        if why:
+            raise PodwireError(f"only nodes and addresses can be traced: {why}") from None
+        raise
+    if targets.version == 6 and 6 not in versions_of(status):
+        raise UsageError(
+            "tracing IPv6 needs a cluster with IPv6; start one with '--ip-family dual'"
+        )
+    client = client.of_version(targets.version)
+    if client.addresses and not client.ip:
+        raise UsageError(
+            f"FROM: {client.label} has no IPv{targets.version} address; "
+            "a cluster with '--ip-family dual' has both families"
+        )
+    attempt, notes, reached = Attempt(client, wanted.destination), [], {client.node}
+    probes: Sequence[Probed] = ()
+    if client.ip:
+        async with Sender(status, transport, client) as sender:
+            prober = Prober(sender, targets, _options(injector, status, timeout_s, insecure))
+            attempt, probes, notes = await prober.attempt(wanted), prober.probes, prober.notes
+        reached = {*sender.nodes, *sender.silent}
+    if client.ip and Traced(attempt, probes, {}, None).delivered:
+        evidence = await gather(api, _with_only(status, reached), transport)
+    else:
+        evidence = await _evidence_of_failure(api, status, transport, attempt, reached)
+    evidence = evidence.of_version(targets.version)
+    if not Traced(attempt, probes, {}, None).delivered:
+        _check_brackets(target, evidence)
+    probes = [each._replace(exchange=judged(attempt, each.exchange, evidence)) for each in probes]
+    exchanges = tuple(judged(attempt, each, evidence) for each in attempt.exchanges)
+    attempt = replace(attempt, exchanges=exchanges)
+    pods = {
+        owner.namespace["name"]: pod["metadata"]["name"]
+        for address, pod in evidence.pods_by_address.items()
+        if (owner := evidence.owners.get(address)) and owner.namespace["name"] != "root"
+    }
+    finding = (
+        _without_address(attempt, evidence)
+        or explain(attempt, evidence)
+        or symptoms.describe(attempt, pods)
+    )
+    if client.ip and not any(each.purpose == "connect" for each in attempt.exchanges):
+        await _check_that_it_exists(targets, wanted, attempt, finding)
+    notes += [each async for each in _unseen_faults(injector, attempt)]
+    notes += _smaller_mtus(attempt)
+    notes += (each.cause for each in check_addon_policies(evidence))
+    hidden = networks.find(status["network"]).hidden_comments if status["network"] else ""
+    return Traced(attempt, probes, pods, finding, hidden, notes, evidence)
+
+
+async def _evidence_of_failure(
+    api: RestClient,
+    status: ClusterStatus,
+    transport: Connector,
+    attempt: Attempt,
+    reached: set[str],
+) -> Evidence:
+    """Read a small cluster whole; of a large one, the machines that can be responsible."""
+    machines = machines_of(status)
+    if len(machines) <= SMALL_CLUSTER:
+        return await gather(api, status, transport)
+    names = reached | {each["name"] for each in machines if why_down(each)}
+    evidence = await gather(api, _with_only(status, names), transport)
+    if more := suspects(attempt, evidence)[:MAX_SUSPECTS]:
+        inspected = _with_only(status, {*names, *more})
+        evidence = await gather(api, inspected, transport, known=evidence.nodes)
+    return evidence
+
+
+class _NoApi:
+    """In place of an API server that is at fault."""
+
+    async def get(self, *args: Any, **options: Any) -> Any:
+        raise ApiUnreachableError("the control plane is down", sent=False)
+
+    list = get
+
+
+def _options(
+    injector: Injector, status: ClusterStatus, timeout_s: float | None, insecure: bool
+) -> Options:
+    links = [each.impairment for each in injector.faults() if isinstance(each, LinkFault)]
+    has_delay = any(each.delay_s or each.rate for each in links)
+    has_loss = any(0 < each.loss < 100 or each.corrupt for each in links)
+    for segment in status["topology"]["segments"] if "topology" in status else ():
+        has_delay |= bool(segment.get("delay_s") or segment.get("rate"))
+        has_loss |= bool(segment.get("loss"))
+    return Options(timeout_s, insecure, has_delay, has_loss)
+
+
+def _with_only(status: ClusterStatus, machines: Container[str]) -> ClusterStatus:
+    return {
+        **status,
+        "nodes": [each for each in status["nodes"] if each["name"] in machines],
+        "clients": [each for each in status.get("clients", ()) if each["name"] in machines],
+        "routers": [each for each in status.get("routers", ()) if each["name"] in machines],
+    }
+
+
+def _without_address(attempt: Attempt, evidence: Evidence) -> Finding | None:
+    """Explain why the client, or the pod that is the target, has no address."""
+    client, target = attempt.client, attempt.destination
+    if not client.ip:
+        subject = Subject("Pod", client.pod, client.namespace)
+    elif target.kind == "Pod" and not attempt.exchanges:
+        subject = Subject("Pod", target.name, target.namespace)
+    else:
+        return None
+    for obstacle in unconnected_pods(evidence):
+        if (subject.namespace, subject.name) in obstacle.pods:
+            return obstacle.finding
+    pod = evidence.get(*subject)
+    return (pod and why_not_ready(pod, evidence)) or Finding(
+        "no-address",
+        Depth.WORKLOAD,
+        f"Pod {subject.name} has no address yet.",
+        f"See '{Command('kubectl describe pod', (subject.name, '-n', subject.namespace))}'.",
+        subject,
+    )
+
+
+def _check_brackets(target: str, evidence: Evidence) -> None:
+    """Raise UsageError if an unknown IPv6 address is a known one followed by a port."""
+    head, _, port = target.rpartition(":")
+    whole, meant = address_or_none(target), address_or_none(head)
+    if whole is None or meant is None or not is_port(port):
+        return
+    known = {*evidence.owners, *evidence.pods_by_address}
+    known.update(map(format_ip, evidence.topology.by_address))
+    for service in evidence.all("Service"):
+        known.update((service["spec"].get("clusterIP") or "", *external_addresses(service)))
+    if format_ip(meant) in known and format_ip(whole) not in known:
+        raise UsageError(
+            f"TO: nothing has the address {target}; for port {port} of {head}, "
+            f"write '[{head}]:{port}'"
+        )
+
+
+async def _check_that_it_exists(
+    targets: Targets, wanted: Target, attempt: Attempt, finding: Finding | None
+) -> None:
+    """Raise UsageError if a name that does not resolve matches no object either."""
+    name, namespace = wanted.destination.host, attempt.client.namespace
+    if wanted.destination.kind or await targets.namespaces_with(name.partition(".")[0]):
+        return
+    if attempt.lookup and attempt.lookup.error not in ("NXDOMAIN", "NODATA", "SERVFAIL", "REFUSED"):
+        return  # no server has said that it does not exist
+    is_known = finding is not None and finding.depth != Depth.UNKNOWN
+    raise UsageError(
+        f"TO: {name!r} is not an address, a node, or a pod or Service in namespace {namespace!r}"
+        f"{laptop_hint(name)}"
+        + (f"\nCause:  {finding.cause}\nRemedy: {finding.remedy}" if finding and is_known else "")
+    )
+
+
+def _smaller_mtus(attempt: Attempt) -> Iterator[str]:
+    """Describe the routers at which path MTU discovery succeeded."""
+    if not any(each.failed for each in attempt.exchanges):
+        for router, mtu in attempt.mtus:
+            yield f"{router} forwards at most {mtu} bytes; its ICMP error makes TCP send less"
+
+
+async def _unseen_faults(injector: Injector, attempt: Attempt) -> AsyncIterator[str]:
+    """Describe the injected faults that leave no step in a trace."""
+    connects = [each for each in attempt.exchanges if each.purpose == "connect"]
+    nodes = (step["node"] for each in connects for step in each.steps)
+    ends = {attempt.client.ip, *(ip for each in connects for ip in (each.address, each.endpoint))}
+    for link in (await injector.state()).on_path(nodes, ends):
+        if link.impairment.loss < 100:
+            yield f"{link} ({suggest('heal')})"
+    for fault in injector.faults():
+        if isinstance(fault, ProcessFault):
+            if fault.program:
+                yield f"{fault} ({suggest('heal')})"
+            elif fault.kind == SLOW or fault.machine in ("controlplane", "etcd"):
+                yield fault.with_remedy()
+        elif isinstance(fault, Incident):
+            yield f"{fault} ({suggest('heal')})"

@@ -1,0 +1,32 @@
+"""The keys of objects and findings on the map."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from podwire.emulator.map.core.snapshot import key
+
+if TYPE_CHECKING:
+    from podwire.emulator.diagnosis.core.evidence import Object
+    from podwire.emulator.diagnosis.core.finding import Finding
+
+
+def object_key(kind: str, obj: Object) -> str:
+    """Return the key of a pod or Service."""
+    return key(kind, obj["metadata"]["name"], obj["metadata"].get("namespace", ""))
+
+
+def link_key(one: str, other: str) -> str:
+    """Return the key of the link between two machines."""
+    return key("link", max(one, other), min(one, other))
+
+
+def finding_key(finding: Finding) -> str:
+    """Return the key of what a finding is about, or "" if that is not on the map."""
+    kind, name, namespace = finding.subject
+    if kind in ("Pod", "Service"):
+        return key(kind.lower(), name, namespace)
+    machine = name if kind == "Machine" else finding.node
+    if machine and finding.peer and finding.kind.startswith("link-"):
+        return link_key(machine, finding.peer)
+    return key("machine", machine) if machine else ""

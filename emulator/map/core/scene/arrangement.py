@@ -1,0 +1,334 @@
+"""Gives everything on the map its place.
+
+From the top: Services, a strip of pods, rows of machines with their lanes, and the servers.
+Places depend on what exists, not on its state, so nothing moves when a fault appears.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
+
+from podwire.emulator.map.core.scene import grouping
+from podwire.emulator.map.core.scene.geometry import Box, spread, width_of
+from podwire.emulator.map.core.scene.inventory import Pod, Service, inventory_of
+from podwire.emulator.map.core.scene.shapes import counted
+from podwire.emulator.map.core.snapshot import key
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+    from podwire.emulator.diagnosis.core.evidence import Evidence
+    from podwire.emulator.map.core.scene.geometry import Point
+    from podwire.emulator.map.core.scene.inventory import Inventory, LinkFault
+    from podwire.emulator.map.core.snapshot import Snapshot, View
+    from podwire.emulator.net.topology import Machine
+
+WIDTH: Final = 940
+HEIGHT: Final = 600
+LEFT: Final = 30
+RIGHT: Final = WIDTH - LEFT
+# The cable and the tunnel that join the rows.
+WIRE_SPINE: Final = 12
+TUNNEL_SPINE: Final = WIDTH - 12
+MAX_SERVICES: Final = 6
+MAX_STRIP_PODS: Final = 6
+# With more clients than this, they stand among the nodes.
+MAX_CLIENTS_BELOW: Final = 2
+HEADER: Final = 56
+POD_PITCH: Final = 28
+MIN_CARD_HEIGHT: Final = 42
+# The keys of the counters of what has no room.
+MORE_SERVICES: Final = "more/services"
+MORE_PODS: Final = "more/pods"
+_Item = TypeVar("_Item", bound=Pod | Service)
+
+
+class Lanes(NamedTuple):
+    """The cards of a row, and the heights of the lines below them."""
+
+    row: grouping.Row
+    top: float
+    bottom: float
+    control: float
+    tunnel: float
+    wire: float
+
+
+@dataclass
+class Layout:
+    """The box of each key that is drawn; ``homes`` has the key that counts each of the others."""
+
+    inventory: Inventory
+    width: float = WIDTH
+    height: float = HEIGHT
+    boxes: dict[str, Box] = field(default_factory=dict)
+    homes: dict[str, str] = field(default_factory=dict)
+    lanes: list[Lanes] = field(default_factory=list)
+    groups: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    # The real machine, zone and subnet of each card, where they differ.
+    areas: dict[str, str] = field(default_factory=dict)
+    # The height of the captions above the first row, which flows pass over.
+    heading: float = 0
+    # The keys of the machines below the segment.
+    servers: list[str] = field(default_factory=list)
+    # The pods that are named above the machines, and the number of those left out.
+    strip: list[Pod] = field(default_factory=list)
+    strip_rest: str = ""
+    # For each machine, its "bridge", "tunnel", "nic" and "daemon" with their names and boxes.
+    parts: dict[str, dict[str, tuple[str, Box]]] = field(default_factory=dict)
+    # The pods that are named on their machines' cards.
+    inside: set[str] = field(default_factory=set)
+
+    @property
+    def is_detailed(self) -> bool:
+        """Whether the machines stand in one row, with their devices."""
+        return len(self.lanes) == 1
+
+    @property
+    def cards(self) -> list[str]:
+        """The keys of the machines and groups, in the order of reading."""
+        return [name for each in self.lanes for name in each.row.keys] + self.servers
+
+    @property
+    def distant_faults(self) -> list[LinkFault]:
+        """The faults that no drawn link shows."""
+        return self.inventory.link_faults
+
+    def climb(self, name: str, *, is_source: bool) -> list[Point]:
+        """Return the corners of a flow from a box up to the top row, if it needs a special path."""
+        return []
+
+    def shown(self, name: str) -> str:
+        """Return the key that is drawn for a key: itself, or the one that counts it, or ""."""
+        while name and name not in self.boxes:
+            name = self.homes.get(name, "")
+        return name
+
+    def find(self, name: str) -> Box | None:
+        """Return the box of a key, or of the card that counts it."""
+        return self.boxes.get(self.shown(name))
+
+    def card(self, machine: str) -> str:
+        """Return the key of the card that shows or counts a machine, or ""."""
+        return self.shown(key("machine", machine))
+
+    def device(self, machine: str, name: str) -> Box | None:
+        """Return the box of a machine's bridge, tunnel device or NIC, if it is drawn."""
+        parts = self.parts.get(key("machine", machine), {}).items()
+        return next((box for role, (each, box) in parts if each == name and role != "daemon"), None)
+
+    def lanes_of(self, card: str) -> Lanes:
+        """Return the lanes to which a card is connected."""
+        return next((each for each in self.lanes if card in each.row.keys), self.lanes[-1])
+
+    def port(self, card: str, role: str) -> Point:
+        """Return where a card's "nic", "tunnel" or "daemon" connects."""
+        box = self.boxes[card]
+        if card in self.servers:
+            return box.cx + (0 if role == "nic" else -30), box.y
+        return box.x + box.w * {"daemon": 0.19, "tunnel": 0.53, "nic": 0.84}[role], box.bottom
+
+    def wire(
+        self,
+        source: str,
+        target: str,
+        *,
+        tunnel: bool = False,
+        device: str = "",
+    ) -> list[Point]:
+        """Return the corners of the cables or the tunnel to a machine and its ``device``."""
+        one, other = self.card(source), self.card(target)
+        if not one or not other:
+            return []
+        tunnel = tunnel and one not in self.servers and other not in self.servers
+        role, x = ("tunnel", TUNNEL_SPINE) if tunnel else ("nic", WIRE_SPINE)
+        start, end = self.port(one, role), self.port(other, role)
+        near, far = (
+            each.tunnel if tunnel else each.wire for each in map(self.lanes_of, (one, other))
+        )
+        spine = [(x, near), (x, far)] if near != far else []
+        return [start, (start[0], near), *spine, (end[0], far), end]
+
+
+def flat_layout(snapshot: Snapshot, view: View) -> Layout:
+    """Place the machines, pods and Services of a cluster with one segment."""
+    evidence = snapshot.evidence
+    wanted = view.pinned | {view.selected}
+    found = Layout(inventory_of(evidence, view.namespace, wanted))
+    below = [*evidence.topology.of_kind("server"), *evidence.topology.of_kind("gateway")]
+    if len(clients := evidence.topology.of_kind("client")) <= MAX_CLIENTS_BELOW:
+        below += clients
+    found.servers = [key("machine", each.name) for each in below]
+    names = {each.name for each in below}
+    machines = [each for each in evidence.topology.machines if each.name not in names]
+    areas = grouping.areas_of(machines, evidence.hosts)
+    machines.sort(key=lambda each: (each.kind == "client", areas.get(each.name, "")))
+    plan = grouping.plan(
+        machines, view.opened, notable(snapshot, view, found.inventory), evidence.hosts
+    )
+    found.groups = plan.groups
+    found.areas = {key("machine", name): area for name, area in areas.items()}
+    for group, members in plan.groups.items():
+        found.homes |= {key("machine", each): group for each in members}
+        if members[0] in areas and len({areas.get(each) for each in members}) == 1:
+            found.areas[group] = areas[members[0]]
+    _place_rows(found, plan.rows)
+    wire = found.lanes[-1].wire
+    for name, x in zip(found.servers, spread([164] * len(below), LEFT, RIGHT, 70), strict=True):
+        found.boxes[name] = Box(x, found.height - 54, 164, 46)
+    for segment in evidence.topology.segments[:1]:
+        found.boxes[key("segment", segment.name)] = Box(4, wire - 10, WIDTH - 8, 20)
+    place_workloads(found, snapshot, view, machines)
+    return found
+
+
+def place_workloads(
+    found: Layout, snapshot: Snapshot, view: View, hosts: Sequence[Machine]
+) -> None:
+    """Place the devices of the hosts, the pods and the Services."""
+    wanted = view.pinned | {view.selected}
+    for machine in hosts if found.is_detailed else ():
+        _place_parts(found, machine, snapshot.evidence)
+    _place_pods(found, wanted)
+    _place_strip(found, view, {each for flow in snapshot.flows for each in flow[:2]})
+    _place_services(found, wanted)
+
+
+def notable(snapshot: Snapshot, view: View, inventory: Inventory) -> list[str]:
+    """Return the machines that should not disappear in a group, the most important first."""
+    names = [
+        inventory.pods[each].machine if each in inventory.pods else each.removeprefix("machine/")
+        for each in (*sorted(view.pinned), view.selected)
+    ]
+    names += [name for name, state in inventory.states.items() if state.tone == "bad"]
+    names += [name for each in snapshot.findings for name in (each.node, each.peer)]
+    return names + [name for name, state in inventory.states.items() if state.tone == "busy"]
+
+
+def _place_rows(found: Layout, rows: Sequence[grouping.Row]) -> None:
+    is_single = len(rows) == 1
+    heading = 18 if found.areas else 0
+    top = 138.0 if is_single else 128.0
+    # Below each row; the last lanes have the labels.
+    band, last_band, footer = 30, (134 if is_single else 72), (86 if is_single else 74)
+    fixed = top + band * (len(rows) - 1) + last_band + footer + heading * len(rows)
+    weights = sum(each.weight for each in rows)
+    unit = max(MIN_CARD_HEIGHT, (HEIGHT - fixed) / weights)
+    found.height = round(fixed + unit * weights)
+    for row in rows:
+        top += heading
+        gap = 56 if row.columns <= 3 else 28 if row.columns <= 5 else 10 if row.columns <= 8 else 6
+        width = min(280, (RIGHT - LEFT - gap * (row.columns - 1)) / row.columns)
+        edges = spread([width] * row.columns, LEFT, RIGHT, gap)
+        bottom = top + unit * row.weight
+        for name, x in zip(row.keys, edges, strict=False):
+            found.boxes[name] = Box(x, top, width, bottom - top)
+        depths = (38, 94, 134) if is_single else (17, 44, 72) if row is rows[-1] else (7, 14, 22)
+        found.lanes.append(Lanes(row, top, bottom, *(bottom + each for each in depths)))
+        top = bottom + band
+
+
+def _place_parts(found: Layout, machine: Machine, evidence: Evidence) -> None:
+    card = key("machine", machine.name)
+    box, node = found.boxes[card], evidence.nodes.get(machine.name)
+    if node is None or not machine.interfaces:
+        return
+    devices = node["namespaces"][0]["devices"]
+    names = {"nic": machine.nic.name}
+    tunnels = [each["device"] for each in node["tunnels"] if each["kind"] != "direct"]
+    tunnels += [each["name"] for each in devices if each["kind"] in ("vxlan", "ipip")]
+    bridge = next((each["name"] for each in devices if each["kind"] == "bridge"), "")
+    if tunnels:
+        # A tunnel in user space has no device of its own.
+        kinds = (each["kind"] for each in node["tunnels"] if each["device"] == bridge)
+        names["tunnel"] = next(kinds, bridge) if tunnels[0] == bridge else tunnels[0]
+    daemons = [each["daemon"] for each in node["sessions"] if each["protocol"] != "API"]
+    if daemons and box.w >= 190:
+        names["daemon"] = daemons[-1]
+    parts = found.parts[card] = {}
+    for role, name in names.items():
+        width = box.w * {"daemon": 0.3, "tunnel": 0.3, "nic": 0.24}[role]
+        x = found.port(card, role)[0] - width / 2
+        if role == "tunnel" and box.w < 190:
+            x, width = box.x + 10, x + width - box.x - 10
+        parts[role] = name, Box(x, box.bottom - 32, width, 24)
+    if machine.kind != "client":
+        parts["bridge"] = bridge, Box(box.x + 10, box.bottom - 68, box.w - 20, 22)
+
+
+def _first(items: Sequence[_Item], room: int, wanted: frozenset[str]) -> list[_Item]:
+    """Return the items that fit, in order; if some do not, one place is left for their number."""
+    if len(items) <= room:
+        return [*items]
+    kept = {each.key for each in sorted(items, key=lambda each: each.key not in wanted)[: room - 1]}
+    return [each for each in items if each.key in kept]
+
+
+def _place_pods(found: Layout, wanted: frozenset[str]) -> None:
+    for machine, pods in found.inventory.pods_on.items():
+        card = key("machine", machine) if machine else MORE_PODS
+        found.homes |= {each.key: card for each in pods}
+        box = found.boxes.get(card)
+        if box is None or card in found.servers:
+            continue
+        room = int((box.h - HEADER - (72 if found.is_detailed else 0)) // POD_PITCH)
+        indent = 26 if found.is_detailed else 10
+        for index, pod in enumerate(_first(pods, room, wanted) if room > 1 else ()):
+            y = box.y + HEADER + index * POD_PITCH
+            found.boxes[pod.key] = Box(box.x + indent, y, box.w - indent - 10, POD_PITCH - 4)
+            found.inside.add(pod.key)
+
+
+def _place_strip(found: Layout, view: View, talking: set[str]) -> None:
+    """Name the pods that matter now and have no room on a card."""
+    inventory, selected = found.inventory, view.selected
+    hidden = [each for each in inventory.pods.values() if each.key not in found.inside]
+
+    def most_notable(pods: list[Pod], wanted: frozenset[str]) -> list[Pod]:
+        ranked = sorted(
+            pods, key=lambda e: (e.state.tone in ("good", "idle"), e.key not in talking)
+        )
+        return sorted(_first(ranked, MAX_STRIP_PODS, wanted), key=pods.index)
+
+    pods = [each for each in hidden if not found.inside or not each.machine]
+    machine = selected.removeprefix("machine/")
+    # The strip does not change under the pointer when one of its pods is selected.
+    if (pod := inventory.pods.get(selected)) and pod not in most_notable(pods, view.pinned):
+        machine = pod.machine
+    if machine and machine in inventory.pods_on:
+        pods = [each for each in hidden if each.machine == machine]
+    elif selected in inventory.services:
+        pods = [each for each in hidden if each.key in inventory.services[selected].endpoints]
+    pods = [each for each in hidden if each.key in view.pinned and each not in pods] + pods
+    found.strip = most_notable(pods, view.pinned | {selected})
+    if rest := len(pods) - len(found.strip):
+        found.strip_rest = f"+{counted(rest, 'pod')}"
+    elif waiting := [each for each in inventory.pods_on.get("", ()) if each not in pods]:
+        found.strip_rest = f"{len(waiting)} Pending"
+    most = min(220, (RIGHT - LEFT - 90 * bool(found.strip_rest)) / max(1, len(found.strip)) - 8)
+    widths = {each.key: min(most, width_of(each.name + each.machine) + 56) for each in found.strip}
+    if found.strip_rest:
+        widths[MORE_PODS] = 86
+    edges = spread([*widths.values()], LEFT, found.width - LEFT, 28)
+    for (name, width), x in zip(widths.items(), edges, strict=True):
+        found.boxes[name] = Box(x, 94, width, 24)
+
+
+def _place_services(found: Layout, wanted: frozenset[str]) -> None:
+    services = [*found.inventory.services.values()]
+    shown = _first(services, MAX_SERVICES, wanted)
+    if len(shown) > 2 and shown[-2].is_system and not shown[0].is_system:
+        # The user's Services stand in the middle, between the system's.
+        shown.insert(0, shown.pop(-2))
+    most = min(200, (RIGHT - LEFT) / max(1, min(len(services), MAX_SERVICES)) - 6)
+    widths = {
+        each.key: min(most, max(width_of(each.name, 14, bold=True), width_of(each.address)) + 40)
+        for each in shown
+    }
+    if len(shown) < len(services):
+        widths[MORE_SERVICES] = 110
+        found.homes |= {each.key: MORE_SERVICES for each in services if each.key not in widths}
+    edges = spread([*widths.values()], LEFT, found.width - LEFT, 56)
+    for (name, width), x in zip(widths.items(), edges, strict=True):
+        found.boxes[name] = Box(x, 10, width, 42)

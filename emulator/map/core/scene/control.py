@@ -1,0 +1,182 @@
+"""Draws how nodes learn about each other: leases, BGP sessions, gossip or a mesh."""
+
+from __future__ import annotations
+
+import itertools
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.diagnosis.core.routing.obstacle import sides
+from podwire.emulator.map.core.element import Element, element
+from podwire.emulator.map.core.scene.arrangement import LEFT, RIGHT
+from podwire.emulator.map.core.scene.geometry import Box, arc, rounded
+from podwire.emulator.map.core.scene.shapes import break_mark, counted, path, pill, rect
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from podwire.emulator.diagnosis.core.evidence import Evidence
+    from podwire.emulator.host.control.node_state import Session
+    from podwire.emulator.map.core.scene.arrangement import Layout
+
+# Sessions with servers, which are marked when they fail.
+SERVERS: Final = ("API", "etcd")
+# The protocols through which nodes learn about each other from etcd.
+_STORED: Final = ("lease", "etcd")
+# A protocol whose peers have these states keeps a list of members, not sessions.
+_MEMBER_STATES: Final = frozenset(("alive", "suspect", "failed"))
+
+
+def protocols(evidence: Evidence) -> list[str]:
+    """Return the protocols that can be drawn; those between nodes come first."""
+    used = {each for node in evidence.nodes.values() for each in node["session_counts"]}
+    direct = sorted(used.difference(SERVERS, _STORED, ["BFD"]))
+    return [each for each in (*direct, *_STORED) if each in used]
+
+
+def control(evidence: Evidence, layout: Layout) -> tuple[list[Element], list[Element]]:
+    """Return the lines of the control plane, and the labels and marks that lie on top."""
+    protocol = next(iter(protocols(evidence)), "")
+    sessions = [
+        (name, each)
+        for name, node in evidence.nodes.items()
+        for each in node["sessions"]
+        if each["protocol"] == protocol or (each["protocol"] in SERVERS and not each["up"])
+    ]
+    if not protocol:
+        return [], [*broken(sessions, layout)]
+    cards = {layout.card(name) for name, each in sessions if each["protocol"] == protocol}
+    lanes = layout.lanes[-1]
+    x, y = layout.width / 2, lanes.control
+    lines: list[Element] = []
+    marked = sessions
+    has_members = _has_members(protocol, sessions)
+    if has_members and layout.is_detailed:
+        lines += _ring(cards, layout)
+        y += 12
+    elif protocol not in _STORED and layout.is_detailed:
+        lines += pairs([each for each in sessions if each[1]["protocol"] == protocol], layout)
+        marked = [
+            each for each in sessions if each[1]["protocol"] != protocol or not each[1]["peer"]
+        ]
+        x, y = x - 80, y + 10
+        if protocol == "mesh":
+            # The tunnels take the middle.
+            (start, top), x, y = layout.port(lanes.row.keys[0], "daemon"), LEFT + 72, lanes.tunnel
+            x = max(x, start)
+            lines.append(path(f"M{start:.1f} {top:.1f}V{y:.1f}", "session thin"))
+    else:
+        lines.append(_rails(cards, layout, "members" if has_members else protocol))
+    if protocol in _STORED and (etcd := layout.card("etcd")):
+        end = layout.port(etcd, "daemon")
+        lines.append(path(f"M{end[0]:.1f} {y:.1f}V{end[1]:.1f}", f"session {protocol.lower()}"))
+        x = end[0]
+    label = pill(summary(protocol, sessions, evidence), (x, y), "control", 420)
+    return lines, [label, *_roles(sessions, layout), *broken(marked, layout)]
+
+
+def _has_members(protocol: str, sessions: list[tuple[str, Session]]) -> bool:
+    states = (each["state"] for _, each in sessions if each["protocol"] == protocol)
+    return protocol != "mesh" and not _MEMBER_STATES.isdisjoint(states)
+
+
+def _members(protocol: str, evidence: Evidence) -> str:
+    """Describe the largest membership that any node sees, including itself."""
+    counts = [each["session_counts"].get(protocol, [0, 0]) for each in evidence.nodes.values()]
+    alive, members = (max(each[index] for each in counts) + 1 for index in (0, 1))
+    return f"{protocol} · {alive} of {counted(members, 'member')} alive"
+
+
+def summary(protocol: str, sessions: list[tuple[str, Session]], evidence: Evidence) -> str:
+    """Describe the state of a protocol in the whole cluster."""
+    if _has_members(protocol, sessions):
+        return _members(protocol, evidence)
+    counts = [each["session_counts"].get(protocol) for each in evidence.nodes.values()]
+    known = [each for each in counts if each]
+    if protocol == "etcd":
+        return f"{counted(len(known), 'node')} watching etcd"
+    if protocol == "lease":
+        return f"{counted(max(each[0] for each in known), 'subnet lease')} in etcd"
+    # Both ends report a session between two nodes that respond.
+    single = [
+        each
+        for _, each in sessions
+        if each["protocol"] == protocol and each["peer"] not in evidence.nodes
+    ]
+    up = (sum(each[0] for each in known) + sum(each["up"] for each in single)) // 2
+    total = (sum(each[1] for each in known) + len(single) + 1) // 2
+    numbers = sorted({each["local_as"] for _, each in sessions if "local_as" in each})
+    systems = f"{len(numbers)} ASes" if numbers[1:] else "".join(f"AS {each}" for each in numbers)
+    noun = "connection" if protocol == "mesh" else "session"
+    facts = (protocol, systems, f"{up} of {counted(total, noun)} up")
+    return " · ".join(filter(None, facts))
+
+
+def _roles(sessions: list[tuple[str, Session]], layout: Layout) -> Iterator[Element]:
+    """Label the route reflectors, and the AS numbers of few nodes if they differ."""
+    numbers = {layout.card(name): each["local_as"] for name, each in sessions if "local_as" in each}
+    reflectors = {layout.card(name) for name, each in sessions if each.get("is_reflector")}
+    shows_numbers = layout.is_detailed and len(set(numbers.values())) > 1
+    for card, number in numbers.items():
+        facts = [f"AS {number}"] * shows_numbers + ["reflector"] * (card in reflectors)
+        if facts and card:
+            x, y = layout.port(card, "daemon")
+            x += 10 if layout.is_detailed else 20
+            yield pill(" · ".join(facts), (x, y + (14 if layout.is_detailed else 9)), "control")
+
+
+def pairs(sessions: list[tuple[str, Session]], layout: Layout) -> Iterator[Element]:
+    """Yield a curve for each session; one that is down at either end is down."""
+    found: dict[frozenset[str], Session] = {}
+    for name, each in sorted(sessions, key=lambda each: not each[1]["up"]):
+        found[frozenset((layout.card(name), layout.card(each["peer"])))] = each
+    cards = [*layout.lanes[0].row.keys, *layout.servers]
+    for (first, one), (second, other) in itertools.combinations(enumerate(cards), 2):
+        if session := found.get(frozenset((one, other))):
+            depth = 6 + 42 * min(1, (second - first) / max(1, len(layout.lanes[0].row.keys) - 1))
+            start, end = layout.port(one, "daemon"), layout.port(other, "daemon")
+            data, _ = arc(start, end, -20 if other in layout.servers else depth)
+            style = f"session {session['protocol'].lower()}{'' if session['up'] else ' down'}"
+            title = element("title", f"{session['protocol']}: {session['state']}")
+            yield element("path", title, d=data, class_=style)
+            if not session["up"]:
+                # The point after a quarter of the curve, which no label covers.
+                yield break_mark((start[0] + (end[0] - start[0]) * 0.156, start[1] + depth * 0.75))
+
+
+def _ring(cards: set[str], layout: Layout) -> Iterator[Element]:
+    lanes = layout.lanes[0]
+    ports = [layout.port(each, "daemon") for each in lanes.row.keys]
+    left, right, top = ports[0][0] - 40, ports[-1][0] + 40, lanes.control - 20
+    left, right = min(left, layout.width / 2 - 140), max(right, layout.width / 2 + 140)
+    yield rect(Box(left, top, right - left, 32), "session members", 16)
+    for card, (x, y) in zip(lanes.row.keys, ports, strict=True):
+        if card in cards:
+            yield path(f"M{x:.1f} {y:.1f}V{top:.1f}", "session")
+            yield element("circle", cx=x, cy=top, r=5.5, class_="member")
+
+
+def _rails(cards: set[str], layout: Layout, protocol: str) -> Element:
+    data, last = "", layout.lanes[-1].control
+    for lanes in layout.lanes:
+        y = lanes.control
+        ports = [layout.port(each, "daemon") for each in lanes.row.keys if each in cards]
+        if layout.is_detailed and ports:
+            data += rounded([ports[0], (ports[0][0], y), (ports[-1][0], y), ports[-1]], 16)
+            ports = ports[1:-1]
+        elif not layout.is_detailed:
+            start = ports[0][0] if ports else LEFT
+            data += rounded([(start, y), (RIGHT + 8, y), (RIGHT + 8, last)], 6)
+        data += "".join(f"M{x:.1f} {top:.1f}V{y:.1f}" for x, top in ports)
+    return path(data, f"session {protocol.lower()}{'' if layout.is_detailed else ' thin'}")
+
+
+def broken(sessions: list[tuple[str, Session]], layout: Layout) -> Iterator[Element]:
+    """Mark few machines that explain all failed sessions: one node against 29 is one mark."""
+    down = [(name, each) for name, each in sessions if not each["up"]]
+    failed = [(name, each["peer"]) for name, each in down if each["peer"] not in ("", name)]
+    names = {name for name, each in down if each["peer"] in ("", name)}
+    for near, far in sides(failed):
+        names |= near | far if len(near) == len(far) else min(near, far, key=len)
+    for card in sorted({layout.card(each) for each in names} - {""}):
+        x, y = layout.port(card, "daemon")
+        yield break_mark((x, y + (-9 if card in layout.servers else 9)))

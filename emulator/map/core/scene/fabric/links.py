@@ -1,0 +1,161 @@
+"""Draws racks and zones, and the links of a routed cluster with their load and faults."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from podwire.emulator.map.core.element import element
+from podwire.emulator.map.core.link_facts import nic_state, properties
+from podwire.emulator.map.core.scene.geometry import Box, along, rounded, width_of
+from podwire.emulator.map.core.scene.inventory import DOWN
+from podwire.emulator.map.core.scene.shapes import (
+    break_mark,
+    path,
+    pill,
+    rect,
+    selectable,
+    text,
+)
+from podwire.emulator.map.core.scene.traffic import byte_rate
+from podwire.emulator.map.core.scene.wire import BUSY
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Mapping
+
+    from podwire.emulator.map.core.element import Element
+    from podwire.emulator.map.core.scene.fabric.places import FabricLayout, Wiring
+    from podwire.emulator.map.core.scene.geometry import Point
+    from podwire.emulator.map.core.snapshot import Snapshot
+
+# Further labels on links are left out; each link's tooltip and details have the same facts.
+MAX_LABELS: Final = 24
+
+
+class _Condition(NamedTuple):
+    """What is wrong with a cable; ``style`` is "bad", "busy" or "off"."""
+
+    style: str
+    word: str
+
+
+def areas(layout: FabricLayout) -> Iterator[Element]:
+    """Yield the backgrounds of zones and racks."""
+    for style, outlines in (("zone", layout.zones), ("area", layout.racks)):
+        for caption, box in outlines:
+            yield rect(box, style, 10)
+            yield text(caption, box.x + 7, box.y + 11, "faint strong", box.w - 10)
+
+
+def _conditions(snapshot: Snapshot, layout: FabricLayout, wiring: Wiring) -> dict[str, _Condition]:
+    """Return the condition of each card's cable that has one."""
+    ports = layout.topology.ports[wiring.segment.name]
+    names = {each.machine.name for each in ports}
+    routers = {each.machine.name for each in ports if each.machine.kind == "router"}
+    found: dict[str, _Condition] = {}
+    for fault in sorted(layout.inventory.link_faults, key=lambda each: each.is_cut):
+        near, far = names & fault.near, names & fault.far
+        # A fault between two nodes of a shared segment is not that of a cable.
+        if near and far and (routers & (near | far) or len(names) == 2):
+            side = min(near, far, key=lambda each: (len(each), each <= routers))
+            word = "✕ cut" if fault.is_cut else fault.effect
+            found |= dict.fromkeys(side, _Condition("bad" if fault.is_cut else "busy", word))
+    for port in ports:
+        name, state = port.machine.name, nic_state(port, snapshot.evidence)
+        if layout.inventory.states[name].name in DOWN:
+            found[name] = _Condition("off", "")
+        elif state == "down":
+            found[name] = _Condition("bad", f"✕ {port.interface.name} of {name} down")
+        elif state == "no carrier":
+            found.setdefault(name, _Condition("bad", "✕ no carrier"))
+    return {layout.card(name): each for name, each in found.items()}
+
+
+def _worst(conditions: Mapping[str, _Condition]) -> _Condition:
+    """Return the condition of a link of two; a lost carrier is the result of the other."""
+    ranked = sorted(conditions.values(), key=lambda e: (e.style == "busy", "carrier" in e.word))
+    return ranked[0] if ranked else _Condition("", "")
+
+
+def links(snapshot: Snapshot, layout: FabricLayout) -> tuple[list[Element], list[Element]]:
+    """Return the lines of the segments, and the labels and marks that lie on top."""
+    rates = {(each.machine, each.interface): each.bytes_per_s for each in snapshot.nic_loads}
+    lines: list[Element] = []
+    marks: list[Element] = []
+    wanted: list[tuple[str, str, list[Point]]] = []
+    for name, wiring in layout.wirings.items():
+        ports, conditions = layout.topology.ports[name], _conditions(snapshot, layout, wiring)
+        loads = {
+            layout.card(machine.name): rate
+            for machine, nic in ports
+            if (rate := rates.get((machine.name, nic.name), 0)) >= BUSY
+        }
+        facts = properties(wiring.segment, layout.topology)
+        subnet = ", ".join(map(str, wiring.segment.prefixes))
+        if wiring.bar is None:
+            corners, condition = wiring.between(*wiring.cables), _worst(conditions)
+            facts += [byte_rate(max(loads.values()))] if loads else []
+            style = condition.style or ("loaded" if loads else "")
+            ends = " – ".join(f"{machine.name} {nic.name}" for machine, nic in ports)
+            label = ", ".join(filter(None, (ends, subnet, *facts, condition.word)))
+            data = rounded(corners)
+            shapes = [path(data, "reach"), path(data, f"cable {style}".strip())]
+            if condition.word:
+                wanted.append((condition.word, condition.style, corners))
+            elif facts:
+                wanted.append((" · ".join(facts), "", corners))
+        else:
+            label = ", ".join((f"Segment {name}", subnet, *facts))
+            shapes = [*_bar(wiring, wiring.bar, conditions, loads)]
+            (left, y), (right, _) = wiring.bar
+            caption = " · ".join((subnet, *facts))
+            if facts or width_of(caption) < right - left - 10:
+                marks.append(text(caption, left, y - 10, "faint halo", max(80, right - left)))
+            for card, each in conditions.items():
+                if each.word:
+                    cable = wiring.cables[card]
+                    spot = cable[1] if cable[2:] else along(cable, 0.5)
+                    marks.append(
+                        element("g", element("title", each.word), break_mark(spot, each.style))
+                    )
+        state = _worst(conditions).style or "up"
+        lines.append(selectable(wiring.key, label, "link", *shapes, data_state=state))
+    return lines, [*marks, *_labels(wanted, layout)]
+
+
+def _bar(
+    wiring: Wiring,
+    bar: tuple[Point, Point],
+    conditions: Mapping[str, _Condition],
+    loads: Mapping[str, float],
+) -> Iterator[Element]:
+    styles: dict[str, str] = {"": ""}
+    for card, corners in wiring.cables.items():
+        style = conditions[card].style if card in conditions else "loaded" * (card in loads)
+        # The rail beside a column of nodes belongs to all of them.
+        own = corners[:2]
+        styles[style] = styles.get(style, "") + rounded(own)
+        if corners[2:]:
+            styles[""] += rounded(corners[1:])
+    yield path(rounded(bar), "reach")
+    yield from (path(data, f"cable {style}".strip()) for style, data in styles.items() if data)
+    yield path(rounded(bar), "rail")
+    for x, y in sorted({each[-1] for each in wiring.cables.values()}):
+        yield element("circle", cx=x, cy=y, r=4.5, class_="joint")
+
+
+def _labels(wanted: list[tuple[str, str, list[Point]]], layout: FabricLayout) -> Iterator[Element]:
+    """Label the links as far as there is room, faults first; a fault at least gets a mark."""
+    taken: list[Box] = []
+    cards = [layout.boxes[each] for each in layout.cards]
+    for label, tone, corners in sorted(wanted, key=lambda each: not each[1]):
+        wide = min(300, width_of(label) + 16)
+        for share in (0.5, 0.3, 0.7) if len(taken) < MAX_LABELS else ():
+            x, y = along(corners, share)
+            box = Box(min(max(0, x - wide / 2), layout.width - wide), y - 10, wide, 20)
+            if not any(box.overlaps(each) for each in (*taken, *cards)):
+                taken.append(box)
+                yield pill(label, (box.cx, y), tone or "fact", wide)
+                break
+        else:
+            if tone:
+                yield break_mark(along(corners, 0.5), tone)

@@ -1,0 +1,132 @@
+"""The places of a routed cluster's machines and links, and the paths between them."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from podwire.emulator.map.core.scene.arrangement import WIRE_SPINE, Layout
+from podwire.emulator.map.core.snapshot import key
+from podwire.emulator.net.topology import Topology
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from podwire.emulator.map.core.scene.geometry import Box, Point
+    from podwire.emulator.map.core.scene.inventory import LinkFault
+    from podwire.emulator.net.topology import Segment
+
+# The distance between a rack's nodes and the arrows of their traffic.
+_GUTTER: Final = 4
+
+
+class Wiring(NamedTuple):
+    """A segment's geometry: the corners from each card to where the cables meet.
+
+    The cables meet on a ``bar``, or without one at a point.  ``key`` selects the segment.
+    """
+
+    key: str
+    segment: Segment
+    cables: Mapping[str, list[Point]]
+    bar: tuple[Point, Point] | None = None
+
+    def between(self, one: str, other: str) -> list[Point]:
+        """Return the corners from one card to another."""
+        near, far = [*self.cables[one]], [*self.cables[other]]
+        # Two nodes of a rack share a rail, which a packet between them does not leave.
+        if near[-1] == far[-1]:
+            far.pop()
+            if self.bar and near[2:] and far[1:]:
+                near.pop()
+        return [*near, *reversed(far)]
+
+
+@dataclass
+class FabricLayout(Layout):
+    """A layout whose only lanes are those of the nodes; ``tiers`` has the cards below them."""
+
+    topology: Topology = field(default_factory=Topology)
+    has_devices: bool = False
+    tiers: list[list[str]] = field(default_factory=list)
+    # The caption and the outline of each rack and zone.
+    racks: list[tuple[str, Box]] = field(default_factory=list)
+    zones: list[tuple[str, Box]] = field(default_factory=list)
+    # By the name of the segment.
+    wirings: dict[str, Wiring] = field(default_factory=dict)
+
+    @property
+    def is_detailed(self) -> bool:
+        return self.has_devices
+
+    @property
+    def cards(self) -> list[str]:
+        return [*self.lanes[0].row.keys, *(c for tier in self.tiers for c in tier), *self.servers]
+
+    @property
+    def distant_faults(self) -> list[LinkFault]:
+        return [
+            fault
+            for fault in self.inventory.link_faults
+            if not all(self.shared(one, other) for one in fault.near for other in fault.far)
+        ]
+
+    def shared(self, one: str, other: str, device: str = "") -> Wiring | None:
+        """Return a segment that joins two machines; that of ``other``'s ``device`` if it does."""
+        known = self.topology.by_name
+        if one not in known or other not in known:
+            return None
+        near = {each.segment for each in known[one].interfaces}
+        nics = sorted(known[other].interfaces, key=lambda each: each.name != device)
+        found = (self.wirings.get(each.segment) for each in nics if each.segment in near)
+        return next(filter(None, found), None)
+
+    def device(self, machine: str, name: str) -> Box | None:
+        parts = self.parts.get(key("machine", machine))
+        if parts and any(each.name == name for each in self.topology.by_name[machine].interfaces):
+            return parts["nic"][1]
+        return super().device(machine, name)
+
+    def port(self, card: str, role: str) -> Point:
+        box = self.boxes[card]
+        if card in self.servers or (self.has_devices and card in self.lanes[0].row.keys):
+            return super().port(card, role)
+        if card in self.lanes[0].row.keys:
+            # Marks hang below a port, so these are above the middle of a node's line.
+            return box.right - {"nic": 0, "tunnel": 14, "daemon": 28}[role], box.cy - 10
+        return box.x + box.w * {"daemon": 0.15, "tunnel": 0.5, "nic": 0.85}[role], box.bottom - 6
+
+    def wire(
+        self, source: str, target: str, *, tunnel: bool = False, device: str = ""
+    ) -> list[Point]:
+        """Return the corners of the link between two neighbors, or of the management network."""
+        one, other = self.card(source), self.card(target)
+        if not one or not other or one == other:
+            return []
+        if wiring := self.shared(source, target, device):
+            return wiring.between(one, other)
+        if one in self.servers or other in self.servers:
+            return [*self._to_management(one), *reversed(self._to_management(other))]
+        return [self.port(one, "nic"), self.port(other, "nic")]
+
+    def _to_management(self, card: str) -> list[Point]:
+        box, bar = self.boxes[card], self.lanes[0].wire
+        if card in self.servers:
+            return [(box.cx, box.y), (box.cx, bar)]
+        y = box.bottom + 2
+        return [(box.cx, box.bottom), (box.cx, y), (WIRE_SPINE, y), (WIRE_SPINE, bar)]
+
+    def climb(self, name: str, *, is_source: bool) -> list[Point]:
+        box, lanes = self.boxes[name], self.lanes[0]
+        top = lanes.top - self.heading
+        if box.y < lanes.top or name in self.inside:
+            return []
+        if box.y == lanes.top:
+            x = box.right - (12 if is_source else 26) if box.w < 130 else box.cx + 28 * is_source
+            return [(x, box.y), (x, top)]
+        if box.y < lanes.bottom:
+            return [(box.x, box.cy), (box.x - _GUTTER, box.cy), (box.x - _GUTTER, top)]
+        # The traffic of clients and servers passes beside the routers.
+        edge, y = (box.y, box.y - 8) if name in self.servers else (box.bottom, box.bottom + 9)
+        x, side = box.right - 20, self.width - (8 if is_source else 14)
+        return [(x, edge), (x, y), (side, y), (side, top)]

@@ -1,0 +1,217 @@
+"""The machines, pods and Services of a snapshot, with the words for their states."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from podwire.emulator.diagnosis.core.routing.obstacle import sides
+from podwire.emulator.diagnosis.core.services.objects import has_finished, machine_of
+from podwire.emulator.diagnosis.core.services.pods import is_ready
+from podwire.emulator.map.core.snapshot import key
+from podwire.emulator.net.addr import join_host_port
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Mapping
+
+    from podwire.emulator.diagnosis.core.evidence import Evidence, Object
+    from podwire.emulator.net.topology import Machine
+
+# From the best to the worst.
+TONES: Final = ("idle", "good", "busy", "bad")
+
+
+class State(NamedTuple):
+    """A state's identifier, the word that is shown, and one of ``TONES``."""
+
+    name: str
+    word: str
+    tone: str
+
+
+_STATES: Final = {
+    each.name: each
+    for each in (
+        State("ready", "Ready", "good"),
+        State("running", "running", "good"),
+        State("not-ready", "NotReady", "busy"),
+        State("starting", "starting", "busy"),
+        State("stopping", "stopping", "busy"),
+        State("slow", "slow", "busy"),
+        State("partitioned", "partitioned", "busy"),
+        State("cut-off", "cut off", "bad"),
+        State("nic-down", "NIC down", "bad"),
+        State("silent", "no reply", "bad"),
+        State("crashed", "crashed", "bad"),
+        State("powered-off", "no power", "bad"),
+        State("hung", "hung", "bad"),
+    )
+}
+# The states in which a machine runs nothing.
+DOWN: Final = frozenset(("silent", "crashed", "powered-off", "hung"))
+
+
+class Pod(NamedTuple):
+    """A pod; ``machine`` is "" until it is scheduled."""
+
+    key: str
+    name: str
+    address: str
+    machine: str
+    state: State
+    is_system: bool
+
+
+class Service(NamedTuple):
+    """A Service; ``endpoints`` has the readiness of each of its pods, by key."""
+
+    key: str
+    name: str
+    address: str
+    endpoints: Mapping[str, bool]
+    is_system: bool
+
+
+class LinkFault(NamedTuple):
+    """What happens to the packets between two sets of machines; ``near`` is the smaller."""
+
+    near: frozenset[str]
+    far: frozenset[str]
+    effect: str
+    is_cut: bool
+
+
+@dataclass(frozen=True)
+class Inventory:
+    """What there is to draw; pods and Services are by key, and the system's come last."""
+
+    states: Mapping[str, State]
+    pods: Mapping[str, Pod]
+    pods_on: Mapping[str, list[Pod]]
+    services: Mapping[str, Service]
+    link_faults: list[LinkFault]
+
+
+def inventory_of(evidence: Evidence, namespace: str, wanted: frozenset[str]) -> Inventory:
+    """List the machines, and the objects that are in a namespace or have a ``wanted`` key."""
+
+    def shown(kind: str) -> list[tuple[str, Object]]:
+        found = [(_key(kind, each), each) for each in evidence.all(kind)]
+        return [
+            (name, each)
+            for name, each in found
+            if namespace in ("", each["metadata"].get("namespace")) or name in wanted
+        ]
+
+    machines = {
+        each["metadata"]["name"]: machine_of(each["metadata"]["name"], evidence)
+        for each in evidence.all("Node")
+    }
+    faults = list(_link_faults(evidence))
+    ready = {machines[each["metadata"]["name"]]: _is_ready(each) for each in evidence.all("Node")}
+    states = {
+        each.name: _STATES[_machine_state(each, evidence, faults, ready)]
+        for each in evidence.topology.machines
+    }
+    pods = [_pod(name, each, machines, states) for name, each in shown("Pod")]
+    pods.sort(key=lambda each: (each.is_system, each.key))
+    pods_on: dict[str, list[Pod]] = {}
+    for pod in pods:
+        pods_on.setdefault(pod.machine, []).append(pod)
+    endpoints = _endpoints(evidence)
+    services = [_service(name, each, endpoints.get(name, {})) for name, each in shown("Service")]
+    services.sort(key=lambda each: (each.is_system, each.key))
+    by_key = {each.key: each for each in services}
+    return Inventory(states, {each.key: each for each in pods}, pods_on, by_key, faults)
+
+
+def _key(kind: str, obj: Object) -> str:
+    return key(kind.lower(), obj["metadata"]["name"], obj["metadata"].get("namespace", ""))
+
+
+def _is_ready(node: Object) -> bool:
+    conditions = node.get("status", {}).get("conditions") or ()
+    return any(each["type"] == "Ready" and each["status"] == "True" for each in conditions)
+
+
+def _link_faults(evidence: Evidence) -> Iterator[LinkFault]:
+    known = evidence.topology.by_name
+    pairs: dict[tuple[str, bool], list[tuple[str, str]]] = {}
+    for name, node in evidence.nodes.items():
+        for link in node["links"] if name in known else ():
+            peers = (each for each in link["peers"] if each in known and each != name)
+            pairs.setdefault((link["effect"], link["loss"] == 100), []).extend(
+                (name, each) for each in peers if each not in evidence.silent
+            )
+    for (effect, is_cut), found in pairs.items():
+        for both in sides(found):
+            near, far = sorted(both, key=lambda side: (len(side), min(side)))
+            yield LinkFault(near, far, effect, is_cut)
+
+
+def _machine_state(
+    machine: Machine, evidence: Evidence, faults: list[LinkFault], ready: Mapping[str, bool]
+) -> str:
+    name = machine.name
+    if machine.state != "running":
+        return machine.state
+    if name in evidence.slow:
+        return "slow"
+    if name in evidence.silent:
+        return "silent"
+    if name in evidence.nodes and machine.interfaces:
+        devices = evidence.nodes[name]["namespaces"][0]["devices"]
+        down = {each["name"] for each in devices if not each["up"]}
+        if all(each.name in down for each in machine.interfaces):
+            return "nic-down"
+    for near, far, _, is_cut in faults:
+        if is_cut and name in near and len(far) > 1:
+            is_alone = len(near) == 1 and evidence.nodes.keys() <= near | far
+            return "cut-off" if is_alone else "partitioned"
+    if name not in ready:
+        return "running"
+    return "ready" if ready[name] else "not-ready"
+
+
+def _pod(name: str, pod: Object, machines: Mapping[str, str], states: Mapping[str, State]) -> Pod:
+    meta, status = pod["metadata"], pod.get("status", {})
+    node = pod["spec"].get("nodeName", "")
+    machine = machines.get(node, node)
+    if has_finished(pod):
+        word = status["phase"]
+        state = State("finished", word, "bad" if word == "Failed" else "idle")
+    elif machine in states and states[machine].name in DOWN:
+        state = State("unreachable", "unreachable", "bad")
+    elif meta.get("deletionTimestamp"):
+        state = State("terminating", "terminating", "idle")
+    elif is_ready(pod):
+        state = _STATES["ready"]
+    else:
+        state = State("not-ready", "not ready" if node else "Pending", "busy")
+    is_system = meta.get("namespace") == "kube-system"
+    machine = machine if machine in states else ""
+    return Pod(name, meta["name"], status.get("podIP", ""), machine, state, is_system)
+
+
+def _endpoints(evidence: Evidence) -> dict[str, dict[str, bool]]:
+    found: dict[str, dict[str, bool]] = {}
+    for piece in evidence.all("EndpointSlice"):
+        namespace = piece["metadata"].get("namespace", "")
+        service = (piece["metadata"].get("labels") or {}).get("kubernetes.io/service-name", "")
+        pods = found.setdefault(key("service", service, namespace), {})
+        for each in piece.get("endpoints") or ():
+            target = each.get("targetRef") or {}
+            if target.get("kind") == "Pod":
+                is_up = (each.get("conditions") or {}).get("ready") is not False
+                pods[key("pod", target.get("name", ""), namespace)] = is_up
+    return found
+
+
+def _service(name: str, service: Object, endpoints: Mapping[str, bool]) -> Service:
+    meta, spec = service["metadata"], service.get("spec", {})
+    address = spec.get("externalName") or spec.get("clusterIP", "")
+    ports = ",".join(dict.fromkeys(str(each["port"]) for each in spec.get("ports") or ()))
+    host = "headless" if address == "None" else address
+    address = join_host_port(host, ports) if host and ports else host or ports
+    is_system = meta.get("namespace") == "kube-system" or name == "service/default/kubernetes"
+    return Service(name, meta["name"], address, endpoints, is_system)

@@ -1,0 +1,155 @@
+"""Puts the layers of the picture together, and highlights the selection."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.map.core.element import Element, element
+from podwire.emulator.map.core.scene import traffic, tunnels, wire
+from podwire.emulator.map.core.scene.arrangement import flat_layout
+from podwire.emulator.map.core.scene.cards import cards, strip
+from podwire.emulator.map.core.scene.control import control
+from podwire.emulator.map.core.scene.fabric import links
+from podwire.emulator.map.core.scene.fabric.arrangement import fabric_layout
+from podwire.emulator.map.core.scene.fabric.places import FabricLayout
+from podwire.emulator.map.core.scene.fabric.sessions import sessions as fabric_sessions
+from podwire.emulator.map.core.scene.marks import marks
+from podwire.emulator.map.core.snapshot import key
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Iterator
+
+    from podwire.emulator.map.core.scene.arrangement import Layout
+    from podwire.emulator.map.core.snapshot import Snapshot, View
+
+# The page scrolls a larger picture of a routed cluster, instead of scaling it down.
+MAX_SCALED: Final = 1200
+# The place in an overlay where the picture's labels are repeated, above the overlay's lines.
+LABELS: Final = element("g", class_="labels", aria_hidden="true")
+
+
+def layout(snapshot: Snapshot, view: View) -> Layout:
+    """Place the machines, pods and Services of a snapshot."""
+    place = fabric_layout if snapshot.evidence.topology.is_routed else flat_layout
+    return place(snapshot, view)
+
+
+def draw(
+    snapshot: Snapshot, view: View, overlay: Callable[[Layout], Element | None] | None = None
+) -> Element:
+    """Return the ``svg`` element of a snapshot, with the result of ``overlay`` on top."""
+    evidence, places = snapshot.evidence, layout(snapshot, view)
+    chosen = _chosen(places, view.selected)
+    near = _neighbors(snapshot, places, chosen)
+
+    def group(layer: str, children: Iterable[Element]) -> Element:
+        """Keep the group of a hidden layer, so that the page's elements stay in their places."""
+        shown = children if not layer or layer in view.layers else ()
+        lit = (_highlight(each, view.selected, near) for each in shown)
+        return element("g", *lit, data_layer=layer or None)
+
+    has_control = "control" in view.layers
+    if isinstance(places, FabricLayout):
+        areas, (lines, labels) = links.areas(places), links.links(snapshot, places)
+        sessions, session_labels = fabric_sessions(evidence, places) if has_control else ([], [])
+    else:
+        areas, lines, labels = wire.areas(places), [], []
+        sessions, session_labels = control(evidence, places) if has_control else ([], [])
+    layers = (
+        group("", areas),
+        group("wire", (*wire.cables(snapshot, places), *lines)),
+        group("", wire.selected_link(places, view.selected)),
+        group("control", sessions),
+        group("tunnels", tunnels.tunnels(evidence, places)),
+        group("", wire.segment(snapshot, places)),
+        group("", cards(evidence, places, view.opened)),
+        group("", traffic.endpoints(places, chosen)),
+        group("traffic", traffic.flows(snapshot.flows, places, chosen)),
+        group("", strip(places)),
+        group("wire", (*wire.loads(snapshot, places), *wire.faults(places), *labels)),
+        group("tunnels", (*tunnels.detours(evidence, places), *tunnels.faults(evidence, places))),
+        group("control", session_labels),
+        group("", marks(snapshot, places, has_links="wire" in view.layers)),
+    )
+    above = overlay(places) if overlay else None
+    is_large = isinstance(places, FabricLayout) and max(places.width, places.height) > MAX_SCALED
+    size = " oversized" if is_large else " fabric" * isinstance(places, FabricLayout)
+    return element(
+        "svg",
+        *layers,
+        _with_labels(above, tuple(_labels(layers))) if above else None,
+        class_=f"scene {tunnels.tunnel_kind(evidence)}{size}",
+        width=places.width if is_large else None,
+        height=places.height if is_large else None,
+        viewBox=f"0 0 {places.width} {places.height}",
+        role="group",
+        aria_label="Map of the cluster",
+    )
+
+
+def _labels(drawn: Iterable[Element | str]) -> Iterator[Element]:
+    """Yield copies of the labels that lie on wires and tunnels."""
+    for each in drawn:
+        if isinstance(each, str):
+            continue
+        styles = each.attributes.get("class", "").split()
+        if "pill" in styles or "halo" in styles:
+            yield each
+        elif "segment" in styles:
+            yield element("g", each.children[-1], class_="wire-label")
+        else:
+            yield from _labels(each.children)
+
+
+def _with_labels(drawn: Element, labels: tuple[Element, ...]) -> Element:
+    """Put the labels into an overlay, wherever it has ``LABELS``."""
+    if drawn == LABELS:
+        return drawn._replace(children=labels)
+    parts = (
+        each if isinstance(each, str) else _with_labels(each, labels) for each in drawn.children
+    )
+    return drawn._replace(children=tuple(parts))
+
+
+def _chosen(places: Layout, selected: str) -> set[str]:
+    """Return the keys that a selection includes; none if it dims nothing."""
+    kind, _, name = selected.partition("/")
+    if kind == "link":
+        return {key("machine", each) for each in name.split("/")}
+    if kind not in ("machine", "pod", "service") or not places.shown(selected):
+        return set()
+    pods = places.inventory.pods_on.get(name, ()) if kind == "machine" else ()
+    return {selected, *(each.key for each in pods)}
+
+
+def _neighbors(snapshot: Snapshot, places: Layout, own: set[str]) -> set[str]:
+    """Return the keys that stay bright: the selection's, and those that are connected to them."""
+    inventory, near = places.inventory, set(own)
+    machines = {each.removeprefix("machine/") for each in own}
+    for service in inventory.services.values():
+        if service.key in own:
+            near.update(service.endpoints)
+        elif not own.isdisjoint(service.endpoints):
+            near.add(service.key)
+    for fault in inventory.link_faults:
+        for side, other in ((fault.near, fault.far), (fault.far, fault.near)):
+            if len(other) == 1 and machines & side:
+                near.add(key("machine", min(other)))
+    for flow in snapshot.flows:
+        if not own.isdisjoint(flow[:3]):
+            near.update((flow.client, flow.server, flow.service))
+    near |= {places.card(inventory.pods[each].machine) for each in near if each in inventory.pods}
+    return near | {places.shown(each) for each in near}
+
+
+def _highlight(drawn: Element, selected: str, near: set[str]) -> Element:
+    name = drawn.attributes.get("data-key")
+    if name is None:
+        return drawn
+    style = drawn.attributes["class"]
+    if name == selected:
+        style += " selected"
+    elif near and name not in near and {"segment", "link", "bad"}.isdisjoint(style.split()):
+        style += " dim"
+    pressed = str(name == selected).lower()
+    return drawn._replace(attributes={**drawn.attributes, "class": style, "aria-pressed": pressed})

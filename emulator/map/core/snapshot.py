@@ -1,0 +1,77 @@
+"""What the map shows, and which part of it a viewer wants to see."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+if TYPE_CHECKING:
+    from podwire.emulator.diagnosis.core.evidence import Evidence
+    from podwire.emulator.diagnosis.core.finding import Finding
+
+LAYERS: Final = ("wire", "tunnels", "control", "traffic")
+
+
+def key(kind: str, name: str, namespace: str = "") -> str:
+    """Return the identifier of something on the map.
+
+    Examples are ``machine/node-1``, ``pod/default/w1``, ``service/default/web``,
+    ``link/node-0/node-1`` (with sorted names), ``segment/NAME`` and ``group/NAME``.
+    """
+    return "/".join(filter(None, (kind, namespace, name)))
+
+
+class Flow(NamedTuple):
+    """Recent traffic from a client to a server, by their keys; ``service`` is "" if direct."""
+
+    client: str
+    server: str
+    service: str
+    protocol: str
+    port: int
+    packets_per_s: float
+    bytes_per_s: float
+    drops_per_s: float
+
+
+class Load(NamedTuple):
+    """The recent rates of a machine's NIC, and the packets that the machine dropped."""
+
+    machine: str
+    bytes_per_s: float
+    drops_per_s: float
+
+
+class NicLoad(NamedTuple):
+    """The recent rate of one interface in a routed cluster, in both directions."""
+
+    machine: str
+    interface: str
+    bytes_per_s: float
+
+
+@dataclass(frozen=True)
+class Snapshot:
+    """A cluster at one moment, with its diagnosis and traffic."""
+
+    evidence: Evidence
+    findings: tuple[Finding, ...] = ()
+    flows: tuple[Flow, ...] = ()
+    loads: tuple[Load, ...] = ()
+    nic_loads: tuple[NicLoad, ...] = ()
+
+
+@dataclass(frozen=True)
+class View:
+    """The choices of one viewer; all strings but ``layers`` and ``namespace`` are keys."""
+
+    layers: frozenset[str] = frozenset(("wire", "tunnels", "traffic"))
+    # The namespace whose pods and Services are shown; "" for all.
+    namespace: str = ""
+    selected: str = ""
+    # The group of machines that is opened in a large cluster.
+    opened: str = ""
+    # Machines and pods that must be drawn individually, such as those on a probe's path.
+    pinned: frozenset[str] = frozenset()
+    # The IP version whose addresses and tunnels are shown; 0 for the primary one.
+    version: int = 0

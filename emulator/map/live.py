@@ -1,0 +1,146 @@
+"""The live map: one poller while there are viewers, and a stream of frames for each of them."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import time
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.host.control.transport import UNIX_SOCKETS
+from podwire.emulator.map.core.events import EventLog
+from podwire.emulator.map.core.frame import frame_of
+from podwire.emulator.map.poller import Poller
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator, Awaitable, Callable
+
+    from podwire.emulator.host.control.supervisor_messages import ClusterStatus
+    from podwire.emulator.host.control.transport import Connector
+    from podwire.emulator.kube.client.rest import RestClient
+    from podwire.emulator.map.core.actions import Json
+    from podwire.emulator.map.core.frame import Observation, Overlay
+    from podwire.emulator.map.core.snapshot import Snapshot, View
+
+# A page closes its stream and opens another to change its view; the poller outlasts that.
+LINGER_S: Final = 1.0
+
+
+class LiveMap:
+    """The map of one cluster.  Without viewers it has no task and no connection."""
+
+    def __init__(
+        self,
+        api: RestClient,
+        status: Callable[[], Awaitable[ClusterStatus]],
+        transport: Connector = UNIX_SOCKETS,
+        *,
+        can_act: bool = False,
+        clock: Callable[[], float] = time.time,
+    ) -> None:
+        """``clock`` returns the cluster's time in Unix seconds."""
+        self._api, self._status, self._transport = api, status, transport
+        self._can_act, self._clock = can_act, clock
+        self._events = EventLog()
+        # The selected key of each viewer, by the event that wakes it.
+        self._viewers: dict[asyncio.Event, str] = {}
+        self._task: asyncio.Task[None] | None = None
+        self._poller: Poller | None = None
+        self._newest: Observation | None = None
+        self._refresh = asyncio.Event()
+        self._left_at = 0.0
+
+    async def frames(
+        self, view: View, overlay: Overlay | None = None
+    ) -> AsyncGenerator[Json, None]:
+        """Yield a frame immediately, and then whenever it changes; a slow reader skips frames.
+
+        Raises ``PodwireError`` if the cluster's status is unavailable at the start.
+        """
+        loop, last = asyncio.get_running_loop(), None
+        async with contextlib.aclosing(self._observations(view.selected)) as observations:
+            async for seen in observations:
+                started = loop.time()
+                frame = frame_of(seen, view, overlay)
+                await asyncio.sleep(0)  # the loop's time may be cached
+                if self._poller is not None:
+                    self._poller.add_cost(loop.time() - started)
+                if frame != last:
+                    last = frame
+                    yield {**frame, "can_act": self._can_act, "now": self._clock()}
+
+    async def snapshot(self) -> Snapshot:
+        """Return the cluster's state, from enough polls to include lasting findings."""
+        is_running = self._newest is not None
+        async with contextlib.aclosing(self._observations("")) as observations:
+            if not is_running:
+                await anext(observations)
+            return (await anext(observations)).snapshot
+
+    def refresh(self) -> None:
+        """Poll without waiting for the interval, for example after an action."""
+        self._refresh.set()
+
+    async def aclose(self) -> None:
+        """Stop polling; the streams of the remaining viewers end."""
+        if self._task is not None:
+            self._task.cancel()
+            await asyncio.wait([self._task])
+
+    async def _observations(self, selected: str) -> AsyncGenerator[Observation, None]:
+        woken = asyncio.Event()
+        self._viewers[woken] = selected
+        if self._task is None:
+            self._task = asyncio.create_task(self._poll(), name="map.poll")
+            self._task.add_done_callback(self._stopped)
+        task = self._task
+        try:
+            while not task.done():
+                woken.clear()
+                if self._newest is not None:
+                    yield self._newest
+                await woken.wait()
+            if not task.cancelled():
+                task.result()
+        finally:
+            del self._viewers[woken]
+            self._left_at = asyncio.get_running_loop().time()
+
+    def _stopped(self, task: asyncio.Task[None]) -> None:
+        if self._task is task:
+            self._forget()
+            self._wake()
+
+    def _forget(self) -> None:
+        self._task = self._poller = self._newest = None
+        self._events.pause()
+
+    def _wake(self) -> None:
+        for each in self._viewers:
+            each.set()
+
+    async def _poll(self) -> None:
+        try:
+            async with asyncio.TaskGroup() as group:
+                self._poller = Poller(
+                    self._api, self._status, self._transport, group, self._events, self._clock
+                )
+                await self._poll_for_viewers(self._poller)
+                # A viewer that arrives from now on starts another task.
+                task = self._task
+                self._forget()
+                if task is not None:
+                    task.cancel()
+                await asyncio.sleep(0)
+        except* PodwireError as errors:
+            raise errors.exceptions[0] from None
+
+    async def _poll_for_viewers(self, poller: Poller) -> None:
+        loop = asyncio.get_running_loop()
+        while self._viewers or loop.time() < self._left_at + LINGER_S:
+            started = loop.time()
+            self._refresh.clear()
+            self._newest = await poller.poll(set(self._viewers.values()))
+            self._wake()
+            await poller.pause(started, self._newest.interval_s, self._refresh)

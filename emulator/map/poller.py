@@ -1,0 +1,286 @@
+"""Observes a cluster repeatedly; nothing that fails in it delays the rest."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.base.commands import suggesting_for
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.cluster.client.status import machines_of
+from podwire.emulator.cluster.supervisor.watched_process import is_suspended
+from podwire.emulator.diagnosis.core import causes
+from podwire.emulator.diagnosis.gather import evidence_of, why_down
+from podwire.emulator.map.core import pace
+from podwire.emulator.map.core.frame import Observation
+from podwire.emulator.map.core.last_known import with_last_known, without_objects
+from podwire.emulator.map.core.snapshot import Snapshot, key
+from podwire.emulator.map.core.timers import timers
+from podwire.emulator.map.core.traffic import Traffic
+from podwire.emulator.map.machines import WatchedMachine
+from podwire.emulator.map.objects import WatchedObjects
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable, Collection, Iterable
+
+    from podwire.emulator.diagnosis.core.evidence import Evidence
+    from podwire.emulator.diagnosis.core.finding import Finding
+    from podwire.emulator.host.control.node_state import NodeState
+    from podwire.emulator.host.control.supervisor_messages import ClusterStatus, ComponentStatus
+    from podwire.emulator.host.control.transport import Connector
+    from podwire.emulator.kube.client.rest import RestClient
+    from podwire.emulator.map.core.events import EventLog
+
+# The first poll waits this much longer, because nodes load code and all objects are listed.
+FIRST_PATIENCE_S: Final = 3.0
+STATUS_TIMEOUT_S: Final = 10.0
+
+
+class Poller:
+    """The connections to a cluster; they are tasks of ``group`` and end with it."""
+
+    def __init__(
+        self,
+        api: RestClient,
+        status: Callable[[], Awaitable[ClusterStatus]],
+        transport: Connector,
+        group: asyncio.TaskGroup,
+        events: EventLog,
+        clock: Callable[[], float],
+    ) -> None:
+        self._fetch_status, self._transport, self._group = status, transport, group
+        self._events, self._clock = events, clock
+        self._objects = WatchedObjects(api, self._object_changed)
+        self._machines: dict[str, tuple[WatchedMachine, asyncio.Task[None]]] = {}
+        self._status: ClusterStatus | None = None
+        self._status_error = ""
+        self._status_read = asyncio.Event()
+        self._status_read.set()
+        # That of the last poll.
+        self._topology: object = None
+        self._no_early_poll_until = 0.0
+        self._news = asyncio.Event()
+        # The machines that the last poll read because they had changed.
+        self._recent: set[str] = set()
+        self._is_unconfirmed = self._is_busy = False
+        self._silent: set[str] = set()
+        self._asked_cost_s = 0.0
+        self._earlier: list[Finding] = []
+        self._traffic = Traffic(clock())
+        self._cost_s = 0.0
+        self._average_cost_s = 0.0
+
+    def add_cost(self, seconds: float) -> None:
+        """Count time that was spent on the last observation towards the interval."""
+        self._cost_s += seconds
+
+    async def poll(self, selected: Collection[str]) -> Observation:
+        """Observe the cluster once; raises PodwireError if its status was never available."""
+        is_first = self._status is None
+        status = await self._read_status()
+        if is_first:
+            self._group.create_task(self._objects.run(status["network"]), name="map.objects")
+            self._group.create_task(self._sweep(), name="map.sweep")
+        self._topology = status.get("topology")
+        self._follow(status)
+        count = len(self._machines)
+        self._average_cost_s += (self._cost_s - self._average_cost_s) / 4
+        interval_s, self._cost_s = pace.interval_s(count, self._average_cost_s), 0.0
+        asked = [each for each in self._to_read(selected, is_first=is_first) if each.ask()]
+        awaited = [each.replied for each in asked]
+        patience_s = pace.patience_s(count, len(asked))
+        self._asked_cost_s = 0.0 if is_first else pace.responses_s(count, len(asked))
+        if is_first:
+            patience_s += FIRST_PATIENCE_S
+            if not why_down(status["controlplane"]):
+                awaited.append(self._objects.has_result)
+        await _all_set(awaited, patience_s)
+        self._news.clear()
+        if any(each.has_changed and not each.is_asked for each, _ in self._machines.values()):
+            self._news.set()
+        loop = asyncio.get_running_loop()
+        started = loop.time()
+        # The map does not know which cluster the viewer's shell has selected.
+        with suggesting_for(status["name"]):
+            seen = self._observe(status, interval_s)
+        await asyncio.sleep(0)  # the loop's time may be cached
+        self.add_cost(loop.time() - started)
+        return seen
+
+    @property
+    def _is_large(self) -> bool:
+        return len(self._machines) > pace.MAX_COMPLETE_MACHINES
+
+    def _to_read(self, selected: Collection[str], *, is_first: bool) -> list[WatchedMachine]:
+        machines = [each for each, _ in self._machines.values()]
+        if self._is_large and not is_first:
+            changed = [each for each in machines if each.has_changed and not each.is_asked]
+            changed.sort(key=lambda each: each.read_at)
+            # A finding lasts only if a second reading has it too.
+            names = self._recent if self._is_unconfirmed else set()
+            self._recent = {each.name for each in changed[: pace.MAX_CHANGED_MACHINES]}
+            names = names | self._recent
+            machines = [
+                each
+                for each in machines
+                if each.name in names
+                or each.name in self._silent
+                or key("machine", each.name) in selected
+            ]
+        for each in machines:
+            each.needs_complete = True
+        return machines
+
+    async def _sweep(self) -> None:
+        """Read the machines of a large cluster in turn, for what changes without a report."""
+        while True:
+            step_s = pace.sweep_s(len(self._machines)) / max(1, len(self._machines))
+            if not self._is_large:
+                await asyncio.sleep(pace.MIN_SWEEP_S)
+                continue
+            for machine, _ in list(self._machines.values()):
+                await asyncio.sleep(step_s)
+                if not (machine.has_changed or self._is_busy):
+                    machine.ask()
+
+    async def pause(self, started: float, interval_s: float, refresh: asyncio.Event) -> None:
+        """Wait for the end of an interval or ``refresh``; in a large cluster, also for news."""
+        loop = asyncio.get_running_loop()
+        now, end = loop.time(), started + interval_s
+        if not self._is_large:
+            await _all_set([refresh], end - now)
+            return
+        if self._is_unconfirmed:
+            end = min(end, started + pace.CONFIRM_AFTER_S)
+        checked_at = now
+        while (now := loop.time()) < end and not refresh.is_set() and not self._news.is_set():
+            await _all_set([self._news], min(end - now, pace.CONFIRM_AFTER_S))
+            self._check_heartbeats()
+            if loop.time() >= checked_at + pace.STATUS_INTERVAL_S and not self._news.is_set():
+                checked_at = loop.time()
+                if (await self._read_status()).get("topology") != self._topology:
+                    break
+        self._no_early_poll_until = pace.next_early_poll(
+            self._no_early_poll_until, started, self._cost_s + self._asked_cost_s
+        )
+        await _all_set([refresh], self._no_early_poll_until - loop.time())
+
+    def _check_load(self) -> None:
+        late = sum(each.is_asked or each.is_quiet() for each, _ in self._machines.values())
+        self._is_busy = late > pace.MAX_LATE_MACHINES
+
+    def _check_heartbeats(self) -> None:
+        """Ask the machines that miss their heartbeats; it is news if one counts as silent."""
+        self._check_load()
+        for each in machines_of(self._status) if self._status else ():
+            name = each["name"]
+            if name in self._machines and name not in self._silent:
+                machine, _ = self._machines[name]
+                if not machine.is_quiet():
+                    continue
+                limit_s = self._limit_s(each)
+                # A busy host delays many heartbeats, and asking them all would make that worse.
+                if machine.quiet_for_s() > limit_s / 2 and not machine.has_changed:
+                    machine.ask()
+                if machine.error(limit_s):
+                    self._news.set()
+
+    async def _read_status(self) -> ClusterStatus:
+        """Return the newest status, without waiting long for a supervisor that is stuck."""
+        if self._status_read.is_set():
+            self._status_read.clear()
+            self._group.create_task(self._fetch(), name="map.status")
+        patience_s = pace.patience_s(len(self._machines))
+        await _all_set([self._status_read], None if self._status is None else patience_s)
+        if self._status is None:
+            raise PodwireError(self._status_error)
+        return self._status
+
+    async def _fetch(self) -> None:
+        try:
+            async with asyncio.timeout(STATUS_TIMEOUT_S):
+                self._status, self._status_error = await self._fetch_status(), ""
+        except (PodwireError, OSError) as error:
+            self._status_error = str(error) or "the cluster's supervisor does not respond"
+        self._status_read.set()
+
+    def _limit_s(self, component: ComponentStatus) -> float:
+        """Return how long a response of a component may take."""
+        pause_s, pid = component.get("pause_s", 0.0), component.get("pid")
+        if pid and not pause_s and is_suspended(pid):
+            return 0.0
+        return pace.silent_after_s(len(self._machines), is_busy=self._is_busy) + pause_s
+
+    def _object_changed(self, node: str) -> None:
+        self._news.set()
+        if node in self._machines:
+            self._machines[node][0].changed()
+
+    def _follow(self, status: ClusterStatus) -> None:
+        """Connect to new machines, and leave those that were removed or have a fault."""
+        wanted = {m["name"]: m["control"] for m in machines_of(status) if not why_down(m)}
+        for name, (machine, task) in list(self._machines.items()):
+            if wanted.get(name) != machine.address:
+                task.cancel()
+                del self._machines[name]
+        for name, address in wanted.items():
+            if name not in self._machines:
+                machine = WatchedMachine(
+                    name, address, self._transport, len(self._machines), self._news.set
+                )
+                task = self._group.create_task(machine.run(len(wanted)), name=f"map.machine.{name}")
+                self._machines[name] = (machine, task)
+
+    def _evidence(self, status: ClusterStatus) -> Evidence:
+        self._check_load()
+        states: dict[str, NodeState | str] = {}
+        for each in machines_of(status):
+            name = each["name"]
+            if why := why_down(each):
+                states[name] = why
+                continue
+            machine, _ = self._machines[name]
+            limit_s = self._limit_s(each) if machine.is_asked else 0.0
+            if found := machine.error(limit_s) or machine.state:
+                states[name] = found
+        api_error = self._objects.error(self._limit_s(status["controlplane"]))
+        api_error = why_down(status["controlplane"]) or api_error
+        return evidence_of(
+            status, states, self._objects.objects(), api_error, self._objects.dns_logs
+        )
+
+    def _observe(self, status: ClusterStatus, interval_s: float) -> Observation:
+        evidence, now = self._evidence(status), self._clock()
+        # Old objects are drawn, but nothing is concluded from them.
+        current = without_objects(evidence, evidence.api_error) if evidence.api_error else evidence
+        found = causes.diagnose(current)
+        last = self._events.last
+        self._earlier += last.findings if last else ()
+        findings, self._earlier = causes.lasting(found, self._earlier), found
+        self._is_unconfirmed, self._silent = len(findings) < len(found), set(evidence.silent)
+        reports = {name: each.take_traffic() for name, (each, _) in self._machines.items()}
+        offset = now - asyncio.get_running_loop().time()
+        read_at = {name: each.read_at + offset for name, (each, _) in self._machines.items()}
+        loop_times = {name: each.read_at for name, (each, _) in self._machines.items()}
+        self._traffic.update(evidence, reports, now, loop_times)
+        shown = tuple(with_last_known(findings, evidence, last))
+        traffic = self._traffic
+        snapshot = Snapshot(evidence, shown, traffic.flows(), traffic.loads(), traffic.nic_loads())
+        components = (status["etcd"], status["controlplane"], *machines_of(status))
+        self._events.observe(snapshot, {c["name"]: c.get("restarts", 0) for c in components}, now)
+        running = timers(evidence, read_at, status.get("not_ready_after_s", 0.0), now)
+        stale = ""
+        if self._status_error:
+            stale = f"The list of machines is the last known one: {self._status_error}"
+        elif evidence.api_error:
+            stale = f"Pods and Services are the last known ones: {evidence.api_error}"
+        events = self._events.newest_first()
+        return Observation(status["name"], snapshot, events, running, interval_s, stale)
+
+
+async def _all_set(events: Iterable[asyncio.Event], timeout_s: float | None) -> None:
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(timeout_s):
+            for each in events:
+                await each.wait()

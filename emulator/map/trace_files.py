@@ -1,0 +1,64 @@
+"""Writes the files of ``podwire trace --svg`` and ``--html``."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.diagnosis.core.causes import diagnose, lasting
+from podwire.emulator.diagnosis.gather import gather
+from podwire.emulator.map.core.probe.document import as_html, as_svg
+from podwire.emulator.map.core.snapshot import Snapshot
+from podwire.emulator.map.styles import stylesheet
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from podwire.emulator.diagnosis.traced import Traced
+    from podwire.emulator.host.control.supervisor_messages import ClusterStatus
+    from podwire.emulator.kube.client.rest import RestClient
+
+_FORMATS: Final = {"--svg": as_svg, "--html": as_html}
+
+
+def check(files: Mapping[str, str]) -> None:
+    """Raise UsageError unless the file of each option can be written; changes no file."""
+    if len({os.path.realpath(name) for name in files.values()}) < len(files):
+        raise UsageError("--svg and --html need different files")
+    for option, name in files.items():
+        if name in ("", "-"):
+            raise UsageError(f"{option} needs the name of a file, got {name!r}")
+        try:
+            _try_writing(Path(name))
+        except OSError as error:
+            raise UsageError(f"{option}: cannot write {name!r}: {error.strerror}") from None
+
+
+def _try_writing(path: Path) -> None:
+    # Opening a pipe would wait for its reader, and closing it would end the reader's input.
+    if path.is_fifo():
+        return
+    is_new = not path.exists()
+    path.open("a").close()
+    if is_new:
+        path.resolve().unlink()
+
+
+async def snapshot_for(traced: Traced, api: RestClient, status: ClusterStatus) -> Snapshot:
+    """Return the whole cluster, of which a delivered trace has seen only a part."""
+    evidence = await gather(api, status) if traced.delivered else traced.evidence
+    evidence = evidence.of_version(traced.evidence.version)
+    # One look cannot tell a fault from a cluster that is still converging.
+    return Snapshot(evidence, tuple(lasting(diagnose(evidence), filter(None, [traced.finding]))))
+
+
+def write(files: Mapping[str, str], traced: Traced, snapshot: Snapshot) -> None:
+    """Write the file of each option; raises PodwireError."""
+    css = stylesheet("probe.css", "trace-file.css")
+    for option, name in files.items():
+        try:
+            Path(name).write_text(_FORMATS[option](traced, snapshot, css), encoding="utf-8")
+        except OSError as error:
+            raise PodwireError(f"{option}: cannot write {name!r}: {error.strerror}") from None
