@@ -260,4 +260,5 @@ DISSOLVED: Final = ("emulator.runtime",)
 LATER: Final = (
     ("emulator.cluster.diagnosis", "emulator.diagnosis"),
     ("emulator.cluster.map", "emulator.map"),
+    ("emulator.cluster.faults.units", "emulator.net.fault_settings"),
 )

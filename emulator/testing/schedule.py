@@ -36,7 +36,7 @@ from podwire.emulator.cluster.faults.checks import (
     is_program,
 )
 from podwire.emulator.cluster.faults.targets import UnknownTargetError, readings, split_names
-from podwire.emulator.cluster.faults.units import TIMES, impairment_of, parse_setting
+from podwire.emulator.net.fault_settings import TIMES, impairment_of, parse_setting
 from podwire.emulator.net.faults import DNS, KUBE_PROXY, MACHINE, POWEROFF, SLOW, Impairment
 from podwire.emulator.testing.blocks import check_text
 

@@ -15,7 +15,7 @@ from podwire.emulator.cluster.faults.checks import (
     check_impairment,
     ineffective_setting,
 )
-from podwire.emulator.cluster.faults.units import impairment_of
+from podwire.emulator.net.fault_settings import impairment_of
 
 if TYPE_CHECKING:
     import argparse

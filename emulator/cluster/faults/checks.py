@@ -10,7 +10,7 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.faults.targets import (
     available,
 )
-from podwire.emulator.cluster.faults.units import PERCENTAGES
+from podwire.emulator.net.fault_settings import PERCENTAGES
 from podwire.emulator.net.faults import (
     DNS,
     INCIDENTS,

@@ -168,7 +168,7 @@ def _with_unit(fields: Fields, name: str) -> float:
     value = fields.get(name, None)
     if value is None:
         return 0.0
-    from podwire.emulator.cluster.faults.units import parse_setting
+    from podwire.emulator.net.fault_settings import parse_setting
 
     return float(parse_setting(name, str(value), fields.path("")))
 
