@@ -261,4 +261,10 @@ LATER: Final = (
     ("emulator.cluster.diagnosis", "emulator.diagnosis"),
     ("emulator.cluster.map", "emulator.map"),
     ("emulator.cluster.faults.units", "emulator.net.fault_settings"),
+    ("emulator.cluster.faults.resetting", "emulator.cluster.faults.connection_reset"),
+    ("emulator.testing.search.exploring", "emulator.testing.search.explorer"),
+    ("emulator.testing.search.minimizing", "emulator.testing.search.minimizer"),
+    ("emulator.testing.search.core.drawing", "emulator.testing.search.core.generator"),
+    ("emulator.testing.search.core.shrinking", "emulator.testing.search.core.shrinker"),
+    ("emulator.cli.faults.link", "emulator.cli.faults.inject"),
 )

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cli.faults.link import add_sides, inject
+from podwire.emulator.cli.faults.inject import add_sides, inject
 from podwire.emulator.cli.running_cluster import run_async
 from podwire.emulator.net.fault_settings import parse_setting
 from podwire.emulator.net.faults import Impairment

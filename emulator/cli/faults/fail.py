@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.go_duration import parse_duration_s
-from podwire.emulator.cli.faults.link import add_namespace_option, warn_about_lost
+from podwire.emulator.cli.faults.inject import add_namespace_option, warn_about_lost
 from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async
 from podwire.emulator.cluster.client.faults import injector_of
 from podwire.emulator.cluster.faults.targets import split_names

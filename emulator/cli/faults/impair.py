@@ -6,7 +6,7 @@ import sys
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cli.faults.link import add_sides, inject
+from podwire.emulator.cli.faults.inject import add_sides, inject
 from podwire.emulator.cli.running_cluster import run_async
 from podwire.emulator.cluster.faults.checks import (
     MAX_MTU,

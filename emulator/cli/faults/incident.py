@@ -6,7 +6,7 @@ import sys
 from typing import TYPE_CHECKING
 
 from podwire.emulator.base.commands import suggest
-from podwire.emulator.cli.faults.link import warn_about_lost
+from podwire.emulator.cli.faults.inject import warn_about_lost
 from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async
 from podwire.emulator.cluster.client.faults import injector_of
 from podwire.emulator.net.faults import INCIDENTS

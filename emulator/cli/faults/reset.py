@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from podwire.emulator.cli.faults.link import add_namespace_option
+from podwire.emulator.cli.faults.inject import add_namespace_option
 from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async
 from podwire.emulator.cluster.client.faults import injector_of
 

@@ -16,7 +16,7 @@ import pytest
 
 from podwire.emulator.testing.backends.leftovers import create_directory
 from podwire.emulator.testing.plugin.replaying import plan_for, replay_of
-from podwire.emulator.testing.search.exploring import explore
+from podwire.emulator.testing.search.explorer import explore
 from podwire.emulator.testing.search.plan import ChaosPlan
 from podwire.emulator.testing.search.runs import Outcome, failure_of
 from podwire.emulator.testing.search.snapshots import DirectorySnapshot
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from podwire.emulator.testing.plugin.virtual import VirtualTest
-    from podwire.emulator.testing.search.exploring import Result
+    from podwire.emulator.testing.search.explorer import Result
     from podwire.emulator.testing.search.runs import Run
     from podwire.emulator.testing.simulation.simulation import Simulation
 
@@ -128,7 +128,7 @@ def _show_progress(config: pytest.Config, text: str) -> None:
 
 
 def _minimize(last: int, accepts: Callable[[int], bool]) -> int:
-    from podwire.emulator.testing.search.minimizing import minimize
+    from podwire.emulator.testing.search.minimizer import minimize
 
     return minimize(last, accepts)
 

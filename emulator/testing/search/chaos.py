@@ -11,7 +11,7 @@ from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.rng import seeded_rng
 from podwire.emulator.base.single_error import single_error
 from podwire.emulator.testing.schedule import read_timetable
-from podwire.emulator.testing.search.core.drawing import KINDS, draw_steps, read_kinds
+from podwire.emulator.testing.search.core.generator import KINDS, draw_steps, read_kinds
 from podwire.emulator.testing.search.core.steps import SECOND, entry_line, in_order
 from podwire.emulator.testing.search.record import Chaos
 from podwire.emulator.testing.search.recovery import Recovery
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Iterable, Sequence
 
     from podwire.emulator.testing.cluster_faults import ClusterFaults
-    from podwire.emulator.testing.search.core.drawing import Targets
+    from podwire.emulator.testing.search.core.generator import Targets
     from podwire.emulator.testing.search.core.steps import Step
     from podwire.emulator.testing.search.plan import ChaosPlan
 

@@ -12,7 +12,7 @@ from podwire.emulator.cluster.faults.checks import SERVERS, is_program
 from podwire.emulator.cluster.faults.targets import available
 from podwire.emulator.kube.client.resource import PODS, SERVICES
 from podwire.emulator.net.faults import CRASH, DNS, MACHINE, Impairment
-from podwire.emulator.testing.search.core.drawing import Targets
+from podwire.emulator.testing.search.core.generator import Targets
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping, Sequence

@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.testing.search.core.drawing import KINDS, Targets, draw_steps
-from podwire.emulator.testing.search.core.shrinking import shrink
+from podwire.emulator.testing.search.core.generator import KINDS, Targets, draw_steps
+from podwire.emulator.testing.search.core.shrinker import shrink
 from podwire.emulator.testing.search.core.steps import MS, SECOND, Step
-from podwire.emulator.testing.search.minimizing import minimize
+from podwire.emulator.testing.search.minimizer import minimize
 from podwire.emulator.testing.search.snapshots import DirectorySnapshot
 
 if TYPE_CHECKING:

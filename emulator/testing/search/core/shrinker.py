@@ -5,7 +5,7 @@ from __future__ import annotations
 import itertools
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.testing.search.core.drawing import DELAYS_MS
+from podwire.emulator.testing.search.core.generator import DELAYS_MS
 from podwire.emulator.testing.search.core.steps import MS, SECOND, Step, duration_text, in_order
 
 if TYPE_CHECKING:

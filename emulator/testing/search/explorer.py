@@ -8,7 +8,7 @@ import time
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.rng import seeded_rng
-from podwire.emulator.testing.search.core.shrinking import shrink
+from podwire.emulator.testing.search.core.shrinker import shrink
 from podwire.emulator.testing.search.core.steps import in_order
 from podwire.emulator.testing.search.runs import Outcome, Run
 from podwire.emulator.testing.search.workers import Died
@@ -16,7 +16,7 @@ from podwire.emulator.testing.search.workers import Died
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
-    from podwire.emulator.testing.search.core.shrinking import Minimize, Schedule
+    from podwire.emulator.testing.search.core.shrinker import Minimize, Schedule
     from podwire.emulator.testing.search.workers import Workers
 
 # The limit in virtual time of the run without faults, and that of the others relative to it.
