@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from aiohttp import web
 
-from podwire.agents.apiserver.handlers.watching import Watcher
+from podwire.agents.apiserver.handlers.watch_stream import Watcher
 from podwire.agents.apiserver.protocol.request import Request
 from podwire.agents.apiserver.storage.selection import Selection, select
 from podwire.emulator.kube.apimachinery.convert import from_storage

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from podwire.agents.flannel.core.backend import desired_link, link_actions
 from podwire.agents.flannel.core.lease import format_vxlan_data
 from podwire.agents.flannel.core.view import ChangeKind, LeaseView
-from podwire.agents.flannel.programming import LeaseProgrammer
+from podwire.agents.flannel.kernel_sync import LeaseProgrammer
 from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:

@@ -36,7 +36,7 @@ from podwire.emulator.kube.client.heartbeats import KubeletClient
 from podwire.emulator.kube.client.informer import Informer
 from podwire.emulator.kube.client.meta import key_of
 from podwire.emulator.kube.client.resource import PODS, SERVICES
-from podwire.emulator.kube.client.sharing import SharedParts
+from podwire.emulator.kube.client.shared_parts import SharedParts
 from podwire.emulator.userland.images.table import default_registry
 from podwire.emulator.userland.shell.processes import Processes
 from podwire.emulator.userland.workloads.cluster_watches import ClusterWatches

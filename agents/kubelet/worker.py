@@ -19,17 +19,17 @@ from podwire.agents.kubelet.core.record import PodRecord, State
 from podwire.agents.kubelet.core.resolv_conf import resolv_conf
 from podwire.agents.kubelet.core.sandbox import complaint_of, create_sandbox, delete_sandbox
 from podwire.agents.kubelet.core.status import pod_phase
-from podwire.agents.kubelet.core.stopping import stop_order
 from podwire.agents.kubelet.core.sysctls import NOT_EMULATED, InvalidSysctlError
+from podwire.agents.kubelet.core.termination import stop_order
 from podwire.agents.kubelet.core.volumes import VolumeError
 from podwire.agents.kubelet.hooks import run_hook
+from podwire.agents.kubelet.image_puller import image_id, pull_image
 from podwire.agents.kubelet.logs import PodLogs, last_output
 from podwire.agents.kubelet.pod_notices import PodNotices
 from podwire.agents.kubelet.prober import Prober
-from podwire.agents.kubelet.pulling import image_id, pull_image
 from podwire.agents.kubelet.stand_ins import as_run
 from podwire.agents.kubelet.status_sender import API_RETRY_S, StatusSender
-from podwire.agents.kubelet.stopping import Stopper
+from podwire.agents.kubelet.termination import Stopper
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.notices import level_of
 from podwire.emulator.host.control.node_messages import HOST_PROGRAM, OUTSIDE_PROGRAM

@@ -13,8 +13,8 @@ from podwire.agents.kubelet.daemon import run_kubelet
 from podwire.agents.kubeproxy.core.ruleset import NodeConfig as ProxyNode
 from podwire.agents.kubeproxy.daemon import KubeProxyConfig, run_kubeproxy
 from podwire.agents.node.faults import NodeFaults
-from podwire.agents.node.joining import until_others_are_used
 from podwire.agents.node.kubelet import kubelet_config, node_annotations
+from podwire.agents.node.late_join import until_others_are_used
 from podwire.agents.node.progress import Applied
 from podwire.agents.node.route_notices import RouteNotices
 from podwire.agents.node.speaker import Speaker

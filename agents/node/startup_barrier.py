@@ -1,7 +1,7 @@
 """The startup barrier of a large cluster, after which each node discovers its peers once.
 
 Otherwise each of N nodes would wake up for every other node, which dominates the start.  A node
-becomes ready alone, and the supervisor ends the barrier (``cluster/supervisor/starting.py``).
+becomes ready alone, and the supervisor ends the barrier (``cluster/supervisor/startup.py``).
 """
 
 from __future__ import annotations

@@ -95,7 +95,7 @@ class Uplink:
         )
 
     def _connect_fabric(self, env: RoleEnv, kernel: Kernel) -> LinkTransport:
-        from podwire.agents.node.fabric.impairing import Impairing
+        from podwire.agents.node.fabric.impairments import Impairing
         from podwire.agents.node.fabric.switchboard import Switchboard
 
         switchboard = Switchboard(self._config, self._platform, kernel, self._gateway.segment)

@@ -106,7 +106,7 @@ def run(args: argparse.Namespace) -> int:
     if args.csv is not None:
         _write(args.csv, to_csv(table))
     if args.charts is not None:
-        from podwire.emulator.compare.drawing import charts
+        from podwire.emulator.compare.chart_selection import charts
 
         for name, text in charts(table, _networks(table)).items():
             _write(args.charts / name, text)

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cli.selection import add_name_option
-from podwire.emulator.cluster.client.joining import join
+from podwire.emulator.cluster.client.pod_namespace import join
 from podwire.emulator.host.linux.program import (
     NOT_EXECUTABLE,
     NOT_FOUND,
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     import argparse
     from collections.abc import Sequence
 
-    from podwire.emulator.cluster.client.joining import Connection
+    from podwire.emulator.cluster.client.pod_namespace import Connection
     from podwire.emulator.host.linux.program import Joined
 
 

@@ -12,8 +12,8 @@ import aiohttp
 from aiohttp import web
 from yarl import URL
 
+from podwire.agents.apiserver.aggregation.connections import ServiceNetwork, host_of
 from podwire.agents.apiserver.aggregation.core.identity import passed_on, user_headers
-from podwire.agents.apiserver.aggregation.dialing import ServiceNetwork, host_of
 from podwire.agents.apiserver.config import UserInfo
 from podwire.agents.apiserver.protocol.streaming import reject_foreign_origin
 from podwire.agents.apiserver.proxy import httpproxy

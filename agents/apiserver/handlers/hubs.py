@@ -14,7 +14,7 @@ from aiohttp import web
 from multidict import CIMultiDict
 from yarl import URL
 
-from podwire.agents.apiserver.handlers.watching import parse_revision
+from podwire.agents.apiserver.handlers.watch_stream import parse_revision
 from podwire.agents.apiserver.protocol.request import Request
 from podwire.agents.apiserver.storage.field_index import FieldIndexes
 from podwire.agents.apiserver.storage.selection import Selection

@@ -6,7 +6,7 @@ import json
 from typing import TYPE_CHECKING, Any
 
 from podwire.agents.apiserver.definitions import with_types
-from podwire.agents.apiserver.handlers import watching
+from podwire.agents.apiserver.handlers import watch_stream
 from podwire.agents.apiserver.handlers.event_batches import create_events
 from podwire.agents.apiserver.protocol import body as bodies
 from podwire.agents.apiserver.protocol.forms import LIST_KINDS, OBJECT_KINDS, Form
@@ -49,7 +49,7 @@ class Rest:
     async def get(self, call: Call) -> web.StreamResponse:
         """GET of one object."""
         form = self.form(call)
-        revision = watching.parse_revision(call.query)
+        revision = watch_stream.parse_revision(call.query)
         if revision:
             await self._cache.reach(revision)
         obj = await self.objects.current(call.resource, call.namespace, call.name)
@@ -80,7 +80,7 @@ class Rest:
         wanted = accepted(call.accept, kinds=LIST_KINDS)
         form = Form(call.resource, wanted, call.query, self.objects.now)
         selection = call.selection()
-        revision = watching.parse_revision(call.query)
+        revision = watch_stream.parse_revision(call.query)
         match = call.query.get("resourceVersionMatch") or ""
         if match and revision is None:
             raise errors.StatusError(
@@ -107,9 +107,9 @@ class Rest:
         """A watch of a collection or of one object."""
         wanted = accepted(call.accept, kinds=OBJECT_KINDS | LIST_KINDS, stream=True)
         form = Form(call.resource, wanted, call.query, self.objects.now)
-        options = watching.WatchRequest(call.query, self.objects.rng)
+        options = watch_stream.WatchRequest(call.query, self.objects.rng)
         selection = call.selection()
-        return await watching.serve(
+        return await watch_stream.serve(
             call.request.connection, self._cache, call.resource.directory, options, form, selection
         )
 

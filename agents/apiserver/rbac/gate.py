@@ -19,7 +19,7 @@ from podwire.agents.apiserver.rbac.core.nodes import (
 )
 from podwire.agents.apiserver.rbac.core.policy import GROUP, Decision, Policy
 from podwire.agents.apiserver.rbac.core.writes import check_write
-from podwire.agents.apiserver.rbac.following import follow
+from podwire.agents.apiserver.rbac.derived_state import follow
 from podwire.emulator.kube.apimachinery.objects import name_of
 from podwire.emulator.kube.apimachinery.status import forbidden
 

@@ -15,7 +15,7 @@ import json
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.agents.calico.cni.core import wiring as cni_wiring
+from podwire.agents.calico.cni.core import pod_links
 from podwire.agents.calico.cni.core.conf import (
     CONF_FILE,
     DEFAULT_MTU,
@@ -106,7 +106,7 @@ class CalicoResult:
             "interfaces": [
                 {
                     "name": self.interface,
-                    "mac": format_mac(cni_wiring.HOST_MAC),
+                    "mac": format_mac(pod_links.HOST_MAC),
                 },
                 {"name": IFNAME, "mac": self.mac, "sandbox": f"/var/run/netns/{netns}"},
             ],
@@ -227,7 +227,7 @@ class CalicoCni:
         )
         interface = host_interface(pod.namespace, pod.name)
         mac = format_mac(
-            cni_wiring.connect(
+            pod_links.connect(
                 self._kernel,
                 netns,
                 IFNAME,
@@ -339,10 +339,10 @@ class CalicoCni:
         """Release the address last: no other pod may get it while an endpoint still has it."""
         interface = host_interface(record.namespace, record.pod)
         if await self._delete_endpoint(container_id, record):
-            cni_wiring.disconnect(self._kernel, record.netns, IFNAME, interface)
+            pod_links.disconnect(self._kernel, record.netns, IFNAME, interface)
         elif record.netns in self._kernel.netns_names():
             # The host's interface belongs to a newer sandbox: remove only the one in this netns.
-            cni_wiring.disconnect(self._kernel, record.netns, IFNAME, "")
+            pod_links.disconnect(self._kernel, record.netns, IFNAME, "")
         async with self._ipam_lock():
             # The second is the handle of versions before 3.0.
             for handle in (

@@ -25,7 +25,7 @@ from podwire.agents.calico.felix.core.apply import Dataplane
 from podwire.agents.calico.felix.core.compute import compute
 from podwire.agents.calico.felix.core.model import Host, NodeInfo, State
 from podwire.agents.calico.felix.core.other_nodes import OtherNodes
-from podwire.agents.calico.felix.core.reading import PREFIXES, StateReader
+from podwire.agents.calico.felix.core.state_reader import PREFIXES, StateReader
 from podwire.agents.calico.ipam.core.model import block_prefix
 from podwire.agents.calico.store.mirror import Mirror
 from podwire.agents.calico.store.pace import Pace

@@ -22,8 +22,8 @@ from podwire.agents.calico.confd.core.state import DEFAULT_AS
 from podwire.agents.calico.confd.daemon import ConfdConfig, prefixes_of, run_confd
 from podwire.agents.calico.felix.core.compute import compute
 from podwire.agents.calico.felix.core.model import Pool, State
-from podwire.agents.calico.felix.core.reading import PREFIXES as FELIX_PREFIXES
-from podwire.agents.calico.felix.core.reading import prefixes_alone
+from podwire.agents.calico.felix.core.state_reader import PREFIXES as FELIX_PREFIXES
+from podwire.agents.calico.felix.core.state_reader import prefixes_alone
 from podwire.agents.calico.felix.core.tables import full_text
 from podwire.agents.calico.felix.daemon import FelixConfig, run_felix
 from podwire.agents.calico.ipam.ipam import Ipam

@@ -6,7 +6,7 @@ import math
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.calico.felix.core.entities import policy_selector, read_rules
-from podwire.agents.calico.felix.core.reading import types_of
+from podwire.agents.calico.felix.core.state_reader import types_of
 from podwire.agents.calico.kubecontrollers.core import conversion
 from podwire.agents.calico.resources.crds import GROUP
 from podwire.agents.calico.resources.kinds import labels_of, name_of, namespace_of, spec_of

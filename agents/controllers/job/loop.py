@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING
 
-from podwire.agents.controllers.job.core.counting import FINALIZER, is_tracked
 from podwire.agents.controllers.job.core.plan import JobPlan, plan_job, without_new
+from podwire.agents.controllers.job.core.pod_counts import FINALIZER, is_tracked
 from podwire.agents.controllers.job.core.pods import make_pod
 from podwire.agents.controllers.shared.context import adds_to
 from podwire.agents.controllers.shared.core.actions import Delete, Emit

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.agents.calico.cni.core import wiring
+from podwire.agents.calico.cni.core import pod_links
 from podwire.agents.calico.cni.core.conf import host_interface
 from podwire.agents.cni.errors import CniError
 from podwire.agents.cni.hostlocal import HostLocal
@@ -95,7 +95,7 @@ class RoutedPods:
         ips = tuple(each.ip for each in leases)
         interface = host_interface(pod.namespace, pod.name)
         try:
-            wiring.connect(self._kernel, netns, IFNAME, interface, ips, mtu=self._mtu)
+            pod_links.connect(self._kernel, netns, IFNAME, interface, ips, mtu=self._mtu)
         except PodwireError:
             self._ipam.delete(container_id, IFNAME)
             raise
@@ -133,7 +133,7 @@ class RoutedPods:
     async def delete(self, container_id: str, netns: str) -> None:
         """Undo ``add``; missing parts are no error."""
         if netns in self._kernel.netns_names():
-            wiring.disconnect(self._kernel, netns, IFNAME, "")
+            pod_links.disconnect(self._kernel, netns, IFNAME, "")
         self._ipam.delete(container_id, IFNAME)
         self._pods.pop(container_id, None)
         self._devices = {name: of for name, of in self._devices.items() if of != container_id}

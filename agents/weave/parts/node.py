@@ -39,7 +39,8 @@ from podwire.agents.weave.network import IN_ORDER, WEAVE, WEAVE_NPC
 from podwire.agents.weave.node_addresses import NodeAddresses
 from podwire.agents.weave.parts.command import weave_command
 from podwire.agents.weave.parts.dataplane import BRIDGE, Dataplane
-from podwire.agents.weave.parts.forming import (
+from podwire.agents.weave.parts.heartbeats import watch_heartbeats
+from podwire.agents.weave.parts.mesh_startup import (
     INBOUND_S,
     STALLED_S,
     form_mesh,
@@ -47,7 +48,6 @@ from podwire.agents.weave.parts.forming import (
     patient_arp,
     until_first_ring,
 )
-from podwire.agents.weave.parts.heartbeats import watch_heartbeats
 from podwire.agents.weave.parts.pods import CONF, CONF_FILE, WeavePods
 from podwire.agents.weave.parts.policies import LAYOUT
 from podwire.agents.weave.takeover import Takeover

@@ -20,10 +20,10 @@ if TYPE_CHECKING:
     from podwire.emulator.cli.lifecycle.progress import Progress
     from podwire.emulator.cluster.spec.plan import ClusterPlan
     from podwire.emulator.cluster.state.directory import ClusterDirectory
-    from podwire.emulator.cluster.state.resuming import RetentionPolicy
+    from podwire.emulator.cluster.state.retention import RetentionPolicy
     from podwire.emulator.cluster.supervisor.caller import Caller
     from podwire.emulator.cluster.supervisor.lifetime import Lifetime
-    from podwire.emulator.cluster.supervisor.starting import Step
+    from podwire.emulator.cluster.supervisor.startup import Step
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
 
 STDOUT: Final = 1

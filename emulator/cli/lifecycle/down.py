@@ -9,7 +9,7 @@ from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cli.lifecycle.other_machines import OtherMachines
 from podwire.emulator.cli.running_cluster import add_name_option, run_async
 from podwire.emulator.cli.selection import note_selection
-from podwire.emulator.cluster.client.ending import DOWN_TIMEOUT_S, stop
+from podwire.emulator.cluster.client.shutdown import DOWN_TIMEOUT_S, stop
 from podwire.emulator.cluster.spec.names import check_cluster_name
 from podwire.emulator.cluster.state.contents import own_entries, user_entries
 from podwire.emulator.cluster.state.directory import ClusterDirectory

@@ -67,7 +67,7 @@ def next_steps(plan: ClusterPlan, lifetime: Lifetime, took_s: float) -> str:
         )
         hints = "".join(f"  {line}\n" for line in network.hints(plan.network_status(first)))
     if plan.member is not None and plan.member.is_first:
-        from podwire.emulator.cli.machines.listening import how_to_join
+        from podwire.emulator.cli.machines.listen_options import how_to_join
 
         joining = how_to_join(plan.member, name)
     advice = kubectl_lookup.advice()

@@ -22,7 +22,7 @@ from podwire.emulator.cli.lifecycle.progress import Progress
 from podwire.emulator.cluster.spec.kind_origin import takeover_notice
 from podwire.emulator.cluster.state.directory import DISPOSABLE, ClusterDirectory
 from podwire.emulator.cluster.state.log_lines import LogLines
-from podwire.emulator.cluster.state.resuming import RetentionPolicy, Start
+from podwire.emulator.cluster.state.retention import RetentionPolicy, Start
 from podwire.emulator.cluster.state.stored import (
     has_state,
     how_to_go_on,

@@ -246,7 +246,7 @@ def request_of(args: argparse.Namespace) -> tuple[Request, ClusterSpec]:
     if args.listen is None and args.machine is not None:
         raise UsageError("--machine requires --listen")
     if args.listen is not None:
-        from podwire.emulator.cli.machines.listening import with_listen
+        from podwire.emulator.cli.machines.listen_options import with_listen
 
         with name_file_in_errors(args.file):
             name = request._replace(machine="").spec().name

@@ -23,7 +23,7 @@ from podwire.emulator.cluster.spec.plan import loopback_is_routable
 if TYPE_CHECKING:
     import argparse
 
-    from podwire.emulator.cluster.multihost.member.enrolling import Applicant
+    from podwire.emulator.cluster.multihost.member.application import Applicant
     from podwire.emulator.cluster.multihost.member.welcome import Offer
     from podwire.emulator.cluster.spec.plan import ClusterPlan
 
@@ -75,12 +75,12 @@ def run(args: argparse.Namespace) -> int:
     signal.signal(signal.SIGTERM, _exit_immediately)
     from podwire.emulator.cli.lifecycle import running
     from podwire.emulator.cli.lifecycle.detaching import INTERRUPTS, give_up
-    from podwire.emulator.cluster.multihost.member import enrolling
+    from podwire.emulator.cluster.multihost.member import application
     from podwire.emulator.cluster.state.directory import ClusterDirectory
-    from podwire.emulator.cluster.state.resuming import RetentionPolicy
+    from podwire.emulator.cluster.state.retention import RetentionPolicy
 
     applicant = _applicant(args)
-    offer = enrolling.inquire(applicant)
+    offer = application.inquire(applicant)
     started_at = time.monotonic()
     _check_offer(args, offer)
     lifetime = running.begin(args)
@@ -88,12 +88,12 @@ def run(args: argparse.Namespace) -> int:
     retention: RetentionPolicy | None = None
     try:
         with interrupts_deferred():
-            is_resumed, notice = enrolling.open_directory(directory, applicant, offer)
+            is_resumed, notice = application.open_directory(directory, applicant, offer)
             retention = RetentionPolicy(in_foreground=not args.detach, is_resumed=is_resumed)
         if notice:
             print(notice, flush=True)
         try:
-            plan = enrolling.apply(directory, applicant, offer)
+            plan = application.apply(directory, applicant, offer)
         except OSError as error:
             raise UsageError(f"{directory.path}: cannot be written ({error.strerror})") from None
         running.check_size(plan.spec)
@@ -102,7 +102,7 @@ def run(args: argparse.Namespace) -> int:
             signal.pthread_sigmask(signal.SIG_BLOCK, INTERRUPTS)
     except BaseException:
         if retention is None:
-            enrolling.release_directory(directory)
+            application.release_directory(directory)
         else:
             give_up(directory, retention)
         raise
@@ -116,8 +116,8 @@ def _exit_immediately(number: int, frame: object) -> NoReturn:
 
 def _applicant(args: argparse.Namespace) -> Applicant:
     """Validate the options before anything is sent."""
-    from podwire.emulator.cluster.multihost.link.dialing import format_address, parse_address
-    from podwire.emulator.cluster.multihost.member.enrolling import Applicant
+    from podwire.emulator.cluster.multihost.link.dialer import format_address, parse_address
+    from podwire.emulator.cluster.multihost.member.application import Applicant
 
     if not loopback_is_routable():
         raise UsageError(
@@ -142,7 +142,7 @@ def _applicant(args: argparse.Namespace) -> Applicant:
 
 
 def _token(file: str | None) -> str:
-    from podwire.emulator.cluster.multihost.first.opening import TOKEN_VARIABLE
+    from podwire.emulator.cluster.multihost.first.directory import TOKEN_VARIABLE
     from podwire.emulator.cluster.multihost.link.identity import check_token
 
     # The cluster's processes, and the programs that they start, do not inherit it.

@@ -27,7 +27,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    from podwire.emulator.cluster.multihost.first.opening import TOKEN_VARIABLE
+    from podwire.emulator.cluster.multihost.first.directory import TOKEN_VARIABLE
     from podwire.emulator.cluster.multihost.link.identity import new_token, read_token
 
     check_cluster_name(args.name)

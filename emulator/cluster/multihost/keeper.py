@@ -11,8 +11,8 @@ from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.multihost.introductions import Introductions
 from podwire.emulator.cluster.multihost.plans import with_roster, write_roster
 from podwire.emulator.cluster.supervisor.component_state import ComponentState
-from podwire.emulator.cluster.supervisor.joining import SERVERS
 from podwire.emulator.cluster.supervisor.membership import delete_files
+from podwire.emulator.cluster.supervisor.node_changes import SERVERS
 from podwire.emulator.cluster.supervisor.process_faults import forget_node, give_back
 from podwire.emulator.host.control.gateway import GatewayClient
 

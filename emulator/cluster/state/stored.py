@@ -14,7 +14,7 @@ from podwire.emulator.cluster.spec.conflicts import pool_overlap
 from podwire.emulator.cluster.state.contents import RECORD, REJECTION, ROSTER
 from podwire.emulator.cluster.state.directory import DISPOSABLE, PKI
 from podwire.emulator.cluster.state.home import home
-from podwire.emulator.cluster.state.resuming import Start, Traces, choose_start, name_aside
+from podwire.emulator.cluster.state.retention import Start, Traces, choose_start, name_aside
 
 if TYPE_CHECKING:
     from pathlib import Path

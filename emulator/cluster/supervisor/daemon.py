@@ -24,12 +24,12 @@ from podwire.emulator.base.commands import suggest
 from podwire.emulator.base.control_methods import SupervisorMethod
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cluster.spec.names import LAPTOP, SPANNING_ROLES
-from podwire.emulator.cluster.state.resuming import End
+from podwire.emulator.cluster.state.retention import End
 from podwire.emulator.cluster.supervisor.component_state import RESTART_FIRST_S, ComponentState
-from podwire.emulator.cluster.supervisor.joining import SERVERS, Joining
 from podwire.emulator.cluster.supervisor.lifetime import Lifetime
 from podwire.emulator.cluster.supervisor.live_topology import LiveTopology, with_state
 from podwire.emulator.cluster.supervisor.membership import changes
+from podwire.emulator.cluster.supervisor.node_changes import SERVERS, NodeChanges
 from podwire.emulator.cluster.supervisor.process_faults import (
     begin_fault,
     kill_with_programs,
@@ -37,7 +37,7 @@ from podwire.emulator.cluster.supervisor.process_faults import (
     resume,
 )
 from podwire.emulator.cluster.supervisor.slowness import slow_down
-from podwire.emulator.cluster.supervisor.starting import Start
+from podwire.emulator.cluster.supervisor.startup import Start
 from podwire.emulator.cluster.supervisor.status_document import status_document
 from podwire.emulator.cluster.supervisor.watched_process import has_ended, how_ended
 from podwire.emulator.cluster.supervisor.zygote import MAX_MESSAGE_BYTES
@@ -52,8 +52,8 @@ if TYPE_CHECKING:
 
     from podwire.emulator.cluster.multihost.sharing.service import Sharing
     from podwire.emulator.cluster.spec.plan import ClusterPlan, NodePlan
-    from podwire.emulator.cluster.state.resuming import RetentionPolicy
-    from podwire.emulator.cluster.supervisor.starting import Step
+    from podwire.emulator.cluster.state.retention import RetentionPolicy
+    from podwire.emulator.cluster.supervisor.startup import Step
     from podwire.emulator.host.control.node_messages import PodReport
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
     from podwire.emulator.host.sockets.control import Handler
@@ -147,7 +147,7 @@ class Supervisor:
         loop.add_reader(self._channel, self._read)
         machines = None
         if self.plan.member is not None:
-            from podwire.emulator.cluster.multihost.supervising import Machines
+            from podwire.emulator.cluster.multihost.machines import Machines
 
             machines = Machines(self, self._log)
             self.sharing = machines.sharing
@@ -161,7 +161,7 @@ class Supervisor:
             SupervisorMethod.TOPOLOGY_EVENTS: self.topology.serve,
             SupervisorMethod.SET_FAULTS: self._set_faults,
             SupervisorMethod.SET_FLOATING: self.topology.set_floating,
-            **Joining(self, self._log).handlers,
+            **NodeChanges(self, self._log).handlers,
             **({} if machines is None else machines.handlers),
         }
         server = ControlServer(

@@ -21,7 +21,7 @@ from podwire.emulator.cluster.spec.plan import kubelet_hosts, make_plan
 from podwire.emulator.cluster.spec.request import Record
 from podwire.emulator.cluster.state.admin_kubeconfig import update_kubeconfig
 from podwire.emulator.cluster.state.credentials import ADMIN, Credentials, api_server_names
-from podwire.emulator.cluster.state.resuming import End
+from podwire.emulator.cluster.state.retention import End
 from podwire.emulator.cluster.state.stored import (
     how_to_go_on,
     read_record,
@@ -46,9 +46,9 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.spec.request import Request
     from podwire.emulator.cluster.state.credentials import Basis
     from podwire.emulator.cluster.state.directory import ClusterDirectory
-    from podwire.emulator.cluster.state.resuming import RetentionPolicy
+    from podwire.emulator.cluster.state.retention import RetentionPolicy
     from podwire.emulator.cluster.supervisor.lifetime import Lifetime
-    from podwire.emulator.cluster.supervisor.starting import Step
+    from podwire.emulator.cluster.supervisor.startup import Step
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
     from podwire.etcd.core.access import EtcdAccess
 
@@ -73,11 +73,11 @@ def prepare(spec: ClusterSpec, directory: ClusterDirectory, request: Request) ->
     """
     with _report_unwritable(directory.path):
         if request.listen is not None and request.first is None:
-            from podwire.emulator.cluster.multihost.first.opening import prepare_first
+            from podwire.emulator.cluster.multihost.first.directory import prepare_first
 
             return prepare_first(spec, directory, request)
         if request.first is not None:
-            from podwire.emulator.cluster.multihost.member.enrolling import resume
+            from podwire.emulator.cluster.multihost.member.application import resume
 
             return resume(directory, request)
         last = read_record(directory.path)

@@ -79,7 +79,7 @@ class Child:
 
         ``node`` describes a machine that was added after the zygote's start, ``changes`` the nodes
         that have joined and left since then (``membership.changes``).  For ``gathers`` see
-        ``starting.py``.
+        ``startup.py``.
         """
         self.gathers = gathers
         self.node = node

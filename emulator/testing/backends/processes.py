@@ -7,8 +7,8 @@ import json
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.cluster.client.ending import begin_to_stop, stop
 from podwire.emulator.cluster.client.faults import injector_of
+from podwire.emulator.cluster.client.shutdown import begin_to_stop, stop
 from podwire.emulator.cluster.client.status import fetch_status
 from podwire.emulator.cluster.state.directory import ClusterDirectory
 from podwire.emulator.cluster.state.stored import holds_user_data

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from podwire.emulator.cluster.client.following import OUTSIDE_PROGRAM
+from podwire.emulator.cluster.client.container_watch import OUTSIDE_PROGRAM
 from podwire.emulator.diagnosis.core import causes
 from podwire.emulator.kube.apimachinery.objects import dig
 from podwire.emulator.kube.client.meta import key_of

@@ -10,7 +10,7 @@ from collections import deque
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.cluster.client.following import ContainerFollower
+from podwire.emulator.cluster.client.container_watch import ContainerFollower
 from podwire.emulator.net.aio.stack_tls import TlsAccepting
 from podwire.emulator.testing.serving.asgi import LIFESPAN_TASK
 from podwire.emulator.testing.serving.dialing.transports import PodTransport

@@ -7,7 +7,7 @@ import contextlib
 from typing import TYPE_CHECKING
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cluster.client.following import OUTSIDE_PROGRAM
+from podwire.emulator.cluster.client.container_watch import OUTSIDE_PROGRAM
 from podwire.emulator.cluster.client.program_pods import program_pod
 from podwire.emulator.testing.serving.pod_log import copied_to_pods
 from podwire.emulator.testing.serving.threads import threads_in_pods

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.userland.images.agnhost.core.command_line import CommandLineError, parse
 from podwire.emulator.userland.images.agnhost.files import FLAGS, run
-from podwire.emulator.userland.images.agnhost.serving import EXIT_SIGTERM
+from podwire.emulator.userland.images.agnhost.server_base import EXIT_SIGTERM
 from podwire.emulator.userland.workloads.image import KUBERNETES_REGISTRIES, Image
 
 if TYPE_CHECKING:

@@ -28,7 +28,7 @@ from podwire.etcd.core.http2.events import (
 )
 from podwire.etcd.core.http2.frames import ErrorCode
 from podwire.etcd.core.http2.hpack import MAX_LIST_BYTES, Decoder
-from podwire.etcd.core.http2.sending import (
+from podwire.etcd.core.http2.sender import (
     CONNECTION_WINDOW,
     IDLE_FRAME_BURST,
     IDLE_FRAMES_PER_DATA,

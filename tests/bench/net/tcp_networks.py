@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from podwire.agents.calico.cni.core import wiring
+from podwire.agents.calico.cni.core import pod_links
 from podwire.agents.calico.felix.core.apply import Dataplane as Felix
 from podwire.agents.calico.felix.core.compute import compute
 from podwire.agents.calico.felix.core.model import (
@@ -37,13 +37,13 @@ def gossip(kernel: Kernel, me: int, nodes: Sequence[int], pods: Sequence[Prefix]
     dataplane.start()
     dataplane.set_subnets((pods[me],))
     dataplane.change_routes({pods[other]: PodRoute(pods[other], nodes[other], f"node-{other}")})
-    wiring.connect(kernel, "pod", "eth0", POD, [pods[me].host(2)], mtu=dataplane.mtu)
+    pod_links.connect(kernel, "pod", "eth0", POD, [pods[me].host(2)], mtu=dataplane.mtu)
 
 
 def calico(kernel: Kernel, me: int, nodes: Sequence[int], pods: Sequence[Prefix]) -> None:
     """As Calico with IP in IP leaves it; the route is the one that BIRD adds."""
     other, names, network = 1 - me, ("node-0", "node-1"), _pod_cidr(pods)
-    wiring.connect(kernel, "pod", "eth0", POD, [pods[me].host(2)], mtu=1480)
+    pod_links.connect(kernel, "pod", "eth0", POD, [pods[me].host(2)], mtu=1480)
     endpoint = Endpoint(
         "pod", "default", names[me], POD, (pods[me].host(2),), {}, ("kns.default",), workload="pod"
     )

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.cluster.spec.plan import ClusterPlan
     from podwire.emulator.cluster.supervisor.component_state import ComponentState
-    from podwire.emulator.cluster.supervisor.starting import Step
+    from podwire.emulator.cluster.supervisor.startup import Step
     from podwire.emulator.cluster.supervisor.zygote import Child, Preparations
     from podwire.emulator.host.role import RoleEnv
 
@@ -155,7 +155,9 @@ def without_leases(monkeypatch: pytest.MonkeyPatch) -> None:
     async def release_node(*_: object) -> None:
         pass
 
-    monkeypatch.setattr("podwire.emulator.cluster.supervisor.joining.release_node", release_node)
+    monkeypatch.setattr(
+        "podwire.emulator.cluster.supervisor.node_changes.release_node", release_node
+    )
 
 
 @pytest.mark.usefixtures("without_leases")

@@ -13,8 +13,8 @@ import pytest
 from aiohttp import web
 
 from podwire.agents.apiserver.config import MAX_WATCH_BACKLOG
-from podwire.agents.apiserver.handlers import watching
-from podwire.agents.apiserver.handlers.watching import Watcher, WatchRequest
+from podwire.agents.apiserver.handlers import watch_stream
+from podwire.agents.apiserver.handlers.watch_stream import Watcher, WatchRequest
 from podwire.agents.apiserver.protocol.forms import OBJECT_KINDS, Form
 from podwire.agents.apiserver.protocol.negotiate import accepted
 from podwire.agents.apiserver.proxy.streams import MAX_WAITING_FRAMES, STDIN, _SpdyConnection
@@ -178,7 +178,7 @@ async def test_a_bookmark_never_overtakes_an_event(
     setup: Setup, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Its time may be up in the same turn of the loop in which a change comes."""
-    monkeypatch.setattr(watching, "next_tick", lambda now, period_s: now)
+    monkeypatch.setattr(watch_stream, "next_tick", lambda now, period_s: now)
     lines, loop = Lines(), asyncio.get_running_loop()
     asked = WatchRequest({"allowWatchBookmarks": "true"}, seeded_rng(1, "bookmarks"))
     asked.timeout_s = 0.2
@@ -195,7 +195,7 @@ async def test_a_bookmark_never_overtakes_an_event(
 
     change(1001, 0)
     stream: Any = lines
-    await watching._pump(stream, stream.write, watcher, setup.cache, asked, stream)
+    await watch_stream._pump(stream, stream.write, watcher, setup.cache, asked, stream)
     order = [(revision, kind == "BOOKMARK") for kind, revision in lines.words]
     assert {kind for kind, _ in lines.words} == {"ADDED", "BOOKMARK"}
     assert order == sorted(order)
@@ -213,7 +213,7 @@ async def test_a_watch_that_fell_behind_is_told_so_and_ends(setup: Setup) -> Non
     watcher.deliver(None)
     asked = WatchRequest({"timeoutSeconds": "60"}, seeded_rng(1, "lost"))
     async with asyncio.timeout(30):
-        await watching._pump(stream, stream.write, watcher, setup.cache, asked, stream)
+        await watch_stream._pump(stream, stream.write, watcher, setup.cache, asked, stream)
     (line,) = written
     told = json.loads(line)
     assert (told["type"], told["object"]["code"], told["object"]["reason"]) == (
@@ -227,14 +227,14 @@ async def test_a_client_that_leaves_is_soon_forgotten(
     setup: Setup, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Nothing happens that could show that nobody reads any more."""
-    monkeypatch.setattr(watching, "WATCH_LIVENESS_S", 0.01)
+    monkeypatch.setattr(watch_stream, "WATCH_LIVENESS_S", 0.01)
     bucket = setup.cache.bucket(MAPS.directory)
 
     async def watch(request: web.Request) -> web.StreamResponse:
         form = Form(MAPS, accepted("application/json", kinds=OBJECT_KINDS), {}, lambda: 1.7e9)
         asked = WatchRequest({}, seeded_rng(1, "leaving"))
         args = (request, setup.cache, MAPS.directory, asked, form)
-        return await watching.serve(*args, EVERY_MAP)
+        return await watch_stream.serve(*args, EVERY_MAP)
 
     app = web.Application()
     app.router.add_get("/", watch)

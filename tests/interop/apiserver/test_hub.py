@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import pytest
 
-from podwire.agents.apiserver.handlers import hubs, watching
+from podwire.agents.apiserver.handlers import hubs, watch_stream
 from podwire.agents.apiserver.rbac.component_tokens import component_token
 from podwire.agents.apiserver.storage.cache import Cache
 from podwire.emulator.cluster.multihost.hub.api import upstream
@@ -278,7 +278,7 @@ async def test_nothing_is_served_while_the_server_is_down(tmp_path: Path) -> Non
 
 
 async def test_a_slow_node_is_dropped(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(watching, "MAX_WATCH_BACKLOG", 3)
+    monkeypatch.setattr(watch_stream, "MAX_WATCH_BACKLOG", 3)
     reader, writer = await asyncio.open_unix_connection(machine.hub.socket)
     writer.write(
         f"GET {MAPS}?watch=1 HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer {TOKEN}\r\n\r\n".encode()

@@ -13,7 +13,7 @@ import sys
 import pytest
 
 from podwire.agents.calico.felix.core.compute import compute
-from podwire.agents.calico.felix.core.reading import read_state
+from podwire.agents.calico.felix.core.state_reader import read_state
 from podwire.agents.calico.felix.core.tables import restore_text
 from podwire.agents.calico.resources.kinds import new_resource
 from podwire.agents.calico.resources.validation.resource import prepare

@@ -16,7 +16,7 @@ from podwire.agents.calico.confd.core.render import render
 from podwire.agents.calico.confd.core.speaker import speaker_config
 from podwire.agents.calico.confd.core.state import read_state as read_bgp
 from podwire.agents.calico.felix.core.compute import compute
-from podwire.agents.calico.felix.core.reading import read_state
+from podwire.agents.calico.felix.core.state_reader import read_state
 from podwire.agents.calico.resources.admission import admit
 from podwire.agents.calico.resources.kinds import key_of_resource, new_resource
 from podwire.agents.calico.resources.known_fields import unknown_fields

@@ -12,7 +12,7 @@ import pytest
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.spec.cluster_file import load_spec
 from podwire.emulator.cluster.spec.plan import make_plan
-from podwire.emulator.cluster.supervisor import starting
+from podwire.emulator.cluster.supervisor import startup
 from podwire.emulator.cluster.supervisor.daemon import Supervisor
 from podwire.emulator.net.sim.world import simulate
 
@@ -42,7 +42,7 @@ class Node:
         return {"waiting_for": ["flanneld", "kubelet"]}
 
 
-def start(folder: Path, roles: tuple[str, ...], steps: list[starting.Step]) -> float:
+def start(folder: Path, roles: tuple[str, ...], steps: list[startup.Step]) -> float:
     """Let roles of three nodes become ready, one in 100 s; returns how long the start took."""
 
     async def story(world: World) -> float:
@@ -62,11 +62,11 @@ def start(folder: Path, roles: tuple[str, ...], steps: list[starting.Step]) -> f
 
 @pytest.fixture(autouse=True)
 def _nodes_answer(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(starting.Start, "_control", lambda _, role: Node(role))
+    monkeypatch.setattr(startup.Start, "_control", lambda _, role: Node(role))
 
 
 def test_it_lasts_as_long_as_roles_come(tmp_path: Path) -> None:
-    steps: list[starting.Step] = []
+    steps: list[startup.Step] = []
     took_s = start(tmp_path, (*SERVERS, "node-1", "node-0", "node-2"), steps)
     assert took_s == pytest.approx(500)
     assert (0, 3, "controlplane and 3 more") in steps
@@ -74,6 +74,6 @@ def test_it_lasts_as_long_as_roles_come(tmp_path: Path) -> None:
 
 
 def test_a_role_that_comes_again_and_again_does_not_prolong_it(tmp_path: Path) -> None:
-    steps: list[starting.Step] = []
+    steps: list[startup.Step] = []
     with pytest.raises(PodwireError, match=r"^not ready within 120 s: node-1, node-2$"):
         start(tmp_path, (*SERVERS, "node-0", "node-0", "node-1", "node-2"), steps)

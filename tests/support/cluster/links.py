@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 
-from podwire.emulator.cluster.multihost.link.dialing import dial, enroll
+from podwire.emulator.cluster.multihost.link.dialer import dial, enroll
 from podwire.emulator.cluster.multihost.link.enrollment import (
     install_files,
     make_application,

@@ -5,10 +5,10 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Any
 
-from podwire.agents.calico.cni.core.wiring import GATEWAY6
+from podwire.agents.calico.cni.core.pod_links import GATEWAY6
 from podwire.agents.calico.felix.core.apply import Dataplane
 from podwire.agents.calico.felix.core.compute import compute
-from podwire.agents.calico.felix.core.reading import read_state
+from podwire.agents.calico.felix.core.state_reader import read_state
 from podwire.agents.calico.kubecontrollers.core.conversion import endpoint_labels, namespace_profile
 from podwire.agents.calico.resources.kinds import endpoint_name, new_resource, resource_key
 from podwire.agents.calico.resources.validation.resource import prepare

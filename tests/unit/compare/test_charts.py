@@ -6,8 +6,8 @@ import math
 import re
 from xml.etree import ElementTree
 
+from podwire.emulator.compare.chart_selection import charts
 from podwire.emulator.compare.charts import Bar, bar_chart, line_chart
-from podwire.emulator.compare.drawing import charts
 from podwire.emulator.compare.results import Run, Setting, by_setting
 
 SVG = "{http://www.w3.org/2000/svg}"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from podwire.agents.apiserver.rbac.core.rules import ALL, Rule
-from podwire.agents.apiserver.rbac.core.writing import READ, on
+from podwire.agents.apiserver.rbac.core.shorthand import READ, on
 
 EVENTS: Final = Rule(("create", "patch", "update"), ("", "events.k8s.io"), ("events",))
 _APPS: Final = "apps extensions"

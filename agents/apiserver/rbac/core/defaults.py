@@ -13,7 +13,7 @@ from podwire.agents.apiserver.aggregation.core.identity import CONFIG_MAP
 from podwire.agents.apiserver.rbac.core.controller_roles import CONTROLLERS, EVENTS
 from podwire.agents.apiserver.rbac.core.policy import GROUP
 from podwire.agents.apiserver.rbac.core.rules import ALL, EVERYTHING, Rule, missing, rules_of
-from podwire.agents.apiserver.rbac.core.writing import READ, READ_WRITE, WRITE, on, urls
+from podwire.agents.apiserver.rbac.core.shorthand import READ, READ_WRITE, WRITE, on, urls
 from podwire.emulator.kube.apimachinery.objects import dig, items
 
 if TYPE_CHECKING:

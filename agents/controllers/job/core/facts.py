@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from podwire.agents.controllers.job.core.counting import (
+from podwire.agents.controllers.job.core.indexes import index_of, parse_indexes
+from podwire.agents.controllers.job.core.pod_counts import (
     Tally,
     has_failed,
     index_has_failed,
@@ -13,7 +14,6 @@ from podwire.agents.controllers.job.core.counting import (
     to_be_replaced,
     uids,
 )
-from podwire.agents.controllers.job.core.indexes import index_of, parse_indexes
 from podwire.agents.controllers.job.core.policies import match_failure
 from podwire.agents.controllers.shared.core.pods import is_active, is_finished, phase_of
 from podwire.emulator.kube.client.meta import controller_of, format_time, is_deleting, uid_of

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from podwire.agents.controllers.job.core.counting import (
+from podwire.agents.controllers.job.core.facts import Facts
+from podwire.agents.controllers.job.core.indexes import format_indexes
+from podwire.agents.controllers.job.core.outcome import REACHED, End, deadline_s, find_end
+from podwire.agents.controllers.job.core.pod_counts import (
     MAX_UNCOUNTED,
     Tally,
     has_failed,
     is_tracked,
     uids,
 )
-from podwire.agents.controllers.job.core.ending import REACHED, End, deadline_s, find_end
-from podwire.agents.controllers.job.core.facts import Facts
-from podwire.agents.controllers.job.core.indexes import format_indexes
 from podwire.agents.controllers.job.core.pods import Changes, NewPod, plan_pods
 from podwire.agents.controllers.job.core.policies import match_failure
 from podwire.agents.controllers.shared.core.actions import soonest

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.agents.controllers.job.core.counting import (
+from podwire.agents.controllers.job.core.indexes import INDEX
+from podwire.agents.controllers.job.core.pod_counts import (
     FINALIZER,
     all_failures,
     ended_at,
@@ -12,7 +13,6 @@ from podwire.agents.controllers.job.core.counting import (
     inherited_failures,
     replaces_only_failed,
 )
-from podwire.agents.controllers.job.core.indexes import INDEX
 from podwire.agents.controllers.shared.core.actions import soonest
 from podwire.agents.controllers.shared.core.pods import deletion_order, is_finished, phase_of
 from podwire.agents.controllers.shared.core.template import pod_from_template

@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cluster.multihost.link.dialing import dial, parse_address
+from podwire.emulator.cluster.multihost.link.dialer import dial, parse_address
 from podwire.emulator.host.sockets.peer_uid import is_loopback
 
 if TYPE_CHECKING:

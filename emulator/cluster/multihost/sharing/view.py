@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 from podwire.emulator.cluster.multihost.link.protocol import version
 from podwire.emulator.cluster.spec.names import LAPTOP, SPANNING_ROLES
 from podwire.emulator.cluster.supervisor.component_state import ComponentState
-from podwire.emulator.cluster.supervisor.joining import SERVERS
 from podwire.emulator.cluster.supervisor.laptop import plan_laptop
+from podwire.emulator.cluster.supervisor.node_changes import SERVERS
 from podwire.emulator.net.faults import SLOW, ProcessFault
 from podwire.emulator.net.topology import ActiveFault
 

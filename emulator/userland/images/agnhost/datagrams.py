@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.userland.images.agnhost.http_client import RequestError, os_reason
-from podwire.emulator.userland.images.agnhost.serving import go_address
+from podwire.emulator.userland.images.agnhost.server_base import go_address
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 from urllib.parse import quote, unquote
 
 from podwire.emulator.userland.images.agnhost.core.command_line import Flag
-from podwire.emulator.userland.images.agnhost.serving import error_response, not_found, serve
+from podwire.emulator.userland.images.agnhost.server_base import error_response, not_found, serve
 from podwire.emulator.userland.workloads.httpd import Response
 
 if TYPE_CHECKING:

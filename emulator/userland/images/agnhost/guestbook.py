@@ -16,7 +16,7 @@ from podwire.emulator.userland.images.agnhost.http_client import (
     address_of_name,
     send_request,
 )
-from podwire.emulator.userland.images.agnhost.serving import (
+from podwire.emulator.userland.images.agnhost.server_base import (
     error_response,
     fatal,
     log,

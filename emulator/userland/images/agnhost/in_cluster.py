@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.userland.images.agnhost.core.command_line import Flag
-from podwire.emulator.userland.images.agnhost.serving import fatal, log, until_stopped
+from podwire.emulator.userland.images.agnhost.server_base import fatal, log, until_stopped
 from podwire.emulator.userland.workloads.in_cluster import (
     ACCOUNT,
     NotInClusterError,

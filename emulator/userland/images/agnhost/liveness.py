@@ -14,7 +14,7 @@ from podwire.emulator.userland.images.agnhost.core.failures import (
     FailureParameters,
 )
 from podwire.emulator.userland.images.agnhost.core.netexec import redirect_page, redirect_target
-from podwire.emulator.userland.images.agnhost.serving import (
+from podwire.emulator.userland.images.agnhost.server_base import (
     error_response,
     hang_up,
     not_found,

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.kube.apimachinery.gotext import quote
 from podwire.emulator.userland.images.agnhost.core.command_line import Flag
-from podwire.emulator.userland.images.agnhost.serving import until_stopped
+from podwire.emulator.userland.images.agnhost.server_base import until_stopped
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -22,7 +22,7 @@ from podwire.emulator.userland.images.agnhost.http_client import (
     connect_reason,
     os_reason,
 )
-from podwire.emulator.userland.images.agnhost.serving import (
+from podwire.emulator.userland.images.agnhost.server_base import (
     error_response,
     fatal,
     log,

@@ -17,7 +17,7 @@ from podwire.emulator.userland.images.agnhost.http_client import (
     os_reason,
     send_request,
 )
-from podwire.emulator.userland.images.agnhost.serving import (
+from podwire.emulator.userland.images.agnhost.server_base import (
     client_of,
     error_response,
     fatal,

@@ -10,7 +10,7 @@ from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.userland.images.agnhost.core.command_line import Flag
 from podwire.emulator.userland.images.agnhost.core.peers import PeerState, endpoint_urls
 from podwire.emulator.userland.images.agnhost.http_client import RequestError, send_request
-from podwire.emulator.userland.images.agnhost.serving import (
+from podwire.emulator.userland.images.agnhost.server_base import (
     EXIT_SIGTERM,
     beside,
     fatal,

@@ -7,7 +7,12 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.userland.images.agnhost.core.command_line import Flag
 from podwire.emulator.userland.images.agnhost.core.no_snat import bad_environment, check_source
 from podwire.emulator.userland.images.agnhost.http_client import RequestError, send_request
-from podwire.emulator.userland.images.agnhost.serving import client_of, not_found, query_of, serve
+from podwire.emulator.userland.images.agnhost.server_base import (
+    client_of,
+    not_found,
+    query_of,
+    serve,
+)
 from podwire.emulator.userland.workloads.go_program import text_response
 
 if TYPE_CHECKING:

@@ -13,7 +13,7 @@ from podwire.emulator.userland.images.agnhost.http_client import (
     address_of_name,
     os_reason,
 )
-from podwire.emulator.userland.images.agnhost.serving import (
+from podwire.emulator.userland.images.agnhost.server_base import (
     fatal,
     go_address,
     listen_failed,

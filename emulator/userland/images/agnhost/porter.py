@@ -10,7 +10,7 @@ from podwire.emulator.userland.images.agnhost.certificate import CertificateErro
 from podwire.emulator.userland.images.agnhost.core.command_line import Flag
 from podwire.emulator.userland.images.agnhost.core.go_text import marshal, parse_port
 from podwire.emulator.userland.images.agnhost.datagrams import DatagramResponder
-from podwire.emulator.userland.images.agnhost.serving import listen_failed, log, serve
+from podwire.emulator.userland.images.agnhost.server_base import listen_failed, log, serve
 from podwire.emulator.userland.workloads.go_program import text_response
 from podwire.emulator.userland.workloads.httpd import Response
 

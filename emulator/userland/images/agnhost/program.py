@@ -12,7 +12,7 @@ from podwire.emulator.userland.images.agnhost.core.command_line import (
     parse,
 )
 from podwire.emulator.userland.images.agnhost.core.subcommands import NOT_BUILT, root_help, unknown
-from podwire.emulator.userland.images.agnhost.serving import EXIT_SIGTERM
+from podwire.emulator.userland.images.agnhost.server_base import EXIT_SIGTERM
 from podwire.emulator.userland.shell.context import Command
 from podwire.emulator.userland.shell.run import run_command
 from podwire.emulator.userland.workloads.context import ContainerContext

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.userland.images.agnhost.core.command_line import Flag
 from podwire.emulator.userland.images.agnhost.datagrams import DatagramResponder
-from podwire.emulator.userland.images.agnhost.serving import (
+from podwire.emulator.userland.images.agnhost.server_base import (
     client_of,
     fatal,
     go_address,

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.userland.images.agnhost.core.command_line import Flag
 from podwire.emulator.userland.images.agnhost.core.log_load import load_line
 from podwire.emulator.userland.images.agnhost.core.resolv_conf import first_list
-from podwire.emulator.userland.images.agnhost.serving import fatal, log, until_stopped
+from podwire.emulator.userland.images.agnhost.server_base import fatal, log, until_stopped
 
 if TYPE_CHECKING:
     from podwire.emulator.userland.images.agnhost.core.command_line import Options

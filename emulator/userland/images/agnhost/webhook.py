@@ -9,7 +9,12 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.userland.images.agnhost.certificate import CertificateError, server_context
 from podwire.emulator.userland.images.agnhost.core.command_line import Flag
 from podwire.emulator.userland.images.agnhost.core.webhooks import convert, rules, waits_for_ever
-from podwire.emulator.userland.images.agnhost.serving import error_response, fatal, not_found, serve
+from podwire.emulator.userland.images.agnhost.server_base import (
+    error_response,
+    fatal,
+    not_found,
+    serve,
+)
 from podwire.emulator.userland.workloads.go_program import text_response
 from podwire.emulator.userland.workloads.httpd import Response, body_of
 

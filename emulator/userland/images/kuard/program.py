@@ -13,7 +13,7 @@ from urllib.parse import unquote
 
 from podwire.emulator.userland.images.agnhost.certificate import CertificateError, server_context
 from podwire.emulator.userland.images.agnhost.files import file_response
-from podwire.emulator.userland.images.agnhost.serving import error_response, not_found, query_of
+from podwire.emulator.userland.images.agnhost.server_base import error_response, not_found, query_of
 from podwire.emulator.userland.images.kuard.keygen import DEFAULTS, KeyGen
 from podwire.emulator.userland.images.kuard.names import QueryError, resolve
 from podwire.emulator.userland.images.kuard.probe import Probe

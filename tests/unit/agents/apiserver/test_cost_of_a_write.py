@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from podwire.agents.apiserver.handlers.watching import Watcher
+from podwire.agents.apiserver.handlers.watch_stream import Watcher
 from podwire.agents.apiserver.storage.cache import Bucket
 from podwire.agents.apiserver.storage.entries import Entry, Event
 from podwire.agents.apiserver.storage.selection import Selection

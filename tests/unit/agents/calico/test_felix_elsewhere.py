@@ -9,7 +9,7 @@ import pytest
 
 from podwire.agents.calico.felix.core.apply import Dataplane
 from podwire.agents.calico.felix.core.compute import compute
-from podwire.agents.calico.felix.core.reading import StateReader, read_state
+from podwire.agents.calico.felix.core.state_reader import StateReader, read_state
 from podwire.agents.calico.kubecontrollers.core.conversion import namespace_profile
 from podwire.agents.calico.resources.kinds import new_resource, resource_key
 from podwire.agents.calico.store.datastore import KVPair

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from podwire.agents.calico.felix.core.entities import entity_selector, policy_selector
-from podwire.agents.calico.felix.core.reading import StateReader, read_state
+from podwire.agents.calico.felix.core.state_reader import StateReader, read_state
 from podwire.agents.calico.kubecontrollers.core.conversion import endpoint_labels, namespace_profile
 from podwire.agents.calico.resources.kinds import endpoint_name, new_resource, resource_key
 from podwire.agents.calico.store.datastore import KVPair

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from podwire.agents.kubelet.core.spec import PodSpec
-from podwire.agents.kubelet.core.stopping import Ending, Steps, next_steps, stop_order
+from podwire.agents.kubelet.core.termination import Ending, Steps, next_steps, stop_order
 from tests.support.cluster.kubelet_world import NGINX, World, node
 
 if TYPE_CHECKING:

@@ -27,7 +27,7 @@ from podwire.emulator.cluster.multihost.plans import (
 )
 from podwire.emulator.cluster.spec.plan import MAX_ADDED, ClusterPlan, kubelet_hosts
 from podwire.emulator.cluster.spec.request import Record, Request
-from podwire.emulator.cluster.state.resuming import differences
+from podwire.emulator.cluster.state.retention import differences
 
 RANGE = 77
 

@@ -1,6 +1,6 @@
 """Which join token the first machine has after a restart."""
 
-from podwire.emulator.cluster.multihost.first.opening import TOKEN_VARIABLE, adopt_token
+from podwire.emulator.cluster.multihost.first.directory import TOKEN_VARIABLE, adopt_token
 from podwire.emulator.cluster.multihost.link.identity import new_token, read_token
 
 

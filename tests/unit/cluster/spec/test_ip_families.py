@@ -11,7 +11,7 @@ from podwire.emulator.cluster.spec.cluster_file import load_spec, with_node
 from podwire.emulator.cluster.spec.default_topology import default_topology
 from podwire.emulator.cluster.spec.node_spec import node_entry
 from podwire.emulator.cluster.spec.request import Record, Request
-from podwire.emulator.cluster.state.resuming import Start, Traces, choose_start
+from podwire.emulator.cluster.state.retention import Start, Traces, choose_start
 from podwire.emulator.cluster.supervisor.status_document import range_fields
 from podwire.emulator.net.addr import format_ip
 from podwire.emulator.net.topology import Topology

@@ -13,7 +13,7 @@ from podwire.emulator.cluster.spec.cluster_file import ClusterSpec, load_spec
 from podwire.emulator.cluster.spec.names import check_cluster_name
 from podwire.emulator.cluster.spec.request import FORMAT, Record, Request, with_absolute_files
 from podwire.emulator.cluster.state.directory import ClusterDirectory
-from podwire.emulator.cluster.state.resuming import (
+from podwire.emulator.cluster.state.retention import (
     FIELDS,
     IGNORED,
     MAX_NAME,

@@ -13,7 +13,7 @@ from podwire.emulator.cluster.spec.cluster_file import load_spec
 from podwire.emulator.cluster.spec.names import SPANNING_ROLES
 from podwire.emulator.cluster.spec.plan import ClusterPlan, Membership, make_plan
 from podwire.emulator.cluster.supervisor.component_state import ComponentState
-from podwire.emulator.cluster.supervisor.starting import Start
+from podwire.emulator.cluster.supervisor.startup import Start
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -14,7 +14,7 @@ from podwire.etcd.core import engine, grpc, watch
 from podwire.etcd.core.http2 import connection as h2
 from podwire.etcd.core.http2 import frames as f
 from podwire.etcd.core.http2 import hpack
-from podwire.etcd.core.http2.sending import MIN_PROGRESS_BYTES
+from podwire.etcd.core.http2.sender import MIN_PROGRESS_BYTES
 from podwire.etcd.core.pb import rpc_pb2 as pb
 from podwire.etcd.server import daemon
 from tests.support.effort import examples

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from podwire.agents.apiserver.storage.entries import Entry, decode
-from podwire.agents.calico.felix.core.reading import read_state
+from podwire.agents.calico.felix.core.state_reader import read_state
 from podwire.agents.calico.resources import gojson
 from podwire.agents.calico.resources.admission import admit
 from podwire.agents.calico.resources.kinds import new_resource, resource_key, to_stored

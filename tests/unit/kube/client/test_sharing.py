@@ -6,7 +6,7 @@ import copy
 import json
 from typing import Any
 
-from podwire.emulator.kube.client.sharing import MAX_OWNERS, SharedParts
+from podwire.emulator.kube.client.shared_parts import MAX_OWNERS, SharedParts
 
 
 def pod(name: str, owner: str = "rs", token: str = "") -> dict[str, Any]:

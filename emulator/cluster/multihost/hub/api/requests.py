@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, NoReturn
 
 from aiohttp import web
 
-from podwire.agents.apiserver.handlers import watching
+from podwire.agents.apiserver.handlers import watch_stream
 from podwire.agents.apiserver.handlers.heartbeats import MAX_SILENCE_S
 from podwire.agents.apiserver.protocol.forms import Form
 from podwire.agents.apiserver.protocol.negotiate import JSON, Accepted, respond
@@ -87,9 +87,11 @@ class Requests:
                 return _response(failure)
             form = Form(resource, Accepted(JSON), http.query, self._env.clock.time)
             if is_watch(http.query):
-                options = watching.WatchRequest(http.query, self._env.rng)
+                options = watch_stream.WatchRequest(http.query, self._env.rng)
                 source = FeedSource(replica, feed)
-                return await watching.serve(http, source, feed.directory, options, form, selection)
+                return await watch_stream.serve(
+                    http, source, feed.directory, options, form, selection
+                )
             page = self._pages.page(http.query, replica.buckets[feed], replica.revision, selection)
             return respond(await form.many(*await page))
 

@@ -17,7 +17,7 @@ from podwire.emulator.base.notices import ETCD
 from podwire.emulator.base.single_error import single_error
 from podwire.emulator.cluster.multihost.hub.addresses import etcd_address
 from podwire.emulator.cluster.multihost.hub.etcd.connection import READ_BYTES, Connection
-from podwire.emulator.cluster.multihost.hub.etcd.forwarding import Forwarder
+from podwire.emulator.cluster.multihost.hub.etcd.dispatcher import Forwarder
 from podwire.emulator.host.sockets.peer_uid import PeerUidCheck
 from podwire.etcd.client.access import client_tls
 from podwire.etcd.client.channel import DIAL_TIMEOUT_S, Channel, split_endpoint

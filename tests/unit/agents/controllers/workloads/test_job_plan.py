@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from podwire.agents.controllers.job.core.counting import FAILURES, FINALIZER
 from podwire.agents.controllers.job.core.indexes import INDEX, format_indexes, parse_indexes
 from podwire.agents.controllers.job.core.plan import JobPlan, plan_job
+from podwire.agents.controllers.job.core.pod_counts import FAILURES, FINALIZER
 from podwire.agents.controllers.job.core.pods import make_pod
 from podwire.emulator.kube.client.meta import format_time, uid_of
 

@@ -21,7 +21,7 @@ from podwire.emulator.cluster.multihost.gateway.component import Gateway
 from podwire.emulator.cluster.multihost.gateway.core.envelope import UNDERLAY, Envelope
 from podwire.emulator.cluster.multihost.gateway.layout import layout_of
 from podwire.emulator.cluster.multihost.link import enrollment
-from podwire.emulator.cluster.multihost.link.dialing import Rejected, dial
+from podwire.emulator.cluster.multihost.link.dialer import Rejected, dial
 from podwire.emulator.cluster.multihost.link.identity import Identity
 from podwire.emulator.cluster.spec.cluster_file import load_spec
 from podwire.emulator.cluster.spec.plan import Membership, make_plan

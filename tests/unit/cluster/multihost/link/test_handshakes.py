@@ -12,8 +12,8 @@ from cryptography.exceptions import InvalidSignature
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.tls.certificates import has_names
-from podwire.emulator.cluster.multihost.link import dialing, enrollment, listener, protocol
-from podwire.emulator.cluster.multihost.link.dialing import Rejected, dial, enroll, parse_address
+from podwire.emulator.cluster.multihost.link import dialer, enrollment, listener, protocol
+from podwire.emulator.cluster.multihost.link.dialer import Rejected, dial, enroll, parse_address
 from podwire.emulator.cluster.multihost.link.enrollment import install_files
 from podwire.emulator.cluster.multihost.link.frames import HEADER, Kind
 from podwire.emulator.cluster.multihost.link.identity import ensure_token, new_context, new_token
@@ -100,7 +100,7 @@ async def test_a_proof_is_useless_to_a_server_in_the_middle(first, tmp_path):
     ids=["unnumbered", "another version"],
 )
 async def test_any_version_with_the_same_protocol_joins_and_links(first, monkeypatch, greeting):
-    monkeypatch.setattr(dialing, "greeting", lambda: greeting)
+    monkeypatch.setattr(dialer, "greeting", lambda: greeting)
     monkeypatch.setattr(enrollment, "greeting", lambda: greeting)
     near, far = await first.dial(await first.join())
     assert (near.peer, far.peer) == ("a", "b")
@@ -110,7 +110,7 @@ async def test_the_next_protocol_and_unnumbered_machines_reject_each_other(first
     identity = await first.join()
     monkeypatch.setattr(protocol, "PROTOCOL", 2)
     assert protocol.greeting()["release"] == protocol.version()
-    monkeypatch.setattr(dialing, "greeting", lambda: {"release": "0.2.0"})
+    monkeypatch.setattr(dialer, "greeting", lambda: {"release": "0.2.0"})
     with pytest.raises(Rejected, match=r"runs Podwire 0\.2\.0 with protocol 1, .* protocol 2;"):
         await first.dial(identity)
 
@@ -118,7 +118,7 @@ async def test_the_next_protocol_and_unnumbered_machines_reject_each_other(first
 async def test_a_removed_machine_and_another_protocol_cannot_link(first, caplog, monkeypatch):
     identity = await first.join()
     with monkeypatch.context() as patch:
-        patch.setattr(dialing, "greeting", lambda: protocol.greeting() | {"protocol": 99})
+        patch.setattr(dialer, "greeting", lambda: protocol.greeting() | {"protocol": 99})
         with pytest.raises(Rejected, match="with protocol 99, but machine a"):
             await first.dial(identity)
     first.known.clear()

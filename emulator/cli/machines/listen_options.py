@@ -11,8 +11,8 @@ from podwire.emulator.base.commands import in_terminal, suggest
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.multihost.core.admission import check_machine_name
 from podwire.emulator.cluster.multihost.core.roster import DEFAULT_PORT
-from podwire.emulator.cluster.multihost.first.opening import TOKEN_VARIABLE
-from podwire.emulator.cluster.multihost.link.dialing import format_address, parse_address
+from podwire.emulator.cluster.multihost.first.directory import TOKEN_VARIABLE
+from podwire.emulator.cluster.multihost.link.dialer import format_address, parse_address
 from podwire.emulator.cluster.multihost.link.identity import check_token
 from podwire.emulator.cluster.multihost.plans import read_roster
 from podwire.emulator.cluster.spec.plan import loopback_is_routable

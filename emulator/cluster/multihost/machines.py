@@ -7,19 +7,19 @@ import os
 from typing import TYPE_CHECKING
 
 from podwire import healthcheck
-from podwire.emulator.cluster.multihost.first.deciding import Deciding
-from podwire.emulator.cluster.multihost.first.ending import end_members
+from podwire.emulator.cluster.multihost.first.roster_editor import RosterEditor
+from podwire.emulator.cluster.multihost.first.shutdown import end_members
 from podwire.emulator.cluster.multihost.keeper import RosterKeeper
-from podwire.emulator.cluster.multihost.member.following import Following
+from podwire.emulator.cluster.multihost.member.follower import Follower
 from podwire.emulator.cluster.multihost.sharing.service import Sharing
-from podwire.emulator.cluster.state.resuming import End
+from podwire.emulator.cluster.state.retention import End
 from podwire.emulator.cluster.state.stored import record_rejection
 from podwire.emulator.host.sockets.health import health_server
 
 if TYPE_CHECKING:
     import logging
 
-    from podwire.emulator.cluster.state.resuming import RetentionPolicy
+    from podwire.emulator.cluster.state.retention import RetentionPolicy
     from podwire.emulator.cluster.supervisor.daemon import Supervisor
     from podwire.emulator.host.sockets.control import Handler
 
@@ -32,13 +32,13 @@ class Machines:
         self._log = log
         self._keeper = keeper = RosterKeeper(supervisor, log)
         # Each has ``handlers`` and ``run``.
-        self._parts: list[Deciding | Following] = []
-        self._following: Following | None = None
+        self._parts: list[RosterEditor | Follower] = []
+        self._follower: Follower | None = None
         if supervisor.plan.runs_servers:
-            self._parts.append(Deciding(supervisor, keeper, log))
+            self._parts.append(RosterEditor(supervisor, keeper, log))
         else:
-            self._following = Following(supervisor, keeper, log)
-            self._parts.append(self._following)
+            self._follower = Follower(supervisor, keeper, log)
+            self._parts.append(self._follower)
         self.sharing = Sharing(supervisor, log)
         self._is_ready = asyncio.Event()
         self._tasks: list[asyncio.Task[None]] = []
@@ -60,8 +60,8 @@ class Machines:
 
     async def until_joined(self) -> None:
         """Return when this machine's nodes may start."""
-        if self._following is not None:
-            await self._following.until_current()
+        if self._follower is not None:
+            await self._follower.until_current()
             record_rejection(self._supervisor.plan.directory, None)
         await self.sharing.until_synced()
 
@@ -92,8 +92,8 @@ class Machines:
             record_rejection(supervisor.plan.directory, supervisor.rejection)
         end = supervisor.end or End.FAILURE
         if retention is not None and not retention.keeps(end, was_up=supervisor.was_up):
-            following = self._following
-            await (end_members(supervisor.plan) if following is None else following.leave())
+            follower = self._follower
+            await (end_members(supervisor.plan) if follower is None else follower.leave())
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.agents.controllers.job.core.counting import has_failed
+from podwire.agents.controllers.job.core.pod_counts import has_failed
 from podwire.agents.controllers.job.core.policies import match_failure, met_success_rule
 from podwire.agents.controllers.shared.core.pods import condition_of
 from podwire.emulator.kube.client.meta import parse_time

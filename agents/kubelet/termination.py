@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 from typing import TYPE_CHECKING
 
-from podwire.agents.kubelet.core.stopping import Ending, next_steps
+from podwire.agents.kubelet.core.termination import Ending, next_steps
 from podwire.agents.kubelet.hooks import run_hook
 
 if TYPE_CHECKING:

@@ -34,7 +34,7 @@ _FORWARDED: Final = (
 )
 
 
-class Following:
+class Follower:
     """Applies each roster of the first machine, and ends this machine if it is not in one."""
 
     def __init__(self, supervisor: Supervisor, keeper: RosterKeeper, log: logging.Logger) -> None:

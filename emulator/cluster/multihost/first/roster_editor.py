@@ -19,7 +19,7 @@ from podwire.emulator.cluster.multihost.core.admission import (
 )
 from podwire.emulator.cluster.multihost.core.roster import Member
 from podwire.emulator.cluster.multihost.first.presence import Presence
-from podwire.emulator.cluster.multihost.link.dialing import format_address
+from podwire.emulator.cluster.multihost.link.dialer import format_address
 from podwire.emulator.cluster.multihost.link.protocol import version_in
 from podwire.emulator.cluster.multihost.plans import shared_request, supervisor_socket
 from podwire.emulator.cluster.spec.names import LAPTOP
@@ -56,7 +56,7 @@ _APPLICATION: Final[Mapping[str, Any]] = {
 }
 
 
-class Deciding:
+class RosterEditor:
     """Admits and removes machines and nodes, one change at a time."""
 
     def __init__(self, supervisor: Supervisor, keeper: RosterKeeper, log: logging.Logger) -> None:
@@ -155,7 +155,7 @@ class Deciding:
         }
 
     async def _add_node(self, call: Call) -> str:
-        """Add a node to a machine; see ``Joining`` for the other parameters."""
+        """Add a node to a machine; see ``NodeChanges`` for the other parameters."""
         machine = call.param("machine", str, self._keeper.roster.first.name)
         wanted = (call.param("node", str), call.param("ip", str))
         following = [(str(name), "") for name in call.param("following", list, [])]

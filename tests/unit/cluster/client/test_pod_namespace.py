@@ -12,7 +12,7 @@ import pytest
 
 from podwire.emulator.base.control_frames import frame
 from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.emulator.cluster.client import joining
+from podwire.emulator.cluster.client import pod_namespace
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -28,7 +28,7 @@ def serve(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable[
     run = tmp_path / "podwire" / "run"
     run.mkdir(parents=True, mode=0o700)
     monkeypatch.setenv("PODWIRE_HOME", str(tmp_path))
-    monkeypatch.setattr(joining, "RESPONSE_TIMEOUT_S", 0.5)
+    monkeypatch.setattr(pod_namespace, "RESPONSE_TIMEOUT_S", 0.5)
     listeners: list[socket.socket] = []
 
     def answer(listener: socket.socket, message: dict[str, Any]) -> None:
@@ -60,7 +60,7 @@ def serve(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable[
 
 def test_the_node_that_has_the_pod_is_found(serve: Callable[..., None]) -> None:
     serve(node_0=None, node_1=MISSING, node_2=FOUND)
-    connection, place = joining.join("podwire", "web", "default")
+    connection, place = pod_namespace.join("podwire", "web", "default")
     assert connection.node == "node-2"
     assert (place.hostname, len(place.files["/etc/hosts"])) == ("web", 100_000)
     connection.close()
@@ -71,20 +71,20 @@ def test_the_node_that_has_the_pod_is_found(serve: Callable[..., None]) -> None:
 def test_a_pod_that_nobody_has_is_an_error(serve: Callable[..., None]) -> None:
     serve(node_0=MISSING, node_1=MISSING)
     with pytest.raises(UsageError, match="no pod 'web' in namespace 'default'"):
-        joining.join("podwire", "web", "default")
+        pod_namespace.join("podwire", "web", "default")
 
 
 @pytest.mark.slow
 def test_a_silent_node_is_named(serve: Callable[..., None]) -> None:
     serve(node_0=MISSING, node_1=None)
     with pytest.raises(PodwireError, match="pod default/web: no response from node-1"):
-        joining.join("podwire", "web", "default")
+        pod_namespace.join("podwire", "web", "default")
 
 
 def test_the_reason_of_a_node_is_passed_on(serve: Callable[..., None]) -> None:
     serve(node_0={"error": "cannot run real programs: because", "usage": False})
     with pytest.raises(PodwireError, match="because"):
-        joining.join("podwire", "node-0", "default")
+        pod_namespace.join("podwire", "node-0", "default")
 
 
 def test_a_node_that_was_made_to_hang_is_not_waited_for(
@@ -92,7 +92,7 @@ def test_a_node_that_was_made_to_hang_is_not_waited_for(
 ) -> None:
     serve(node_0=None)
     status = {"nodes": [{"name": "node-0", "fault": "hang"}]}
-    monkeypatch.setattr(joining, "DIAGNOSE_AFTER_S", 0.01)
-    monkeypatch.setattr(joining, "_status", lambda cluster: status)
+    monkeypatch.setattr(pod_namespace, "DIAGNOSE_AFTER_S", 0.01)
+    monkeypatch.setattr(pod_namespace, "_status", lambda cluster: status)
     with pytest.raises(PodwireError, match=r"node-0 hangs \(podwire hang\)"):
-        joining.join("podwire", "web", "default")
+        pod_namespace.join("podwire", "web", "default")

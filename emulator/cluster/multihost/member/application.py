@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.replace_file import replace_file
 from podwire.emulator.cluster.multihost.core.roster import DEFAULT_PORT
-from podwire.emulator.cluster.multihost.link.dialing import enroll, format_address, parse_address
+from podwire.emulator.cluster.multihost.link.dialer import enroll, format_address, parse_address
 from podwire.emulator.cluster.multihost.link.identity import check_clock
 from podwire.emulator.cluster.multihost.link.protocol import greeting
 from podwire.emulator.cluster.multihost.member.welcome import FILES, MACHINE_CA, read_welcome

@@ -38,7 +38,7 @@ if TYPE_CHECKING:
 SERVERS: Final = ("etcd", "controlplane")
 
 
-class Joining:
+class NodeChanges:
     """Changes which machines one supervisor has."""
 
     def __init__(self, supervisor: Supervisor, log: logging.Logger) -> None:
