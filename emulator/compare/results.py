@@ -8,6 +8,7 @@ from collections import defaultdict
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, NamedTuple
 
+from podwire.emulator.base.phrases import counted
 from podwire.emulator.compare.scenario import METRICS
 
 if TYPE_CHECKING:
@@ -31,7 +32,7 @@ class Setting(NamedTuple):
     @property
     def size(self) -> str:
         """A text such as "5 nodes in 2 racks"."""
-        racks = f" in {self.racks} rack{'s' * (self.racks != 1)}" if self.racks else ""
+        racks = f" in {counted(self.racks, 'rack')}" if self.racks else ""
         return f"{self.nodes} nodes{racks}"
 
 

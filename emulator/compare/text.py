@@ -8,6 +8,7 @@ import math
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.tables import aligned
 from podwire.emulator.compare.results import Figure, Setting
 from podwire.emulator.compare.scenario import METRICS
 
@@ -71,14 +72,7 @@ def table_lines(
         about = METRICS[name]
         cells = [format_figure(row[each]) if each in row else "-" for each in networks]
         lines.append([f"{about.title}, {about.unit}".rstrip(", "), *cells])
-    widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
-    return [
-        f"{setting}: median (p99)",
-        *(
-            "  ".join([line[0].ljust(widths[0]), *map(str.rjust, line[1:], widths[1:])]).rstrip()
-            for line in lines
-        ),
-    ]
+    return [f"{setting}: median (p99)", *aligned(lines, gap=2, right=range(1, len(networks) + 1))]
 
 
 def from_csv(text: str) -> Table:

@@ -7,6 +7,7 @@ import contextlib
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.base.phrases import abridged
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.resource import PODS
 from podwire.emulator.testing.waiting import describe_state, is_ready
@@ -50,8 +51,7 @@ async def _advice(error: ApiError, objects: Objects, namespace: str) -> str:
         return ""
     listed = await objects.client.list(resource, namespace if resource.namespaced else "")
     names = sorted(each["metadata"]["name"] for each in listed.items)
-    more = f" and {len(names) - MAX_NAMES} more" if len(names) > MAX_NAMES else ""
-    there = ", ".join(names[:MAX_NAMES]) + more or "none"
+    there = abridged(names, MAX_NAMES) or "none"
     other = "; pass namespace='…' for another namespace" if resource.namespaced else ""
     return f"(available{where}: {there}{other})"
 

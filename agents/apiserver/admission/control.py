@@ -12,6 +12,7 @@ from podwire.agents.apiserver.admission.core.reinvocation import Reinvocation
 from podwire.agents.apiserver.admission.core.request import GROUP, AdmissionRequest, attributes
 from podwire.agents.apiserver.admission.core.typed import Types
 from podwire.agents.apiserver.definitions import shapes, with_types
+from podwire.emulator.base.phrases import counted
 from podwire.emulator.kube.apimachinery import status as errors
 from podwire.emulator.kube.apimachinery.convert import from_storage, to_storage
 from podwire.emulator.kube.apimachinery.lifecycle import complete_create
@@ -400,7 +401,7 @@ def _as_sent(obj: Object) -> Object:
 def _some(names: list[str]) -> str:
     """``web-1 (and 2 other pods)``."""
     others = len(names) - 1
-    more = f" (and {others} other pod{'s' if others > 1 else ''})" if others else ""
+    more = f" (and {counted(others, 'other pod')})" if others else ""
     return f"{min(names)}{more}"
 
 

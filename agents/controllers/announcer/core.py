@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.agents.controllers.shared.core.actions import Emit, Patch, Plan
 from podwire.agents.controllers.shared.core.pods import condition_of
+from podwire.emulator.base.phrases import abridged
 from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.announcements import (
     ADD_POOL,
@@ -238,9 +239,8 @@ def _by_bgp(
             if any(not x.peers or peer in x.peers for x in routes for peer in established):
                 speakers.append(name)
     if speakers:
-        names = ", ".join(f'"{name}"' for name in speakers[:MAX_NAMED])
-        more = f" and {len(speakers) - MAX_NAMED} more" if len(speakers) > MAX_NAMED else ""
-        return _Verdict(f"announcing from nodes {names}{more} with {BY_BGP}", _SUCCESS)
+        names = abridged([f'"{name}"' for name in speakers], MAX_NAMED)
+        return _Verdict(f"announcing from nodes {names} with {BY_BGP}", _SUCCESS)
     advice = ADD_POOL + cluster.ranges_setting if cluster.ranges_setting else ""
     if has_peers:
         return _Verdict(

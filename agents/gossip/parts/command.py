@@ -12,6 +12,7 @@ from podwire.agents.gossip.core.serf.rpc import PORT
 from podwire.agents.gossip.parts.go_flags import FlagError, parse_flags
 from podwire.agents.gossip.rpc_client import RpcClient, SerfCommandError, SerfRpcError
 from podwire.emulator.base.go_duration import parse_duration_s
+from podwire.emulator.base.tables import aligned
 from podwire.emulator.net.addr import format_ip
 from podwire.emulator.userland.shell.context import Command
 
@@ -333,13 +334,7 @@ async def _tags(ctx: ShellContext, client: RpcClient, flags: Flags) -> int:
 
 def _columns(rows: Iterable[Sequence[str]]) -> str:
     """Text in columns, two blanks apart."""
-    rows = list(rows)
-    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    lines = (
-        "  ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip()
-        for row in rows
-    )
-    return "".join(f"{line}\n" for line in lines)
+    return "".join(f"{line}\n" for line in aligned(rows, gap=2))
 
 
 # Options with their defaults: False or True, a text, or [] for one that can be repeated.

@@ -14,6 +14,7 @@ from podwire.agents.node.units.journalctl import (
     matching,
     utc,
 )
+from podwire.emulator.base.tables import aligned
 from podwire.emulator.net.faults import CRASH, HANG, STOP, ProcessFault
 from podwire.emulator.userland.shell.context import Command
 from podwire.emulator.userland.shell.options import OptionError, Syntax, not_emulated
@@ -140,11 +141,10 @@ def _list(units: Mapping[str, Unit], patterns: list[str], args: Arguments) -> st
     rows = [row for row in rows if not wanted.isdisjoint(row[1:4])]
     has_legend = args.flags.isdisjoint(("no-legend", "q"))
     table = [_COLUMNS, *rows] if has_legend else rows
-    widths = [max(map(len, column)) for column in zip(*table, strict=True)]
     text = ""
-    for row in table:
+    for row, line in zip(table, aligned(table, gap=1), strict=True):
         mark = "" if "plain" in args else "● " if row[2] == "failed" else "  "
-        text += (mark + " ".join(map(str.ljust, row, widths))).rstrip() + "\n"
+        text += f"{mark}{line}\n"
     return f"{text}\n{len(rows)} loaded units listed.\n" if has_legend else text
 
 

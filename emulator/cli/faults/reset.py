@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from podwire.emulator.base.phrases import counted
 from podwire.emulator.cli.faults.inject import add_namespace_option
 from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async
 from podwire.emulator.cluster.client.faults import injector_of
@@ -32,5 +33,5 @@ def run(args: argparse.Namespace) -> int:
 async def _run(args: argparse.Namespace) -> int:
     injector = injector_of(await fetch_status(args))
     count = await injector.reset(await injector.plan_reset(args.near, args.far, args.namespace))
-    print(f"reset {count} connection{'' if count == 1 else 's'}")
+    print(f"reset {counted(count, 'connection')}")
     return 0

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from podwire.emulator.base.commands import suggest
 from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.base.phrases import abridged
 from podwire.emulator.cli.lifecycle.other_machines import OtherMachines
 from podwire.emulator.cli.running_cluster import add_name_option, run_async
 from podwire.emulator.cli.selection import note_selection
@@ -40,8 +41,7 @@ def run(args: argparse.Namespace) -> int:
     if note := machines.after_down(was_running=was_running):
         print(note)
     if kept := user_entries(directory.path):
-        more = f" and {len(kept) - 1} more" if len(kept) > 1 else ""
-        print(f"kept in {directory.path} because Podwire did not create it: {kept[0]}{more}")
+        print(f"kept in {directory.path} because Podwire did not create it: {abridged(kept, 1)}")
     return 0
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.emulator.base.commands import needs_name
+from podwire.emulator.base.phrases import counted, listed
 
 if TYPE_CHECKING:
     from podwire.emulator.cluster.spec.cluster_file import ClusterSpec
@@ -21,18 +22,14 @@ def warn_about_daemons(plan: ClusterPlan, nodes: list[ComponentStatus]) -> None:
         warn_about_nodes([node.copy() for node in nodes])
 
 
-def _counted(count: int, word: str) -> str:
-    return f"{count} {word}{'s' * (count != 1)}"
-
-
 def _shape(spec: ClusterSpec) -> str:
     """Return a text such as "4 nodes in 2 racks, 5 routers and 1 client"."""
     sizes = {"node": len(spec.nodes), "router": len(spec.routers), "client": len(spec.clients)}
-    parts = [_counted(count, word) for word, count in sizes.items() if count] or ["0 nodes"]
+    parts = [counted(count, word) for word, count in sizes.items() if count] or ["0 nodes"]
     if spec.fabric is not None and spec.fabric.layout.racks:
-        parts[0] += f" in {_counted(len(spec.fabric.layout.racks), 'rack')}"
+        parts[0] += f" in {counted(len(spec.fabric.layout.racks), 'rack')}"
     family = {"dual": " (dual stack)", "ipv6": " (IPv6)"}.get(spec.ip_family, "")
-    return " and ".join(filter(None, (", ".join(parts[:-1]), parts[-1]))) + family
+    return listed(parts) + family
 
 
 def _router_steps(plan: ClusterPlan, name: str) -> str:

@@ -5,9 +5,10 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.phrases import counted
+from podwire.emulator.base.tables import aligned
 from podwire.emulator.cli.machines.common import machines_in
 from podwire.emulator.cli.running_cluster import fetch_status, run_async
-from podwire.emulator.cli.tables import aligned
 
 if TYPE_CHECKING:
     import argparse
@@ -30,7 +31,7 @@ def render(machines: Sequence[MachineStatus]) -> str:
     lines = aligned(rows)
     notes = [machine["lost"] for machine in machines if machine["lost"]]
     notes += (
-        f"{count} datagram{'s' * (count != 1)} for machine {machine['name']} dropped: {reason}"
+        f"{counted(count, 'datagram')} for machine {machine['name']} dropped: {reason}"
         for machine in machines
         for reason, count in machine["drops"].items()
         if count

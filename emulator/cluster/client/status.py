@@ -19,6 +19,7 @@ from podwire.emulator.base.commands import (
 )
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.open_files import allow_connections
+from podwire.emulator.base.phrases import abridged
 from podwire.emulator.cluster.spec.names import LAPTOP, check_cluster_name
 from podwire.emulator.cluster.state.directory import ClusterDirectory
 from podwire.emulator.cluster.state.home import cluster_directory, home
@@ -208,7 +209,7 @@ async def node_socket(cluster: str, node: str, *, hint: str = "") -> str:
         async with supervisor_of(status) as supervisor:
             return await supervisor.laptop()
     names = [entry["name"] for entry in nodes]
-    shown = ", ".join(names[:10]) + (f" and {len(names) - 10} more" if len(names) > 10 else "")
+    shown = abridged(names, 10)
     if in_rack := [entry["name"] for entry in nodes if node and entry.get("rack") == node]:
         hint = f"; {node} is a rack: name one of its machines, such as {in_rack[-1]}"
     elif routers := [entry["name"] for entry in status.get("routers", ())]:

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.agents.node.core.fault_state import matches
 from podwire.emulator.base.commands import suggest
 from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.base.phrases import abridged
 from podwire.emulator.kube.apimachinery import labels
 from podwire.emulator.net.faults import MACHINE, POD, SELECTOR, SERVICE, Target
 
@@ -85,8 +86,7 @@ def _kind(name: str) -> str:
 
 def available(names: Collection[str]) -> str:
     """Return a short list of names for an error message."""
-    more = f" and {len(names) - MAX_SHOWN} more" if len(names) > MAX_SHOWN else ""
-    return ", ".join([*names][:MAX_SHOWN]) + more
+    return abridged([*names], MAX_SHOWN)
 
 
 def laptop_hint(name: str) -> str:

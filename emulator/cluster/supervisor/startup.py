@@ -12,6 +12,7 @@ import os
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.base.phrases import abridged
 from podwire.emulator.cluster.spec.names import SPANNING_ROLES
 from podwire.emulator.host.control.node import NodeClient
 
@@ -252,7 +253,7 @@ class Start:
             pending = [f"the routes of {len(alone)} nodes"]
         if not pending and self._is_converging:
             pending = ["the routers' BGP sessions"]
-        self._on_step(Step(ready, len(nodes), _named(pending, 1)))
+        self._on_step(Step(ready, len(nodes), abridged(pending, 1)))
 
     async def _keep_reporting(self) -> None:
         while True:
@@ -273,9 +274,4 @@ class Start:
         with contextlib.suppress(OSError):
             lines = self._plan.log(pending[0]).read_text(errors="replace").strip()
         last = f"; last log line of {pending[0]}: {lines.splitlines()[-1]}" if lines else ""
-        return f"not ready within {START_TIMEOUT_S:.0f} s: {_named(pending, MAX_NAMED)}{last}"
-
-
-def _named(names: Sequence[str], most: int) -> str:
-    more = f" and {len(names) - most} more" if len(names) > most else ""
-    return ", ".join(names[:most]) + more
+        return f"not ready within {START_TIMEOUT_S:.0f} s: {abridged(pending, MAX_NAMED)}{last}"

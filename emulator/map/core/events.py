@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import deque
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 
+from podwire.emulator.base.phrases import counted
 from podwire.emulator.diagnosis.core.routing.obstacle import listed
 from podwire.emulator.diagnosis.core.services.objects import condition, has_finished, label
 from podwire.emulator.map.core.keys import finding_key, object_key
@@ -103,7 +104,7 @@ def _merged(changes: Iterable[_Change], now: float) -> Iterator[Event]:
             who = listed({each.who for each in group}, "pods" if sort == "pods" else "machines")
             yield Event(now, f"{who}: {first.what}" if who else first.what, first.key, first.level)
         if rest := [each for group in groups[MAX_ALIKE:] for each in group]:
-            text = f"{len(rest)} more change{'s' if rest[1:] else ''} of {sort}"
+            text = f"{counted(len(rest), 'more change')} of {sort}"
             yield Event(now, text, rest[0].key, rest[0].level)
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.phrases import counted
 from podwire.emulator.diagnosis.core.services import objects
 from podwire.emulator.map.core import actions
 from podwire.emulator.map.core.details import details
@@ -57,7 +58,7 @@ def frame_of(seen: Observation, view: View, overlay: Overlay | None = None) -> J
         "cluster": seen.cluster,
         "network": evidence.network,
         "heading": _heading(evidence),
-        "summary": f"{_counted(nodes, 'node')}, {_counted(len(snapshot.findings), 'finding')}",
+        "summary": f"{_counted_or_none(nodes, 'node')}, {_counted_or_none(len(snapshot.findings), 'finding')}",
         "scene": draw(snapshot, view, overlay).to_json(),
         "legend": [
             {"sample": sample.to_json(), "text": text} for sample, text in legend(snapshot, view)
@@ -90,8 +91,8 @@ def frame_of(seen: Observation, view: View, overlay: Overlay | None = None) -> J
     return frame
 
 
-def _counted(count: int, noun: str) -> str:
-    return f"{count or 'no'} {noun}{'' if count == 1 else 's'}"
+def _counted_or_none(count: int, noun: str) -> str:
+    return counted(count, noun) if count else f"no {noun}s"
 
 
 def _heading(evidence: Evidence) -> str:

@@ -7,6 +7,7 @@ import math
 import time
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from podwire.emulator.base.phrases import counted
 from podwire.emulator.base.rng import seeded_rng
 from podwire.emulator.testing.search.core.shrinker import shrink
 from podwire.emulator.testing.search.core.steps import in_order
@@ -37,11 +38,6 @@ class Result(NamedTuple):
     run: Run | None = None
     outcome: Outcome | Died | None = None
     replays: bool = True
-
-
-def counted(count: int, noun: str) -> str:
-    """Return a text such as "1 run" or "2 runs"."""
-    return f"{count} {noun}{'' if count == 1 else 's'}"
 
 
 def explore(

@@ -17,6 +17,7 @@ from __future__ import annotations
 import sys
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.tables import aligned
 from podwire.emulator.userland.workloads.registry import ImageRegistry
 
 if TYPE_CHECKING:
@@ -92,10 +93,7 @@ def print_all(others: Sequence[tuple[str, str]] = ()) -> int:
     installed = registry.installed()
     images = (*registry.builtin(), *installed.images)
     rows = [*((image.names[0], image.summary) for image in images), *others]
-    width = max(len(name) for name, _ in rows)
-    print(f"{'IMAGE':{width}}  WHAT IT DOES")
-    for name, summary in rows:
-        print(f"{name:{width}}  {summary}".rstrip())
+    print(*aligned([("IMAGE", "WHAT IT DOES"), *rows], gap=2), sep="\n")
     for problem in installed.problems:
         print(problem, file=sys.stderr)
     return int(bool(installed.problems))

@@ -9,6 +9,8 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.tables import padded
+
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
@@ -22,15 +24,8 @@ _NUMBER: Final = re.compile(r"-?(\d{1,3}(,\d{3})*|\d+)(\.\d+)?%?")
 
 def columns(headings: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
     """Format rows under headings; every cell is padded, including the last one of a line."""
-    lines = [headings, *rows]
-    widths = [
-        max(_MIN_WIDTH, max(len(line[at]) for line in lines) + _PADDING)
-        for at in range(len(headings))
-    ]
-    return "".join(
-        "".join(cell.ljust(width) for cell, width in zip(line, widths, strict=True)) + "\n"
-        for line in lines
-    )
+    lines = padded([headings, *rows], min_width=_MIN_WIDTH - _PADDING)
+    return "".join("".join(cell + " " * _PADDING for cell in line) + "\n" for line in lines)
 
 
 def box(headings: Sequence[str], rows: Sequence[Sequence[str]]) -> str:

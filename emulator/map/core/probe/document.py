@@ -5,6 +5,7 @@ from __future__ import annotations
 import textwrap
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.phrases import counted
 from podwire.emulator.map.core.element import element
 from podwire.emulator.map.core.probe.overlay import badge, overlay_of
 from podwire.emulator.map.core.probe.report import report_of
@@ -182,7 +183,7 @@ def _stage(stage: Entry, index: int) -> Element:
     count = len(stage["steps"])
     steps = element(
         "details",
-        element("summary", f"{count} raw step{'' if count == 1 else 's'}"),
+        element("summary", counted(count, "raw step")),
         element("ol", *(element("li", step) for step in stage["steps"])),
     )
     body = element(

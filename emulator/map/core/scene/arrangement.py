@@ -9,10 +9,10 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
 
+from podwire.emulator.base.phrases import counted
 from podwire.emulator.map.core.scene import grouping
 from podwire.emulator.map.core.scene.geometry import Box, spread, width_of
 from podwire.emulator.map.core.scene.inventory import Pod, Service, inventory_of
-from podwire.emulator.map.core.scene.shapes import counted
 from podwire.emulator.map.core.snapshot import key
 
 if TYPE_CHECKING:

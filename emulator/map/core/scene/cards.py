@@ -7,19 +7,13 @@ import math
 from collections import Counter
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.phrases import counted
 from podwire.emulator.map.core.element import Element, element
 from podwire.emulator.map.core.scene import arrangement
 from podwire.emulator.map.core.scene.fabric.places import FabricLayout
 from podwire.emulator.map.core.scene.geometry import Box, width_of
 from podwire.emulator.map.core.scene.inventory import DOWN, TONES
-from podwire.emulator.map.core.scene.shapes import (
-    counted,
-    glyph,
-    path,
-    rect,
-    selectable,
-    text,
-)
+from podwire.emulator.map.core.scene.shapes import glyph, path, rect, selectable, text
 from podwire.emulator.map.core.snapshot import key
 from podwire.emulator.net.addr import format_ip
 

@@ -5,11 +5,12 @@ from __future__ import annotations
 import itertools
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.phrases import counted
 from podwire.emulator.diagnosis.core.routing.obstacle import sides
 from podwire.emulator.map.core.element import Element, element
 from podwire.emulator.map.core.scene.arrangement import LEFT, RIGHT
 from podwire.emulator.map.core.scene.geometry import Box, arc, rounded
-from podwire.emulator.map.core.scene.shapes import break_mark, counted, path, pill, rect
+from podwire.emulator.map.core.scene.shapes import break_mark, path, pill, rect
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -72,8 +72,3 @@ def selectable(key: str, label: str, style: str, *children: Element | None, **da
         aria_label=label,
         **data,
     )
-
-
-def counted(number: int, noun: str) -> str:
-    """Return "1 pod" or "2 pods"."""
-    return f"{number} {noun}{'' if number == 1 else 's'}"

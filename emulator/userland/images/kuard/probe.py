@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections import deque
 from typing import Any, Final, NamedTuple
 
+from podwire.emulator.base.phrases import counted
+
 MAX_HISTORY: Final = 20
 
 
@@ -60,6 +62,6 @@ def _ago(seconds: float) -> str:
     if seconds < 1:
         return "now"
     if seconds < 60:
-        return f"{int(seconds)} second{'' if int(seconds) == 1 else 's'} ago"
+        return f"{counted(int(seconds), 'second')} ago"
     minutes = int(seconds / 60)
-    return f"{minutes} minute{'' if minutes == 1 else 's'} ago"
+    return f"{counted(minutes, 'minute')} ago"

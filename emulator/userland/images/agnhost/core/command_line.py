@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.go_duration import parse_duration_s
+from podwire.emulator.base.tables import aligned
 from podwire.emulator.kube.apimachinery.gotext import quote
 
 if TYPE_CHECKING:
@@ -150,5 +151,4 @@ def flags_help(name: str, flags: Iterable[Flag]) -> str:
         left = f"{short}--{flag.name} {flag.type_name}".rstrip()
         rows.append((left, flag.text + (shown if default else "")))
     rows.sort(key=lambda row: row[0].partition("--")[2])
-    width = max(len(left) for left, _ in rows) + 3
-    return "".join(f"{left:{width}}{text}\n" for left, text in rows)
+    return "".join(f"{line}\n" for line in aligned(rows))

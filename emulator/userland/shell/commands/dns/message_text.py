@@ -11,6 +11,8 @@ import dns.rcode
 import dns.rdataclass
 import dns.rdatatype
 
+from podwire.emulator.base.phrases import counted
+
 if TYPE_CHECKING:
     from dns.message import Message
     from dns.rdata import Rdata
@@ -138,7 +140,7 @@ def _parts(seconds: int) -> list[tuple[int, str]]:
 
 def _long_time(seconds: int) -> str:
     """``1 hour 30 minutes``."""
-    return " ".join(f"{number} {name}{'s' * (number != 1)}" for number, name in _parts(seconds))
+    return " ".join(counted(number, name) for number, name in _parts(seconds))
 
 
 def _short_time(seconds: int) -> str:

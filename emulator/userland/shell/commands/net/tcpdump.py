@@ -9,6 +9,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.phrases import counted
 from podwire.emulator.net.addr import BROADCAST_MAC, format_mac, parse_address
 from podwire.emulator.net.wire import ethernet
 from podwire.emulator.userland.shell.commands.net import packet_text
@@ -186,8 +187,8 @@ async def _capture(ctx: ShellContext, args: Arguments, name: str, link: LinkType
         for handle in handles:
             handle.close()
         ctx.err(
-            f"{output.count} packet{'' if output.count == 1 else 's'} captured\n"
-            f"{received} packet{'' if received == 1 else 's'} received by filter\n"
+            f"{counted(output.count, 'packet')} captured\n"
+            f"{counted(received, 'packet')} received by filter\n"
             f"{dropped} packets dropped by kernel\n"
         )
 

@@ -10,6 +10,7 @@ import resource
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.phrases import counted
 from podwire.emulator.userland.shell.context import Command, ShellContext
 from podwire.emulator.userland.shell.options import Arguments, OptionError, Syntax, not_emulated
 
@@ -75,7 +76,7 @@ def _uptime(ctx: ShellContext, flags: set[str]) -> str:
             "hour": hours % 24,
             "minute": minutes,
         }
-        parts = [f"{count} {unit}{'s' * (count > 1)}" for unit, count in counts.items() if count]
+        parts = [counted(count, unit) for unit, count in counts.items() if count]
         return f"up {', '.join(parts) or '0 minutes'}\n"
     up = f"{hours}:{minutes:02}" if hours else f"{minutes} min"
     # As in a container, the load is the host's.

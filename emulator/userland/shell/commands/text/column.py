@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from podwire.emulator.base.tables import padded
 from podwire.emulator.userland.shell.context import Command, ShellContext
 from podwire.emulator.userland.shell.input import all_lines
 from podwire.emulator.userland.shell.options import Syntax, not_emulated
@@ -30,12 +31,7 @@ async def column(ctx: ShellContext, argv: list[str]) -> int:
             text = text.replace(char, separators[0])
         if text.strip():
             rows.append(text.split(separators[0]) if separators else text.split())
-    widths = [
-        max(len(row[at]) for row in rows if at < len(row))
-        for at in range(max(map(len, rows), default=0))
-    ]
-    for row in rows:
-        cells = [each.ljust(width) for each, width in zip(row, widths, strict=False)]
+    for row, cells in zip(rows, padded(rows), strict=True):
         ctx.out("  ".join([*cells[:-1], row[-1]]) + "\n")
     return ctx.status
 

@@ -1,0 +1,32 @@
+"""English phrases for counts and lists, as Podwire's messages use them."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Sequence
+
+
+def counted(count: int, noun: str) -> str:
+    """Return "1 pod" or "2 pods"."""
+    return f"{count} {noun}" if count == 1 else f"{count} {noun}s"
+
+
+def listed(words: Iterable[object], limit: int | None = None) -> str:
+    """Join the distinct words, in their order: "a, b and c".
+
+    Two or more words beyond ``limit`` are replaced with their number: "a, b and 2 more".
+    """
+    distinct = list(dict.fromkeys(map(str, words)))
+    if limit is not None and len(distinct) > limit + 1:
+        return abridged(distinct, limit)
+    if len(distinct) < 2:
+        return "".join(distinct)
+    return f"{', '.join(distinct[:-1])} and {distinct[-1]}"
+
+
+def abridged(names: Sequence[str], limit: int) -> str:
+    """Join at most ``limit`` names with commas, and count the rest: "a, b and 3 more"."""
+    shown = ", ".join(names[:limit])
+    return f"{shown} and {len(names) - limit} more" if len(names) > limit else shown
