@@ -173,7 +173,7 @@ def _extension_class(cls: type) -> Iterator[str]:
     for name, member in members.items():
         if not isinstance(member, property):
             yield f"#### {cls.__name__}.{name}"
-            signature = _signature(getattr(cls, name), name)
+            signature = format_signature(getattr(cls, name), name)
             decorator = "@classmethod\n" if isinstance(member, classmethod) else ""
             yield from (md.fenced(decorator + signature, "python"), _docstring(member.__doc__))
 
@@ -200,7 +200,7 @@ def _prose(text: str) -> str:
     return "\n".join(md.paragraph(" ".join(each.split())) for each in items)
 
 
-def _signature(function: Callable[..., Any], name: str) -> str:
+def format_signature(function: Callable[..., Any], name: str) -> str:
     """Format a signature from its annotations, which are source text in this project."""
     signature = inspect.signature(function)
     parts: list[str] = []
@@ -231,7 +231,7 @@ def _function(function: Callable[..., Any], name: str) -> list[str]:
     text = _docstring(function.__doc__)
     # SyncCluster's methods refer to Cluster's.
     text = re.sub(r"`Cluster\.(\w+)`", lambda m: f"[{m[0]}](#cluster{m[1]})", text)
-    return [md.fenced(_signature(function, name), "python"), text]
+    return [md.fenced(format_signature(function, name), "python"), text]
 
 
 def _members(cls: type) -> dict[str, Any]:
@@ -256,7 +256,9 @@ def _typed(name: str, member: property) -> str:
 
 
 def _class(cls: type) -> Iterator[str]:
-    yield md.fenced(_signature(inspect.getattr_static(cls, "__init__"), cls.__name__), "python")
+    yield md.fenced(
+        format_signature(inspect.getattr_static(cls, "__init__"), cls.__name__), "python"
+    )
     yield _docstring(cls.__doc__)
     members = _members(cls)
     attributes = ATTRIBUTES.get(cls.__name__, {}) | {
@@ -291,7 +293,7 @@ def _result(cls: type) -> Iterator[str]:
         if isinstance(member, property):
             typed = _typed(name, member)
         else:
-            typed = _signature(getattr(cls, name), name).removeprefix("def ")
+            typed = format_signature(getattr(cls, name), name).removeprefix("def ")
             typed = re.sub(r",?\n(?=\))|(?<=\()\n +", "", typed).replace("\n    ", " ")
         rows.append((md.code(typed), _cell(member.__doc__)))
     if rows:

@@ -1,10 +1,10 @@
-"""Writes the generated files of docs/ and chart/: ``make generate``."""
+"""Writes all generated files: ``make generate``."""
 
 from __future__ import annotations
 
 import json
 
-from docs.tools import ROOT, api_reference, cli_reference, cluster_reference
+from docs.tools import ROOT, api_reference, cli_reference, cluster_reference, sync_stub
 from podwire.agents import networks
 from podwire.emulator.cluster.spec.schema import cluster_schema, schema_text
 
@@ -21,6 +21,7 @@ def generated() -> dict[str, str]:
         "docs/cluster-file.md": cluster_reference.generate(page, cluster_schema(networks.NAMES)),
         "docs/cluster.schema.json": schema_text(networks.NAMES),
         "chart/files/cluster.schema.json": _chart_schema(),
+        "emulator/testing/sync_methods.pyi": sync_stub.generate(),
     }
 
 

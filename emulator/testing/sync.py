@@ -1,36 +1,36 @@
-"""``podwire.SyncCluster``: the cluster for plain tests, scripts and notebooks."""
+"""``podwire.SyncCluster``: the cluster for plain tests, scripts and notebooks.
+
+Its arguments, methods and properties are derived from those of ``Cluster`` when this module is
+imported.  Type checkers and editors read them in sync_methods.pyi, which ``make generate`` writes.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import inspect
 import json
 import threading
-from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.testing.cluster import Cluster
-from podwire.emulator.testing.cluster_objects import TIMEOUT_S
 from podwire.emulator.testing.serving.sync_process import SyncProcess
 
 if TYPE_CHECKING:
-    import os
-    from collections.abc import AsyncGenerator, Callable, Coroutine, Generator, Mapping, Sequence
-    from contextlib import AbstractAsyncContextManager, AbstractContextManager
-    from pathlib import Path
+    from collections.abc import AsyncGenerator, Callable, Coroutine, Generator, Mapping
+    from contextlib import AbstractAsyncContextManager
 
-    from podwire.emulator.diagnosis.core.finding import Finding
-    from podwire.emulator.diagnosis.core.matrix import Matrix
-    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.net.events import Event
-    from podwire.emulator.net.topology import Topology
-    from podwire.emulator.testing.objects import Manifest
-    from podwire.emulator.testing.observed import CapturedPacket, Completed, Trace
-    from podwire.emulator.testing.schedule import Timetable
-    from podwire.emulator.testing.search.record import Chaos
-    from podwire.emulator.testing.serving.programs import Program
+    from podwire.emulator.testing.sync_methods import SyncMethods
+else:
+    SyncMethods = object
 
 T = TypeVar("T")
+
+# Their results can only be used on an event loop.
+ASYNC_ONLY: Final = ("session", "kr8s", "api_client")
+_PROCESS: Final = "asyncio.subprocess.Process"
 
 
 class Response(NamedTuple):
@@ -54,7 +54,7 @@ class Response(NamedTuple):
         return json.loads(self.content)
 
 
-class SyncCluster:
+class SyncCluster(SyncMethods):
     """The synchronous form of ``Cluster``, for plain tests, scripts and notebooks.
 
         with SyncCluster(nodes=2) as cluster:
@@ -64,57 +64,25 @@ class SyncCluster:
 
     The arguments, results and exceptions are those of ``Cluster``, with ``with`` in place of
     ``async with``.  Virtual time is not supported.  Served applications run in a background thread.
-    Methods raise ``UsageError`` outside the ``with`` block.
+    Methods raise ``UsageError`` outside the ``with`` block.  The methods of the process that
+    ``run`` yields, and of its pipes, block: ``process.wait(timeout)``.
 
     ``cluster`` wraps a running ``Cluster``, such as a fixture's.  The ``with`` block then only
     connects to that cluster, and neither starts nor stops it.  Passing other arguments with it
     raises ``UsageError``.
     """
 
-    def __init__(
-        self,
-        file: str | os.PathLike[str] | None = None,
-        *,
-        nodes: int | None = None,
-        network: str | None = None,
-        name: str | None = None,
-        era: str | None = None,
-        ip_family: Literal["ipv4", "dual", "ipv6"] | None = None,
-        dns: bool = True,
-        rbac: bool = False,
-        clients: int | None = None,
-        zones: int | Mapping[str, Any] | None = None,
-        racks: int | Sequence[str | Mapping[str, Any]] | None = None,
-        system_pods: bool = False,
-        timings: Mapping[str, Any] | None = None,
-        images: Mapping[str, Any] | None = None,
-        cluster: Cluster | None = None,
-    ) -> None:
-        """Prepare a new cluster, or wrap the running ``cluster``."""
-        settings = (file, nodes, network, name, era, clients, zones, racks, timings, images)
-        is_configured = any(each is not None for each in settings) or rbac or not dns
-        if cluster is not None and (is_configured or system_pods or ip_family):
+    def _prepare(self, cluster: Cluster | None, arguments: Mapping[str, Any]) -> None:
+        """Prepare a new cluster with ``arguments``, or wrap the running ``cluster``."""
+        defaults = inspect.signature(Cluster).parameters
+        is_configured = any(value != defaults[name].default for name, value in arguments.items())
+        if cluster is not None and is_configured:
             raise UsageError(
                 "SyncCluster(cluster=…) wraps a running cluster and takes no other arguments; "
                 "pass them to that Cluster"
             )
         self._is_own = cluster is None
-        self._cluster = cluster or Cluster(
-            file,
-            nodes=nodes,
-            network=network,
-            name=name,
-            era=era,
-            ip_family=ip_family,
-            dns=dns,
-            rbac=rbac,
-            clients=clients,
-            zones=zones,
-            racks=racks,
-            system_pods=system_pods,
-            timings=timings,
-            images=images,
-        )
+        self._cluster = cluster or Cluster(**arguments)
         self._loop: asyncio.AbstractEventLoop  # made when the thread starts
         self._thread = threading.Thread(target=self._run_loop, name="podwire", daemon=True)
         self._stack = contextlib.ExitStack()
@@ -175,30 +143,6 @@ class SyncCluster:
         """The name of the cluster, for ``podwire --name``."""
         return self._cluster.name
 
-    @property
-    def kubeconfig(self) -> Path:
-        """The path of the cluster's kubeconfig, for ``KUBECONFIG``."""
-        return self._cluster.kubeconfig
-
-    @property
-    def nodes(self) -> tuple[str, ...]:
-        """The names of the nodes."""
-        return self._cluster.nodes
-
-    @property
-    def clients(self) -> tuple[str, ...]:
-        """The names of the clients."""
-        return self._cluster.clients
-
-    @property
-    def routers(self) -> tuple[str, ...]:
-        """The names of the routers."""
-        return self._cluster.routers
-
-    def topology(self) -> Topology:
-        """Return the current topology; see ``Cluster.topology``."""
-        return self._do(self._cluster.topology())
-
     def events(self) -> Generator[Event]:
         """Yield a snapshot, then wait for each change of the topology; see ``Cluster.events``."""
         stream = self._cluster.events()
@@ -208,54 +152,6 @@ class SyncCluster:
         finally:
             if self._thread.is_alive() and not self._has_exited:
                 self._do(_close(stream))
-
-    def apply(self, manifest: Manifest, *, namespace: str = "default") -> list[Object]:
-        """Create or update objects, and return them as stored; see ``Cluster.apply``."""
-        return self._do(self._cluster.apply(manifest, namespace=namespace))
-
-    def get(self, name: str, *, namespace: str = "default") -> Object:
-        """Return the object ``KIND/NAME`` as a dictionary; see ``Cluster.get``."""
-        return self._do(self._cluster.get(name, namespace=namespace))
-
-    def delete(self, name: str, *, namespace: str = "default") -> None:
-        """Delete the object ``KIND/NAME`` and its dependents; see ``Cluster.delete``."""
-        self._do(self._cluster.delete(name, namespace=namespace))
-
-    def wait(
-        self,
-        name: str,
-        condition: str = "ready",
-        *,
-        namespace: str = "default",
-        timeout: float = TIMEOUT_S,
-    ) -> Object | None:
-        """Wait until an object meets a condition, and return it; see ``Cluster.wait``."""
-        return self._do(self._cluster.wait(name, condition, namespace=namespace, timeout=timeout))
-
-    def exec(
-        self,
-        where: str,
-        *argv: str,
-        stdin: str = "",
-        container: str = "",
-        namespace: str = "default",
-    ) -> Completed:
-        """Run a command in a pod or on a node, and return its result; see ``Cluster.exec``."""
-        options = {"stdin": stdin, "container": container, "namespace": namespace}
-        return self._do(self._cluster.exec(where, *argv, **options))
-
-    def logs(
-        self,
-        pod: str,
-        *,
-        container: str = "",
-        previous: bool = False,
-        namespace: str = "default",
-    ) -> str:
-        """Return a container's log; see ``Cluster.logs``."""
-        return self._do(
-            self._cluster.logs(pod, container=container, previous=previous, namespace=namespace)
-        )
 
     def request(
         self,
@@ -286,157 +182,6 @@ class SyncCluster:
 
         return self._do(ask())
 
-    def serve(
-        self, program: Program, *, name: str, port: int, node: str = "", **options: Any
-    ) -> AbstractContextManager[None]:
-        """Serve a Python application as a pod during a ``with`` block; see ``Cluster.serve``."""
-        return self._within(
-            lambda: self._cluster.serve(program, name=name, port=port, node=node, **options)
-        )
-
-    @contextlib.contextmanager
-    def run(
-        self,
-        argv: Sequence[str],
-        *,
-        name: str,
-        port: int | None = None,
-        node: str = "",
-        **options: Any,
-    ) -> Generator[SyncProcess]:
-        """Run a host command as a pod during a ``with`` block; see ``Cluster.run``.
-
-        The methods of the process and of its pipes block, for example ``process.wait(timeout)``.
-        """
-        with self._within(
-            lambda: self._cluster.run(argv, name=name, port=port, node=node, **options)
-        ) as process:
-            yield SyncProcess(process, self._do)
-
-    def url(self, service: str, *, port: int = 0, namespace: str = "default") -> str:
-        """Return a URL at which host programs reach a Service; see ``Cluster.url``."""
-        return self._do(self._cluster.url(service, port=port, namespace=namespace))
-
-    def trace(
-        self,
-        source: str,
-        target: str,
-        *,
-        udp: bool = False,
-        namespace: str = "default",
-        insecure: bool = False,
-        ip_version: int | None = None,
-    ) -> Trace:
-        """Probe a target and return the ``Trace``; see ``Cluster.trace``."""
-        return self._do(
-            self._cluster.trace(
-                source,
-                target,
-                udp=udp,
-                namespace=namespace,
-                insecure=insecure,
-                ip_version=ip_version,
-            )
-        )
-
-    def trace_matrix(
-        self, *, namespace: str = "default", nodes: bool = False, ip_version: int | None = None
-    ) -> Matrix:
-        """Return who can reach whom; see ``Cluster.trace_matrix``."""
-        return self._do(
-            self._cluster.trace_matrix(namespace=namespace, nodes=nodes, ip_version=ip_version)
-        )
-
-    def diagnose(self) -> list[Finding]:
-        """Return the cluster's problems, the most likely cause first; see ``Cluster.diagnose``."""
-        return self._do(self._cluster.diagnose())
-
-    def capture(
-        self, where: str, interface: str = "eth0", *, namespace: str = "default"
-    ) -> AbstractContextManager[list[CapturedPacket]]:
-        """Capture an interface's packets during a ``with`` block; see ``Cluster.capture``."""
-        return self._within(lambda: self._cluster.capture(where, interface, namespace=namespace))
-
-    def cut(
-        self,
-        near: str,
-        far: str | None = None,
-        *,
-        one_way: bool = False,
-        namespace: str = "default",
-    ) -> AbstractContextManager[None]:
-        """Partition nodes or pods during a ``with`` block; see ``Cluster.cut``."""
-        return self._within(
-            lambda: self._cluster.cut(near, far, one_way=one_way, namespace=namespace)
-        )
-
-    def impair(
-        self, near: str, far: str | None = None, **impairment: Any
-    ) -> AbstractContextManager[None]:
-        """Degrade a link during a ``with`` block; see ``Cluster.impair``."""
-        return self._within(lambda: self._cluster.impair(near, far, **impairment))
-
-    def reset(self, near: str, far: str | None = None, *, namespace: str = "default") -> int:
-        """Reset established TCP connections; see ``Cluster.reset``."""
-        return self._do(self._cluster.reset(near, far, namespace=namespace))
-
-    def incident(
-        self, name: str, nodes: str | None = None, *, probability: float | str = 100
-    ) -> AbstractContextManager[None]:
-        """Give nodes a kernel bug during a ``with`` block; see ``Cluster.incident``."""
-        return self._within(lambda: self._cluster.incident(name, nodes, probability=probability))
-
-    def crash(
-        self, machine: str, *, namespace: str = "default", one: bool = False
-    ) -> AbstractContextManager[None]:
-        """Kill a node, server, program or pod for a ``with`` block; see ``Cluster.crash``."""
-        return self._within(lambda: self._cluster.crash(machine, namespace=namespace, one=one))
-
-    def poweroff(self, machine: str) -> AbstractContextManager[None]:
-        """Power off a node or server for a ``with`` block; see ``Cluster.poweroff``."""
-        return self._within(lambda: self._cluster.poweroff(machine))
-
-    def hang(
-        self, machine: str, *, namespace: str = "default", one: bool = False
-    ) -> AbstractContextManager[None]:
-        """Freeze a node, server, program or pod for a ``with`` block; see ``Cluster.hang``."""
-        return self._within(lambda: self._cluster.hang(machine, namespace=namespace, one=one))
-
-    def slow(
-        self,
-        machine: str,
-        *,
-        delay: float | str = 0.5,
-        namespace: str = "default",
-        one: bool = False,
-    ) -> AbstractContextManager[None]:
-        """Delay responses during a ``with`` block; see ``Cluster.slow``."""
-        return self._within(
-            lambda: self._cluster.slow(machine, delay=delay, namespace=namespace, one=one)
-        )
-
-    def schedule(self, timetable: Timetable) -> AbstractContextManager[None]:
-        """Inject scheduled faults during a ``with`` block; see ``Cluster.schedule``."""
-        return self._within(lambda: self._cluster.schedule(timetable))
-
-    def chaos(
-        self,
-        *,
-        targets: str | Sequence[str] | None = None,
-        faults: str | Sequence[str] | None = None,
-        seed: int | None = None,
-    ) -> AbstractContextManager[Chaos]:
-        """Inject random faults during a ``with`` block; see ``Cluster.chaos``."""
-        return self._within(lambda: self._cluster.chaos(targets=targets, faults=faults, seed=seed))
-
-    def sysctl(self, node: str, name: str, value: object) -> AbstractContextManager[None]:
-        """Set a node's kernel parameter for a ``with`` block; see ``Cluster.sysctl``."""
-        return self._within(lambda: self._cluster.sysctl(node, name, value))
-
-    def mtu(self, node: str, size: int, *, interface: str = "eth0") -> AbstractContextManager[None]:
-        """Set the MTU of a node's interface for a ``with`` block; see ``Cluster.mtu``."""
-        return self._within(lambda: self._cluster.mtu(node, size, interface=interface))
-
 
 async def _next(stream: AsyncGenerator[T]) -> T | None:
     return await anext(stream, None)
@@ -457,3 +202,99 @@ async def _exit(manager: AbstractAsyncContextManager[Any], error: BaseException 
     if error is None:
         return bool(await manager.__aexit__(None, None, None))
     return bool(await manager.__aexit__(type(error), error, error.__traceback__))
+
+
+def _described(
+    function: Callable[..., Any], name: str, signature: inspect.Signature, doc: str
+) -> Callable[..., Any]:
+    """Give a derived function the name, signature and docstring that ``help`` shows."""
+    function.__name__, function.__qualname__ = name, f"SyncCluster.{name}"
+    function.__doc__ = doc
+    vars(function)["__signature__"] = signature
+    return function
+
+
+def _summary(function: Callable[..., Any]) -> str:
+    """Return the first line of a docstring, reworded for synchronous code."""
+    line = (function.__doc__ or "").partition("\n")[0]
+    return line.replace("an ``async with``", "a ``with``").replace("``async with``", "``with``")
+
+
+def _bound(method: Callable[..., Any], *args: Any, **options: Any) -> dict[str, Any]:
+    """Return a call's arguments by name; raise TypeError like a function with that signature."""
+    try:
+        return inspect.signature(method).bind(*args, **options).arguments
+    except TypeError as error:
+        raise TypeError(f"{method.__qualname__}() {error}") from None
+
+
+def _constructor() -> Callable[..., None]:
+    """Derive ``__init__``, which takes ``cluster`` instead of ``time``."""
+
+    def construct(self: SyncCluster, /, *args: Any, **options: Any) -> None:
+        arguments = _bound(construct, self, *args, **options)
+        del arguments["self"]
+        self._prepare(arguments.pop("cluster", None), arguments)
+
+    signature = inspect.signature(Cluster.__init__)
+    parameters = dict(signature.parameters)
+    parameters["time"] = parameters["time"].replace(
+        name="cluster", default=None, annotation="Cluster | None"
+    )
+    signature = signature.replace(parameters=list(parameters.values()))
+    doc = "Prepare a new cluster, or wrap the running ``cluster``."
+    return _described(construct, "__init__", signature, doc)
+
+
+def _property(name: str, getter: Callable[[Cluster], Any]) -> property:
+    def get(self: SyncCluster) -> Any:
+        return getter(self._cluster)
+
+    return property(_described(get, name, inspect.signature(getter), _summary(getter)))
+
+
+def _method(name: str, method: Callable[..., Any]) -> Callable[..., Any] | None:
+    """Derive the blocking form of a coroutine or an ``async with`` block; None for others."""
+    signature = inspect.signature(method)
+    # Annotations are source text in this project.
+    result: str = signature.return_annotation
+
+    def call(self: SyncCluster, /, *args: Any, **options: Any) -> Any:
+        return self._do(getattr(self._cluster, name)(*args, **options))
+
+    @contextlib.contextmanager
+    def enter(self: SyncCluster, /, *args: Any, **options: Any) -> Generator[Any]:
+        with self._within(lambda: getattr(self._cluster, name)(*args, **options)) as value:
+            yield SyncProcess(value, self._do) if _PROCESS in result else value
+
+    def block(self: SyncCluster, /, *args: Any, **options: Any) -> Any:
+        _bound(block, self, *args, **options)  # wrong arguments fail before the block is entered
+        return enter(self, *args, **options)
+
+    doc = f"{_summary(method)}  See ``Cluster.{name}``."
+    if inspect.iscoroutinefunction(method):
+        return _described(call, name, signature, doc)
+    outer, _, inner = result.partition("[")
+    if outer not in ("AbstractAsyncContextManager", "AsyncGenerator"):
+        return None
+    blocking = f"AbstractContextManager[{inner.replace(_PROCESS, 'SyncProcess')}"
+    return _described(block, name, signature.replace(return_annotation=blocking), doc)
+
+
+def _derived_members() -> dict[str, Any]:
+    """Return what ``SyncCluster`` gets from ``Cluster``, except what it defines itself."""
+    members: dict[str, Any] = {"__init__": _constructor()}
+    for base in reversed(Cluster.__mro__):
+        for name, member in vars(base).items():
+            if name.startswith("_") or name in ASYNC_ONLY or name in vars(SyncCluster):
+                continue
+            if isinstance(member, property) and member.fget is not None:
+                members[name] = _property(name, member.fget)
+            elif inspect.isfunction(member) and (method := _method(name, member)):
+                members[name] = method
+    return members
+
+
+DERIVED: Final = _derived_members()
+for _name, _member in DERIVED.items():
+    setattr(SyncCluster, _name, _member)

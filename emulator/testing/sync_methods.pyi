@@ -1,0 +1,268 @@
+# Generated from Cluster by 'make generate'; do not edit.  See sync.py.
+
+import os
+import ssl
+from collections.abc import Mapping
+from collections.abc import Sequence
+from contextlib import AbstractContextManager
+from pathlib import Path
+from typing import Any
+from typing import Literal
+from podwire import CapturedPacket
+from podwire import Chaos
+from podwire import Cluster
+from podwire import Completed
+from podwire import Finding
+from podwire import Manifest
+from podwire import Matrix
+from podwire import Object
+from podwire import Program
+from podwire import SyncProcess
+from podwire import Timetable
+from podwire import Topology
+from podwire import Trace
+
+class SyncMethods:
+    def __init__(
+        self,
+        file: str | os.PathLike[str] | None = None,
+        *,
+        nodes: int | None = None,
+        network: str | None = None,
+        name: str | None = None,
+        era: str | None = None,
+        ip_family: Literal["ipv4", "dual", "ipv6"] | None = None,
+        dns: bool = True,
+        rbac: bool = False,
+        clients: int | None = None,
+        zones: int | Mapping[str, Any] | None = None,
+        racks: int | Sequence[str | Mapping[str, Any]] | None = None,
+        system_pods: bool = False,
+        timings: Mapping[str, Any] | None = None,
+        images: Mapping[str, Any] | None = None,
+        cluster: Cluster | None = None,
+    ) -> None:
+        """Prepare a new cluster, or wrap the running ``cluster``."""
+
+    @property
+    def kubeconfig(self) -> Path:
+        """The path of the cluster's kubeconfig, for ``KUBECONFIG``."""
+
+    @property
+    def nodes(self) -> tuple[str, ...]:
+        """The host names of the nodes; raises ``UsageError`` if the cluster is not running."""
+
+    @property
+    def clients(self) -> tuple[str, ...]:
+        """The names of the clients; raises ``UsageError`` if the cluster is not running."""
+
+    @property
+    def routers(self) -> tuple[str, ...]:
+        """The names of the routers; raises ``UsageError`` if the cluster is not running."""
+
+    def apply(self, manifest: Manifest, *, namespace: str = "default") -> list[Object]:
+        """Create or update objects with server-side apply, and return them as stored.  See ``Cluster.apply``."""
+
+    def get(self, name: str, *, namespace: str = "default") -> Object:
+        """Return an object as a dictionary.  See ``Cluster.get``."""
+
+    def delete(self, name: str, *, namespace: str = "default") -> None:
+        """Delete an object and its dependents, without waiting for them to disappear.  See ``Cluster.delete``."""
+
+    def wait(
+        self,
+        name: str,
+        condition: str = "ready",
+        *,
+        namespace: str = "default",
+        timeout: float = 30.0,
+    ) -> Object | None:
+        """Wait until an object meets a condition, and return it, or None if it was deleted.  See ``Cluster.wait``."""
+
+    def exec(
+        self,
+        where: str,
+        *argv: str,
+        stdin: str = "",
+        container: str = "",
+        namespace: str = "default",
+    ) -> Completed:
+        """Run a command in a pod or on a node, and return its ``Completed`` result.  See ``Cluster.exec``."""
+
+    def logs(
+        self,
+        pod: str,
+        *,
+        container: str = "",
+        previous: bool = False,
+        namespace: str = "default",
+    ) -> str:
+        """Return the log that a container has written so far, like ``kubectl logs``.  See ``Cluster.logs``."""
+
+    def trace(
+        self,
+        source: str,
+        target: str,
+        *,
+        udp: bool = False,
+        namespace: str = "default",
+        insecure: bool = False,
+        ip_version: int | None = None,
+    ) -> Trace:
+        """Probe a target as a client would and return the ``Trace``, like ``podwire trace``.  See ``Cluster.trace``."""
+
+    def trace_matrix(
+        self,
+        *,
+        namespace: str = "default",
+        nodes: bool = False,
+        ip_version: int | None = None,
+    ) -> Matrix:
+        """Return who can reach whom, like ``podwire trace --matrix``.  See ``Cluster.trace_matrix``."""
+
+    def diagnose(self) -> list[Finding]:
+        """Return the cluster's problems, the most likely cause first, like ``podwire diagnose``.  See ``Cluster.diagnose``."""
+
+    def capture(
+        self,
+        where: str,
+        interface: str = "eth0",
+        *,
+        namespace: str = "default",
+    ) -> AbstractContextManager[list[CapturedPacket]]:
+        """Capture the IP packets of an interface during a ``with`` block.  See ``Cluster.capture``."""
+
+    def cut(
+        self,
+        near: str,
+        far: str | None = None,
+        *,
+        one_way: bool = False,
+        namespace: str = "default",
+    ) -> AbstractContextManager[None]:
+        """Partition nodes or pods during a ``with`` block, like ``podwire cut``.  See ``Cluster.cut``."""
+
+    def impair(
+        self,
+        near: str,
+        far: str | None = None,
+        *,
+        loss: float | str = 0,
+        delay: float | str = 0,
+        jitter: float | str = 0,
+        rate: int | str = 0,
+        duplicate: float | str = 0,
+        reorder: float | str = 0,
+        corrupt: float | str = 0,
+        mtu: int = 0,
+        port: int = 0,
+        one_way: bool = False,
+        namespace: str = "default",
+    ) -> AbstractContextManager[None]:
+        """Degrade a link during a ``with`` block, like ``podwire impair``.  See ``Cluster.impair``."""
+
+    def reset(
+        self,
+        near: str,
+        far: str | None = None,
+        *,
+        namespace: str = "default",
+    ) -> int:
+        """Reset established TCP connections, like ``podwire reset``, and return their number.  See ``Cluster.reset``."""
+
+    def crash(
+        self,
+        machine: str,
+        *,
+        namespace: str = "default",
+        one: bool = False,
+    ) -> AbstractContextManager[None]:
+        """Kill a node, server, program or pod, and restart it when the ``with`` block exits.  See ``Cluster.crash``."""
+
+    def poweroff(self, machine: str) -> AbstractContextManager[None]:
+        """Power off a node or server, and restart it when the ``with`` block exits.  See ``Cluster.poweroff``."""
+
+    def hang(
+        self,
+        machine: str,
+        *,
+        namespace: str = "default",
+        one: bool = False,
+    ) -> AbstractContextManager[None]:
+        """Freeze a node, server, program or pod until the ``with`` block exits.  See ``Cluster.hang``."""
+
+    def slow(
+        self,
+        machine: str,
+        *,
+        delay: float | str = 0.5,
+        namespace: str = "default",
+        one: bool = False,
+    ) -> AbstractContextManager[None]:
+        """Delay the responses of a node, server, program or pod during a ``with`` block.  See ``Cluster.slow``."""
+
+    def incident(
+        self,
+        name: str,
+        nodes: str | None = None,
+        *,
+        probability: float | str = 100,
+    ) -> AbstractContextManager[None]:
+        """Give nodes a kernel bug during a ``with`` block, like ``podwire incident``.  See ``Cluster.incident``."""
+
+    def schedule(self, timetable: Timetable) -> AbstractContextManager[None]:
+        """Inject faults at scheduled times during a ``with`` block.  See ``Cluster.schedule``."""
+
+    def sysctl(self, node: str, name: str, value: object) -> AbstractContextManager[None]:
+        """Set a kernel parameter of a node, and restore it when the ``with`` block exits.  See ``Cluster.sysctl``."""
+
+    def mtu(
+        self,
+        node: str,
+        size: int,
+        *,
+        interface: str = "eth0",
+    ) -> AbstractContextManager[None]:
+        """Set the MTU of a node's interface, and restore it when the ``with`` block exits.  See ``Cluster.mtu``."""
+
+    def chaos(
+        self,
+        *,
+        targets: str | Sequence[str] | None = None,
+        faults: str | Sequence[str] | None = None,
+        seed: int | None = None,
+    ) -> AbstractContextManager[Chaos]:
+        """Inject random, overlapping faults during a ``with`` block.  See ``Cluster.chaos``."""
+
+    def serve(
+        self,
+        program: Program,
+        *,
+        name: str,
+        port: int,
+        node: str = "",
+        namespace: str = "default",
+        tls: ssl.SSLContext | None = None,
+        replicas: int | None = None,
+    ) -> AbstractContextManager[None]:
+        """Serve a Python application as a pod behind a Service during a ``with`` block.  See ``Cluster.serve``."""
+
+    def url(self, service: str, *, port: int = 0, namespace: str = "default") -> str:
+        """Return a loopback URL at which host programs, including browsers, reach a Service.  See ``Cluster.url``."""
+
+    def run(
+        self,
+        argv: Sequence[str],
+        *,
+        name: str,
+        port: int | None = None,
+        ports: Sequence[int] = (),
+        node: str = "",
+        namespace: str = "default",
+        service_account: str = "",
+        **options: Any,
+    ) -> AbstractContextManager[SyncProcess]:
+        """Run a host command as a pod during a ``with`` block.  See ``Cluster.run``."""
+
+    def topology(self) -> Topology:
+        """Return the machines, their interfaces and states, the links and the active faults.  See ``Cluster.topology``."""

@@ -1,0 +1,39 @@
+"""What type checkers see of the public API.  ``make types`` checks this file; it is never run.
+
+mypy reports an unused ``type: ignore``, so each one asserts that its line is rejected.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import assert_type
+
+from podwire import Chaos, Cluster, Completed, Object, Response, SyncCluster, SyncProcess, Trace
+
+
+def constructors_have_typed_keywords() -> None:
+    SyncCluster("cluster.yaml", nodes=2, ip_family="dual", dns=False)
+    SyncCluster(cluster=Cluster(nodes=2, zones={"count": 2}, time="virtual"))
+    Cluster(nodes="2")  # type: ignore[arg-type]
+    Cluster(node=2)  # type: ignore[call-arg]
+    SyncCluster(ip_family="both")  # type: ignore[arg-type]
+    SyncCluster(time="virtual")  # type: ignore[call-arg]
+
+
+def blocking_methods_return_the_awaited_results() -> None:
+    with SyncCluster() as cluster:
+        assert_type(cluster.kubeconfig, Path)
+        assert_type(cluster.apply("web.yaml"), list[Object])
+        assert_type(cluster.exec("node-0", "ip", "route"), Completed)
+        assert_type(cluster.trace("a", "b", udp=True), Trace)
+        assert_type(cluster.request("http://web/"), Response)
+        with cluster.chaos(seed=1) as chaos, cluster.run(["true"], name="job") as process:
+            assert_type(chaos, Chaos)
+            assert_type(process, SyncProcess)
+
+
+def blocking_methods_reject_wrong_arguments(cluster: SyncCluster) -> None:
+    cluster.wait("pod/web", timeout="1s")  # type: ignore[arg-type]
+    cluster.impair("node-0", los=5)  # type: ignore[call-arg]
+    cluster.mtu("node-0")  # type: ignore[call-arg]
+    cluster.session()  # type: ignore[attr-defined]
