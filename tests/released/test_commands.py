@@ -74,7 +74,7 @@ def test_json_output_has_every_field(running: Running) -> None:
             assert not {*fields} - {*now[command]}, command
 
 
-def test_every_command_ends_as_it_did(running: Running) -> None:
+def test_every_command_has_the_same_exit_status_as_in_the_release(running: Running) -> None:
     said = running.checkout.run("bash", "-c", SESSION, "bash", str(running.commands))
     assert not said, said
 

@@ -64,7 +64,7 @@ def test_users_have_their_passwords_and_rights(opened: Opened) -> None:
 
 
 @pytest.mark.parametrize("folder", FOLDERS, ids=lambda folder: folder.name)
-def test_it_goes_on_where_it_was(folder: Path, tmp_path: Path) -> None:
+def test_revisions_and_history_continue_from_the_stored_data(folder: Path, tmp_path: Path) -> None:
     """New changes get the next revisions; after a restart, old and new ones are there."""
     data = tmp_path / "data"
     unpack(folder / "data.tar.xz", data)

@@ -28,7 +28,7 @@ def test_every_kind_is_drawn() -> None:
     assert {fault.kind for fault in drawn} == KINDS.keys()
 
 
-def test_servers_excuse_no_lost_request_of_their_own() -> None:
+def test_faults_of_servers_alone_do_not_excuse_lost_requests() -> None:
     on_etcd = Fault(1, "kill", "etcd")
     on_node = Fault(5, "suspend", "node-1", 2)
     assert troubled([on_etcd], settle_s=3) == []

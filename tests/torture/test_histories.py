@@ -27,7 +27,7 @@ DONE, REFUSED, UNKNOWN = Answer.DONE, Answer.REFUSED, Answer.UNKNOWN
         ([("a", DONE), ("b", UNKNOWN), ("c", DONE)], {"c"}, {None, "a", "b"}),
     ],
 )
-def test_only_some_ends_are_allowed(
+def test_only_some_final_values_are_allowed(
     writes: list[tuple[str | None, Answer]], allowed: set[str | None], lost: set[str | None]
 ) -> None:
     for end in allowed | lost:

@@ -136,7 +136,7 @@ def test_a_deployment_lives_through_its_rollouts(cluster: Podwire) -> None:
 
 
 @both
-def test_describe_pod_tells_its_story_in_order(box: Podwire, client: str) -> None:
+def test_describe_pod_lists_its_events_in_order(box: Podwire, client: str) -> None:
 
     def describe() -> str:
         return run(box, client, "describe", "pod", "box").out
@@ -291,7 +291,9 @@ def test_logs_of_the_present_and_of_the_past(box: Podwire, client: str) -> None:
     run(box, client, "delete", "pod", name, "--force", "--grace-period=0")
 
 
-def test_force_deletes_at_once_and_a_namespace_takes_its_contents(box: Podwire) -> None:
+def test_force_delete_is_immediate_and_deleting_a_namespace_deletes_its_contents(
+    box: Podwire,
+) -> None:
     box.kubectl("create", "ns", "gone")
     box.kubectl("-n", "gone", "create", "deployment", "x", "--image=nginx", "--replicas=2")
     box.kubectl("-n", "gone", "expose", "deployment", "x", "--port=80")
@@ -304,7 +306,7 @@ def test_force_deletes_at_once_and_a_namespace_takes_its_contents(box: Podwire) 
     assert box.kubectl("get", "all", "-n", "gone").err == "No resources found in gone namespace.\n"
 
 
-def test_jobs_end_as_their_policies_say(cluster: Podwire) -> None:
+def test_jobs_finish_according_to_their_policies(cluster: Podwire) -> None:
     def job(name: str, script: str, **spec: Any) -> dict[str, Any]:
         container = {"name": "c", "image": "busybox", "command": ["sh", "-c", script]}
         pod = {
@@ -457,7 +459,7 @@ def test_drain_empties_a_node(box: Podwire) -> None:
     box.kubectl("delete", "pdb", "web")
 
 
-def test_a_malformed_pod_is_refused_with_the_real_words(cluster: Podwire) -> None:
+def test_a_malformed_pod_is_rejected_with_the_upstream_message(cluster: Podwire) -> None:
     pod = {
         "apiVersion": "v1",
         "kind": "Pod",
@@ -485,7 +487,7 @@ def test_a_pod_needs_its_service_account_and_its_priority_class(cluster: Podwire
     assert "no PriorityClass with name nope was found" in refused("priorityClassName")
 
 
-def test_what_is_not_there_says_so(cluster: Podwire) -> None:
+def test_missing_objects_and_resource_types_are_reported(cluster: Podwire) -> None:
     assert cluster.kubectl("get", "pod", "nosuch", check=False).err == (
         'Error from server (NotFound): pods "nosuch" not found\n'
     )

@@ -234,7 +234,7 @@ def test_a_policy_gives_every_pod_of_a_namespace_a_sidecar(cluster: Podwire) -> 
     kubectl(*run)
 
 
-def test_a_kubelet_reads_the_secrets_of_its_own_pods(cluster: Podwire) -> None:
+def test_a_kubelet_can_read_only_the_secrets_of_pods_on_its_node(cluster: Podwire) -> None:
     node = cluster.get("pod", "robot", "-n", "shop")["spec"]["nodeName"]
     for name in ("node-0", "node-1"):
         kubelet = ("--as", f"system:node:{name}", "--as-group", "system:nodes")
@@ -245,7 +245,7 @@ def test_a_kubelet_reads_the_secrets_of_its_own_pods(cluster: Podwire) -> None:
         assert (done.code == 0) == (name == "node-0"), done.err
 
 
-def test_the_clusters_own_programs_are_refused_nothing(cluster: Podwire) -> None:
+def test_system_components_have_the_permissions_they_need(cluster: Podwire) -> None:
     kubectl = cluster.kubectl
     kubectl("rollout", "status", "deployment/coredns", "-n", "kube-system", "--timeout=60s")
     logs = "".join(path.read_text() for path in (cluster.home / cluster.name / "logs").iterdir())

@@ -121,7 +121,7 @@ def test_a_block_that_a_cluster_of_another_home_claims_is_left_to_it(nothing: Po
         nothing.podwire("down")
 
 
-def test_an_etcd_out_of_reach_is_told_before_anything_starts(nothing: Podwire) -> None:
+def test_an_unreachable_etcd_is_reported_before_anything_starts(nothing: Podwire) -> None:
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
         url = f"http://127.0.0.1:{closed.getsockname()[1]}"
@@ -138,7 +138,7 @@ def test_a_home_that_cannot_be_written(nothing: Podwire, tmp_path: Path) -> None
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can become somebody else")
-def test_a_home_of_somebody_else(nothing: Podwire, home: Path) -> None:
+def test_a_home_owned_by_another_user_gives_a_one_line_error(nothing: Podwire, home: Path) -> None:
     script = (
         "import os, sys, podwire.emulator.cli.lifecycle.up, podwire.emulator.cli.lifecycle.down;"
         "from podwire.emulator.cli.main import main;"

@@ -20,7 +20,7 @@ PACE = Pace(change_s=30, death_s=0.5, break_s=1, idle_s=1, look_s=0.05, settle_s
 
 
 @pytest.mark.e2e
-def test_the_story_runs_on_processes_and_leaves_none(
+def test_the_scenario_runs_on_real_processes_and_leaves_none_running(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("PODWIRE_HOME", str(tmp_path))

@@ -138,7 +138,7 @@ spec:
     await page.shows("No workloads found")
 
 
-async def test_refusals_are_shown_where_the_user_acted(page: Page) -> None:
+async def test_api_errors_are_shown_next_to_the_action_that_failed(page: Page) -> None:
     await open_view(page, "#/workloads")
     await page.click("button", "Create")
     for manifest, words in (
@@ -157,7 +157,7 @@ async def test_refusals_are_shown_where_the_user_acted(page: Page) -> None:
     page.errors.clear()
 
 
-async def test_pods_appear_and_their_logs_go_on(page: Page, cluster: Podwire) -> None:
+async def test_new_pods_appear_and_their_logs_are_followed(page: Page, cluster: Podwire) -> None:
     await open_view(page, "#/pods")
     container = {"name": "c", "image": "busybox", "command": ["sh", "-c", TALKER]}
     pod = {
@@ -206,7 +206,7 @@ async def test_hostile_events_and_labels_stay_text(page: Page, cluster: Podwire)
     page.errors.clear()
 
 
-async def test_views_go_on_after_the_api_server_was_away(page: Page, cluster: Podwire) -> None:
+async def test_views_recover_after_an_api_server_outage(page: Page, cluster: Podwire) -> None:
     await open_view(page, "#/nodes?namespace=kube-system")
     await page.shows("3 nodes")
     assert await page.evaluate("document.querySelector('#namespace').value") == "kube-system"
@@ -342,7 +342,7 @@ async def test_manifests_are_split_as_a_yaml_parser_does(page: Page) -> None:
             ]
 
 
-async def test_a_pod_says_why_it_is_not_ready(page: Page) -> None:
+async def test_pod_status_shows_why_the_pod_is_not_ready(page: Page) -> None:
     async def status(**status: Any) -> list[str]:
         pod = {"metadata": {}, "spec": {"containers": []}, "status": status}
         found = await call(page, "model/pods.js", "podStatus", pod)

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 pytestmark = pytest.mark.e2e
 
 
-def test_the_foreground_and_logs_show_what_all_roles_tell(home: Path) -> None:
+def test_foreground_output_and_logs_include_messages_from_all_components(home: Path) -> None:
     podwire = Podwire(home, f"f{os.getpid()}")
     screen = home / "up.screen"
     command = [sys.executable, "-m", "podwire", "up", "--name", podwire.name, "--nodes", "2"]

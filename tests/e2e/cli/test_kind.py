@@ -155,7 +155,7 @@ def _page(opener: urllib.request.OpenerDirector, url: str) -> bytes:
         return b""
 
 
-def test_what_cannot_be_had_is_refused_with_its_reason(home: Path) -> None:
+def test_an_unsupported_kind_setting_is_rejected_with_the_reason(home: Path) -> None:
     file = home / "kind.yaml"
     file.write_text(
         "kind: Cluster\napiVersion: kind.x-k8s.io/v1alpha4\n"
@@ -169,7 +169,7 @@ def test_what_cannot_be_had_is_refused_with_its_reason(home: Path) -> None:
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="is about clusters of root")
-def test_root_without_unprivileged_ids_is_told_why_its_images_are_rejected(
+def test_root_without_mapped_unprivileged_ids_gets_an_explanation_when_loading_images(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("podwire.emulator.host.linux.root_ids.is_mapped", lambda *_: False)

@@ -178,7 +178,9 @@ def test_roles_fail_and_recover_in_their_terminals(terminals: Terminals) -> None
         ),
     ],
 )
-def test_verbs_that_need_more_say_so(terminals: Terminals, argv: list[str], said: str) -> None:
+def test_subcommands_that_need_a_missing_component_report_it(
+    terminals: Terminals, argv: list[str], said: str
+) -> None:
     done = terminals.podwire.podwire(*argv, check=False)
     assert done.code == 2
     assert said in done.err
@@ -192,7 +194,7 @@ def test_up_leaves_the_roles_their_cluster(terminals: Terminals) -> None:
     assert is_up(terminals.podwire)
 
 
-def test_each_terminal_tells_what_happens(terminals: Terminals) -> None:
+def test_each_terminal_logs_the_events_of_its_component(terminals: Terminals) -> None:
     podwire = terminals.podwire
     placed = '{"spec": {"nodeName": "node-1"}}'
     podwire.kubectl("run", "told", "--image=nginx", f"--overrides={placed}")
@@ -210,7 +212,7 @@ def test_each_terminal_tells_what_happens(terminals: Terminals) -> None:
     told("controlplane", "node Ready: node-0", "node Ready: node-1")
 
 
-def test_ctrl_c_ends_each_role_and_leaves_no_socket(terminals: Terminals) -> None:
+def test_ctrl_c_stops_each_component_and_leaves_no_socket(terminals: Terminals) -> None:
     podwire = terminals.podwire
     run = podwire.home / podwire.name / "run"
     assert terminals.interrupt("node-1") == 0
@@ -283,7 +285,7 @@ def alone(podwire: Podwire) -> tuple[str, ...]:
     return ("controlplane", "--cluster", podwire.name, "--etcd-endpoints", nowhere)
 
 
-def test_a_cluster_of_the_same_name_in_another_home_is_told_to_take_another(
+def test_a_cluster_name_in_use_in_another_home_is_rejected_with_a_hint(
     lonely: Terminals, home: Path
 ) -> None:
     other = Podwire(home / "two", lonely.podwire.name)
@@ -314,7 +316,7 @@ def test_a_second_control_plane_of_a_cluster_leaves_the_first_its_socket(
     assert podwire.status()["controlplane"]["pid"] == lonely.running["controlplane"].pid
 
 
-def test_a_role_whose_home_was_removed_ends(home: Path) -> None:
+def test_a_component_exits_when_its_home_is_removed(home: Path) -> None:
     podwire = Podwire(home / "removed", name_with_free_block("h"))
     opened = Terminals(Podwire(home, podwire.name))
     opened.podwire.env = podwire.env
@@ -332,7 +334,7 @@ def test_a_role_whose_home_was_removed_ends(home: Path) -> None:
     )
 
 
-def test_a_taken_port_ends_a_role_with_one_line(home: Path) -> None:
+def test_a_port_in_use_stops_a_component_with_a_one_line_error(home: Path) -> None:
     opened = Terminals(Podwire(home, name_with_free_block("p")))
     with socket.create_server((f"{block()}.0.53", 0)) as taken:
         url = f"http://{block()}.0.53:{taken.getsockname()[1]}"

@@ -160,7 +160,7 @@ def test_a_port_in_use_is_reported(ui: Ui, cluster: Podwire) -> None:
     assert "choose another --port" in done.err
 
 
-def test_it_outlasts_the_control_plane_and_ends_with_the_cluster(
+def test_the_ui_survives_a_control_plane_hang_and_exits_with_the_cluster(
     cluster: Podwire, home: Path
 ) -> None:
     other = Podwire(home, f"{cluster.name}u")
@@ -184,7 +184,7 @@ def test_it_outlasts_the_control_plane_and_ends_with_the_cluster(
     assert errors[1:] == [f"podwire: cluster {other.name!r} has stopped, and so has its dashboard"]
 
 
-def test_ctrl_c_ends_it_while_a_page_is_open(cluster: Podwire) -> None:
+def test_ctrl_c_stops_the_ui_while_a_page_is_open(cluster: Podwire) -> None:
     with running_ui(cluster) as ui, ui.open("GET", "/podwire/map") as stream:
         assert stream.readline()
         ui.process.send_signal(signal.SIGINT)

@@ -35,7 +35,7 @@ def podwire(tmp_path: Path) -> Iterator[Podwire]:
         assert os.listdir(short) == []
 
 
-def test_a_cluster_whose_home_was_removed_ends_and_leaves_the_name_to_others(
+def test_a_cluster_whose_home_was_removed_stops_and_frees_its_name(
     podwire: Podwire,
 ) -> None:
     podwire.podwire("up", "--nodes", "2", "--detach")
@@ -56,7 +56,7 @@ def is_alive(pid: int) -> bool:
     return Path(f"/proc/{pid}").exists()
 
 
-def test_a_cluster_in_a_terminal_says_that_its_directory_was_removed(podwire: Podwire) -> None:
+def test_a_foreground_cluster_reports_that_its_directory_was_removed(podwire: Podwire) -> None:
     with subprocess.Popen(
         [*UP, podwire.name],
         env=podwire.env,
@@ -84,7 +84,7 @@ def test_a_cluster_in_a_terminal_says_that_its_directory_was_removed(podwire: Po
     assert os.listdir(podwire.home) == []
 
 
-def test_a_cluster_ends_after_its_time(podwire: Podwire) -> None:
+def test_a_cluster_stops_when_its_ttl_expires(podwire: Podwire) -> None:
     out = podwire.podwire("up", "--nodes", "1", "--detach", "--ttl", "5s").out
     assert "It stops automatically in 5s." in out
     assert podwire.status()["ends_at"].endswith("Z")
@@ -95,7 +95,7 @@ def test_a_cluster_ends_after_its_time(podwire: Podwire) -> None:
 
 
 @pytest.mark.parametrize("way", ["--detach", "--ttl=1h"])
-def test_a_cluster_ends_with_the_process_that_started_it(podwire: Podwire, way: str) -> None:
+def test_a_cluster_stops_when_its_parent_process_exits(podwire: Podwire, way: str) -> None:
     script = 'import subprocess, sys; subprocess.run(sys.argv[1:]); print("up"); input()'
     with subprocess.Popen(
         [sys.executable, "-c", script, *UP, podwire.name, way, "--with-parent"],
@@ -118,7 +118,7 @@ def test_a_cluster_ends_with_the_process_that_started_it(podwire: Podwire, way: 
     assert os.listdir(podwire.home) == []
 
 
-def test_a_parent_that_has_ended_before_starts_nothing(podwire: Podwire) -> None:
+def test_nothing_starts_if_the_parent_has_already_exited(podwire: Podwire) -> None:
     # The shell ends at once; what it leaves behind goes on when it is told.
     command = " ".join([*UP, podwire.name, "--detach", "--with-parent"])
     with subprocess.Popen(

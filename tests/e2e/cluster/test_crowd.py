@@ -20,7 +20,9 @@ pytestmark = pytest.mark.e2e
 NODES = AT_ONCE + 2
 
 
-def test_a_crowd_has_every_route_and_a_node_that_starts_again_waits_for_nobody(home: Path) -> None:
+def test_a_large_cluster_has_all_routes_and_a_restarted_node_skips_the_startup_barrier(
+    home: Path,
+) -> None:
     podwire = Podwire(home, f"cr{os.getpid()}")
     podwire.podwire("up", f"--nodes={NODES}", "--detach", "--fresh", "--with-parent")
     try:
@@ -39,7 +41,7 @@ def test_a_crowd_has_every_route_and_a_node_that_starts_again_waits_for_nobody(h
         podwire.podwire("down")
 
 
-def test_a_crowd_of_calico_has_all_sessions_and_follows_what_comes_later(home: Path) -> None:
+def test_a_large_calico_cluster_has_all_sessions_and_applies_later_changes(home: Path) -> None:
     podwire = Podwire(home, f"cc{os.getpid()}")
     podwire.podwire("up", f"--nodes={NODES}", "--network=calico", "--detach", "--with-parent")
     try:

@@ -299,7 +299,7 @@ def http2_frame(kind: int, flags: int, stream: int, body: bytes) -> bytes:
     return len(body).to_bytes(3, "big") + bytes([kind, flags]) + stream.to_bytes(4, "big") + body
 
 
-def test_garbage_on_every_socket_ends_that_connection_only(cluster: Podwire, port: int) -> None:
+def test_garbage_on_any_socket_closes_only_that_connection(cluster: Podwire, port: int) -> None:
     rng = random.Random(2)
     roles = components_of(cluster)
     node = roles["node-0"]
@@ -354,7 +354,7 @@ def send_unix(path: Path, data: bytes) -> None:
             connection.sendall(data)
 
 
-def test_an_unknown_image_is_told_by_get_and_describe(cluster: Podwire) -> None:
+def test_an_unknown_image_is_reported_by_get_and_describe(cluster: Podwire) -> None:
     cluster.kubectl("run", "bad", "--image=nosuch/image:1")
     wait_for(
         "ImagePullBackOff",

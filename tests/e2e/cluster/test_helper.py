@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 
-async def test_the_loop_goes_on_until_the_work_is_done(tmp_path: Path) -> None:
+async def test_the_event_loop_keeps_running_while_the_helper_works(tmp_path: Path) -> None:
     go_on = tmp_path / "go-on"
     os.mkfifo(go_on)
     helper = Helper(go_on.read_text)
@@ -28,7 +28,7 @@ async def test_the_loop_goes_on_until_the_work_is_done(tmp_path: Path) -> None:
     helper.finish()  # a second time, which does nothing
 
 
-def test_what_the_helper_could_not_do_is_said_here() -> None:
+def test_an_error_in_the_helper_is_raised_in_the_parent() -> None:
     def work() -> None:
         raise UsageError("no room for a key")
 
@@ -36,7 +36,7 @@ def test_what_the_helper_could_not_do_is_said_here() -> None:
         Helper(work).finish()
 
 
-def test_a_helper_that_dies_is_told() -> None:
+def test_a_killed_helper_is_reported() -> None:
     helper = Helper(lambda: os.kill(os.getpid(), signal.SIGKILL))
     with pytest.raises(PodwireError, match="killed by SIGKILL"):
         helper.finish()

@@ -78,7 +78,9 @@ def test_a_node_starts_again_without_a_folder_for_logs(podwire: Podwire) -> None
 
 
 @pytest.mark.parametrize("suspended", ["supervisor", "all"])
-def test_a_suspended_cluster_says_so_and_can_be_stopped(podwire: Podwire, suspended: str) -> None:
+def test_a_suspended_cluster_is_reported_and_can_be_stopped(
+    podwire: Podwire, suspended: str
+) -> None:
     status = podwire.status()
     pid = status["supervisor"]["pid"]
     if suspended == "all":
@@ -105,7 +107,7 @@ def test_a_cluster_whose_directory_was_removed_is_taken_down(podwire: Podwire) -
     podwire.podwire("up", *UP)
 
 
-def test_down_while_it_starts_and_while_it_ends(podwire: Podwire) -> None:
+def test_down_works_during_startup_and_shutdown(podwire: Podwire) -> None:
     answer(podwire, "down")
     command = [sys.executable, "-m", "podwire", "up", "--name", podwire.name, *UP]
     for role in ("supervisor", "etcd", "node-0"):
@@ -122,7 +124,7 @@ def test_down_while_it_starts_and_while_it_ends(podwire: Podwire) -> None:
 
 
 @pytest.mark.parametrize("after_s", [0.02 * step for step in range(1, 12)])
-def test_ctrl_c_ends_a_command_without_a_word(tmp_path: Path, after_s: float) -> None:
+def test_ctrl_c_interrupts_a_command_without_output(tmp_path: Path, after_s: float) -> None:
     """The first hundredths belong to Python itself, before it runs a line of Podwire."""
     podwire = Podwire(tmp_path, f"early{os.getpid()}")
     command = [sys.executable, "-c", PROGRAM, "up", "--name", podwire.name, *UP]
@@ -150,7 +152,7 @@ sys.exit(main())
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can become somebody else")
 @pytest.mark.parametrize("verb", ["up", *ASKING])
-def test_the_home_of_somebody_else(tmp_path: Path, verb: str) -> None:
+def test_a_home_owned_by_another_user_gives_a_one_line_error(tmp_path: Path, verb: str) -> None:
     podwire = Podwire(tmp_path, "theirs")
     (tmp_path / "theirs" / "pki").mkdir(parents=True)
     tmp_path.chmod(0o700)
@@ -206,7 +208,7 @@ sys.exit(main())
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="root has no limit, and only root can be others")
 @pytest.mark.parametrize("processes", [1, 2, 3, 5])
-def test_too_few_processes_are_told_at_once(processes: int) -> None:
+def test_a_process_limit_that_is_too_low_is_reported_immediately(processes: int) -> None:
     with tempfile.TemporaryDirectory(prefix="pw-") as home:
         podwire = Podwire(Path(home), f"few{os.getpid()}")
         argv = [sys.executable, "-c", LIMITED, str(processes), "up", "--name", podwire.name]
@@ -220,7 +222,7 @@ def test_too_few_processes_are_told_at_once(processes: int) -> None:
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can mount a small file system")
 @pytest.mark.parametrize("size", ["16k", "400k"])
-def test_a_disk_that_is_full_at_the_start_is_told_at_once(tmp_path: Path, size: str) -> None:
+def test_a_full_disk_at_startup_is_reported_immediately(tmp_path: Path, size: str) -> None:
     mount = ["mount", "-t", "tmpfs", "-o", f"size={size}", "tmpfs", str(tmp_path)]
     if subprocess.run(mount, capture_output=True, check=False).returncode:
         pytest.skip("this container cannot mount")

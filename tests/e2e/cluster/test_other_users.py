@@ -188,7 +188,7 @@ def test_all_other_ports_are_closed(shared: Podwire) -> None:
     check_ports(shared)
 
 
-def test_an_open_cluster_goes_on_and_lets_others_in(shared: Podwire) -> None:
+def test_a_cluster_resumed_with_open_accepts_other_users(shared: Podwire) -> None:
     shared.podwire("stop")
     start(shared, "--open")
     assert "web" in shared.kubectl("get", "deployments", "-o", "name").out

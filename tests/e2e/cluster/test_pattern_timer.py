@@ -23,5 +23,5 @@ sys.modules["slow"] = Slow()  # deleted when the interpreter has ended
 """
 
 
-def test_it_does_not_kill_a_process_that_ends_slowly() -> None:
+def test_the_timer_does_not_kill_a_process_that_exits_slowly() -> None:
     subprocess.run((sys.executable, "-c", PROGRAM), check=True)

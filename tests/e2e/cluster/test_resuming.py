@@ -98,7 +98,7 @@ def stored(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stored]:
     assert [name for name in left if made.podwire.name in name] == []
 
 
-def test_a_killed_cluster_goes_on_and_says_so(stored: Stored) -> None:
+def test_a_killed_cluster_resumes_and_reports_it(stored: Stored) -> None:
     stored.kill(signal.SIGKILL)
     assert (
         f"Cluster {stored.podwire.name!r} {RESUMES}" in stored.podwire.podwire("up", *stored.up).out
@@ -131,7 +131,7 @@ def test_stop_keeps_and_start_continues(stored: Stored) -> None:
     stored.works_as_before()
 
 
-def test_a_cluster_that_ended_by_itself_goes_on(stored: Stored) -> None:
+def test_a_cluster_resumes_after_its_ttl_expired(stored: Stored) -> None:
     stored.podwire.podwire("stop")
     stored.podwire.podwire("start", "--ttl", "2s")
     pid = stored.supervisor()

@@ -115,7 +115,7 @@ def test_a_cluster_runs_a_pod_with_the_tuning_off(home: Path, tmp_path: Path) ->
 
 
 @pytest.mark.parametrize("cache", ["/dev/null", "relative"])
-def test_a_cluster_starts_and_ends_without_a_cache_folder(home: Path, cache: str) -> None:
+def test_a_cluster_starts_and_stops_without_a_cache_directory(home: Path, cache: str) -> None:
     podwire = Podwire(home, f"t{os.getpid()}")
     podwire.env["XDG_CACHE_HOME"] = cache
     podwire.podwire("up", "--nodes", "1", "--detach")

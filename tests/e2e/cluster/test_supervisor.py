@@ -200,7 +200,7 @@ def test_a_node_leaves_although_the_caller_does_not_wait(tmp_path: Path) -> None
     supervise(tmp_path, idle_child, story)
 
 
-def test_a_role_that_is_healed_twice_at_once_starts_once(
+def test_a_component_healed_twice_concurrently_starts_once(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     started: list[str] = []
@@ -238,7 +238,7 @@ def test_each_crash_is_waited_after_for_longer_unless_the_role_was_stable(
     assert waits == [0.1, 0.2, 0.1]
 
 
-def test_a_role_that_was_stable_is_restarted_at_once(
+def test_a_component_that_was_stable_restarts_immediately(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(supervisor_module, "STABLE_AFTER_S", 0.0)
@@ -285,7 +285,7 @@ def test_bad_input_of_a_role_that_ran_is_a_crash_like_any_other(tmp_path: Path) 
     supervise(tmp_path, child, story)
 
 
-def test_a_role_that_always_crashes_the_same_way_ends_the_start(tmp_path: Path) -> None:
+def test_repeated_identical_crashes_of_a_component_abort_startup(tmp_path: Path) -> None:
     tries = tmp_path / "tries"
 
     async def crash(env: RoleEnv) -> None:
@@ -414,7 +414,7 @@ def test_a_fork_that_fails_is_one_roles_failure(
     supervise(tmp_path, idle_child, story)
 
 
-def test_an_error_before_a_role_has_a_log_is_told(tmp_path: Path) -> None:
+def test_an_error_before_a_component_opens_its_log_is_reported(tmp_path: Path) -> None:
     def broken_child(child: Child) -> int:
         raise ImportError("half a module")
 
@@ -442,7 +442,7 @@ def test_each_role_is_forked_after_its_own_preparations(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("error", [PodwireError("no plan"), UsageError("no plan"), KeyError("x")])
-def test_a_preparation_that_fails_ends_the_start(tmp_path: Path, error: Exception) -> None:
+def test_a_failed_preparation_step_aborts_startup(tmp_path: Path, error: Exception) -> None:
     def fail() -> None:
         raise error
 

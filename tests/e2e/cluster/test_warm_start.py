@@ -52,7 +52,9 @@ def test_nothing_is_left_of_a_process_that_was_killed(tmp_path: Path) -> None:
         time.sleep(0.05)
 
 
-def test_mistakes_are_told_as_by_a_first_start(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_warm_start_reports_the_same_errors_as_a_cold_start(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     with SyncCluster(nodes=1, dns=False), pytest.raises(PodwireError, match="kitten"):
         SyncCluster(network="kitten").__enter__()
     monkeypatch.setenv("LARGE", "x" * 130_000)  # too much for the other process

@@ -20,7 +20,7 @@ PRINT_PARENT = (
 )
 
 
-def test_it_ends_with_a_process_that_is_killed() -> None:
+def test_the_lifetime_expires_when_the_watched_process_is_killed() -> None:
     with subprocess.Popen([sys.executable, "-c", "input()"], stdin=subprocess.PIPE) as process:
         lifetime = Lifetime(parent=WatchedProcess(process.pid))
         assert lifetime.end_reason() is None
@@ -42,7 +42,7 @@ def test_the_parent_is_who_started_this_process() -> None:
     assert done.stdout == f"{os.getpid()}\n"
 
 
-def test_a_parent_that_has_ended_before_is_noticed() -> None:
+def test_a_parent_that_has_already_exited_is_detected() -> None:
     # The shell ends at once; what it leaves behind goes on when it is told.
     orphan = f"exec 3<&0; {{ read _; exec {sys.executable} -c '{PRINT_PARENT}'; }} <&3 2>&1 &"
     with subprocess.Popen(

@@ -52,7 +52,7 @@ async def podwire_etcd(
         await kill(process)
 
 
-async def test_it_says_that_it_is_ready_as_etcd_does(tmp_path: Path) -> None:
+async def test_the_server_logs_readiness_like_etcd(tmp_path: Path) -> None:
     port = free_port()
     url = f"http://127.0.0.1:{port}"
     flags = ("--listen-client-urls", url, "--heartbeat-interval=200", "--enable-v2")

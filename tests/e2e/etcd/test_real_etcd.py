@@ -87,7 +87,7 @@ def test_etcdctl_sees_what_flannel_and_the_api_server_wrote(
     assert sum("granted with TTL(86400s)" in text for text in ttls) == 2
 
 
-def test_the_cluster_goes_on_when_etcd_was_killed(cluster: Podwire, etcd: RealEtcd) -> None:
+def test_the_cluster_keeps_working_after_etcd_is_killed(cluster: Podwire, etcd: RealEtcd) -> None:
     port = cluster.get("service", "web")["spec"]["ports"][0]["nodePort"]
     url = f"http://{cluster.status()['nodes'][0]['underlay']}:{port}"
     etcd.kill()

@@ -222,7 +222,7 @@ def test_sigterm_stops_a_member_and_start_resumes_it(cluster: Cluster) -> None:
     wait_for("the page", cluster.page)
 
 
-def test_a_removed_machine_ends_and_cannot_resume(cluster: Cluster) -> None:
+def test_a_removed_machine_stops_and_cannot_resume(cluster: Cluster) -> None:
     a, c = cluster.a, cluster.c
     member = cluster.start(c, *PODWIRE, "machines", "join", a.ip, "--nodes", "0")
     cluster.until_healthy(c, member)
@@ -234,6 +234,6 @@ def test_a_removed_machine_ends_and_cannot_resume(cluster: Cluster) -> None:
     assert "removed" in resumed.err
 
 
-def test_down_on_the_first_machine_ends_all(cluster: Cluster) -> None:
+def test_down_on_the_first_machine_stops_all_machines(cluster: Cluster) -> None:
     cluster.a.podwire("down")
     wait_for("b has no files", lambda: not (cluster.b.disk / "podwire").exists())

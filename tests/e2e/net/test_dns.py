@@ -149,7 +149,7 @@ def test_policy_without_port_53_breaks_names(cluster: Podwire) -> None:
     wait_for("names are back", lambda: "Name:" in in_pod(cluster, "client", "nslookup", "db"))
 
 
-def test_wrong_corefile_ends_the_server_with_its_line(cluster: Podwire) -> None:
+def test_an_invalid_corefile_stops_the_server_with_the_line_number(cluster: Podwire) -> None:
     system = ("-n", "kube-system")
     patch = json.dumps({"data": {"Corefile": ".:53 {\n    frobnicate\n}\n"}})
     cluster.kubectl(*system, "patch", "configmap", "coredns", "-p", patch)

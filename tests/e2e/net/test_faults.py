@@ -165,7 +165,7 @@ def test_programs_and_slow_machines_are_shown_until_they_are_healed(cluster: Pod
     assert "slow" not in cluster.podwire("status").out
 
 
-def test_a_crash_ends_bgp_at_once_and_lasts_until_it_is_healed(cluster: Podwire) -> None:
+def test_a_crash_closes_bgp_sessions_immediately_and_lasts_until_healed(cluster: Podwire) -> None:
     crashed = node(cluster, "node-1")
     wait_for("BGP is up", lambda: "Established" in session(cluster, crashed["ip"]))
     cluster.podwire("crash", "node-1")
@@ -182,7 +182,7 @@ def test_a_crash_ends_bgp_at_once_and_lasts_until_it_is_healed(cluster: Podwire)
     assert cluster.node("node-1", "hostname").out == "node-1\n"
 
 
-def test_a_frozen_node_goes_on_and_one_without_power_starts_again(cluster: Podwire) -> None:
+def test_a_hung_node_resumes_and_a_powered_off_node_restarts(cluster: Podwire) -> None:
     before = node(cluster, "node-1")
     cluster.podwire("hang", "node-1")
     assert not pings(cluster, "node-0", before["ip"])

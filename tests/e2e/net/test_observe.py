@@ -178,7 +178,7 @@ def test_a_nodes_own_request_is_seen_after_masquerade(
     assert seen.count("127.0.0.1 > 127.0.0.1: ICMP echo request") == 2
 
 
-def test_a_capture_to_stdout_ends_after_so_many_packets(
+def test_a_capture_to_stdout_stops_at_the_packet_count(
     cluster: Podwire, web: dict[str, dict[str, Any]]
 ) -> None:
     if shutil.which("tcpdump") is None:
@@ -228,12 +228,12 @@ def test_a_place_that_is_not_there_is_named_in_one_line(
     assert not file.exists()
 
 
-def test_a_capture_onto_a_full_disk_ends_with_one_line(cluster: Podwire) -> None:
+def test_a_capture_to_a_full_disk_fails_with_a_one_line_error(cluster: Podwire) -> None:
     done = cluster.podwire("capture", "node-0", "eth0", "-w", "/dev/full", check=False)
     assert (done.code, done.err) == (1, "podwire: No space left on device\n")
 
 
-def test_a_capture_ends_with_its_interface(
+def test_a_capture_stops_when_its_interface_is_removed(
     cluster: Podwire, web: dict[str, dict[str, Any]], tmp_path: Path
 ) -> None:
     cluster.kubectl("run", "brief", "--image=nginx")
@@ -255,7 +255,7 @@ def trace(cluster: Podwire, *argv: str) -> str:
     return cluster.podwire("trace", *argv, check=False).out
 
 
-def test_a_trace_tells_the_way_of_a_service_connection_and_ends_with_its_answer(
+def test_a_trace_shows_the_path_of_a_service_connection_and_its_response(
     cluster: Podwire, web: dict[str, dict[str, Any]]
 ) -> None:
     client, server = web[CLIENT], web[SERVER]
@@ -277,7 +277,7 @@ def test_a_trace_tells_the_way_of_a_service_connection_and_ends_with_its_answer(
     assert short.splitlines()[-1].startswith(f"Result: response: SYN,ACK; {service}:80 is open")
 
 
-def test_a_trace_tells_why_there_is_no_connection(
+def test_a_trace_explains_why_a_connection_fails(
     cluster: Podwire, web: dict[str, dict[str, Any]]
 ) -> None:
     client, server = web[CLIENT], web[SERVER]
@@ -305,7 +305,7 @@ def test_a_trace_tells_why_there_is_no_connection(
     assert "Result: response: Connection refused" in udp
 
 
-def test_a_trace_tells_masquerade_at_a_node_port_and_pings_nodes(
+def test_a_trace_shows_masquerading_at_a_node_port_and_in_pings_to_nodes(
     cluster: Podwire, web: dict[str, dict[str, Any]]
 ) -> None:
     out = trace(cluster, "-v", "node-2", "node-0:31090")
@@ -376,7 +376,7 @@ def test_a_script_in_the_shell_s_input_runs_without_prompts(cluster: Podwire) ->
     assert (done.code, done.out, done.err) == (0, "", "")
 
 
-def test_ctrl_c_in_the_shell_ends_the_command_and_not_the_shell(cluster: Podwire) -> None:
+def test_ctrl_c_interrupts_the_command_but_not_the_shell(cluster: Podwire) -> None:
     command = [
         sys.executable,
         "-m",

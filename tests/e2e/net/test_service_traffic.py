@@ -169,7 +169,7 @@ def test_udp_passes_by_cluster_ip_and_by_node_port(
         assert answers[0] in expected
 
 
-def test_a_service_without_endpoints_is_refused_everywhere(
+def test_a_service_without_endpoints_refuses_connections_from_everywhere(
     cluster: Podwire, pods: dict[str, dict[str, Any]]
 ) -> None:
     url = f"http://{cluster_ip(cluster, 'lonely')}"

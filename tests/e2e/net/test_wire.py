@@ -89,7 +89,7 @@ def inner_packets(text: str) -> list[str]:
     return re.findall(r"vni 1\n(IP .*\n .*)", text)
 
 
-def test_flows_have_source_ports_of_their_own_within_the_range_of_linux(
+def test_flows_use_different_source_ports_within_the_linux_range(
     cluster: Podwire, web: dict[str, dict[str, Any]], tmp_path: Path
 ) -> None:
     there = web["node-1"]["status"]["podIP"]

@@ -146,7 +146,9 @@ def test_an_exhausted_pool_lends_between_nodes_until_nothing_is_left(cluster: Ca
     until_clean(cluster)
 
 
-def test_strict_affinity_and_a_limit_of_blocks_refuse_with_calico_s_words(cluster: Calico) -> None:
+def test_strict_affinity_and_the_block_limit_fail_with_calico_error_messages(
+    cluster: Calico,
+) -> None:
     cluster.apply(pool("strict", "172.23.0.0/28", blockSize=30))
     strict = {"cni.projectcalico.org/ipv4pools": '["strict"]'}
     # A limit needs strict affinity; it counts the blocks of the pools a pod may have.

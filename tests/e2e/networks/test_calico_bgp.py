@@ -309,7 +309,7 @@ def test_a_password_of_a_secret_lets_in_only_who_knows_it(cluster: Calico, route
     cluster.kubectl("delete", "bgppeers.crd.projectcalico.org", "router")
 
 
-def test_nodes_each_of_an_as_of_their_own_speak_ebgp(cluster: Calico, pods: dict[str, str]) -> None:
+def test_nodes_with_different_as_numbers_use_ebgp(cluster: Calico, pods: dict[str, str]) -> None:
     to_b = mesh("a", "b")[0]
     for number, node in enumerate(NODES, 65001):
         set_bgp(cluster, node, asNumber=number)

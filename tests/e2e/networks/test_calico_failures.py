@@ -109,7 +109,7 @@ def tunnel_address(cluster: Calico, node: str) -> str:
     return found.group(1) if found else ""
 
 
-def test_a_killed_node_comes_back_with_its_block_and_nobody_else_notices(
+def test_a_killed_node_returns_with_its_block_without_affecting_other_sessions(
     cluster: Calico, pods: dict[str, str]
 ) -> None:
     until_meshed(cluster, "a")
@@ -201,7 +201,7 @@ def test_a_locked_datastore_wires_no_pod_until_it_is_unlocked(cluster: Calico) -
 
 
 @pytest.mark.usefixtures("pods")
-def test_garbage_on_its_sockets_ends_those_connections_only(cluster: Calico) -> None:
+def test_garbage_on_bird_sockets_closes_only_those_connections(cluster: Calico) -> None:
     until_meshed(cluster, "a")
     before = cluster.protocols("a")
     rng = random.Random(4)
@@ -236,7 +236,7 @@ def test_garbage_on_its_sockets_ends_those_connections_only(cluster: Calico) -> 
 
 
 @pytest.mark.usefixtures("pods")
-def test_a_peer_that_never_answers_holds_nobody_up(cluster: Calico) -> None:
+def test_an_unresponsive_peer_does_not_affect_other_sessions(cluster: Calico) -> None:
     until_meshed(cluster, "a")
     before = cluster.protocols("a")
     with socket.create_server(("127.0.113.1", 0)) as silent:
@@ -289,7 +289,7 @@ REFUSED = [
 
 
 @pytest.mark.parametrize(("document", "named"), REFUSED, ids=lambda value: str(value)[:24])
-def test_calicoctl_refuses_what_makes_no_sense_and_names_it(
+def test_calicoctl_rejects_invalid_resources_and_names_the_problem(
     cluster: Calico, document: dict[str, object], named: str
 ) -> None:
     text = json.dumps({"apiVersion": "projectcalico.org/v3", **document})
@@ -312,7 +312,7 @@ BAD_FIELDS = [
 
 
 @pytest.mark.parametrize(("fields", "named"), BAD_FIELDS, ids=lambda value: str(value)[:24])
-def test_a_bad_cluster_file_is_refused_by_the_field(
+def test_a_bad_cluster_file_is_rejected_by_the_field(
     home: Path, tmp_path: Path, fields: dict[str, object], named: str
 ) -> None:
     path = tmp_path / "c.yaml"

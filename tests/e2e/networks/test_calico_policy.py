@@ -169,7 +169,7 @@ def test_an_ip_block_lets_the_outside_in_through_a_node_port_but_for_its_excepti
 
 
 @pytest.mark.usefixtures("policies")
-def test_egress_is_closed_at_the_sender_and_established_connections_go_on(
+def test_egress_policy_applies_at_the_sender_and_keeps_established_connections(
     cluster: Calico, pods: dict[str, str]
 ) -> None:
     talk = Conversation(cluster, "foe", pods["web-c"])
@@ -232,7 +232,7 @@ def test_a_global_policy_of_calicoctl_decides_by_order_before_kubernetes_policie
     until(cluster, "foe", pods["web-c"], True)
 
 
-def test_pods_leave_the_cluster_by_their_node_s_address_if_the_pool_says_so(
+def test_outgoing_pod_traffic_is_masqueraded_if_the_pool_sets_nat_outgoing(
     cluster: Calico, pods: dict[str, str], tmp_path: Path
 ) -> None:
     if shutil.which("tcpdump") is None:
@@ -296,7 +296,7 @@ def resources(cluster: Calico) -> Iterator[Callable[..., None]]:
     cluster.calicoctl("delete", "-f", "-", "--skip-not-exists", stdin=documents)
 
 
-def test_network_sets_stand_for_addresses_where_their_namespace_reaches(
+def test_network_sets_match_addresses_within_their_namespace_scope(
     cluster: Calico, pods: dict[str, str], resources: Callable[..., None]
 ) -> None:
     nets, labels = [f"{pods['friend']}/32"], {"who": "known"}
@@ -327,7 +327,7 @@ def test_network_sets_stand_for_addresses_where_their_namespace_reaches(
     until(cluster, "friend", pods["web-a"], False)
 
 
-def test_icmp_and_accounts_are_told_apart(
+def test_rules_match_on_icmp_and_service_accounts(
     cluster: Calico, pods: dict[str, str], resources: Callable[..., None]
 ) -> None:
     def pings(who: str) -> bool:

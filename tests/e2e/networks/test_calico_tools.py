@@ -97,7 +97,7 @@ def test_nodes_have_the_command_birdc(calico: Podwire) -> None:
 
 
 @pytest.mark.skipif(BIRDC is None, reason=bgp_peers.NO_BIRD2)
-def test_a_table_is_dumped_where_the_readme_says(calico: Podwire) -> None:
+def test_mrt_dump_writes_the_table_to_the_documented_path(calico: Podwire) -> None:
     assert birdc(calico, 0, "mrt", "dump", "table", '"master"', "to", '"/tmp/table.mrt"') == []
     assert "/tmp/table.mrt" in calico.node("kube-0", "ls", "/tmp/table.mrt").out
     assert any(path.stat().st_size for path in calico.home.rglob("kube-0/tmp/table.mrt"))

@@ -44,7 +44,7 @@ def stopped(pid: int) -> Iterator[None]:
         os.kill(pid, signal.SIGCONT)
 
 
-def test_nodes_keep_their_routes_without_etcd_and_tell_who_failed(podwire: Podwire) -> None:
+def test_nodes_keep_their_routes_without_etcd_and_report_failed_members(podwire: Podwire) -> None:
     podwire.kubectl("create", "deployment", "web", "--image=nginx", "--replicas=3")
     podwire.kubectl("rollout", "status", "deployment/web", "--timeout=60s")
     pods = {pod["spec"]["nodeName"]: pod for pod in podwire.get("pods")["items"]}

@@ -57,7 +57,7 @@ def pods_by_node(podwire: Podwire) -> dict[str, tuple[str, str]]:
     }
 
 
-def test_the_example_s_pods_ping_each_other_and_a_trace_says_why(
+def test_pods_of_the_example_network_ping_each_other_and_a_trace_explains_the_path(
     home: Path, tmp_path: Path
 ) -> None:
     with cluster_of(home, "static", EXAMPLE, metadata_of(EXAMPLE, tmp_path)) as podwire:

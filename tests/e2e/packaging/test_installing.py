@@ -152,7 +152,9 @@ def test_without_kubectl_the_demo_works_and_up_and_doctor_agree(python: Path, ho
     assert f"ok kubectl {advice}" in " ".join(doctor.stdout.split())
 
 
-def test_old_names_are_there_where_nobody_else_has_them(python: Path, project: Path) -> None:
+def test_old_package_names_work_unless_another_package_has_them(
+    python: Path, project: Path
+) -> None:
     program = """
 import emulator.net.stack.kernel, podwire.emulator.net.stack.kernel
 assert emulator.net.stack.kernel is podwire.emulator.net.stack.kernel

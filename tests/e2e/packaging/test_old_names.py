@@ -107,7 +107,9 @@ for statement in ("import emulator.nothing", "from emulator.netstack.packet impo
 
 
 @pytest.mark.parametrize("init", [True, False])
-def test_a_folder_of_somebody_else_keeps_its_name(tmp_path: Path, *, init: bool) -> None:
+def test_a_user_package_takes_precedence_over_an_old_package_name(
+    tmp_path: Path, *, init: bool
+) -> None:
     theirs = tmp_path / "agents"
     theirs.mkdir()
     (theirs / "mine.py").write_text("OWNER = 'somebody else'\n")

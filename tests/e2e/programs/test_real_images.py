@@ -212,7 +212,7 @@ def test_a_loaded_image_replaces_a_built_in_one_with_its_layers_merged(
     assert output(cluster, "mine") == "/srv/dir /srv/kept /srv/dir/new\nnew\n1777\n"
 
 
-def test_a_pod_has_what_its_manifest_says(cluster: UserPodwire) -> None:
+def test_a_pod_is_configured_according_to_its_manifest(cluster: UserPodwire) -> None:
     script = "id -u; hostname; pwd; echo $NODE; /scripts/greet you; cat /scratch/a; touch /srv/x"
     said = cluster.kubectl("exec", "shop", "--", "sh", "-c", script, check=False)
     node = cluster.kubectl("get", "pod", "shop", "-o", "jsonpath={.spec.nodeName}").out
@@ -333,7 +333,7 @@ def test_files_are_copied(cluster: UserPodwire) -> None:
     assert (cluster.home / "out").read_text() == "some text"
 
 
-def test_a_program_ends_as_it_wants_and_is_started_again(cluster: UserPodwire) -> None:
+def test_a_program_exits_with_its_status_and_message_and_is_restarted(cluster: UserPodwire) -> None:
     def state() -> dict[str, Any]:
         found: dict[str, Any] = cluster.get("pod", "polite")["status"]["containerStatuses"][0]
         return found
@@ -415,7 +415,7 @@ def test_a_persistent_volume_outlives_its_pods(cluster: UserPodwire) -> None:
         cluster.kubectl("delete", "pod", "writer")
 
 
-def test_a_program_with_more_memory_than_its_limit_ends(cluster: UserPodwire) -> None:
+def test_a_program_that_exceeds_its_memory_limit_is_oom_killed(cluster: UserPodwire) -> None:
     limit = {"limits": {"memory": "20Mi"}}
     small = pod("small", "tools:1", "sleep", "1000", resources=limit)
     # It keeps what it has read last.
@@ -473,7 +473,7 @@ def test_only_allowed_folders_of_the_machine_are_mounted(cluster: UserPodwire) -
     cluster.kubectl("delete", "pod", *paths)
 
 
-def test_what_cannot_run_says_why_and_leaves_nothing(cluster: UserPodwire) -> None:
+def test_a_container_that_cannot_run_reports_why_and_leaves_no_files(cluster: UserPodwire) -> None:
     wrong = pod("wrong", "tools:1", "no-such-program", restartPolicy="Never")
     never = pod("never", "unknown:1")
     apply(cluster, wrong, never)

@@ -166,7 +166,7 @@ async def test_faults_stop_all_processes_and_the_program_returns(
     assert not state_of(file)
 
 
-async def test_a_block_that_ends_during_a_hang_leaves_nothing(
+async def test_leaving_the_context_during_a_hang_stops_the_program(
     running: Cluster, tmp_path: Path
 ) -> None:
     file = tmp_path / "written"

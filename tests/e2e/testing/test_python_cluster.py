@@ -280,7 +280,7 @@ async def test_a_program_of_this_machine_is_a_pod(running: Cluster, tmp_path: Pa
         await running.get("pod/files")
 
 
-async def test_mistakes_are_told(running: Cluster) -> None:
+async def test_usage_errors_are_reported(running: Cluster) -> None:
     for attempt, said in (
         (running.wait("web"), "expected KIND/NAME, such as deployment/web"),
         (running.wait("pod/web", "happy"), "cannot wait for 'happy'"),
@@ -368,7 +368,7 @@ def test_plain_code_has_the_same_cluster(running: Cluster) -> None:
 
 
 @pytest.mark.podwire(nodes=2, dns=False)
-def test_a_loop_that_ends_after_a_command_leaves_no_connection_open(podwire_cluster) -> None:
+def test_closing_the_event_loop_after_exec_leaves_no_connection_open(podwire_cluster) -> None:
     """The command's WebSocket is still shutting down TLS when ``exec`` returns."""
     asyncio.run(set_scene(podwire_cluster))
     with warnings.catch_warnings(record=True) as caught:

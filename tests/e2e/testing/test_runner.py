@@ -110,7 +110,9 @@ async def test_containers_share_the_network_and_nothing_else(containers: Contain
     assert "10.2.1.5/24" in address
 
 
-async def test_more_programs_run_in_a_container_until_it_ends(containers: Containers) -> None:
+async def test_exec_runs_more_programs_in_a_container_until_it_exits(
+    containers: Containers,
+) -> None:
     first, said = await containers.start("run", "sleep", "1000", sandbox="pod", mounts=[PROC])
     assert await containers.output("exec", "cat", "/proc/1/comm", pid=first) == ("sleep\n", 0)
     second, also = await containers.start("exec", "sleep", "1000", pid=first)
@@ -140,7 +142,7 @@ async def test_a_program_has_a_terminal(containers: Containers) -> None:
     assert (said, code) == ("/dev/pts/0\r\n", 0)
 
 
-async def test_what_cannot_start_says_why(containers: Containers) -> None:
+async def test_a_failed_start_reports_the_reason(containers: Containers) -> None:
     with pytest.raises(RunnerError, match="no-such-program: No such file") as raised:
         await containers.start("run", "no-such-program", sandbox="pod")
     assert raised.value.errno == 2
@@ -177,7 +179,7 @@ async def test_requests_wait_while_the_runner_is_busy(containers: Containers) ->
 
 
 @pytest.mark.parametrize("is_answered", [False, True])
-async def test_a_program_ends_if_nobody_waits_for_its_start(
+async def test_a_program_is_stopped_if_its_start_is_cancelled(
     containers: Containers, *, is_answered: bool
 ) -> None:
     """Its pipe ends with it, and no exit is told that nobody knows of."""
@@ -204,7 +206,7 @@ async def test_a_program_ends_if_nobody_waits_for_its_start(
     os.close(said)
 
 
-async def test_what_is_too_long_to_be_sent_says_so(containers: Containers) -> None:
+async def test_an_oversized_argument_list_is_reported(containers: Containers) -> None:
     with pytest.raises(RunnerError, match="argument list too long"):
         await containers.start("run", "echo", "x" * (1 << 20), sandbox="pod")
 
@@ -214,7 +216,7 @@ def children() -> set[str]:
     return {*Path(f"/proc/self/task/{os.getpid()}/children").read_text().split()}
 
 
-async def test_a_network_that_nobody_waits_for_leaves_no_runner() -> None:
+async def test_cancelled_network_setup_leaves_no_runner_process() -> None:
     """Whenever its making is given up; the next one is made as ever."""
     skip_without_namespaces()
     before = children()

@@ -203,7 +203,7 @@ async def test_a_server_that_fails_is_unavailable_until_it_answers(place: Place)
     assert (await place.ask("GET", FLUNDERS))[0] == 200
 
 
-async def test_certificates_are_checked_unless_told_otherwise(place: Place) -> None:
+async def test_certificates_are_verified_unless_verification_is_disabled(place: Place) -> None:
     wrong = place.service(caBundle=base64.b64encode(place.foreign).decode())
     await place.ask("POST", SERVICES, json=wrong)
     found = await place.condition("FailedDiscoveryCheck")

@@ -64,7 +64,7 @@ async def test_a_watch_over_websocket_has_one_message_for_each_event(
         assert resumed["object"]["metadata"]["name"] == "after"
 
 
-async def test_a_watch_over_websocket_ends_with_its_server(tmp_path: Path) -> None:
+async def test_a_websocket_watch_closes_when_the_server_stops(tmp_path: Path) -> None:
     async with api_server(tmp_path) as world:
         session = session_with(world, Authorization=f"Bearer {TOKEN}")
         socket = await session.ws_connect(f"{MAPS}?watch=1&fieldSelector=metadata.name=x")

@@ -134,7 +134,7 @@ async def test_resources_of_calico_are_found_after_a_restart(
         ),
     ],
 )
-async def test_kubectl_is_refused_what_calicoctl_is(
+async def test_kubectl_is_subject_to_the_same_validation_as_calicoctl(
     tmp_path: Path, etcd: EtcdClient, spec: str, said: str
 ) -> None:
     async with cluster(tmp_path, etcd) as world:
@@ -149,7 +149,7 @@ async def test_kubectl_is_refused_what_calicoctl_is(
         )
 
 
-async def test_a_pool_keeps_its_range_whoever_patches_it(tmp_path: Path, etcd: EtcdClient) -> None:
+async def test_a_patch_cannot_change_the_range_of_a_pool(tmp_path: Path, etcd: EtcdClient) -> None:
     async with cluster(tmp_path, etcd) as world:
         await world.ok("apply", "-f", "-", stdin=POOL)
         patch = ("patch", "ippool", "extra", "--type=merge", "-p")
@@ -169,7 +169,9 @@ async def test_a_pool_keeps_its_range_whoever_patches_it(tmp_path: Path, etcd: E
         await world.ok("delete", "ippool", "extra")
 
 
-async def test_kubectl_hears_of_what_nobody_enforces(tmp_path: Path, etcd: EtcdClient) -> None:
+async def test_kubectl_reports_calico_features_that_are_not_enforced(
+    tmp_path: Path, etcd: EtcdClient
+) -> None:
     manifest = """
 apiVersion: crd.projectcalico.org/v1
 kind: HostEndpoint
@@ -217,7 +219,7 @@ async def test_what_others_leave_below_calico_s_root_hides_nothing(
         assert "extra" in await world.ok("get", "ippools")
 
 
-async def test_a_name_is_made_up_for_what_is_judged(tmp_path: Path, etcd: EtcdClient) -> None:
+async def test_generate_name_is_applied_before_validation(tmp_path: Path, etcd: EtcdClient) -> None:
     async with cluster(tmp_path, etcd) as world:
         endpoint = {
             "apiVersion": "crd.projectcalico.org/v1",

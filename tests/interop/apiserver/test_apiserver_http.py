@@ -116,7 +116,7 @@ async def test_errors_are_statuses_byte_for_byte(client: Client) -> None:
         assert (status, body["reason"], body["code"]) == (code, reason, code), path
 
 
-async def test_bodies_are_refused_by_type_size_and_shape(client: Client) -> None:
+async def test_bodies_are_rejected_by_type_size_and_shape(client: Client) -> None:
     async def post(data: bytes, media: str = "application/json") -> tuple[int, str]:
         status, body = await client.json(
             "POST", MAPS, data=io.BytesIO(data), headers={"Content-Type": media}
@@ -166,7 +166,7 @@ async def test_only_known_users_get_in(client: Client) -> None:
         assert answer.status == 200
 
 
-async def test_garbage_on_the_socket_ends_that_connection_only(client: Client) -> None:
+async def test_garbage_on_the_socket_closes_only_that_connection(client: Client) -> None:
     loop = asyncio.get_running_loop()
     for data in (b"\x16\x03\x01\xff\xff", b"GET / HTTP/1.1\r\n\r\n", b"\0" * 5000):
         raw = socket.create_connection(("127.0.0.1", client.world.port))
@@ -213,7 +213,7 @@ async def test_watch_list_sends_what_is_there_then_a_bookmark(client: Client) ->
         assert await stream.named() == ("ADDED", "b")
 
 
-async def test_too_old_and_too_new_versions_are_told(client: Client) -> None:
+async def test_too_old_and_too_new_resource_versions_are_reported(client: Client) -> None:
     for i in range(3):
         await client.put_map("a", n=str(i))
     async with client.watch(MAPS, resourceVersion="1", timeoutSeconds="5") as stream:
@@ -232,7 +232,7 @@ async def test_too_old_and_too_new_versions_are_told(client: Client) -> None:
         assert obj["message"].startswith("too old resource version: 2 (")
 
 
-async def test_a_watch_ends_in_order_with_its_server(tmp_path: Path) -> None:
+async def test_a_watch_closes_cleanly_when_the_server_stops(tmp_path: Path) -> None:
     """It would otherwise be waited for, and then be cut off."""
     async with contextlib.AsyncExitStack() as stack:
         async with api_server(tmp_path) as world:
@@ -339,7 +339,7 @@ async def test_binding_eviction_and_finalizers(client: Client) -> None:
     assert (await client.json("GET", f"{MAPS}/k"))[0] == 404
 
 
-async def test_a_namespace_ends_when_its_finalizer_goes(client: Client) -> None:
+async def test_a_namespace_is_deleted_when_its_finalizer_is_removed(client: Client) -> None:
     await client.json("POST", "/api/v1/namespaces", json={"metadata": {"name": "n"}})
     _, shown = await client.json("DELETE", "/api/v1/namespaces/n")
     assert shown["status"]["phase"] == "Terminating"
@@ -420,7 +420,9 @@ async def test_a_body_of_any_size_is_passed_on_to_a_node(client: Client) -> None
             assert (answer.status, await answer.text()) == (404, "404: Not Found")
 
 
-async def test_components_and_groups_are_told_as_they_are(client: Client) -> None:
+async def test_component_statuses_and_api_services_report_their_actual_state(
+    client: Client,
+) -> None:
     _, found = await client.json("GET", "/api/v1/componentstatuses")
     health = {each["metadata"]["name"]: each["conditions"][0]["status"] for each in found["items"]}
     assert health == {"controller-manager": "True", "scheduler": "True", "etcd-0": "True"}

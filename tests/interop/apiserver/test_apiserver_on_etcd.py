@@ -117,7 +117,7 @@ async def test_of_many_who_update_one_version_one_wins(tmp_path: Path, etcd: Etc
         assert len(final["metadata"]["annotations"]) == 4
 
 
-async def test_services_made_at_once_never_share_a_port_or_address(
+async def test_services_created_concurrently_never_share_a_port_or_address(
     tmp_path: Path, etcd: EtcdClient
 ) -> None:
     async with (

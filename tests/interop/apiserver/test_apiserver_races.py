@@ -90,7 +90,9 @@ def with_data(value: bytes, text: str) -> bytes:
     return json.dumps(obj).encode()
 
 
-async def test_the_last_finalizer_goes_even_if_somebody_writes_in_between(setup: Setup) -> None:
+async def test_removing_the_last_finalizer_deletes_the_object_despite_a_concurrent_write(
+    setup: Setup,
+) -> None:
     meta = {"name": "m", "finalizers": ["x.example/y"]}
     await setup.objects.create(MAPS, {"metadata": meta}, "default")
     await setup.objects.delete(MAPS, "default", "m", DeleteOptions())
@@ -108,7 +110,9 @@ async def test_the_last_finalizer_goes_even_if_somebody_writes_in_between(setup:
     assert KEY not in setup.store.data
 
 
-async def test_an_object_others_removed_is_not_found_and_holds_nobody_up(setup: Setup) -> None:
+async def test_an_externally_removed_object_is_not_found_and_does_not_block_reads(
+    setup: Setup,
+) -> None:
     """The newest revision of etcd may be of a key this server does not follow."""
     await setup.objects.create(MAPS, {"metadata": {"name": "m"}}, "default")
 
@@ -201,7 +205,7 @@ async def test_a_bookmark_never_overtakes_an_event(
     assert order == sorted(order)
 
 
-async def test_a_watch_that_fell_behind_is_told_so_and_ends(setup: Setup) -> None:
+async def test_a_watch_that_falls_behind_gets_an_expired_error_and_closes(setup: Setup) -> None:
     written: list[bytes] = []
 
     class Stream:
@@ -275,7 +279,7 @@ async def test_an_address_of_a_write_that_was_cut_off_is_not_given_twice(setup: 
         await setup.objects.create(services, {"metadata": {"name": "b"}, "spec": spec}, "default")
 
 
-async def test_several_clients_can_apply_a_new_object_at_once(tmp_path: Path) -> None:
+async def test_several_clients_can_apply_a_new_object_concurrently(tmp_path: Path) -> None:
     async def apply(session: aiohttp.ClientSession, manager: str) -> int:
         async with session.patch(
             "/api/v1/namespaces/default/configmaps/m",

@@ -38,7 +38,7 @@ async def ask(
         return answer.status, json.loads(await answer.read())
 
 
-async def test_kubectl_binds_asks_and_is_refused(world: World) -> None:
+async def test_kubectl_creates_bindings_checks_access_and_is_denied(world: World) -> None:
     await world.ok("create", "role", "reader", "--verb=get,list", "--resource=configmaps")
     await world.ok("create", "rolebinding", "jane", "--role=reader", "--user=jane")
     await world.ok("create", "configmap", "m")
@@ -69,7 +69,7 @@ async def test_kubectl_binds_asks_and_is_refused(world: World) -> None:
     assert f': RBAC: role.{GROUP} "writer" not found' in error
 
 
-async def test_who_may_not_impersonate_is_told_so(world: World) -> None:
+async def test_impersonation_without_permission_is_forbidden(world: World) -> None:
     code, token = await ask(
         world, "POST", "/api/v1/namespaces/default/serviceaccounts",
         {"metadata": {"name": "bot"}},
@@ -95,7 +95,7 @@ async def test_who_may_not_impersonate_is_told_so(world: World) -> None:
     assert (await ask(world, "GET", "/api/v1/nodes", **bot))[0] == 200
 
 
-async def test_reviews_tell_the_truth_about_others(world: World) -> None:
+async def test_access_and_token_reviews_give_correct_results_for_other_users(world: World) -> None:
     await world.ok("create", "clusterrolebinding", "v", "--clusterrole=system:node", "--group=dev")
     asked = {"verb": "list", "resource": "pods", "namespace": "default"}
     spec: dict[str, Any] = {"user": "ann", "groups": ["dev"], "resourceAttributes": asked}

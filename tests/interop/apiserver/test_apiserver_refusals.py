@@ -94,7 +94,7 @@ async def test_keys_of_config_maps_are_no_way_up(session: aiohttp.ClientSession)
         assert (code, said["reason"]) == (422, "Invalid"), key
 
 
-async def test_a_secret_that_is_not_base64_is_refused(session: aiohttp.ClientSession) -> None:
+async def test_a_secret_that_is_not_base64_is_rejected(session: aiohttp.ClientSession) -> None:
     body = {"metadata": {"name": "s"}, "data": {"a": "b"}}
     code, said = await ask(session, "POST", f"{CORE}/secrets", body)
     assert code == 400
@@ -112,7 +112,9 @@ async def test_an_absurd_quantity_costs_nothing(
     assert code in (201, 400, 422), said
 
 
-async def test_strangers_are_told_by_name_what_they_may_not(world: World) -> None:
+async def test_anonymous_requests_are_forbidden_with_the_user_name_in_the_error(
+    world: World,
+) -> None:
     """--anonymous-auth is on: who shows nothing is system:anonymous, who shows rubbish nobody."""
     async with aiohttp.ClientSession(
         world.url, connector=aiohttp.TCPConnector(ssl=False)

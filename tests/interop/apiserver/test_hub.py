@@ -210,7 +210,7 @@ async def test_a_heartbeat_does_not_wait_longer_than_its_kubelet(
     writer.close()
 
 
-async def test_a_watch_ends_when_the_server_has_lost_events(
+async def test_a_watch_expires_when_the_server_has_lost_events(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     store, is_broken = MemoryStore(), asyncio.Event()
@@ -310,7 +310,7 @@ async def test_a_slow_hub_is_dropped(
 
 
 @pytest.mark.parametrize("data", [b"\xff\xff\xff\xff", frame(99, 0), frame(Call.READ, 0), frame()])
-async def test_an_invalid_call_ends_only_its_connection(machine: Machine, data: bytes) -> None:
+async def test_an_invalid_call_closes_only_its_connection(machine: Machine, data: bytes) -> None:
     broken = await Upstream.connect(machine.hub.server)
     broken._writer.write(data)
     await broken.run()

@@ -122,7 +122,9 @@ async def shown(bird: Bird, command: str, text: str, *, there: bool = True) -> N
 
 @needs_bird2
 @pytest.mark.parametrize(("ours", "theirs"), [(False, "passive on;"), (True, "")])
-async def test_routes_both_ways_whoever_connects(bird: Bird, ours: bool, theirs: str) -> None:
+async def test_routes_are_exchanged_whichever_side_connects(
+    bird: Bird, ours: bool, theirs: str
+) -> None:
     bird.config.write_text(their_config(theirs))
     bird.start()
     async with running(config(peer(passive=ours))) as daemon:
@@ -143,7 +145,7 @@ async def test_routes_both_ways_whoever_connects(bird: Bird, ours: bool, theirs:
 
 
 @needs_bird2
-async def test_both_connecting_at_once_settle_on_one_session(bird: Bird) -> None:
+async def test_a_connection_collision_results_in_one_session(bird: Bird) -> None:
     async with running(config()) as daemon:
         bird.start()
         await learned(daemon, "192.168.2.0/26")
@@ -169,7 +171,7 @@ async def test_route_refresh_both_ways(bird: Bird) -> None:
 
 
 @needs_bird2
-async def test_bird_killed_and_started_again_keeps_its_routes_meanwhile(bird: Bird) -> None:
+async def test_routes_of_a_killed_bird_are_kept_during_graceful_restart(bird: Bird) -> None:
     bird.config.write_text(their_config("graceful restart on;"))
     bird.start()
     async with running(config()) as daemon:
@@ -187,7 +189,7 @@ async def test_bird_killed_and_started_again_keeps_its_routes_meanwhile(bird: Bi
 
 
 @needs_bird2
-async def test_bird_that_is_stopped_in_order_loses_its_routes_at_once(bird: Bird) -> None:
+async def test_routes_of_a_cleanly_stopped_bird_are_removed_immediately(bird: Bird) -> None:
     bird.config.write_text(their_config("graceful restart on;"))
     bird.start()
     async with running(config()) as daemon:
@@ -278,7 +280,9 @@ async def test_md5_with_the_right_password_and_with_a_wrong_one(bird: Bird) -> N
 
 @needs_bird2
 @pytest.mark.parametrize(("ours", "theirs"), [(False, "passive on;"), (True, "")])
-async def test_ttl_security_whoever_connects(bird: Bird, ours: bool, theirs: str) -> None:
+async def test_ttl_security_works_whichever_side_connects(
+    bird: Bird, ours: bool, theirs: str
+) -> None:
     bird.config.write_text(their_config(f"{theirs} ttl security on; multihop 2;"))
     bird.start()
     secure = peer(passive=ours, ttl_security=True, multihop=2)

@@ -283,7 +283,7 @@ protocol static six { ipv6; route fd00::/16 via "lo"; }
 
 
 @pytest.mark.parametrize("asn", [OUTSIDE, INSIDE])
-async def test_bird_judges_alike(asn: int, tmp_path: Path) -> None:
+async def test_bird_handles_malformed_updates_the_same_way(asn: int, tmp_path: Path) -> None:
     assert BIRD2 is not None
     assert CLIENT is not None
     rng = random.Random(asn)

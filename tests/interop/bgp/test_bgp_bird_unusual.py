@@ -113,7 +113,7 @@ async def shown(bird: Bird, text: str) -> str:
 
 
 @pytest.mark.parametrize(("ours", "his"), [(0, 90), (90, 0), (0, 0)])
-async def test_without_a_hold_time_nobody_is_watched(bird: Bird, ours: int, his: int) -> None:
+async def test_a_hold_time_of_zero_disables_the_timers(bird: Bird, ours: int, his: int) -> None:
     start(bird, theirs(f"hold time {his};"))
     async with running(peer(timers=replace(QUICK, hold_s=ours))) as daemon:
         await learned(daemon)
@@ -184,7 +184,7 @@ async def test_wide_as_numbers_pass_a_bird_that_knows_none(bird: Bird) -> None:
         await shown(bird, "BGP.as_path: 64512 5 70000 70000")
 
 
-async def test_two_birds_at_one_address_are_told_apart_by_their_ports(
+async def test_two_birds_at_one_address_are_distinguished_by_port(
     bird: Bird, tmp_path: Path
 ) -> None:
     assert BIRD2 is not None

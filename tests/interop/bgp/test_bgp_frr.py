@@ -208,7 +208,7 @@ async def test_bgpd_answers_garbage_and_comes_back(tmp_path: Path) -> None:
         await until(lambda: world.peer.session is not None, "another begins")
 
 
-async def test_a_shutdown_says_why(tmp_path: Path) -> None:
+async def test_a_shutdown_message_reaches_the_peer(tmp_path: Path) -> None:
     async with frr(tmp_path) as world:
         now = asyncio.get_running_loop().time()
         world.speaker.disable("frr", now=now, text="maintenance")

@@ -50,7 +50,9 @@ async def run(program: Program, *arguments: str, typed: str | None = None) -> tu
 
 @pytest.mark.parametrize("dialect", list(Dialect))
 @pytest.mark.parametrize("name", CLIENTS)
-async def test_the_client_shows_what_we_say(name: str, dialect: Dialect, tmp_path: Path) -> None:
+async def test_the_real_client_displays_our_responses(
+    name: str, dialect: Dialect, tmp_path: Path
+) -> None:
     program = CLIENTS[name]
     if program is None:
         pytest.skip(bgp_peers.NO_BIRD1 if "1.6" in name else bgp_peers.NO_BIRD2)

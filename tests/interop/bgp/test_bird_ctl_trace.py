@@ -214,7 +214,7 @@ STORY = (
 
 
 @pytest.mark.parametrize("dialect", Dialect)
-async def test_debug_tells_what_a_real_bird_tells(dialect: Dialect, tmp_path: Path) -> None:
+async def test_debug_output_matches_real_bird(dialect: Dialect, tmp_path: Path) -> None:
     async with world(dialect, tmp_path) as w:
         await w.both("disable Mesh")
         await w.both("debug all all")

@@ -43,7 +43,7 @@ async def peer(kind: type[Ours | Real], tmp_path: Path) -> AsyncIterator[Peer]:
 
 
 @BOTH_PEERS
-async def test_a_token_the_server_forgot_is_replaced_without_anybody_noticing(peer: Peer) -> None:
+async def test_an_invalidated_token_is_renewed_transparently(peer: Peer) -> None:
     async with (
         EtcdClient([peer.endpoint], access=ALICE) as client,
         caller(peer.endpoint, ROOT) as root,
@@ -84,7 +84,7 @@ async def test_watches_and_leases_outlive_a_restart_that_forgot_all_tokens(peer:
 
 
 @BOTH_PEERS
-async def test_a_wrong_password_is_told_at_once(peer: Peer) -> None:
+async def test_a_wrong_password_is_reported_immediately(peer: Peer) -> None:
     wrong = EtcdAccess("alice", "wrong")
     async with EtcdClient([peer.endpoint], access=wrong) as client, asyncio.timeout(WAIT_S):
         await refused(errors.AUTH_FAILED, client.get(b"r"))

@@ -99,7 +99,7 @@ async def _outcome(call: Caller, method: str, fields: dict[str, Any]) -> object:
 
 
 @pytest.mark.skipif(real_etcd_binary() is None, reason=NO_REAL_ETCD)
-async def test_the_same_is_allowed_and_refused_by_a_real_etcd(tmp_path: Path) -> None:
+async def test_authorization_decisions_match_real_etcd(tmp_path: Path) -> None:
     seed = int(os.environ.get("PODWIRE_TEST_SEED") or random.randrange(2**32))
     draw = Draw(random.Random(seed))
     servers = Ours(tmp_path / "ours", None), Real(tmp_path / "real", None)

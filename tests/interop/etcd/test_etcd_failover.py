@@ -230,7 +230,7 @@ async def without_the_leader(
 @needs_real
 @pytest.mark.parametrize("outage", [without_the_member_in_use, without_the_leader])
 @pytest.mark.serial
-async def test_everything_goes_on_without_one_of_three_members(
+async def test_clients_keep_working_without_one_of_three_members(
     tmp_path: Path,
     outage: Callable[[RealCluster, Traffic, Callable[[], Awaitable[None]]], Awaitable[None]],
 ) -> None:
@@ -285,7 +285,7 @@ async def test_a_cluster_without_a_majority_is_waited_for(tmp_path: Path) -> Non
         assert first.revision > 1
 
 
-async def test_everything_goes_on_when_our_server_was_killed(tmp_path: Path) -> None:
+async def test_clients_recover_after_our_server_is_killed(tmp_path: Path) -> None:
     port = free_port()
     # A second endpoint at which nobody is: it must only be passed over.
     endpoints = [f"127.0.0.1:{port}", f"127.0.0.1:{free_port()}"]
@@ -301,7 +301,7 @@ async def test_everything_goes_on_when_our_server_was_killed(tmp_path: Path) -> 
         await traffic.check()
 
 
-async def test_a_port_where_nobody_speaks_is_passed_over_and_named(
+async def test_an_unresponsive_endpoint_is_skipped_and_named_in_the_error(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """As a stopped process is: the kernel accepts for it."""

@@ -207,7 +207,7 @@ async def test_a_locker_that_leaves_takes_its_key_away() -> None:
         await _until_keys(client, "l/", 1)
 
 
-async def test_a_waiting_locker_whose_lease_ended_is_told_so() -> None:
+async def test_a_waiting_lock_request_fails_when_its_lease_is_revoked() -> None:
     async with memory_etcd() as server, Client(server.endpoint) as client:
         for lease in (11, 12):
             await client.post("/v3/lease/grant", {"ID": lease, "TTL": 300})
@@ -232,7 +232,7 @@ async def test_a_snapshot_comes_in_lines() -> None:
         assert len(data) % 4096 == 32
 
 
-async def test_a_body_larger_than_any_request_is_refused() -> None:
+async def test_a_body_larger_than_any_request_is_rejected() -> None:
     async with memory_etcd() as server, Client(server.endpoint) as client:
         body = {"key": b64("k"), "value": b64("v" * 2_500_000)}
         answer = await client.post("/v3/kv/put", body)

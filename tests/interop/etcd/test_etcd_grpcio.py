@@ -197,7 +197,7 @@ async def test_curl_speaks_http2_to_the_same_port() -> None:
 
 @pytest.mark.skipif(CURL is None, reason="curl is not installed")
 @pytest.mark.parametrize("path", ["/health", "/version", "/v3/kv/range", "/nothing"])
-async def test_http2_that_is_no_grpc_is_refused_and_harms_nobody(path: str) -> None:
+async def test_http2_requests_that_are_not_grpc_get_status_415(path: str) -> None:
     """A real etcd resets such a stream; this says 415, as gRPC has it."""
     assert CURL is not None
     async with memory_etcd() as server:

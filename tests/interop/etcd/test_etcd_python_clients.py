@@ -92,7 +92,7 @@ def test_aetcd_sees_the_same(aetcd_told: tuple[dict[str, Seen], ...], story: str
     assert ours[story]
 
 
-def test_aetcd_has_a_story_for_each_service(aetcd_told: tuple[dict[str, Seen], ...]) -> None:
+def test_aetcd_has_a_scenario_for_each_service(aetcd_told: tuple[dict[str, Seen], ...]) -> None:
     theirs, _ = aetcd_told
     assert tuple(theirs) == AETCD_STORIES
     assert theirs["locks"] == [True, True, False, True, True, [False, True], True]

@@ -133,7 +133,7 @@ async def test_waiting_requests_see_what_a_real_etcd_shows(tmp_path: Path) -> No
 
 
 @needs_etcd
-async def test_an_expired_directory_is_told_to_those_who_wait_inside(tmp_path: Path) -> None:
+async def test_expiry_of_a_directory_notifies_watchers_of_its_keys(tmp_path: Path) -> None:
     async def story(v2: V2) -> list[str]:
         await v2.ask("PUT", "/t", dir="true", ttl="1")
         await v2.ask("PUT", "/t/x", value="1")

@@ -201,7 +201,7 @@ def ours(lines: list[str]) -> list[tuple[int, str, str]]:
 
 
 @pytest.mark.parametrize("story", [STORY, STORY_OF_IPV6], ids=["4", "6"])
-def test_a_long_story_of_commands_gets_the_same_answers(story: str) -> None:
+def test_a_long_command_sequence_gets_the_same_output(story: str) -> None:
     lines = story.splitlines()
     for line, theirs, mine in zip(lines, real(lines), ours(lines), strict=True):
         assert mine == theirs, f"ipset {line}"

@@ -442,7 +442,7 @@ def test_single_commands_answer_alike_errors_included(version: int) -> None:
     assert undated(run_iptables_save(ours, ["-c"]).stdout) == undated(saved[1])
 
 
-def test_rule_files_are_taken_or_refused_alike(version: int) -> None:
+def test_rule_files_are_taken_or_rejected_alike(version: int) -> None:
     real = Real(version)
     for text in RESTORES:
         real.add(["iptables-restore", "--noflush"], text)

@@ -191,7 +191,7 @@ def test_the_command_on_nodes_prints_what_the_real_one_does(version: int) -> Non
         *("host fd00:::1", "net fd00:: mask ffff::", "icmp6 port 1"),
     ],
 )
-def test_filters_that_say_nothing_are_refused(text: str) -> None:
+def test_invalid_filters_are_rejected(text: str) -> None:
     with pytest.raises(UsageError):
         parse_filter(text.split())
 

@@ -122,7 +122,7 @@ async def until(condition: Callable[[], object]) -> None:
             await asyncio.sleep(0.01)
 
 
-async def test_thirty_agents_at_once_never_hold_one_subnet_twice(etcd: str, tmp_path: Path) -> None:
+async def test_thirty_concurrent_agents_never_share_a_subnet(etcd: str, tmp_path: Path) -> None:
     holders: dict[bytes, set[bytes]] = {}
 
     async def observe(client: EtcdClient, started: asyncio.Event) -> None:
@@ -177,7 +177,7 @@ async def test_lease_has_flannels_key_value_and_ttl(etcd: str, tmp_path: Path) -
         assert (env["FLANNEL_MTU"], env["FLANNEL_IPMASQ"]) == ("1450", "true")
 
 
-async def test_docker_options_are_written_beside_subnet_env(etcd: str, tmp_path: Path) -> None:
+async def test_docker_options_are_written_along_with_subnet_env(etcd: str, tmp_path: Path) -> None:
     async with EtcdClient([etcd]) as client:
         await write_config(client)
         path = tmp_path / "flannel_docker_opts.env"
@@ -185,7 +185,7 @@ async def test_docker_options_are_written_beside_subnet_env(etcd: str, tmp_path:
             assert 'DOCKER_OPT_MTU="--mtu=1450"\n' in path.read_text()
 
 
-async def test_unwritable_directory_is_said(etcd: str, tmp_path: Path) -> None:
+async def test_an_unwritable_directory_is_reported(etcd: str, tmp_path: Path) -> None:
     async with EtcdClient([etcd]) as client:
         await write_config(client)
         (tmp_path / "1").write_text("a file where a directory should be")
@@ -260,7 +260,7 @@ async def test_previous_subnet_is_taken_again_after_the_lease_is_gone(
             assert second.subnet_env() == before
 
 
-async def test_revoked_lease_ends_the_modern_agent(etcd: str, tmp_path: Path) -> None:
+async def test_a_revoked_lease_stops_the_modern_agent(etcd: str, tmp_path: Path) -> None:
     async with EtcdClient([etcd]) as client:
         await write_config(client)
         agent = Agent(etcd, tmp_path, 1)
@@ -272,7 +272,7 @@ async def test_revoked_lease_ends_the_modern_agent(etcd: str, tmp_path: Path) ->
                 await task
 
 
-async def test_revoked_lease_is_taken_anew_in_the_2017_profile(etcd: str, tmp_path: Path) -> None:
+async def test_a_revoked_lease_is_reacquired_in_the_2017_profile(etcd: str, tmp_path: Path) -> None:
     async with EtcdClient([etcd]) as client:
         await write_config(client)
         agent = Agent(etcd, tmp_path, 1, behavior=ERAS["2017"].flannel)

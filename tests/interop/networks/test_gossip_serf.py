@@ -110,7 +110,7 @@ async def test_serf_and_a_member_see_each_other(key: bytes | None, tmp_path: Pat
         await in_serf(serf, lambda rows: rows["podwire"][1] == "left", "we have left")
 
 
-async def test_serf_answers_a_ping_that_says_who_has_asked_for_it() -> None:
+async def test_serf_responds_to_a_ping_that_includes_its_source() -> None:
     ours, theirs = f"{BLOCK}.3", f"{BLOCK}.4"
     loop = asyncio.get_running_loop()
     with serf_agent(theirs, "real"), socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as here:
@@ -183,7 +183,7 @@ async def compare_clients(serf: SerfAgent, host: str, events: list[Any]) -> None
         await process.wait()
 
 
-async def test_a_real_agent_with_a_taken_name_ends(tmp_path: Path) -> None:
+async def test_a_real_agent_with_a_duplicate_name_exits(tmp_path: Path) -> None:
     hosts = [f"{BLOCK}.{number}" for number in (11, 12, 13, 14)]
     async with contextlib.AsyncExitStack() as stack:
         members = [

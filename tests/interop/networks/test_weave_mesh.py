@@ -157,7 +157,7 @@ async def test_a_wrong_password_is_named(binary: Path) -> None:
         assert len(mesh.topology.records) == 1
 
 
-async def test_a_peer_without_a_password_is_refused(binary: Path) -> None:
+async def test_a_peer_without_a_password_is_rejected(binary: Path) -> None:
     events: list[Event] = []
     async with our_peer(events, "right") as (mesh, daemon), go_peer(binary, THEIRS, THEIR_NAME):
         daemon.connect([THEIRS])

@@ -284,7 +284,7 @@ def test_both_answer_alike(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("wrong", WRONG)
-def test_both_refuse_the_same_lines(wrong: str, tmp_path: Path) -> None:
+def test_both_reject_the_same_lines(wrong: str, tmp_path: Path) -> None:
     root = "/usr/local/apache2"
     head = f"ServerRoot {tmp_path}\nListen 80\nServerName x\n"
     (tmp_path / "logs").mkdir()

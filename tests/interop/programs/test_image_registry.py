@@ -58,7 +58,7 @@ async def test_a_login_opens_it(tmp_path: Path) -> None:
         assert await pull(store, shop, tmp_path, [login])
 
 
-async def test_a_damaged_layer_is_refused(tmp_path: Path) -> None:
+async def test_a_damaged_layer_is_rejected(tmp_path: Path) -> None:
     store = ImageStore(tmp_path / "store")
     with serve_docker_registry() as registry:
         registry.push("shop:1", IMAGE)

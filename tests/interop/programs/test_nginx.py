@@ -72,7 +72,7 @@ def test_both_log_the_same_errors() -> None:
         assert len(own.errors()) >= len(REQUESTS) - 3
 
 
-def test_both_refuse_the_same_arguments() -> None:
+def test_both_reject_the_same_arguments() -> None:
     with ThreadPoolExecutor(2) as pool:
         told = pool.map(real_words, cases())
         anew = [case._replace(words=next(told)) for case in cases()]

@@ -93,7 +93,7 @@ FILES: Final = {"/etc/coredns/hosts": "10.0.0.1 a.b\n", "x": "errors\n"}
 
 @settings(max_examples=examples(200))
 @given(damaged(COREFILES, COREFILE_PIECES))
-def test_a_damaged_corefile_is_served_or_refused(data: bytes) -> None:
+def test_a_damaged_corefile_is_served_or_rejected(data: bytes) -> None:
     with contextlib.suppress(CorefileError):
         server = NameServer(data.decode("utf-8", "replace"), files=FILES)
         for _, port in server.server.ports:
@@ -147,7 +147,7 @@ def oneof(kind: type[Message]) -> Any:
     return key
 
 
-def test_any_request_to_etcd_is_answered_or_refused() -> None:
+def test_any_request_to_etcd_is_answered_or_rejected() -> None:
     loop = asyncio.new_event_loop()
     env = RoleEnv(real_clock(), random.Random(1), logging.getLogger("etcd"), lambda _: None)
     config = EtcdConfig(durability="memory")

@@ -98,7 +98,7 @@ def store(kind: ResourceType, data: bytes, media: str) -> Any:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", KINDS, ids=lambda kind: str(kind.schema))
-def test_an_object_of_any_values_is_stored_or_refused(kind: ResourceType) -> None:
+def test_an_object_of_any_values_is_stored_or_rejected(kind: ResourceType) -> None:
     base = {
         "apiVersion": kind.group_version,
         "kind": kind.kind,
@@ -159,7 +159,7 @@ def damaged(originals: tuple[bytes, ...], pieces: tuple[bytes, ...]) -> st.Searc
 
 @settings(max_examples=examples(200))
 @given(damaged(YAMLS, PIECES), st.sampled_from([JSON, YAML, PROTOBUF]))
-def test_a_damaged_body_is_stored_or_refused(data: bytes, media: str) -> None:
+def test_a_damaged_body_is_stored_or_rejected(data: bytes, media: str) -> None:
     service = next(kind for kind in KINDS if kind.kind == "Service")
     with contextlib.suppress(StatusError):
         store(service, data, media)

@@ -71,7 +71,7 @@ def merged(base: Any, more: Any) -> Any:
 @pytest.mark.parametrize(
     "kind", [kind for kind in load_kinds() if kind.stored], ids=lambda kind: str(kind.schema)
 )
-def test_an_object_with_a_null_in_any_list_is_stored_and_shown_or_refused(
+def test_an_object_with_a_null_in_any_list_is_stored_and_shown_or_rejected(
     kind: ResourceType,
 ) -> None:
     base = {"metadata": {"name": "web"}, "spec": SPECS.get(kind.kind, {})}

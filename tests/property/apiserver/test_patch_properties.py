@@ -62,7 +62,7 @@ def test_garbage_is_no_protobuf(data: bytes) -> None:
 
 
 @given(st.lists(st.binary(max_size=64)))
-def test_garbage_on_spdy_ends_only_in_its_own_error(chunks: list[bytes]) -> None:
+def test_garbage_spdy_input_raises_only_spdy_error(chunks: list[bytes]) -> None:
     server = SpdyServer()
     with contextlib.suppress(SpdyError):
         for chunk in chunks:
@@ -70,14 +70,14 @@ def test_garbage_on_spdy_ends_only_in_its_own_error(chunks: list[bytes]) -> None
 
 
 @given(values)
-def test_any_json_is_decoded_or_refused(value: Any) -> None:
+def test_any_json_is_decoded_or_rejected(value: Any) -> None:
     if isinstance(value, dict):
         with contextlib.suppress(strict.DecodeError):
             strict.check(value, "core.v1.Pod", shapes(), strict=True)
 
 
 @given(st.text(alphabet="ab=!,<>() in/-."))
-def test_any_selector_text_parses_or_is_refused(text: str) -> None:
+def test_any_selector_text_parses_or_is_rejected(text: str) -> None:
     try:
         selector = parse(text)
     except SelectorError:

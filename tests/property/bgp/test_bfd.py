@@ -200,7 +200,7 @@ def test_packets_round_trip(packet: BfdPacket) -> None:
 
 
 @given(st.binary(max_size=64))
-def test_any_octets_are_a_packet_or_refused(data: bytes) -> None:
+def test_any_bytes_parse_as_a_packet_or_are_rejected(data: bytes) -> None:
     try:
         packet = BfdPacket.parse(data)
     except BfdPacketError:

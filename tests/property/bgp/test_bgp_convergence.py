@@ -180,7 +180,7 @@ def act(cluster: Cluster, step: tuple[object, ...]) -> None:
 @settings(max_examples=examples(60))
 @given(st.booleans(), st.booleans(), st.lists(action, max_size=20))
 @pytest.mark.slow
-def test_any_history_ends_with_the_models_routes(
+def test_any_history_converges_to_the_routes_of_the_model(
     graceful: bool, reflector: bool, steps: list[tuple[object, ...]]
 ) -> None:
     cluster = Cluster(graceful=graceful, reflector=reflector)

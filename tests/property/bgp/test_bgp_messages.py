@@ -200,7 +200,7 @@ def fuzzed(internal: bool, add_path: bool) -> HandPeer:
 
 @settings(max_examples=examples(300))
 @given(flags, flags, st.lists(octets, max_size=6))
-def test_garbage_in_established_ends_at_most_the_session(
+def test_garbage_in_established_state_at_most_closes_the_session(
     internal: bool, add_path: bool, data: list[bytes]
 ) -> None:
     peer = fuzzed(internal, add_path)

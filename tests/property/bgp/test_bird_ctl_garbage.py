@@ -27,7 +27,7 @@ LINES = st.one_of(
 
 
 @given(LINES, DIALECTS)
-def test_any_line_is_understood_or_refused(line: str, dialect: Dialect) -> None:
+def test_any_line_is_parsed_or_rejected(line: str, dialect: Dialect) -> None:
     refused: CommandError | None = None
     command = None
     try:

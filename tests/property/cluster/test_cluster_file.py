@@ -86,11 +86,11 @@ def is_read_or_refused(text: str) -> None:
 
 @settings(max_examples=examples(150))
 @given(CLUSTER | KIND | K3D | SCALARS | LISTS)
-def test_any_document_is_a_cluster_or_refused(document: Any) -> None:
+def test_any_document_loads_as_a_cluster_or_is_rejected(document: Any) -> None:
     is_read_or_refused(json.dumps(document))
 
 
 @settings(max_examples=examples(100))
 @given(st.text(alphabet="{}[]:-,&*!|>'\"%@`#?\n\t ab01\x00\x85\ufeff\ud800", max_size=40))
-def test_any_text_is_a_cluster_or_refused(text: str) -> None:
+def test_any_text_loads_as_a_cluster_or_is_rejected(text: str) -> None:
     is_read_or_refused(text)

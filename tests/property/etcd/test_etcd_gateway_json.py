@@ -53,7 +53,7 @@ def test_what_python_writes_is_read(value: object, space: str, escaped: bool) ->
 
 
 @given(_plain, st.integers(0, 60))
-def test_a_beginning_is_unfinished_and_never_refused(value: object, cut: int) -> None:
+def test_a_prefix_of_valid_json_is_incomplete_and_never_invalid(value: object, cut: int) -> None:
     data = json.dumps([value]).encode()
     if cut < len(data) - 1:
         scanner = Scanner(data[: cut + 1])
@@ -65,7 +65,7 @@ def test_a_beginning_is_unfinished_and_never_refused(value: object, cut: int) ->
     st.binary(max_size=60)
     | st.text(alphabet='{}[]",:0123tfn.eE+-\\u "', max_size=40).map(str.encode)
 )
-def test_any_bytes_are_read_or_refused_in_gos_words(data: bytes) -> None:
+def test_any_bytes_are_parsed_or_rejected_with_a_go_error_message(data: bytes) -> None:
     refusal = ""
     try:
         gateway_json.fill(pb.TxnRequest(), gojson.parse_document(data))
@@ -108,7 +108,7 @@ def _nearly_right(draw: st.DrawFn) -> tuple[type[Message], object]:
 
 
 @given(_nearly_right())
-def test_fields_of_the_wrong_kind_are_refused_in_gos_words(
+def test_fields_of_the_wrong_type_raise_only_go_json_errors(
     case: tuple[type[Message], object],
 ) -> None:
     request, value = case

@@ -185,7 +185,7 @@ def test_any_message_bytes_are_messages_or_an_error(pieces: list[bytes]) -> None
         return
 
 
-def test_a_flood_of_pings_ends_the_connection() -> None:
+def test_a_ping_flood_closes_the_connection() -> None:
     connection = h2.Http2Connection(client=False)
     connection.receive_data(f.PREFACE + SETTINGS, now=0.0)
     ping = f.frame(f.PING, 0, 0, bytes(8))
@@ -194,7 +194,7 @@ def test_a_flood_of_pings_ends_the_connection() -> None:
     assert events[-1].code == f.ErrorCode.ENHANCE_YOUR_CALM
 
 
-def test_a_header_block_that_never_ends_ends_the_connection() -> None:
+def test_an_endless_header_block_closes_the_connection() -> None:
     connection = h2.Http2Connection(client=False)
     connection.receive_data(f.PREFACE + SETTINGS + f.frame(f.HEADERS, 0, 1, BLOCK), now=0.0)
     more = f.frame(f.CONTINUATION, 0, 1, bytes(10_000))

@@ -120,7 +120,7 @@ def test_every_readable_revision_reads_as_it_was(
 
 @settings(deadline=None)
 @given(STEPS)
-def test_a_compaction_in_slices_ends_where_one_at_once_does(
+def test_incremental_and_one_step_compaction_give_the_same_result(
     steps: list[tuple[str, object, object]],
 ) -> None:
     store, _ = _run(steps)

@@ -101,9 +101,7 @@ def test_every_index_has_exactly_one_event(operations: list[Operation]) -> None:
         max_size=4,
     ),
 )
-def test_any_request_is_understood_or_refused(
-    method: str, path: bytes, fields: list[bytes]
-) -> None:
+def test_any_request_is_parsed_or_rejected(method: str, path: bytes, fields: list[bytes]) -> None:
     store = V2Store()
     try:
         asked = parse(method, form.text(path), [b"&".join(fields)], now_ns=NOW_NS)

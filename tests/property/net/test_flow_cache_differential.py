@@ -212,7 +212,7 @@ def stories(draw) -> tuple[int, int, list]:
 @settings(max_examples=examples(120), deadline=None)
 @given(stories())
 @pytest.mark.slow
-def test_nobody_can_tell_the_cache_from_the_slow_path(drawn) -> None:
+def test_the_cache_is_indistinguishable_from_the_slow_path(drawn) -> None:
     version, outer, story = drawn
     worlds = (World(version, outer, cached=True), World(version, outer, cached=False))
     for kind, argument in story:

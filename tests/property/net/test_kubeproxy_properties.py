@@ -121,7 +121,7 @@ class Namespace:
 
 @settings(max_examples=examples(50))
 @given(st.lists(st.tuples(carried_sets, endpoint_maps), min_size=1, max_size=3), profiles)
-def test_any_history_of_syncs_ends_in_the_state_of_the_last(
+def test_any_history_of_syncs_gives_the_state_of_the_last_sync(
     history: list[tuple[list[ServicePort], dict[Key, Backends]]], profile: ProxyBehavior
 ) -> None:
     lived, fresh = Namespace(), Namespace()

@@ -170,7 +170,7 @@ class World:
     nodelay=False,
     mss=100,
 )
-def test_every_byte_arrives_in_order_and_both_ends_close(
+def test_every_byte_arrives_in_order_and_both_sides_close(
     seed, loss, duplicate, reorder, sizes, sack, nodelay, mss
 ) -> None:
     world = World(Link(loss, duplicate, reorder), seed, mss, sack)

@@ -226,7 +226,7 @@ def test_confd_configures_the_rest(items: dict[str, KVPair]) -> None:
 
 @settings(max_examples=examples(300), deadline=None)
 @given(broken(FELIX + CONFD))
-def test_what_a_person_applies_is_refused_in_words(items: dict[str, KVPair]) -> None:
+def test_any_applied_resource_raises_only_usage_errors(items: dict[str, KVPair]) -> None:
     for kvp in items.values():
         if isinstance(kvp.value, dict):
             with contextlib.suppress(UsageError):
@@ -240,7 +240,9 @@ def test_every_field_that_is_read_is_a_known_one(resource: dict[str, Any]) -> No
 
 @settings(max_examples=examples(60))
 @given(st.sampled_from([*FELIX, *CONFD]), st.data())
-def test_the_api_server_judges_whatever_is_written(resource: dict[str, Any], data: Any) -> None:
+def test_admission_validates_any_field_value_without_crashing(
+    resource: dict[str, Any], data: Any
+) -> None:
     odd = copy.deepcopy(resource)
     field = data.draw(st.sampled_from(sorted(odd["spec"]) or ["x"]))
     odd["spec"][field] = data.draw(ODD)

@@ -247,7 +247,7 @@ sets_of_policies = st.integers(0, 4).flatmap(
 @settings(max_examples=examples(150), deadline=None)
 @given(sets_of_policies, st.lists(packets, min_size=4, max_size=16))
 @pytest.mark.slow
-def test_packets_pass_exactly_where_the_policies_say(written, flows) -> None:
+def test_packets_pass_exactly_when_the_policies_allow_them(written, flows) -> None:
     here = world()
     here.install(list(written))
     for flow in flows:

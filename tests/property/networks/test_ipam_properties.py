@@ -165,7 +165,7 @@ def test_a_fixed_address_is_given_once_and_never_the_gateway(tmp_path: Path) -> 
         ipam.add(CONF, "b", "eth0", parse_ip("10.3.0.1"))
 
 
-def test_a_subnet_too_small_is_refused() -> None:
+def test_a_subnet_too_small_is_rejected() -> None:
     with pytest.raises(CniError, match="too small"):
         Range.parse({"subnet": "10.2.59.0/31"})
     assert Range.parse({"subnet": "10.2.59.0/30"}).subnet == Prefix.parse("10.2.59.0/30")

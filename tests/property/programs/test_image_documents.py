@@ -48,7 +48,7 @@ DOCUMENTS = st.recursive(
 
 
 @given(DOCUMENTS)
-def test_documents_are_read_or_refused(document: Any) -> None:
+def test_documents_are_parsed_or_rejected(document: Any) -> None:
     data = json.dumps(document).encode()
     for read in (
         Manifest.parse,
@@ -71,7 +71,7 @@ def test_documents_are_read_or_refused(document: Any) -> None:
 
 
 @given(st.binary(max_size=40) | st.text(max_size=40).map(str.encode))
-def test_texts_are_read_or_refused(data: bytes) -> None:
+def test_configuration_text_is_parsed_or_rejected(data: bytes) -> None:
     text = data.decode("utf-8", "replace")
     with contextlib.suppress(ImageError):
         read_document(data, "it")

@@ -115,7 +115,7 @@ def refused(monkeypatch: pytest.MonkeyPatch) -> list[str]:
 
 @pytest.mark.slow
 @pytest.mark.podwire(time="virtual", nodes=2, network="weave", rbac=True)
-async def test_programs_of_the_cluster_are_refused_nothing(
+async def test_system_components_have_the_permissions_they_need(
     podwire_cluster: Cluster, refused: list[str]
 ) -> None:
     cluster = podwire_cluster

@@ -88,7 +88,7 @@ def test_a_connection_waits_for_a_speaker_that_starts_late() -> None:
     simulate(main)
 
 
-def test_a_cut_link_ends_the_session_by_its_hold_time() -> None:
+def test_a_link_fault_closes_the_session_after_the_hold_time() -> None:
     async def main(world: World) -> None:
         one, two = await meshed(world)
         began = world.loop.time()
@@ -113,7 +113,7 @@ def test_a_firewall_stops_bgp() -> None:
     simulate(main)
 
 
-def test_dead_programs_end_the_session_at_once() -> None:
+def test_a_crashed_peer_closes_the_session_immediately() -> None:
     async def main(world: World) -> None:
         one, two = await meshed(world)
         one.kernel.root.sockets.reset_connections()

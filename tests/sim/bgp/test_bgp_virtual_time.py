@@ -117,7 +117,7 @@ def test_a_peer_that_is_not_heard_is_gone_after_the_hold_time() -> None:
     simulate(main)
 
 
-def test_a_bug_of_the_core_ends_the_daemon_with_its_error() -> None:
+def test_a_bug_in_the_core_stops_the_daemon_with_its_exception() -> None:
     async def main(world: World) -> None:
         nodes = [Node(world, number, calico_bgp, 2) for number in (1, 2)]
         await world.until(lambda: all(len(n.nets) == 2 for n in nodes), within_s=10)

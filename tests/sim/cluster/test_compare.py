@@ -60,7 +60,7 @@ def test_only_some_networks_have_a_way_round_a_broken_link(values: dict[str, Val
 
 
 @pytest.mark.slow
-def test_others_hear_at_once_that_a_block_is_withdrawn(values: dict[str, Values]) -> None:
+def test_other_nodes_learn_quickly_that_a_block_is_withdrawn(values: dict[str, Values]) -> None:
     withdrawn = {name: max(found["withdrawn"]) for name, found in values.items() if name != "weave"}
     assert max(withdrawn.values()) < 2
     # All pods are in one segment: there are no blocks.

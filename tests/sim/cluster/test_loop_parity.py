@@ -199,5 +199,7 @@ async def a_task_group_ends_its_children() -> list[str]:
         a_taken_port, streams_read_to_the_end, a_task_group_ends_its_children,
     ],
 )  # fmt: skip
-def test_both_loops_tell_the_same(program: Callable[[], Awaitable[list[str]]]) -> None:
+def test_virtual_and_real_loops_give_the_same_results(
+    program: Callable[[], Awaitable[list[str]]],
+) -> None:
     assert in_virtual_time(program) == on_the_real_loop(program)

@@ -187,7 +187,7 @@ async def check_reset(cluster):
 
 
 @virtual
-async def test_reset_reaches_both_ends_and_spares_others(podwire_cluster):
+async def test_reset_reaches_both_peers_and_spares_other_connections(podwire_cluster):
     await check_reset(podwire_cluster)
 
 

@@ -184,7 +184,7 @@ def test_the_same_seed_gives_the_same_packets() -> None:
     assert run_story(2)[1] != first[1]
 
 
-async def test_other_loops_are_refused_with_the_way_to_do_it() -> None:
+async def test_other_event_loops_are_rejected_with_a_usage_hint() -> None:
     with pytest.raises(UsageError, match=r"podwire\.run\(main, time=\"virtual\", seed=…\)"):
         async with podwire.Cluster(time="virtual"):
             pass

@@ -90,7 +90,7 @@ def test_a_task_group_cancels_in_creation_order() -> None:
     assert simulate(main) == list(range(20))
 
 
-def test_a_world_where_nothing_can_happen_says_who_waits() -> None:
+def test_a_stalled_simulation_lists_the_waiting_tasks() -> None:
     async def main(_: World) -> None:
         await asyncio.Event().wait()
 
@@ -98,7 +98,7 @@ def test_a_world_where_nothing_can_happen_says_who_waits() -> None:
         simulate(main)
 
 
-def test_threads_processes_and_descriptors_are_refused() -> None:
+def test_threads_processes_and_descriptors_are_rejected() -> None:
     async def main(world: World) -> None:
         with pytest.raises(NotSimulatedError, match="run_in_executor"):
             await asyncio.to_thread(print)
@@ -127,7 +127,7 @@ def test_streams_carry_bytes_with_the_links_latency() -> None:
     assert 1.0 <= took < 5.0
 
 
-def test_nobody_listening_refuses_and_nobody_there_times_out() -> None:
+def test_a_closed_port_refuses_connections_and_a_partitioned_host_times_out() -> None:
     async def main(world: World) -> float:
         a, b = two_hosts(world)
         with pytest.raises(ConnectionRefusedError):
@@ -169,7 +169,7 @@ def test_a_partition_holds_a_streams_bytes_until_it_heals() -> None:
     assert simulate(main) < 305
 
 
-def test_a_crash_says_nothing_and_a_restart_resets() -> None:
+def test_a_crash_sends_nothing_and_a_restart_resets_the_connection() -> None:
     async def main(world: World) -> list[str]:
         a, b = two_hosts(world)
         seen: list[str] = []
@@ -212,7 +212,7 @@ def test_a_crash_says_nothing_and_a_restart_resets() -> None:
     assert seen[2].startswith("reset after 3")
 
 
-def test_a_stopped_program_closes_its_connections_and_its_machine_refuses_new_ones() -> None:
+def test_a_stopped_program_closes_its_connections_and_new_connections_are_refused() -> None:
     async def main(world: World) -> list[str]:
         a, b = two_hosts(world)
         seen: list[str] = []
@@ -288,7 +288,7 @@ def test_datagrams_are_lost_doubled_and_reordered_as_asked() -> None:
     assert simulate(main, seed=4) != received
 
 
-def test_closed_udp_port_is_told_to_a_connected_socket() -> None:
+def test_a_closed_udp_port_is_reported_to_a_connected_socket() -> None:
     async def main(world: World) -> list[Exception]:
         a, _ = two_hosts(world)
 

@@ -18,7 +18,7 @@ SPEC = {
 
 
 @pytest.mark.podwire(time="virtual", nodes=1, dns=False)
-async def test_wait_ends_with_the_reason_of_a_failure(podwire_cluster: Cluster) -> None:
+async def test_wait_raises_with_the_reason_of_a_failure(podwire_cluster: Cluster) -> None:
     cluster, started = podwire_cluster, asyncio.get_running_loop().time()
     named = {"metadata": {"name": "x"}}
     job = {"backoffLimit": 0, "template": {"spec": SPEC}}

@@ -47,7 +47,7 @@ def test_history_is_kept_for_five_minutes_whatever_the_number_of_api_servers() -
     simulate(main)
 
 
-def test_compaction_goes_on_after_etcd_was_away(caplog: pytest.LogCaptureFixture) -> None:
+def test_compaction_resumes_after_an_etcd_outage(caplog: pytest.LogCaptureFixture) -> None:
     async def main(world: World) -> None:
         etcd, api = world.host("etcd", "10.0.0.1"), world.host("api", "10.0.0.2")
         etcd.spawn(serve_etcd(), name="etcd")

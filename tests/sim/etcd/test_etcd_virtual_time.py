@@ -179,7 +179,7 @@ def test_fifty_leases_end_when_their_keepers_stop_over_two_days() -> None:
 
 
 @pytest.mark.slow
-def test_a_watch_that_a_compaction_overtook_is_told_and_can_list_again() -> None:
+def test_a_watch_overtaken_by_compaction_is_notified_and_can_relist() -> None:
     async def main(world: World) -> None:
         server = world.host("etcd", "10.0.0.1")
         server.spawn(serve_etcd(), name="etcd")
@@ -240,7 +240,7 @@ def test_a_watch_that_a_compaction_overtook_is_told_and_can_list_again() -> None
 
 
 @pytest.mark.slow
-def test_one_watcher_that_does_not_read_starves_nobody_and_loses_nothing() -> None:
+def test_a_watcher_that_does_not_read_blocks_no_others_and_loses_no_events() -> None:
     """Ten megabytes for each of twenty: far beyond every window and buffer on the way."""
     events, size = 100, 100_000
 

@@ -106,7 +106,7 @@ def test_each_stage_has_a_number_that_covers_no_other(cases, name):
     assert len(of_class(case.overlay(), "probe-drop")) == sum(each["dropped"] for each in path)
 
 
-def test_the_numbers_stand_at_the_pods_the_service_and_the_devices(cases):
+def test_step_numbers_are_placed_at_the_pods_the_service_and_the_devices(cases):
     case = cases["delivered"]
     at = {each.get("data-kind"): centre(each) for each in of_class(case.overlay(), "probe-badge")}
     assert is_near(at["send"], case.layout.boxes["pod/default/client"])

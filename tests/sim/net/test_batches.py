@@ -71,7 +71,7 @@ def play(folder: Path, story: Callable[[VirtualCluster, RestClient], Awaitable[N
 
 
 @pytest.mark.slow
-def test_each_write_is_judged_and_answered_by_itself(tmp_path: Path) -> None:
+def test_each_write_in_a_batch_is_authorized_and_answered_separately(tmp_path: Path) -> None:
     async def story(cluster: VirtualCluster, admin: RestClient) -> None:
         async with Recording(access_of(cluster, "system:node:far")) as client:
             assert await asyncio.gather(*map(client.say, "acb")) == ["of a", "403", "of b"]
@@ -85,7 +85,7 @@ def test_each_write_is_judged_and_answered_by_itself(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_a_wrong_batch_is_refused_as_a_whole(tmp_path: Path) -> None:
+def test_an_invalid_batch_is_rejected_as_a_whole(tmp_path: Path) -> None:
     good = ["PATCH", STATUS.format("a"), MERGE, b'{"status": {"message": "done"}}']
     wrong = [
         [good, ["GET", "/api/v1/secrets", MERGE, b""]],

@@ -99,7 +99,7 @@ def test_what_is_sent_before_the_server_is_reached_arrives_with_its_end() -> Non
     play(RelayedPods, story)
 
 
-def test_a_refusal_and_a_reset_are_passed_on_as_resets() -> None:
+def test_refused_and_reset_connections_are_relayed_as_resets() -> None:
     async def refused(pods: RelayedPods) -> None:
         answer, _ = await pods.connect()
         with pytest.raises(ConnectionResetError):

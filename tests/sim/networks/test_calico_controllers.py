@@ -80,7 +80,7 @@ class Kubernetes:
         self.notify = notify
 
 
-def test_the_node_controller_acts_on_deletions_at_once_and_on_leaks_in_time() -> None:
+def test_the_node_controller_handles_deletions_immediately_and_leaks_after_a_grace_period() -> None:
     async def main(world: World) -> None:
         store = MemoryDatastore()
         ipam = Ipam(store, world.clock)

@@ -157,7 +157,7 @@ def test_more_hosts_than_blocks_borrow_without_a_double(seed: int) -> None:
 
 
 @seeds
-def test_one_host_asks_many_times_at_once_and_claims_no_block_too_many(seed: int) -> None:
+def test_concurrent_requests_from_one_host_claim_no_extra_block(seed: int) -> None:
     async def main(world: World) -> None:
         store = racing_store(world)
         seed_cluster(store, ["kube-1"], "10.0.0.0/24", 28)
@@ -201,7 +201,7 @@ def test_one_block_claimed_by_all_has_one_owner(seed: int) -> None:
 
 
 @seeds
-def test_claims_and_releases_of_one_block_at_once_leave_one_story(seed: int) -> None:
+def test_concurrent_claims_and_releases_in_one_block_stay_consistent(seed: int) -> None:
     async def main(world: World) -> None:
         hosts = [f"host-{number}" for number in range(8)]
         store = racing_store(world)

@@ -173,7 +173,9 @@ class Machinery:
 @pytest.mark.slow
 @settings(max_examples=examples(25), deadline=None)
 @given(faults, st.integers(0, 2**16))
-def test_every_node_ends_with_a_subnet_of_its_own(story: list[tuple[str, Any]], seed: int) -> None:
+def test_every_node_eventually_has_a_distinct_subnet(
+    story: list[tuple[str, Any]], seed: int
+) -> None:
     async def main(world: World) -> None:
         with tempfile.TemporaryDirectory() as folder:
             machinery = Machinery(world, Path(folder))

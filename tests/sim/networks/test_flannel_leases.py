@@ -210,7 +210,7 @@ def test_days_of_renewals_keeps_every_subnet(tmp_path: Path) -> None:
     run(main, tmp_path)
 
 
-def test_a_node_that_returns_gets_its_subnet_back_and_its_new_mac_is_learnt(
+def test_a_returning_node_gets_its_subnet_back_and_peers_learn_its_new_mac(
     tmp_path: Path,
 ) -> None:
     async def main(world: World, folder: Path) -> None:
@@ -232,7 +232,7 @@ def test_a_node_that_returns_gets_its_subnet_back_and_its_new_mac_is_learnt(
     run(main, tmp_path)
 
 
-def test_an_old_lease_that_cannot_be_deleted_at_once_is_tried_again(
+def test_a_failed_deletion_of_an_old_lease_is_retried(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     delete, failures = LeaseRegistry.delete, [EtcdError(Code.UNAVAILABLE, "away")]
@@ -278,7 +278,7 @@ def test_a_node_that_returns_after_its_lease_expired_still_has_its_previous_subn
 
 
 @pytest.mark.slow
-def test_a_lost_race_ends_with_two_subnets(tmp_path: Path) -> None:
+def test_a_race_for_one_subnet_results_in_two_distinct_subnets(tmp_path: Path) -> None:
     async def main(world: World, folder: Path) -> list[str]:
         cluster = Cluster(world, folder)
         cluster.start_etcd()

@@ -227,7 +227,7 @@ def test_a_rebooted_node_with_a_new_mac_is_reachable_again(tmp_path: Path) -> No
 
 
 @pytest.mark.parametrize("vandal", ["address", "route", "neighbour", "fdb"])
-def test_vxlan_leaves_what_somebody_removed(tmp_path: Path, vandal: str) -> None:
+def test_vxlan_does_not_restore_externally_removed_state(tmp_path: Path, vandal: str) -> None:
     async def scenario(cluster: Cluster) -> tuple[int, int]:
         one, two = cluster.nodes
         root = one.kernel.root
@@ -357,7 +357,7 @@ def test_a_pod_reaches_itself_through_its_service(tmp_path: Path) -> None:
     assert client.endswith(".1")
 
 
-def test_a_service_without_endpoints_refuses(tmp_path: Path) -> None:
+def test_a_service_without_endpoints_refuses_connections(tmp_path: Path) -> None:
     async def scenario(cluster: Cluster) -> None:
         one, two = cluster.nodes
         proxy(cluster)

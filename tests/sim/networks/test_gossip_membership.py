@@ -54,7 +54,7 @@ def test_members_that_start_together_find_each_other(count: int, within_s: float
     world.until(world.agree, within_s)
 
 
-def test_members_that_expect_each_other_have_little_to_tell() -> None:
+def test_members_with_a_preconfigured_member_list_send_little_traffic() -> None:
     world = GossipWorld(30, planned=lambda number: FIRST_IP + number)
     assert world.agree()
     world.run(15)
@@ -81,7 +81,7 @@ def test_a_member_is_found_that_is_not_where_it_was_expected() -> None:
 
 
 @pytest.mark.slow
-def test_nobody_believes_a_twin_of_a_node_that_has_just_started() -> None:
+def test_a_duplicate_of_a_newly_started_node_is_ignored() -> None:
     for seed in range(40):
         world = GossipWorld(3, seed=seed, planned=lambda number: FIRST_IP + number)
         world.run(seed / 15)
@@ -154,7 +154,7 @@ def test_a_member_that_is_silent_for_a_moment_refutes_and_stays() -> None:
 
 
 @pytest.mark.parametrize("seconds", [0.7, 1.5, 3.0, 60.0])
-def test_a_process_that_did_not_run_accuses_nobody(seconds: float) -> None:
+def test_a_suspended_member_suspects_no_others_after_resuming(seconds: float) -> None:
     world = joined(5)
     host = world.hosts[0]
     for _ in range(2):
@@ -169,7 +169,7 @@ def test_a_process_that_did_not_run_accuses_nobody(seconds: float) -> None:
 
 
 @pytest.mark.parametrize("seconds", [3600.0, -3600.0])
-def test_a_clock_that_jumps_changes_nothing_and_is_told(seconds: float) -> None:
+def test_a_clock_jump_is_reported_and_changes_nothing(seconds: float) -> None:
     world = joined(5)
     host = world.hosts[0]
     for _ in range(4):
@@ -184,7 +184,7 @@ def test_a_clock_that_jumps_changes_nothing_and_is_told(seconds: float) -> None:
 
 
 @pytest.mark.slow
-def test_a_cut_cable_between_two_makes_nobody_suspect() -> None:
+def test_a_link_fault_between_two_members_raises_no_suspicion() -> None:
     world = joined(4)
     one, other, *_ = world.hosts
     world.cut([one], [other])
@@ -192,7 +192,7 @@ def test_a_cut_cable_between_two_makes_nobody_suspect() -> None:
     assert world.changes(SUSPECT) == []
 
 
-def test_who_reaches_a_member_behind_a_cut_cable_is_a_helper_until_it_is_mended() -> None:
+def test_a_helper_relays_around_a_link_fault_until_it_is_repaired() -> None:
     world = joined(10)
     one, other, *_ = world.hosts
     world.run(5)
@@ -232,7 +232,7 @@ def test_packets_go_round_a_cut_cable_through_nodes_not_through_agents() -> None
     assert world.changes(DEAD) == []
 
 
-def test_both_ends_go_round_a_cut_cable_the_same_way() -> None:
+def test_both_sides_of_a_link_fault_choose_the_same_helper() -> None:
     """Firewalls on the way would drop the answers of connections they have not seen begin."""
     world = joined(12)
     world.run(5)
@@ -270,13 +270,13 @@ def test_two_halves_of_a_cluster_find_together_again() -> None:
 
 
 @pytest.mark.slow
-def test_with_a_tenth_of_all_packets_lost_nobody_is_taken_for_dead() -> None:
+def test_ten_percent_packet_loss_marks_no_member_as_dead() -> None:
     world = joined(8, loss=0.1)
     world.run(300)
     assert world.changes(DEAD) == []
 
 
-def test_who_says_goodbye_has_left() -> None:
+def test_a_member_that_leaves_gracefully_is_marked_as_left() -> None:
     world = joined(5)
     host = world.hosts[2]
     host.member.leave(now=world.now)
@@ -288,7 +288,7 @@ def test_who_says_goodbye_has_left() -> None:
 
 
 @pytest.mark.parametrize("away_s", [0.0, 3.0, 15.0, 60.0])
-def test_a_member_that_starts_again_is_believed_what_it_says_now(away_s: float) -> None:
+def test_the_new_metadata_of_a_restarted_member_is_accepted(away_s: float) -> None:
     world = joined(5)
     host = world.hosts[2]
     for number in range(4):
@@ -308,7 +308,7 @@ def test_a_member_that_starts_again_is_believed_what_it_says_now(away_s: float) 
 
 
 @pytest.mark.parametrize("accuser", ["node-1", "node-2"])
-def test_a_member_that_is_wrongly_said_to_be_gone_is_soon_back(accuser: str) -> None:
+def test_a_member_falsely_reported_as_gone_recovers_quickly(accuser: str) -> None:
     """An agent may remember an earlier life of the cluster, and tell it when it joins again."""
     world = joined(5)
     world.run(5)
@@ -338,7 +338,7 @@ def test_news_of_a_member_is_everywhere_in_half_a_second() -> None:
     world.until(is_known, 0.5)
 
 
-def test_a_name_that_is_taken_is_told_and_changes_nothing() -> None:
+def test_a_name_conflict_is_reported_and_changes_nothing() -> None:
     world = joined(3)
     member = world.hosts[0].member
     claim = emit_message(Alive(99, "node-1", 0x0A0000FF, PORT))
@@ -350,7 +350,7 @@ def test_a_name_that_is_taken_is_told_and_changes_nothing() -> None:
     assert world.agree()
 
 
-def test_what_is_no_message_is_told_and_changes_nothing() -> None:
+def test_an_invalid_message_is_reported_and_changes_nothing() -> None:
     world = joined(3)
     member = world.hosts[0].member
     before = member.members()
@@ -441,7 +441,7 @@ RUMOURS = st.lists(
 
 @settings(max_examples=examples(20), deadline=None)
 @given(RUMOURS, st.randoms(use_true_random=False), st.floats(0.0, 1.0))
-def test_whatever_is_told_of_members_and_in_any_order_the_end_is_what_they_say_themselves(
+def test_any_rumours_in_any_order_converge_to_the_true_member_state(
     rumours: list[tuple[type, int, int, str]], rng: random.Random, lost: float
 ) -> None:
     world = joined(3)
@@ -485,7 +485,7 @@ def test_no_octets_whatever_harm_a_member(data: bytes, kind: int, serf_kind: int
 
 
 @pytest.mark.slow
-def test_many_members_that_start_at_once_do_not_drown_in_news_of_each_other() -> None:
+def test_many_members_starting_concurrently_send_a_bounded_number_of_updates() -> None:
     world = GossipWorld(40)
     world.until(world.agree, 2)
     world.run(6)

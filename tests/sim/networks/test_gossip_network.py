@@ -333,7 +333,7 @@ def test_packets_go_round_a_broken_link_and_return_to_it(tmp_path: Path) -> None
 
 
 @pytest.mark.slow
-def test_both_ends_of_any_broken_link_have_a_way_round_it_within_two_seconds(
+def test_both_sides_of_any_broken_link_find_a_detour_within_two_seconds(
     tmp_path: Path,
 ) -> None:
     async def story(world: World) -> None:
@@ -366,7 +366,7 @@ def test_both_ends_of_any_broken_link_have_a_way_round_it_within_two_seconds(
 
 
 @pytest.mark.slow
-def test_nodes_that_start_together_know_each_other_and_have_little_to_tell(tmp_path: Path) -> None:
+def test_nodes_that_start_together_know_each_other_and_send_few_packets(tmp_path: Path) -> None:
     async def story(world: World) -> None:
         nodes = await start_nodes(world, NETWORK, tmp_path, count=30)
         assert all(has_route(node, f"10.244.{n}.0/24") for node in nodes for n in range(30))

@@ -176,7 +176,7 @@ def test_a_member_that_is_pruned_is_forgotten_everywhere() -> None:
     assert any(isinstance(event, MemberForgotten) for _, event in others[1].events)
 
 
-def test_who_says_goodbye_once_has_left_for_all() -> None:
+def test_a_single_leave_message_marks_a_member_as_left_everywhere() -> None:
     world = joined(8)
     host = world.hosts[2]
     statuses = []
@@ -195,7 +195,7 @@ def test_who_says_goodbye_once_has_left_for_all() -> None:
     assert {*statuses} <= {"alive", "leaving", "left"}
 
 
-def test_coordinates_tell_round_trips_nobody_has_measured() -> None:
+def test_coordinates_estimate_round_trip_times() -> None:
     rng = random.Random(1)
     places = [rng.random() * 0.1 for _ in range(12)]
     clients = [CoordinateClient(rng) for _ in places]
@@ -216,7 +216,7 @@ def test_coordinates_tell_round_trips_nobody_has_measured() -> None:
     "payload",
     [b"", b"\x02\x80", b"\x01\x80", b"\x01" + pack({"Vec": [1], "Error": 1, "Adjustment": 1})],
 )
-def test_what_is_no_coordinate_is_refused(payload: bytes) -> None:
+def test_invalid_coordinates_are_rejected(payload: bytes) -> None:
     with pytest.raises(GossipMessageError, match="coordinate"):
         Coordinate.parse(payload)
     with pytest.raises(GossipMessageError):

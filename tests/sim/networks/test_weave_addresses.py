@@ -78,7 +78,7 @@ class Cluster:
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_both_halves_of_a_parted_cluster_go_on_and_heal(seed: int) -> None:
+def test_both_halves_of_a_partitioned_cluster_keep_working_and_heal(seed: int) -> None:
     cluster = Cluster(5, seed)
     world = cluster.world
     world.until(world.is_complete)

@@ -102,7 +102,7 @@ def test_peers_that_take_turns_open_one() -> None:
     assert ended == []
 
 
-def test_everybody_finds_everybody() -> None:
+def test_all_peers_discover_each_other() -> None:
     world = full_mesh(6)
     assert world.now < 2
     world.run(1)
@@ -169,7 +169,7 @@ def test_a_unicast_does_not_overtake_what_was_announced_before() -> None:
 
 
 @pytest.mark.parametrize("loss", [0.0, 0.2])
-def test_gossip_reaches_everybody(loss: float) -> None:
+def test_gossip_reaches_all_peers(loss: float) -> None:
     world = MeshWorld(12, loss=loss, settings=LONELY)
     line(world)
     channels = add_channels(world)
@@ -241,7 +241,7 @@ def test_two_peers_with_one_short_id_settle_it() -> None:
 
 
 @pytest.mark.slow
-def test_an_idle_mesh_says_little() -> None:
+def test_an_idle_mesh_sends_little_traffic() -> None:
     world = full_mesh(10)
     world.run(40)
     before = [machine.octets for machine in world.machines]

@@ -94,7 +94,7 @@ def test_a_deleted_node_that_had_just_started_is_taken_over(tmp_path: Path) -> N
 
 
 @pytest.mark.slow
-def test_a_removed_node_gives_its_addresses_back_at_once(tmp_path: Path) -> None:
+def test_a_removed_node_releases_its_addresses_immediately(tmp_path: Path) -> None:
     async def story(world: World) -> None:
         one, two, three = await start_nodes(world, Weave(POOL), tmp_path, count=3)
         await three.add_pod()

@@ -167,7 +167,7 @@ def test_an_endless_thread_is_an_error(endless: Any, monkeypatch: pytest.MonkeyP
         virtual(main)
 
 
-def test_a_timeout_signal_ends_the_run_whichever_task_it_interrupts() -> None:
+def test_a_timeout_signal_aborts_the_run_whichever_task_it_interrupts() -> None:
     async def main() -> None:
         loop = asyncio.get_running_loop()
         loop.set_exception_handler(lambda *_: None)

@@ -131,7 +131,9 @@ def foreign(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
         ("unlike", "foreign_networks:Unlike has the name 'other', not 'unlike'"),
     ],
 )
-def test_a_broken_network_says_whose_it_is_and_costs_only_itself(name: str, message: str) -> None:
+def test_a_broken_network_names_its_package_and_does_not_affect_others(
+    name: str, message: str
+) -> None:
     culprit = f'^entry point "{name}" of foreign-things 0.1 is not a valid network: '
     with pytest.raises(UsageError, match=culprit + message):
         load_spec(f"network: {name}")

@@ -140,7 +140,7 @@ def test_only_lasting_changes_of_routes_are_logged(
     on_a_node(story)
 
 
-def test_both_sides_log_why_a_bgp_session_ended() -> None:
+def test_both_sides_log_why_a_bgp_session_went_down() -> None:
     a, b = "10.0.0.1", "10.0.0.2"
     world = bgp_speakers.World()
     world.add(speaker_config(a, [bgp("to_b", b)]))

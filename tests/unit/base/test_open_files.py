@@ -18,7 +18,7 @@ from podwire.emulator.base.open_files import (
 )
 
 
-def test_too_many_nodes_are_refused_with_the_number_that_works(
+def test_too_many_nodes_are_rejected_with_the_supported_maximum(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(resource, "getrlimit", lambda _: (1024, 4096))
@@ -48,7 +48,7 @@ def test_a_subcommand_may_connect_to_every_node(nodes: int, *, is_raised: bool) 
         resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
 
 
-async def test_a_server_that_closes_while_connections_wait_says_no_more(
+async def test_closing_a_server_with_pending_connections_logs_nothing_more(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     retry_s = 0.01
@@ -70,7 +70,7 @@ async def test_a_server_that_closes_while_connections_wait_says_no_more(
 
 
 @pytest.mark.slow
-async def test_connections_wait_for_open_files_and_the_log_says_so_once(
+async def test_connections_wait_for_file_descriptors_and_this_is_logged_once(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     loop = asyncio.get_running_loop()

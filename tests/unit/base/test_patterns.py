@@ -19,7 +19,7 @@ SAYS = "takes too long"
 
 
 @pytest.mark.slow
-def test_a_match_ends_after_a_moment_of_processor_time() -> None:
+def test_a_match_is_aborted_at_the_cpu_time_limit() -> None:
     began_s = time.process_time()
     for match in ("search", "match", "fullmatch", "split"):
         with pytest.raises(UsageError, match=SAYS):
@@ -43,7 +43,7 @@ def test_a_match_ends_after_a_moment_of_processor_time() -> None:
         f"[[ {TEXT} =~ {ENDLESS} ]]",
     ],
 )
-async def test_commands_say_which_expression_it_is(command: str) -> None:
+async def test_commands_name_the_expression_that_timed_out(command: str) -> None:
     status, out, err = await run(command, stdin=TEXT.encode())
     assert SAYS in err
     assert (status, out) == (1 if command.startswith("sed") else 2, "")

@@ -27,7 +27,7 @@ def test_it_runs_on_the_first_node_or_the_one_that_is_named() -> None:
         chosen({"nodes": NODES}, "x")
 
 
-def test_a_cluster_without_calico_says_so() -> None:
+def test_a_cluster_without_calico_is_reported() -> None:
     status = {"network": "flannel", "nodes": [{"name": "node-0"}]}
     with pytest.raises(UsageError, match=r"'podwire' does not use Calico \(its network is flannel"):
         chosen(status)

@@ -35,7 +35,7 @@ KEPT = "cluster 'mine' keeps running until 'podwire down --name mine'."
 
 
 @pytest.mark.parametrize("fails", [False, True])
-def test_a_kept_cluster_stays_up_and_that_is_said(
+def test_a_kept_cluster_stays_up_and_this_is_reported(
     fails: bool,
     commands: list[tuple[str, ...]],
     monkeypatch: pytest.MonkeyPatch,

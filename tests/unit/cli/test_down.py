@@ -61,7 +61,7 @@ async def test_stop_kills_a_supervisor_that_can_only_delete_its_state(
     await server.close()
 
 
-def test_status_says_that_a_cluster_is_starting(
+def test_status_reports_that_a_cluster_is_starting(
     starting: ClusterDirectory, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert main(["status", "--name", "c"]) == 2

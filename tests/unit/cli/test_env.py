@@ -39,7 +39,7 @@ OURS = "127.40.0.51,etcd.example,127.40.0.101,127.40.1.1,127.40.1.2"
         ("*", "*"),
     ],
 )
-def test_what_stands_there_is_kept(before: str, after: str) -> None:
+def test_existing_no_proxy_entries_are_kept(before: str, after: str) -> None:
     assert without_proxy(before, ["a", "b", "a"]) == after
     assert without_proxy(after, ["a", "b"]) == after
 

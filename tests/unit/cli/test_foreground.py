@@ -127,7 +127,7 @@ def test_kubeconfig_is_printed_for_another_address(
     assert "10.10.64.101" in path.read_text()
 
 
-def test_a_certificate_is_made_anew_when_it_lacks_a_name(tmp_path: Path) -> None:
+def test_a_certificate_is_reissued_when_it_lacks_a_name(tmp_path: Path) -> None:
     authority = Authority(tmp_path / "pki", datetime.datetime.now(datetime.UTC))
     first = authority.issue("kubelet-a", "system:node", names=["127.9.9.9", "localhost"])
     before = first.cert.read_bytes()
@@ -137,7 +137,7 @@ def test_a_certificate_is_made_anew_when_it_lacks_a_name(tmp_path: Path) -> None
     assert first.cert.read_bytes() != before
 
 
-def test_a_certificate_is_made_anew_when_it_has_expired(tmp_path: Path) -> None:
+def test_a_certificate_is_reissued_when_it_has_expired(tmp_path: Path) -> None:
     now = datetime.datetime.now(datetime.UTC)
     pair = Authority(tmp_path / "pki", now).issue("admin", "kubernetes-admin")
     before = pair.cert.read_bytes()
@@ -166,7 +166,7 @@ def test_a_node_in_a_container_knows_where_others_are(real: str, others: tuple[s
     assert hosts == [plan.nodes[0].host, "192.0.2.9"]
 
 
-async def test_a_node_of_another_pod_network_than_the_control_plane_is_refused(
+async def test_a_node_whose_pod_network_differs_from_the_control_plane_is_rejected(
     short_home: Path,
 ) -> None:
     def plan(text: str) -> ClusterPlan:
@@ -187,7 +187,7 @@ async def test_a_node_of_another_pod_network_than_the_control_plane_is_refused(
         await control.close()
 
 
-def test_a_control_plane_that_cannot_write_says_where(
+def test_a_control_plane_that_cannot_write_names_the_directory(
     short_home: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     name = f"full{os.getpid()}"

@@ -52,7 +52,7 @@ def test_a_cluster_that_was_removed_has_no_lines(tmp_path: Path) -> None:
     assert list(LogLines(tmp_path / "gone", new_only=True).read()) == []
 
 
-def test_a_log_that_is_begun_anew_loses_no_line_to_its_reader(tmp_path: Path) -> None:
+def test_log_rotation_loses_no_lines_for_a_reader(tmp_path: Path) -> None:
     log = LogFile(tmp_path / "a.log", max_bytes=40)
     reader = LogLines(tmp_path)
     read = []
@@ -66,7 +66,7 @@ def test_a_log_that_is_begun_anew_loses_no_line_to_its_reader(tmp_path: Path) ->
     assert list(LogLines(tmp_path).read()) == lines[8:]
 
 
-def test_what_a_process_writes_beside_its_log_stays_with_it(tmp_path: Path) -> None:
+def test_direct_output_of_a_process_follows_log_rotation(tmp_path: Path) -> None:
     path = tmp_path / "a.log"
     stderr = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND)
     log = LogFile(path, max_bytes=20, outputs=(stderr,))

@@ -56,7 +56,7 @@ def test_a_wrong_verb_gets_a_short_answer(
 
 @pytest.mark.parametrize("verb", ["join", "exec"])
 @pytest.mark.parametrize("words", [("web", "--name", "a"), ("--name", "a", "web")])
-def test_options_may_stand_on_either_side_of_the_target(
+def test_options_may_come_before_or_after_the_target(
     verb: str, words: tuple[str, ...], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     found: list[list[str]] = []

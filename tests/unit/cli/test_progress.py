@@ -22,7 +22,7 @@ def play(nodes: int) -> None:
     progress.step(nodes, nodes, "")
 
 
-def test_a_log_gets_a_line_now_and_then(capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_log_gets_periodic_progress_lines(capsys: pytest.CaptureFixture[str]) -> None:
     play(21)
     assert capsys.readouterr() == (
         "",

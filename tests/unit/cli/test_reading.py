@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     import pytest
 
 
-def test_a_field_that_stands_twice_is_named_and_the_last_one_counts(
+def test_a_duplicate_field_is_reported_and_the_last_value_wins(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     file = tmp_path / "cluster.yaml"

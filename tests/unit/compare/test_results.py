@@ -50,7 +50,7 @@ def test_runs_of_one_setting_are_put_together() -> None:
     assert rows["share"]["flannel"].median == 2.0
 
 
-def test_the_table_says_what_was_waited_for_in_vain() -> None:
+def test_the_table_shows_measurements_that_timed_out() -> None:
     lines = table_lines(SETTING, by_setting(RUNS)[SETTING], ["flannel", "gossip"])
     assert lines == [
         "5 nodes, no loss, virtual time: median (p99)",
@@ -93,7 +93,7 @@ def test_figures_are_added_to_those_of_a_file() -> None:
 
 
 @pytest.mark.parametrize("text", ["", "a,b\n1,2\n", "HEAD\ngossip,x,0,virtual time,block\n"])
-def test_other_files_are_refused(text: str) -> None:
+def test_other_files_are_rejected(text: str) -> None:
     with pytest.raises(UsageError):
         from_csv(text.replace("HEAD", to_csv({}).strip()))
 

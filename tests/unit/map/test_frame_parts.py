@@ -95,7 +95,7 @@ def test_what_does_not_exist_has_no_details(selected):
     assert frame_of(Observation("lab", snapshot_of(2)), View(selected=selected))["details"] is None
 
 
-def test_long_tables_say_that_they_are_shortened():
+def test_long_tables_are_marked_as_truncated():
     frame = frame_of(Observation("lab", snapshot_of(50)), View(selected="segment/lan"))
     assert frame["details"]["tables"][-1]["title"] == "Machines (first 40 of 50)"
 

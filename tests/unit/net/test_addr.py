@@ -21,7 +21,7 @@ def test_ip_text_round_trips_and_agrees_with_the_standard_library(value: int) ->
 @pytest.mark.parametrize(
     "text", ["", "1.2.3", "1.2.3.4.5", "1.2.3.256", "01.2.3.4", "a.b.c.d", "1.2.3.-4"]
 )
-def test_bad_ip_text_is_refused_by_name(text: str) -> None:
+def test_an_invalid_ip_address_is_rejected(text: str) -> None:
     with pytest.raises(UsageError, match="not an IPv4 address"):
         parse_ip(text)
 
@@ -36,7 +36,7 @@ def test_prefix_agrees_with_the_standard_library(value: int, length: int) -> Non
     assert value in ours
 
 
-def test_prefix_with_host_bits_says_what_was_meant() -> None:
+def test_a_prefix_with_host_bits_suggests_the_network_address() -> None:
     with pytest.raises(UsageError, match=r"did you mean 10\.2\.0\.0/16"):
         Prefix.parse("10.2.3.4/16")
 

@@ -28,7 +28,7 @@ def refusing(ended: asyncio.Event) -> AsgiApp:
     return app
 
 
-async def test_an_application_that_cannot_start_is_ended() -> None:
+async def test_an_application_that_cannot_start_is_stopped() -> None:
     ended = asyncio.Event()
     runner = web.AppRunner(asgi_application(refusing(ended)))
     with pytest.raises(PodwireError, match="startup failed: no database"):

@@ -35,7 +35,7 @@ async def test_an_error_of_the_test_is_raised_as_it_is() -> None:
             raise AssertionError("no answer")
 
 
-async def test_a_node_that_goes_ends_the_block_with_its_error() -> None:
+async def test_a_lost_node_aborts_the_capture_with_its_error() -> None:
     node = Node()
     node.is_broken = True
     with pytest.raises(ConnectionError, match="the node is gone"):

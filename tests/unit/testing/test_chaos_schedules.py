@@ -35,7 +35,7 @@ def drawn(seed: int, until_s: float, length_s: float | None = None) -> tuple[Ste
 
 
 @pytest.mark.parametrize("length_s", [0.05, 600])
-def test_faults_hit_short_blocks_and_go_on_through_long_ones(length_s: float) -> None:
+def test_faults_occur_in_short_blocks_and_continue_through_long_ones(length_s: float) -> None:
     for seed, known_s in itertools.product(range(20), (None, length_s)):
         steps = drawn(seed, length_s, known_s)
         assert steps

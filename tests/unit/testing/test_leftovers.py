@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 NO_PROCESS = 1 << 30
 
 
-def test_only_what_nobody_wants_is_removed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_only_abandoned_files_are_removed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PODWIRE_HOME", str(tmp_path / "home"))
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
     clusters = {name: ClusterDirectory(name) for name in ("running", "dead", "stored")}

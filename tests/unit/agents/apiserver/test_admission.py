@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 
-async def test_webhooks_change_and_refuse_objects(tmp_path: Path) -> None:
+async def test_webhooks_change_and_reject_objects(tmp_path: Path) -> None:
     async with api_server(tmp_path) as server, client_of(server) as client:
         hooks = Hooks()
         label = {"op": "add", "path": "/metadata/labels", "value": {"by": "a"}}

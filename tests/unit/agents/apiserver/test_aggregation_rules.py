@@ -49,7 +49,7 @@ def endpoints(**subset: Any) -> Obj:
          'endpoints for service/api in "wardle" have no addresses with port name "https"'),
     ],
 )  # fmt: skip
-def test_nobody_is_asked_who_cannot_answer(
+def test_a_service_without_usable_endpoints_is_unavailable(
     port: int, service: Obj | None, behind: Obj | None, reason: str, message: str
 ) -> None:
     found = availability.objection(REFERENCE, port, service, behind)
@@ -124,7 +124,7 @@ def test_real_servers_find_whom_to_trust() -> None:
     }
 
 
-def test_groups_stand_by_priority_and_versions_by_age() -> None:
+def test_groups_are_ordered_by_priority_and_versions_by_maturity() -> None:
     here = [("apiregistration.k8s.io", "v1"), ("batch", "v1"), ("apps", "v1"), ("", "v1")]
     here += [("autoscaling", "v1"), ("autoscaling", "v2")]
     custom = [("stable.example.com", v) for v in ("v1beta1", "v1", "v2alpha1", "v1beta2", "first")]
@@ -142,7 +142,7 @@ def test_groups_stand_by_priority_and_versions_by_age() -> None:
     }
 
 
-def test_an_own_group_has_the_service_that_tells_of_it() -> None:
+def test_a_builtin_group_has_a_local_api_service() -> None:
     apps = local_service(served_here("apps", "v1"))
     assert apps["metadata"]["name"] == "v1.apps"
     assert apps["metadata"]["labels"] == {"kube-aggregator.kubernetes.io/automanaged": "onstart"}
@@ -195,7 +195,7 @@ def test_an_old_document_is_read_as_a_new_one() -> None:
         schemas.read(b"[]")
 
 
-def test_a_new_document_is_told_to_old_clients() -> None:
+def test_an_openapi_v3_document_is_converted_for_old_clients() -> None:
     reference = {"$ref": "#/components/schemas/b"}
     wrapped = {"type": "object", "properties": {"spec": {"default": {}, "allOf": [reference]}}}
     operation = {"x-kubernetes-action": "post", "x-kubernetes-group-version-kind": {"kind": "A"}}

@@ -60,7 +60,7 @@ def test_what_a_failed_write_took_is_free_again(addresses: ServiceAddresses) -> 
     addresses.reserve(node_port("b", {"port": 80, "nodePort": 30001}), None).keep()
 
 
-def test_a_refused_service_leaves_nothing_reserved(addresses: ServiceAddresses) -> None:
+def test_a_rejected_service_leaves_nothing_reserved(addresses: ServiceAddresses) -> None:
     with pytest.raises(StatusError, match="not in the valid range"):
         addresses.reserve(
             node_port("a", {"port": 80, "nodePort": 30000}, {"port": 81, "nodePort": 9}), None

@@ -59,7 +59,7 @@ def documented(definition: dict[str, Any]) -> dict[str, Any]:
     return found
 
 
-def test_a_changed_definition_is_served_and_documented_anew() -> None:
+def test_a_changed_definition_updates_the_registry_and_the_openapi_document() -> None:
     registry = Registry(load_kinds())
     custom = Definitions(registry)
     for text in ("first", "second"):

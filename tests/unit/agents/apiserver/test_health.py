@@ -46,7 +46,7 @@ class Etcd:
         ("/readyz/cats", None, 404, "404 page not found\n"),
     ],
 )
-async def test_checks_say_what_they_found(
+async def test_health_checks_report_their_results(
     path: str, error: Exception | None, status: int, text: str
 ) -> None:
     parts = path.partition("?")[0].strip("/").split("/")

@@ -64,7 +64,7 @@ async def test_the_new_service_is_there_whenever_the_watch_reports_it(tmp_path: 
         assert new["spec"]["clusterIP"] == old["spec"]["clusterIP"]
 
 
-def test_status_tells_whose_service_it_is() -> None:
+def test_status_names_the_dns_service_and_whether_the_user_installed_it() -> None:
     assert name_of_dns(None) == ""
     assert name_of_dns(INSTALLED) == "kube-system/kube-dns"
     assert name_of_dns(service("kube-dns", "kube-system")) == "kube-system/kube-dns (your own)"

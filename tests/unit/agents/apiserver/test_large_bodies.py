@@ -212,7 +212,7 @@ async def test_large_definitions_do_not_make_others_or_their_documents_hold_the_
 
 
 @pytest.mark.slow
-def test_too_many_values_are_refused_in_each_format() -> None:
+def test_too_many_values_are_rejected_in_each_format() -> None:
     numbers = ",".join("1" * (MAX_VALUES + 1))
     with pytest.raises(StatusError, match="more than 100000 values in one object"):
         decode(f'{{"a":[{numbers}]}}'.encode(), JSON, "", "ConfigMap")

@@ -80,7 +80,7 @@ async def test_policies_change_objects_before_webhooks_see_them(tmp_path: Path) 
         assert (await client.ask("DELETE", f"{MAPS}/x"))["status"] == "Success"
 
 
-async def test_a_policy_that_fails_says_what_and_who(tmp_path: Path) -> None:
+async def test_a_failing_policy_reports_its_name_and_the_error(tmp_path: Path) -> None:
     async with api_server(tmp_path) as server, client_of(server) as client:
         await bind(client, "p", labelled("a", "object.data.none"), labelled("b", "'c'"))
         refused = await client.create(MAPS, "x", data={"a": "b"})

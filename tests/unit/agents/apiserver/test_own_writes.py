@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 KEY = object_key("pods", "default", "a")
 
 
-async def test_a_revision_is_waited_for_as_long_as_was_said() -> None:
+async def test_waiting_for_a_revision_honors_the_timeout() -> None:
     revisions = Revisions(0.01)
     assert await asyncio.gather(revisions.wait(7), revisions.wait(8)) == [False, False]
     revisions = Revisions(60)

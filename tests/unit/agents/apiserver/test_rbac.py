@@ -92,7 +92,7 @@ def test_a_request_wants(method: str, path: str, said: str) -> None:
         assert f"{found.verb} {about}" == said
 
 
-def test_refusals_have_upstreams_words() -> None:
+def test_forbidden_errors_match_upstream_messages() -> None:
     asked = Attributes("get", "apps", "deployments", "scale", "web", "red")
     error = forbidden_error(JANE, asked, "RBAC: x")
     assert error.message == (
@@ -129,7 +129,7 @@ def test_a_decision_names_its_binding_or_the_role_that_is_missing() -> None:
     assert policy.decide(JANE, Attributes("list", "", "pods", namespace="red")) == (False, both)
 
 
-def test_nobody_grants_what_he_lacks() -> None:
+def test_a_user_cannot_grant_permissions_they_do_not_hold() -> None:
     policy = policy_of(
         role("own", rule("get list", "pods"), rule("create", "roles", GROUP), namespace="red"),
         binding("own", "own", user("jane"), namespace="red"),
@@ -174,7 +174,7 @@ def test_an_aggregation_rule_takes_an_administrator_and_escalate_takes_any_rule(
         check_write(policy, JANE, "clusterroles", gathering, None)
 
 
-def test_who_becomes_somebody_else_needs_the_right_for_each_part() -> None:
+def test_impersonation_needs_permission_for_each_attribute() -> None:
     assert impersonation([("Accept", "*/*")]) is None
     wanted = impersonation(
         [("Impersonate-User", "bob"), ("Impersonate-Group", "dev"), ("Impersonate-Group", "ops"),
@@ -269,7 +269,7 @@ def test_component_tokens_name_their_users() -> None:
     assert ComponentTokens("", NoAccounts()).user(component_token("", "x").encode()) is None
 
 
-def test_default_roles_are_mended_but_additions_stay() -> None:
+def test_default_roles_are_restored_but_additions_are_kept() -> None:
     roles = {obj["metadata"]["name"]: obj for obj in cluster_roles({})}
     bindings = {obj["metadata"]["name"]: obj for obj in cluster_role_bindings({})}
     assert bindings.keys() <= roles.keys()

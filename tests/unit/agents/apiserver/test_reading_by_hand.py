@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 
-async def test_json_has_line_ends_for_people_only(tmp_path: Path) -> None:
+async def test_json_is_indented_only_for_human_clients(tmp_path: Path) -> None:
     async with (
         api_server(tmp_path) as server,
         aiohttp.ClientSession(

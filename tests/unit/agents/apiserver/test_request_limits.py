@@ -42,14 +42,14 @@ def test_copies_below_the_limit_are_made() -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("text", [MULTIPLYING, MULTIPLYING_MERGES])
-def test_aliases_of_aliases_are_refused_wherever_yaml_is_read(text: str) -> None:
+def test_aliases_of_aliases_are_rejected_wherever_yaml_is_read(text: str) -> None:
     with pytest.raises(StatusError, match="document contains excessive aliasing"):
         decode(text.encode(), YAML, "", "ConfigMap")
     with pytest.raises(UsageError, match="document contains excessive aliasing"):
         load_yaml(text)
 
 
-def test_a_value_that_contains_itself_is_refused() -> None:
+def test_a_value_that_contains_itself_is_rejected() -> None:
     with pytest.raises(UsageError, match="anchor value contains itself"):
         load_yaml("a: &a {b: [1, *a]}")
 

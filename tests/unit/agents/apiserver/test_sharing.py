@@ -124,7 +124,7 @@ async def test_the_longest_stretch_of_a_coroutine_is_measured() -> None:
     assert measured.longest_s == 3
 
 
-async def test_time_for_which_others_had_the_processor_is_no_stretch() -> None:
+async def test_time_spent_descheduled_does_not_count_as_an_event_loop_stall() -> None:
     now = used = 0.0
 
     async def step() -> None:

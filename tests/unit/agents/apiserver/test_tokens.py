@@ -48,7 +48,7 @@ class World:
         return text.encode()
 
 
-def test_a_token_tells_who_its_bearer_is_until_its_time_is_over() -> None:
+def test_a_token_identifies_its_bearer_until_it_expires() -> None:
     world = World()
     token = world.issue()
     head, claims = (
@@ -67,7 +67,7 @@ def test_a_token_tells_who_its_bearer_is_until_its_time_is_over() -> None:
     assert world.tokens.user(token) is None
 
 
-def test_a_token_ends_with_the_pod_and_the_account_it_is_bound_to() -> None:
+def test_a_token_is_invalid_once_its_pod_or_account_is_deleted() -> None:
     world = World()
     bound = world.issue(boundObjectRef={"kind": "Pod", "name": "p", "uid": "u2"})
     assert world.tokens.user(bound) is not None
@@ -96,7 +96,7 @@ def test_forged_foreign_and_broken_tokens_are_nobodys() -> None:
         assert world.tokens.user(bad) is None
 
 
-def test_bad_requests_are_told() -> None:
+def test_invalid_requests_are_reported() -> None:
     world = World()
     with pytest.raises(StatusError, match="less than 10 minutes"):
         world.issue(expirationSeconds=60)

@@ -29,7 +29,7 @@ def read(bucket: Bucket) -> None:
         event.line("MODIFIED", "v1", b"{", lambda obj: obj)
 
 
-def test_the_history_has_a_number_of_events_and_tells_where_it_begins() -> None:
+def test_the_history_is_bounded_and_reports_its_oldest_revision() -> None:
     bucket = Bucket(1)
     for revision in range(2, 2 + 2 * WATCH_RING):
         bucket.put(entry("a", revision))

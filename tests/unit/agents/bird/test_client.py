@@ -58,7 +58,7 @@ def test_other_commands_are_not_sent(line: str, text: str) -> None:
     assert str(refused.value) == text
 
 
-def test_a_question_mark_lists_the_ways_to_go_on() -> None:
+def test_a_question_mark_lists_the_possible_completions() -> None:
     assert help_text("show protocols") == (
         'show protocols [<protocol> | "<pattern>"]      Show routing protocols\n'
         'show protocols all [<protocol> | "<pattern>"]  Show routing protocol details'

@@ -57,7 +57,7 @@ async def test_pending_callbacks_do_not_restart_a_closed_daemon() -> None:
     assert port.looks == looks
 
 
-async def test_a_core_that_fails_while_it_ends_still_frees_the_port() -> None:
+async def test_a_core_that_fails_during_shutdown_still_frees_the_port() -> None:
     class Broken(Speaker):
         def shut_down(self, *, now: float, text: str = "") -> None:
             raise RuntimeError("a bug")

@@ -435,7 +435,7 @@ def test_export_limits(action: LimitAction, told: int, up: bool) -> None:
 
 
 @pytest.mark.parametrize("limit", ["receive_limit", "import_limit", "export_limit"])
-def test_a_limit_below_the_present_number_acts_at_once(limit: str) -> None:
+def test_a_limit_below_the_current_route_count_applies_immediately(limit: str) -> None:
     a, b = "10.0.0.1", "10.0.0.2"
     routes = ["192.168.0.0/26", "192.168.1.0/26"]
     world = line((a, [bgp("b", b)], routes), (b, [bgp("a", a)], ["172.16.0.0/26", "172.16.1.0/26"]))

@@ -41,7 +41,7 @@ def opened(capabilities: Capabilities = PLAIN) -> bytes:
     return Open(64512, 240, parse_ip("10.0.0.9"), capabilities).body()
 
 
-def test_a_connection_waiting_beside_a_session_ends_with_it() -> None:
+def test_a_pending_second_connection_closes_with_the_session() -> None:
     peer = with_routes(PLAIN)
     session = peer.number
     peer.connect()
@@ -172,7 +172,7 @@ def test_a_repeated_route_that_a_filter_rejected_is_not_counted_as_new() -> None
     assert not peer.closed
 
 
-def test_a_peer_that_refuses_at_once_is_dialled_after_a_pause() -> None:
+def test_redialing_a_peer_that_refuses_the_connection_is_delayed() -> None:
     world = World()
     hasty = bgp("b", "10.0.0.2", timers=Timers(connect_delay_s=0.0))
     world.add(speaker_config("10.0.0.1", [hasty]))
@@ -314,7 +314,7 @@ def test_long_lived_stale_routes_are_not_sent_to_peers_without_support() -> None
     assert heard_outside(peer, INSIDE + bytes.fromhex("c00804ffff0006")) == []
 
 
-def test_a_route_that_names_us_as_its_originator_is_refused() -> None:
+def test_a_route_that_names_us_as_its_originator_is_rejected() -> None:
     """RFC 4456 §8."""
     peer = with_routes(PLAIN)
     mine = bytes.fromhex("8009040a000001")

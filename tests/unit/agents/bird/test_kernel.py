@@ -99,7 +99,7 @@ def test_a_next_hop_without_a_route_becomes_unreachable_and_recovers() -> None:
     assert "dev tunl0" in table(ns)[0]
 
 
-def test_table_of_direct_and_learnt_routes() -> None:
+def test_table_of_direct_and_learned_routes() -> None:
     peer = neighbor(node())
     found = [(str(r.net), r.protocol, r.attrs.preference) for r in routes(peer.speaker)]
     assert found == [

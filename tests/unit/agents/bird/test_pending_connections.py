@@ -96,7 +96,7 @@ async def test_a_pending_connection_is_accepted_once_its_peer_is_configured() ->
         assert not found.pending
 
 
-async def test_a_pending_connection_is_refused_after_its_timeout() -> None:
+async def test_a_pending_connection_is_rejected_after_its_timeout() -> None:
     async with asyncio.timeout(30), daemon(0.05) as found, connection(found) as reader:
         assert await nothing(reader)
         assert not found.pending
@@ -155,7 +155,7 @@ async def test_a_daemon_that_is_slower_than_its_retry_timer_dials_once() -> None
             assert ours.connections.outgoing is first
 
 
-async def test_without_patience_s_an_unknown_peer_is_refused_at_once() -> None:
+async def test_without_patience_an_unknown_peer_is_rejected_immediately() -> None:
     async with asyncio.timeout(30), daemon(0.0) as found, connection(found) as reader:
         assert await nothing(reader)
 

@@ -110,7 +110,7 @@ def test_a_peer_that_cannot_restart_loses_its_routes_with_its_connection() -> No
     assert learnt(peer) == []
 
 
-def test_a_notification_ends_everything_unless_both_have_the_n_bit() -> None:
+def test_a_notification_removes_all_routes_unless_both_peers_set_the_n_bit() -> None:
     peer = with_routes(capable())
     peer.send(NOTIFICATION, b"\x06\x04")
     assert learnt(peer) == []
@@ -181,7 +181,7 @@ def test_a_neighbor_that_returns_with_add_path_replaces_its_routes() -> None:
     assert learnt(peer) == [BOTH[0]]
 
 
-def test_end_of_rib_follows_all_routes_learnt_during_the_recovery(
+def test_end_of_rib_follows_all_routes_learned_during_recovery(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(export, "FEED_SLICE", 1)
@@ -235,7 +235,7 @@ def test_a_second_connection_right_after_the_first_is_a_collision() -> None:
 
 
 @pytest.mark.parametrize(("graceful", "left"), [(False, 0), (True, 2)])
-def test_bfd_ends_a_session_at_once(graceful: bool, left: int) -> None:
+def test_bfd_down_closes_a_session_immediately(graceful: bool, left: int) -> None:
     peer = with_routes(capable(), bfd=BfdOptions(graceful=graceful))
     peer.speaker.bfd_down(parse_ip("10.0.0.9"), now=peer.now)
     peer.pump()
@@ -298,7 +298,7 @@ def test_a_peer_that_reads_nothing_gets_the_latest_state_when_it_reads_again() -
     assert keys("10.3.0.0/24") not in sent
 
 
-def test_a_session_with_a_peer_that_never_reads_is_ended() -> None:
+def test_a_session_with_a_peer_that_never_reads_is_closed() -> None:
     """RFC 9687: twice the hold time, at least eight minutes."""
     peer = with_routes(capable())
     peer.speaker.set_congested(peer.number, True, now=peer.now)
@@ -310,7 +310,7 @@ def test_a_session_with_a_peer_that_never_reads_is_ended() -> None:
     assert peer.closed
 
 
-def test_every_path_leaves_with_an_identifier_of_its_own() -> None:
+def test_every_path_is_advertised_with_a_distinct_identifier() -> None:
     both = channel(add_paths=AddPaths.ON)
     config = bgp("x", "10.0.0.9", passive=True, ipv4=both, rr_client=True)
     other = bgp("y", "10.0.0.8", passive=True)

@@ -102,7 +102,7 @@ def test_each_family_has_its_own_preference() -> None:
         assert route.attrs.preference == preference
 
 
-def test_two_attempts_at_once_leave_one_session_that_stays() -> None:
+def test_a_connection_collision_leaves_one_stable_session() -> None:
     """RFC 4271 6.8: both sides dial in the same instant, many times over."""
     for seed in range(20):
         world = World(latency_s=0.01)
@@ -128,7 +128,7 @@ def test_a_crashed_peers_routes_stay_for_its_restart_time_and_no_longer() -> Non
     assert world.table("10.0.0.1") == {}
 
 
-def test_a_peer_that_sends_a_cease_loses_its_routes_at_once() -> None:
+def test_a_peer_that_sends_a_cease_loses_its_routes_immediately() -> None:
     world = World()
     world.add(speaker_config("10.0.0.1", [calico_bgp("b", "10.0.0.2")]))
     two = world.add(speaker_config("10.0.0.2", [calico_bgp("a", "10.0.0.1")], ["192.168.2.0/26"]))
@@ -140,7 +140,7 @@ def test_a_peer_that_sends_a_cease_loses_its_routes_at_once() -> None:
     assert 'Received: Administrative shutdown: "maintenance until noon"' in info.info
 
 
-def test_a_silent_peer_ends_the_session_with_hold_timer_expired() -> None:
+def test_a_silent_peer_causes_a_hold_timer_expired_notification() -> None:
     peer = HandPeer(speaker_config("10.0.0.1", [bgp("x", "10.0.0.9", passive=True)]))
     peer.establish(Capabilities(families=(1,), as4=64512), hold_s=9)
     peer.pass_time(10)

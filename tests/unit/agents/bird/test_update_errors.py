@@ -257,14 +257,14 @@ def test_a_cluster_list_of_5_octets_by_ibgp_is_treated_as_withdraw() -> None:
     assert answer(peer) == "withdraw"
 
 
-def test_enforce_first_as_refuses_another_first_as() -> None:
+def test_enforce_first_as_rejects_another_first_as() -> None:
     peer = peer_with_route(external(enforce_first_as=True))
     other = attribute(0x40, 2, bytes.fromhex("0201 0000aaaa"))
     peer.send(UPDATE, update(ORIGIN + other + NEXT_HOP))
     assert answer(peer) == "withdraw"
 
 
-def test_allow_local_as_takes_that_many_of_our_own() -> None:
+def test_allow_local_as_permits_that_many_occurrences_of_the_local_as() -> None:
     peer = peer_with_route(external(allow_local_as=1))
     peer.send(UPDATE, update(ORIGIN + OWN_AS + NEXT_HOP))
     assert answer(peer) == "keep"

@@ -162,7 +162,7 @@ async def test_what_get_exports_can_be_applied_elsewhere() -> None:
         (("fly",), "invalid choice: 'fly'"),
     ],
 )
-async def test_what_cannot_be_done_is_said_in_a_line(argv: tuple[str, ...], error: str) -> None:
+async def test_errors_are_reported_in_one_line(argv: tuple[str, ...], error: str) -> None:
     terminal = Terminal()
     terminal.files |= {
         "empty": "",
@@ -190,7 +190,7 @@ async def test_node_status_shows_bird_s_peers() -> None:
     )
 
 
-async def test_node_status_without_bird_says_so() -> None:
+async def test_node_status_reports_that_bird_is_not_running() -> None:
     assert "INFO: BIRDv4 process: 'bird' is not running.\n" in await Terminal().ok("node", "status")
 
 
@@ -205,12 +205,12 @@ def test_a_long_reason_is_broken_between_words() -> None:
     ]
 
 
-def test_the_other_dialect_is_refused() -> None:
+def test_the_other_bird_table_format_is_rejected() -> None:
     with pytest.raises(PodwireError, match="unknown BIRD table output format"):
         peers_of(["2002-Name       Proto      Table      State  Since         Info"])
 
 
-def test_numbers_stand_right_in_a_box() -> None:
+def test_numbers_are_right_aligned_in_a_box_table() -> None:
     assert box(["A", "IPs total"], [["x", "64"], ["y", "65536"]]).splitlines()[3:5] == [
         "| x |        64 |",
         "| y |     65536 |",
@@ -311,7 +311,7 @@ async def test_ipam_settings_are_shown_and_changed() -> None:
     assert "at least one" in await terminal.fails("ipam", "configure")
 
 
-async def test_ipam_check_finds_a_leak_and_release_mends_it() -> None:
+async def test_ipam_check_finds_a_leak_and_release_fixes_it() -> None:
     terminal = await with_addresses()
     checked = await terminal.ok("ipam", "check", "--show-problem-ips", "-o", "report.json")
     leaked = "Main:k8s-pod-network.1 Extra:namespace=default,node=kube-1,pod=web"
@@ -417,7 +417,7 @@ def document(kind: str, name: str, spec: object, **metadata: object) -> str:
     )
 
 
-async def test_a_misspelt_field_is_refused_and_nothing_of_the_file_is_written() -> None:
+async def test_a_misspelt_field_is_rejected_and_nothing_of_the_file_is_written() -> None:
     terminal = Terminal()
     good = document("IPPool", "good", {"cidr": "10.8.0.0/16"})
     bad = document("IPPool", "bad", {"cidr": "10.9.0.0/16", "ipipmode": "Always"})
@@ -452,7 +452,9 @@ async def test_what_calico_s_own_programs_write_has_only_known_fields() -> None:
         ({"destination": {"services": {"name": "web"}}}, "destination.services is not emulated"),
     ],
 )
-async def test_rules_that_packets_cannot_tell_are_refused(rule: Resource, said: str) -> None:
+async def test_rules_that_cannot_be_matched_on_packets_are_rejected(
+    rule: Resource, said: str
+) -> None:
     terminal = Terminal()
     spec = {"selector": "all()", "egress": [{"action": "Allow"}, {"action": "Allow", **rule}]}
     terminal.files["policy"] = document("GlobalNetworkPolicy", "p", spec)
@@ -481,7 +483,7 @@ async def test_rules_that_packets_cannot_tell_are_refused(rule: Resource, said: 
         ("GlobalNetworkPolicy", {"applyOnForward": True}, "its rules apply to workloads"),
     ],
 )
-async def test_what_nobody_acts_on_is_said_when_it_is_written(
+async def test_writing_an_unenforced_resource_prints_a_warning(
     kind: str, spec: Resource, said: str
 ) -> None:
     terminal = Terminal()
@@ -534,7 +536,7 @@ async def test_some_of_many_resources_fail() -> None:
     )
 
 
-async def test_labels_add_to_what_there_is_and_are_told_as_the_original_tells() -> None:
+async def test_labels_are_merged_and_reported_as_in_upstream_calicoctl() -> None:
     terminal = Terminal()
     labels = {"a": "1"}
     await terminal.client.create(
@@ -559,7 +561,7 @@ async def test_labels_add_to_what_there_is_and_are_told_as_the_original_tells() 
         assert metadata["annotations"] == {"kept": "yes"}
 
 
-async def test_every_name_asked_for_is_a_table_of_its_own() -> None:
+async def test_each_requested_name_gets_a_separate_table() -> None:
     terminal = Terminal()
     for name in ("a", "b"):
         await terminal.client.create(new_resource("Tier", name, {"order": 1000000}))
@@ -694,7 +696,9 @@ async def test_yaml_is_quoted_and_broken_as_go_s() -> None:
         '[{"op": "remove", "path": ""}]',
     ],
 )
-async def test_a_patch_that_leaves_no_resource_is_refused(patch: str, style: str) -> None:
+async def test_a_patch_that_produces_an_invalid_resource_is_rejected(
+    patch: str, style: str
+) -> None:
     terminal = Terminal()
     terminal.files["-"] = POOL
     await terminal.ok("apply", "-f", "-")
@@ -704,7 +708,7 @@ async def test_a_patch_that_leaves_no_resource_is_refused(patch: str, style: str
     assert terminal.datastore.revision == before
 
 
-async def test_a_file_that_contains_itself_is_refused() -> None:
+async def test_a_file_that_contains_itself_is_rejected() -> None:
     terminal = Terminal()
     terminal.files["-"] = "&a [*a]"
     assert "anchor value contains itself" in await terminal.fails("apply", "-f", "-")

@@ -181,7 +181,7 @@ async def test_pods_reach_each_other_and_their_node_through_the_proxy(node: Node
     assert (neighbour.ip, neighbour.mac) == (parse_ip("169.254.1.1"), b"\xee" * 6)
 
 
-async def test_the_endpoint_says_what_felix_needs(node: Node) -> None:
+async def test_the_endpoint_has_the_fields_that_felix_needs(node: Node) -> None:
     pod = Pod(
         SEED_POD,
         obj={
@@ -394,7 +394,7 @@ async def test_a_pod_may_ask_for_its_address_pool_and_mac(node: Node) -> None:
         ({"ipFamilies": '["IPv5"]'}, 'error parsing ipFamilies: ["IPv5"]'),
     ],
 )
-async def test_wishes_that_cannot_be_granted_say_why(
+async def test_annotations_that_cannot_be_satisfied_report_why(
     node: Node, annotations: dict[str, str], error: str
 ) -> None:
     with pytest.raises(CniError) as caught:
@@ -402,7 +402,7 @@ async def test_wishes_that_cannot_be_granted_say_why(
     assert error in str(caught.value)
 
 
-async def test_an_address_beside_ipam_and_a_floating_one_if_allowed(node: Node) -> None:
+async def test_addresses_without_ipam_and_floating_ips_work_if_enabled(node: Node) -> None:
     conf = json.loads((node.root / CONF_FILE).read_text())
     conf["plugins"][0]["feature_control"] = {"ip_addrs_no_ipam": True, "floating_ips": True}
     (node.root / CONF_FILE).write_text(json.dumps(conf))
@@ -417,7 +417,7 @@ async def test_an_address_beside_ipam_and_a_floating_one_if_allowed(node: Node) 
 # What goes wrong -------------------------------------------------------------------------------
 
 
-async def test_without_addresses_the_event_tells_what_to_look_at(tmp_path: Path) -> None:
+async def test_address_exhaustion_errors_name_the_pools_or_setting(tmp_path: Path) -> None:
     node = Node(tmp_path)
     await node.start(pool_cidr="192.168.0.0/26", ipip="Never")
     await node.cluster.take("kube-1", 64)
@@ -477,7 +477,7 @@ async def test_a_first_start_makes_the_cluster_s_resources_once(node: Node) -> N
     assert spec_of(await node.resources.get("ClusterInformation", "default")) == information
 
 
-async def test_two_nodes_with_one_address_are_refused(node: Node) -> None:
+async def test_two_nodes_with_one_address_are_rejected(node: Node) -> None:
     facts = NodeFacts("kube-2", "10.10.95.205/20")
     with pytest.raises(UsageError) as caught:
         await start_node(facts, node.resources, node.cluster.ipam, random.Random(1), node.root)
@@ -486,7 +486,7 @@ async def test_two_nodes_with_one_address_are_refused(node: Node) -> None:
     )
 
 
-async def test_a_tunnel_waits_for_a_node_that_somebody_has_spoilt(
+async def test_tunnel_setup_waits_while_the_node_resource_is_invalid(
     node: Node, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """With etcdctl one can write what Calico refuses; that must not end the node."""
@@ -565,7 +565,7 @@ async def test_an_address_another_holder_has_is_not_the_node_s(node: Node) -> No
     assert snapshot.one(0) is not None
 
 
-async def test_the_tunnel_address_is_kept_when_somebody_else_writes_on_the_node(
+async def test_the_tunnel_address_survives_a_concurrent_write_to_the_node(
     tmp_path: Path,
 ) -> None:
     made = Node(tmp_path)
@@ -588,7 +588,7 @@ async def test_the_tunnel_address_is_kept_when_somebody_else_writes_on_the_node(
     assert spec_of(kube1)["bgp"]["ipv4IPIPTunnelAddr"] == "192.168.126.64"
 
 
-async def test_a_tunnel_address_taken_in_a_life_that_ended_too_soon_is_given_back(
+async def test_a_tunnel_address_leaked_by_an_early_crash_is_released(
     node: Node,
 ) -> None:
     """It was taken and not yet written on the Node."""
@@ -645,7 +645,7 @@ async def test_an_add_that_a_killed_node_left_half_done_leaks_no_address(node: N
     assert len(block.ips_by_handle("k8s-pod-network.c1")) == 1
 
 
-async def test_what_the_api_server_refuses_leaves_nothing_behind(node: Node) -> None:
+async def test_an_api_server_error_leaves_no_sandbox_state(node: Node) -> None:
     async def refuse(name: str) -> dict[str, Any]:
         raise UsageError("nobody answers")
 

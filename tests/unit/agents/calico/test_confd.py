@@ -150,7 +150,7 @@ TO_RR = stored("BGPPeer", "to-rr", {"nodeSelector": "!has(role)", "peerSelector"
 OFF = stored("BGPConfiguration", "default", {"nodeToNodeMeshEnabled": False})
 
 
-def test_a_peering_with_reflectors_is_configured_at_both_ends() -> None:
+def test_a_peering_with_reflectors_is_configured_on_both_sides() -> None:
     assert list(peers(ONE, TO_RR, OFF, nodes=RR)) == ["Node_10_192_0_2"]
     back = peers(MASTER, TO_RR, OFF, nodes=RR)
     assert list(back) == ["Node_10_192_0_3", "Node_10_192_0_4"]
@@ -285,7 +285,7 @@ def test_bfd_is_in_the_files_and_for_peers_with_a_source_address() -> None:
     assert "bfd" not in render(plan())["bird.cfg"]
 
 
-def test_what_a_peer_is_told_reaches_the_speaker() -> None:
+def test_bgp_peer_settings_reach_the_speaker() -> None:
     spec = {
         "peerIP": "10.192.0.100",
         "asNumber": 65000,
@@ -392,7 +392,7 @@ def test_rules_of_a_filter_match_and_change_what_routes_carry(asn: int) -> None:
         ({"action": "Accept", "peerType": "both"}, "PeerType"),
     ],
 )
-def test_a_rule_that_makes_no_sense_is_refused(rule: dict[str, Any], error: str) -> None:
+def test_an_invalid_filter_rule_is_rejected(rule: dict[str, Any], error: str) -> None:
     with pytest.raises(ValidationError, match=error):
         checked(new_resource("BGPFilter", "f", {"importV4": [rule]}))
 
@@ -449,7 +449,7 @@ def test_an_excluded_node_announces_nothing_but_still_keeps_the_ranges_out() -> 
     assert routes(ONE, service(), **label) != []
 
 
-def test_ready_endpoints_say_where_a_service_runs() -> None:
+def test_ready_endpoints_determine_where_a_service_runs() -> None:
     (found,) = read_services(
         [
             {
@@ -476,7 +476,7 @@ def test_ready_endpoints_say_where_a_service_runs() -> None:
 # Files ------------------------------------------------------------------------------------------
 
 
-def test_the_files_say_what_the_speaker_does() -> None:
+def test_the_rendered_files_match_the_speaker_configuration() -> None:
     made = plan(MASTER, *claim(MASTER, "192.168.221.192/26"), *claim(MASTER, "10.2.0.1/32"))
     files = render(made)
     assert files["bird_aggr.cfg"] == (
@@ -532,7 +532,7 @@ def test_the_files_say_what_the_speaker_does() -> None:
     ) in files["bird.cfg"]
 
 
-def test_only_what_changed_is_made_anew() -> None:
+def test_only_changed_configuration_is_rebuilt() -> None:
     configs = SpeakerConfigs()
     before = configs.make(plan(MASTER))
     assert configs.make(plan(MASTER)) == before == speaker_config(plan(MASTER))

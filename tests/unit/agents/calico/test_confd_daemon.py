@@ -109,7 +109,7 @@ async def test_nodes_that_come_and_go_are_peers_that_come_and_go(tmp_path: Path)
         await until(lambda: "Mesh_10_0_0_2" not in running.text("bird.cfg"), "the file forgets it")
 
 
-async def test_files_that_cannot_be_written_hold_nobody_up(
+async def test_unwritable_files_do_not_block_peering(
     tmp_path: Path, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     tries = 0

@@ -191,7 +191,7 @@ async def test_a_read_of_more_queries_than_one_transaction_takes_is_one_snapshot
 
 
 @both
-async def test_values_nobody_can_read_are_left_out_of_lists(kind: str) -> None:
+async def test_unparsable_values_are_omitted_from_lists(kind: str) -> None:
     async with opened(kind) as (store, put):
         await put("/calico/bad", b"{not json")
         await put("/calico/empty", b"")
@@ -203,7 +203,7 @@ async def test_values_nobody_can_read_are_left_out_of_lists(kind: str) -> None:
 
 
 @both
-async def test_a_watch_tells_every_change_from_a_revision_on(kind: str) -> None:
+async def test_a_watch_reports_every_change_since_a_revision(kind: str) -> None:
     async with opened(kind) as (store, _):
         made = await create(store, "/calico/x", 1)
         await update(store, made.with_value(2))
@@ -220,7 +220,7 @@ async def test_a_watch_tells_every_change_from_a_revision_on(kind: str) -> None:
         ]
 
 
-async def test_a_mirror_follows_and_reads_anew_after_a_compaction() -> None:
+async def test_a_mirror_follows_changes_and_relists_after_a_compaction() -> None:
     store = MemoryDatastore()
     store.put("/calico/ipam/a", 1)
     store.put("/calico/other/b", 1)
@@ -251,7 +251,7 @@ async def test_a_mirror_follows_and_reads_anew_after_a_compaction() -> None:
     assert set(seen[-1]) == {"/calico/ipam/e", "/calico/resources/c"}
 
 
-async def test_one_mirror_tells_each_subscriber_of_its_own_keys() -> None:
+async def test_a_mirror_notifies_each_subscriber_only_of_its_keys() -> None:
     store = MemoryDatastore()
     store.put("/calico/ipam/a", 1)
     seen: dict[str, list[tuple[str, ...]]] = {"ipam": [], "b": []}
@@ -286,7 +286,7 @@ async def test_who_subscribes_to_a_mirror_late_hears_what_is_known() -> None:
     assert seen == [("/calico/ipam/a",)]
 
 
-async def test_a_mirror_ends_even_if_a_watch_is_refused_as_it_is_told_to() -> None:
+async def test_a_mirror_can_be_cancelled_even_if_closing_its_watch_fails() -> None:
     class Refused(MemoryChanges):
         async def __aexit__(self, *exc: object) -> None:
             raise EtcdError(Code.UNAVAILABLE, "no leader")
@@ -354,7 +354,7 @@ async def test_a_created_pool_is_stored_as_libcalico_stores_it() -> None:
     assert await resources(store).get("IPPool", "default-ipv4-ippool") == made
 
 
-async def test_writers_of_one_resource_are_told_of_each_other() -> None:
+async def test_concurrent_writers_of_one_resource_get_a_conflict() -> None:
     client = resources(MemoryDatastore())
     first = await client.create(new_resource("BGPConfiguration", "default", {"asNumber": 64512}))
     second = await client.update({**first, "spec": {"asNumber": 64513}})
@@ -454,7 +454,7 @@ async def test_policies_are_stored_under_their_tier_and_shown_without_it() -> No
         (new_resource("NetworkPolicy", "p", {}), "namespace is not specified on namespaced"),
     ],
 )
-async def test_broken_resources_are_refused_with_the_field(
+async def test_invalid_resources_are_rejected_with_the_field_name(
     resource: dict[str, Any], error: str
 ) -> None:
     store = MemoryDatastore()

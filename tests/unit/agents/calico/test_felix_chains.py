@@ -147,7 +147,7 @@ def test_devices_are_dispatched_by_a_tree() -> None:
     assert dispatch("x", [], str, "y")[-1].rules[0].comment == "Unknown interface"
 
 
-def test_nobody_to_dispatch_to_ends_as_on_a_real_node() -> None:
+def test_empty_dispatch_chains_match_a_real_node() -> None:
     empty = state(endpoints=())
     assert hashes("filter", "cali-from-wl-dispatch", empty) == ["zTj6P0TIgYvgz-md"]
     assert hashes("filter", "cali-to-wl-dispatch", empty) == ["7KNphB1nNHw80nIO"]
@@ -163,7 +163,7 @@ def test_long_names_are_hashed_and_short_ones_kept() -> None:
     assert names.set_name("s:" + "x" * 50) == "cali40s:" + "x" * 23
 
 
-def test_a_policy_is_asked_before_profiles_and_refuses_what_it_does_not_pass() -> None:
+def test_policies_apply_before_profiles_and_drop_what_they_do_not_pass() -> None:
     web = (PolicyRule("Allow", "tcp", destination=EntityRule(ports=("80",))),)
     selector = parse_selector("app == 'nginx'")
     policy = Policy("default/knp.default.web", selector, 1000.0, ("Ingress",), web)
@@ -241,7 +241,7 @@ def test_networks_that_must_not_match_become_a_block_when_there_are_several() ->
     ]
 
 
-def test_a_selector_is_asked_beside_numbers_and_within_sets_of_named_ports() -> None:
+def test_a_selector_is_matched_separately_unless_all_ports_are_named() -> None:
     web = parse_selector("app == 'web'")
     name = names.set_name(web.unique_id)
 

@@ -118,7 +118,7 @@ async def test_a_pod_of_another_node_comes_into_a_set_and_leaves_it() -> None:
         await until(lambda: not is_member(), "it is no member")
 
 
-async def test_what_somebody_flushed_comes_back() -> None:
+async def test_flushed_rules_are_restored() -> None:
     async with felix() as running:
         running.put(CLOSED)
         world = running.world
@@ -126,7 +126,7 @@ async def test_what_somebody_flushed_comes_back() -> None:
         await running.resync()
 
 
-async def test_the_address_of_a_tunnel_is_one_of_the_host_s_at_once() -> None:
+async def test_the_tunnel_address_is_added_to_the_host_set_immediately() -> None:
     async with felix(resync_s=60) as running:
         spec = {"bgp": {"ipv4Address": f"{NODE}/24", "ipv4IPIPTunnelAddr": "192.168.77.1"}}
         running.put(new_resource("IPPool", "p", {"cidr": "192.168.0.0/16", "ipipMode": "Always"}))
@@ -180,7 +180,7 @@ async def test_blocks_are_followed_whenever_vxlan_is_in_use() -> None:
 
 
 @pytest.mark.slow
-async def test_what_is_not_enforced_is_said_once(caplog: pytest.LogCaptureFixture) -> None:
+async def test_an_unenforced_policy_is_logged_once(caplog: pytest.LogCaptureFixture) -> None:
     async with felix() as running:
         spec = {"selector": "all()", "types": ["Ingress"], "preDNAT": True, "applyOnForward": True}
         running.put(new_resource("GlobalNetworkPolicy", "default.early", spec))
@@ -192,7 +192,7 @@ async def test_what_is_not_enforced_is_said_once(caplog: pytest.LogCaptureFixtur
         assert caplog.text.count("preDNAT") == 1
 
 
-async def test_garbage_in_the_datastore_stops_nobody() -> None:
+async def test_garbage_in_the_datastore_does_not_block_valid_policies() -> None:
     async with felix() as running:
         running.store.put(resource_key("IPPool", "broken"), {"kind": "IPPool", "metadata": 7})
         running.store.put(resource_key("GlobalNetworkPolicy", "default.odd"), b"{")
@@ -204,7 +204,9 @@ async def test_garbage_in_the_datastore_stops_nobody() -> None:
 
 
 @pytest.mark.slow
-async def test_a_node_whose_kernel_refuses_is_not_ready(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_node_is_not_ready_while_its_kernel_rejects_the_rules(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     refusals = 0
 
     def refuse(self: Dataplane, desired: object, **how: bool) -> bool:

@@ -128,7 +128,7 @@ def policy(name: str, selector: str, types: tuple[str, ...], **rules) -> Policy:
 DENY_ALL = policy("default/knp.default.deny-all", "all()", ("Ingress", "Egress"))
 
 
-def test_without_policies_everybody_talks() -> None:
+def test_without_policies_all_traffic_is_allowed() -> None:
     world = World()
     world.bird()
     assert world.net.ping(world.client, "192.168.0.2").ttl == 63
@@ -243,7 +243,7 @@ def targets(world: World, chain: str) -> list[str]:
     return [line.rpartition("-j ")[2] for line in lines]
 
 
-def test_kube_proxys_rules_stay_and_felixs_stand_first_and_last() -> None:
+def test_kube_proxy_rules_are_kept_and_felix_rules_come_first_and_last() -> None:
     world = World()
     world.root.netfilter.restore(KUBE_PROXY)
     mark = "MARK --set-xmark 0x10000/0x10000"
@@ -262,7 +262,7 @@ def identities(world: World) -> list[int]:
     return [id(rule) for t in tables for chain in t.chains.values() for rule in chain.rules]
 
 
-def test_what_somebody_broke_is_mended_and_what_is_right_is_left() -> None:
+def test_broken_state_is_repaired_and_correct_state_is_untouched() -> None:
     world = World()
     before = world.saved()
     world.apply()
@@ -278,7 +278,7 @@ def test_what_somebody_broke_is_mended_and_what_is_right_is_left() -> None:
     assert world.net.ping(world.root, "192.168.0.2") is not None
 
 
-def test_what_nobody_wants_any_more_is_taken_away() -> None:
+def test_unused_chains_and_sets_are_removed() -> None:
     world = World()
     allow = PolicyRule("Allow", source=EntityRule(selector=parse_selector("app == 'client'")))
     before = world.saved()

@@ -60,7 +60,7 @@ def test_service_accounts_are_labels_too() -> None:
     assert "pcsa.kind" in str(policy_selector({"serviceAccountSelector": "kind == 'bot'"}, "shop"))
 
 
-def test_a_profile_gives_its_labels_and_only_what_changed_is_read_anew() -> None:
+def test_a_profile_supplies_labels_and_only_changed_items_are_reread() -> None:
     reader = StateReader("kube-0")
     items = {**kvp(endpoint("web", "kube-0")), **kvp(space(team="a"))}
     assert reader.note(items, items)
@@ -124,7 +124,7 @@ def test_settings_of_the_node_go_before_those_of_all() -> None:
     )  # fmt: skip
 
 
-def test_blocks_say_who_owns_them_and_what_was_borrowed() -> None:
+def test_blocks_record_their_owner_and_borrowed_addresses() -> None:
     key = "/calico/ipam/v2/assignment/ipv4/block/192.168.0.0-26"
     block = {
         "cidr": "192.168.0.0/26",
@@ -166,7 +166,7 @@ def test_an_endpoint_s_own_labels_come_before_its_profiles() -> None:
     assert found.labels == {"app": "own", "a": "b"}
 
 
-def test_a_rule_that_asks_for_more_than_packets_tell_is_left_out_not_widened() -> None:
+def test_a_rule_that_cannot_be_matched_on_packets_is_omitted_not_widened() -> None:
     rules = [
         {"action": "Allow", "http": {"methods": ["GET"]}},
         {"action": "Allow", "source": {"services": {"name": "web"}}},

@@ -51,7 +51,7 @@ def test_an_address_goes_when_its_pod_was_gone_for_the_grace_period() -> None:
     assert found.nodes == ()
 
 
-def test_a_pod_that_comes_back_is_suspected_anew() -> None:
+def test_a_pod_that_reappears_restarts_the_leak_grace_period() -> None:
     garbage, held = IpamGarbage(), block()
     of_pod(held)
     garbage.scan([held], {}, NODES, now=0.0)
@@ -59,7 +59,7 @@ def test_a_pod_that_comes_back_is_suspected_anew() -> None:
     assert garbage.scan([held], {}, NODES, now=1000.0).leaks == ()
 
 
-def test_an_address_taken_anew_is_not_the_one_that_was_suspected() -> None:
+def test_a_reallocated_address_is_not_treated_as_the_suspected_leak() -> None:
     garbage, held = IpamGarbage(), block()
     ip = of_pod(held)
     garbage.scan([held], {}, NODES, now=0.0)
@@ -87,7 +87,7 @@ def test_a_pod_uses_its_address_only_where_it_is(facts: PodFacts, leaked: bool) 
     assert bool(garbage.scan([held], {POD: facts}, NODES, now=901.0).leaks) is leaked
 
 
-def test_with_its_node_an_address_goes_at_once_and_the_node_is_forgotten() -> None:
+def test_addresses_of_a_deleted_node_are_released_immediately() -> None:
     garbage, held = IpamGarbage(), block(host="gone")
     of_pod(held, node="gone")
     hold(held, "ipip-tunnel-addr-gone", node="gone", type="ipipTunnelAddress")
@@ -103,7 +103,7 @@ def test_a_tunnel_address_lives_as_long_as_its_node() -> None:
         assert garbage.scan([held], {}, NODES, now=now).leaks == ()
 
 
-def test_what_nobody_can_tell_stays() -> None:
+def test_addresses_with_an_unknown_owner_are_kept() -> None:
     garbage, held = IpamGarbage(), block()
     held.auto_assign(1, None, None, OPEN)
     hold(held, "h", note="mine")

@@ -98,7 +98,7 @@ async def test_strict_affinity_does_not_borrow(calico: Cluster) -> None:
     assert (await calico.take("b")).ips == []
 
 
-async def test_an_exhausted_pool_says_which(calico: Cluster) -> None:
+async def test_exhausted_pools_are_named_in_the_error(calico: Cluster) -> None:
     await calico.pool("p", "10.0.0.0/30", blockSize=30)
     await calico.pool("q", "10.0.1.0/30", blockSize=30)
     got = await calico.take("a", 9)
@@ -210,7 +210,7 @@ async def test_selectors_uses_and_modes_choose_the_pool(calico: Cluster) -> None
     )
 
 
-async def test_no_pool_for_the_node_says_so(calico: Cluster) -> None:
+async def test_a_node_without_a_matching_pool_gets_an_error(calico: Cluster) -> None:
     with pytest.raises(NoPoolError, match="cannot find a qualified ippool"):
         await calico.take("a")
     await calico.pool("rack", "10.0.0.0/24", nodeSelector="rack == '1'")
@@ -285,7 +285,7 @@ async def test_an_address_can_be_asked_for_once(calico: Cluster) -> None:
     assert str(caught.value) == "The provided IP address is not in a configured pool"
 
 
-async def test_strict_affinity_refuses_addresses_of_other_hosts(calico: Cluster) -> None:
+async def test_strict_affinity_rejects_addresses_of_other_hosts(calico: Cluster) -> None:
     await calico.pool("p", POOL)
     await calico.ipam.set_config(IpamConfig(strict_affinity=True))
     await calico.ipam.assign_ip("a", read_ip("192.168.3.77"))

@@ -113,7 +113,7 @@ def test_one_address_can_be_asked_for_once() -> None:
     assert block.sequence_numbers == {5: 1000}
 
 
-def test_a_handle_ends_before_a_carriage_return() -> None:
+def test_a_handle_is_truncated_at_a_carriage_return() -> None:
     block = new()
     block.auto_assign(1, "abc\r\neth0", None, OPEN)
     assert block.ips_by_handle("abc") == [ip(0)]
@@ -182,7 +182,7 @@ def test_blocks_of_old_clients_are_read() -> None:
         {"cidr": "10.0.0.0/30", "allocations": [3, None, None, None], "unallocated": []},
     ],
 )
-def test_what_is_no_block_is_refused(value: object) -> None:
+def test_an_invalid_block_is_rejected(value: object) -> None:
     with pytest.raises(ParsingError):
         AllocationBlock.from_value(value)
 

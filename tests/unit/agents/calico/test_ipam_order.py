@@ -38,7 +38,7 @@ def test_seeds_that_go_folds_together_give_the_same_numbers() -> None:
     assert GoSource((1 << 31) - 1).int63() == GoSource(0).int63()
 
 
-def test_the_source_goes_on_beyond_its_state() -> None:
+def test_the_random_source_continues_past_its_initial_state() -> None:
     source, again = GoSource(7), GoSource(7)
     numbers = [source.uint64() for _ in range(2000)]
     assert numbers == [again.uint64() for _ in range(2000)]

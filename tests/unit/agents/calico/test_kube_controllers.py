@@ -105,7 +105,7 @@ def test_an_empty_policy_closes_and_an_empty_rule_opens() -> None:
     assert opened["spec"]["ingress"] == [{"action": "Allow", "source": {}, "destination": {}}]
 
 
-def test_types_that_are_not_said_follow_from_the_rules() -> None:
+def test_omitted_policy_types_are_derived_from_the_rules() -> None:
     assert network_policy(policy({"podSelector": {}}))["spec"]["types"] == ["Ingress"]
     both = network_policy(policy({"podSelector": {}, "egress": [{}]}))
     assert both["spec"]["types"] == ["Ingress", "Egress"]
@@ -223,7 +223,7 @@ def test_a_nodes_labels_are_kubernetes_and_what_people_gave_it() -> None:
     assert again["metadata"]["labels"] == {"rack": "7", "zone": "b"}
 
 
-async def test_the_controller_follows_the_api_server_and_mends_the_datastore() -> None:
+async def test_the_controller_follows_the_api_server_and_repairs_the_datastore() -> None:
     store = MemoryDatastore()
     clock, rng = real_clock(), random.Random(1)
     synced = asyncio.Event()
@@ -305,7 +305,7 @@ REFUSED = [
 
 
 @pytest.mark.parametrize(("spec", "text"), REFUSED)
-def test_a_policy_that_makes_no_sense_is_refused_in_kubernetes_words(
+def test_an_invalid_policy_is_rejected_with_the_kubernetes_message(
     spec: dict[str, Any], text: str
 ) -> None:
     found = NETWORK_POLICY.strategy.validate(policy({"podSelector": {}, **spec}))

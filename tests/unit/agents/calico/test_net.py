@@ -26,7 +26,7 @@ def test_addresses_are_read_and_printed_in_their_shortest_form(
 
 
 @pytest.mark.parametrize("text", ["", "10.1.2", "10.1.2.03", "fe80::1%eth0", "10.1.2.3/32", "1"])
-def test_what_go_does_not_take_for_an_address_is_refused(text: str) -> None:
+def test_addresses_that_go_rejects_are_rejected(text: str) -> None:
     with pytest.raises(UsageError, match="invalid IP address: "):
         read_ip(text)
 
@@ -43,7 +43,7 @@ def test_what_go_does_not_take_for_an_address_is_refused(text: str) -> None:
         "fd00::/129",
     ],
 )
-def test_what_go_does_not_take_for_a_network_is_refused(text: str) -> None:
+def test_networks_that_go_rejects_are_rejected(text: str) -> None:
     with pytest.raises(UsageError, match="invalid CIDR address: "):
         read_cidr(text)
 
@@ -52,5 +52,7 @@ def test_what_go_does_not_take_for_a_network_is_refused(text: str) -> None:
     ("text", "printed"),
     [("10.1.2.3/16", "10.1.0.0/16"), ("10.1.2.3", "10.1.2.3/32"), ("fd00::1", "fd00::1/128")],
 )
-def test_host_bits_are_cut_and_an_address_is_a_network_of_its_own(text: str, printed: str) -> None:
+def test_host_bits_are_cleared_and_a_bare_address_is_a_host_network(
+    text: str, printed: str
+) -> None:
     assert str(read_cidr(text)) == printed

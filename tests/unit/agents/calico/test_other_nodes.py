@@ -100,7 +100,7 @@ def programmed(world: World) -> list[object]:
 
 
 @pytest.mark.parametrize("vxlan", ["Always", "CrossSubnet", "Never"])
-def test_the_kernel_is_that_of_a_felix_that_starts_anew(vxlan: str) -> None:
+def test_incremental_kernel_state_matches_a_fresh_felix(vxlan: str) -> None:
     rng, names = random.Random(1), ("a", "b", "c")
     near = NODE.rpartition(".")[0]
     with cluster(vxlan) as running:
@@ -180,7 +180,7 @@ def test_in_a_full_mesh_a_node_costs_confd_and_bird_the_same(tmp_path: Path) -> 
     assert cost(150) < 1.1 * cost(15)
 
 
-def test_bird_has_the_configuration_of_a_confd_that_starts_anew(tmp_path: Path) -> None:
+def test_incremental_bird_configuration_matches_a_fresh_confd(tmp_path: Path) -> None:
     rng = random.Random(1)
 
     def confd(folder: str) -> tuple[list[Any], asyncio.Task[None]]:

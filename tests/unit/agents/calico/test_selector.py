@@ -107,7 +107,7 @@ def test_the_unique_id_is_the_sha224_of_the_canonical_text() -> None:
         ("(" * 500 + "all()" + ")" * 500, "more than 100 nested parentheses"),
     ],
 )
-def test_what_does_not_parse_says_why(text: str, error: str) -> None:
+def test_parse_errors_give_the_reason(text: str, error: str) -> None:
     with pytest.raises(SelectorError) as caught:
         parse_selector(text)
     assert str(caught.value) == error

@@ -14,7 +14,7 @@ from tests.support.net.joined_kernels import Segment
 
 
 @pytest.mark.parametrize("era", ["modern", "2017"])
-def test_a_pod_with_the_address_of_a_deleted_one_is_reached_at_once(era: str) -> None:
+def test_a_pod_that_reuses_a_deleted_pods_address_is_reachable_immediately(era: str) -> None:
     net = Segment(nodes=1)
     (kernel,) = net.kernels
     plugin = BridgePlugin(kernel, behavior=ERAS[era].cni, rng=random.Random(1))

@@ -40,7 +40,7 @@ def test_addresses_that_pods_had_before_do_not_decide_which_one_is_next(tmp_path
     assert pods.add(SOME, "new", "eth0")[0].ip == second + 1
 
 
-def test_what_others_reserve_and_free_meanwhile_counts(tmp_path: Path) -> None:
+def test_external_reservations_and_releases_are_respected(tmp_path: Path) -> None:
     pods, folder = HostLocal(tmp_path, "net"), tmp_path / "net"
     assert format_ip(pods.add(SOME, "ours", "eth0")[0].ip) == "10.1.0.9"
     (folder / "10.1.0.10").write_bytes(b"theirs\r\neth0")

@@ -47,7 +47,7 @@ def test_every_account_had_a_secret_that_its_pods_mount() -> None:
     assert plan(account, known, makes_secrets=True).actions == ()
 
 
-def test_today_only_secrets_that_somebody_creates_are_filled() -> None:
+def test_the_modern_profile_fills_only_user_created_secrets() -> None:
     assert not lacks_token(ACCOUNT, (), makes_secrets=False)
     assert plan(ACCOUNT, makes_secrets=False).actions == ()
     (fill,) = plan(ACCOUNT, secret("mine"), makes_secrets=False).actions

@@ -67,7 +67,7 @@ def decided(found: dict[str, Any], kind: str, at: float = NOW) -> dict[str, Any]
          "DNS or IP subjectAltName is required"),
     ],
 )  # fmt: skip
-def test_signers_refuse_what_upstreams_do(
+def test_signers_reject_the_same_requests_as_upstream(
     found: dict[str, Any], requested: Requested, why: str
 ) -> None:
     said = core.complaint(found, requested)

@@ -279,7 +279,7 @@ async def test_killed_pods_are_replaced_and_never_too_many_made(world: World) ->
 
 
 @pytest.mark.slow
-async def test_a_pod_that_fits_nowhere_says_why_and_runs_once_it_fits(world: World) -> None:
+async def test_an_unschedulable_pod_reports_why_and_runs_once_it_fits(world: World) -> None:
     for number in range(3):
         await world.client.patch(NODES, "", f"node-{number}", {"spec": {"unschedulable": True}})
     await world.client.create(DEPLOYMENTS, deployment("web", 1))
@@ -427,7 +427,7 @@ async def test_a_daemon_set_follows_the_nodes_and_its_template(world: World) -> 
 
 
 @pytest.mark.slow
-async def test_a_refused_pod_is_told_of_and_made_in_the_end(world: World) -> None:
+async def test_a_rejected_pod_is_reported_and_eventually_created(world: World) -> None:
     world.api.refuse(PODS, 403, "Forbidden", times=2)
     await world.client.create(DEPLOYMENTS, deployment("web", 3))
     await until(lambda: world.status("web").get("availableReplicas") == 3, "3 available")
@@ -447,7 +447,7 @@ async def test_a_refused_pod_is_told_of_and_made_in_the_end(world: World) -> Non
 
 
 @pytest.mark.slow
-async def test_everything_goes_on_after_the_api_server_was_away(world: World) -> None:
+async def test_controllers_resume_after_an_api_server_outage(world: World) -> None:
     await world.client.create(DEPLOYMENTS, deployment("web", 2))
     await until(lambda: world.status("web").get("availableReplicas") == 2, "2 available")
     await world.api.stop()

@@ -120,7 +120,7 @@ def test_taints_follow_the_conditions() -> None:
     assert taints_of(node=node("True", left)) == []
 
 
-def test_pods_of_a_silent_node_that_said_they_were_ready_are_not_any_more() -> None:
+def test_ready_pods_of_a_silent_node_are_marked_not_ready() -> None:
     def pod(name: str, phase: str, ready: str) -> Object:
         conditions = [{"type": "Ready", "status": ready}, {"type": "Initialized", "status": "True"}]
         meta = {"name": name, "namespace": "default", "uid": name, "resourceVersion": "5"}

@@ -98,7 +98,7 @@ def test_the_default_class_makes_a_volume_once_a_node_is_chosen() -> None:
         ("far", [{"metadata": {"name": "far"}, "provisioner": "x.csi"}], "ExternalProvisioning"),
     ],
 )
-def test_a_claim_without_a_volume_says_why(
+def test_a_claim_without_a_volume_reports_why(
     class_: str | None, classes: list[Object], reason: str
 ) -> None:
     left, none, told = settle(claim(class_=class_), [volume("small", "1Mi")], classes, None)

@@ -41,7 +41,7 @@ def test_a_pod_gets_the_claims_of_its_ephemeral_volumes_once() -> None:
     assert uses_claim(POD, claim)
 
 
-def test_a_claim_of_somebody_else_is_not_taken() -> None:
+def test_a_claim_that_the_pod_does_not_own_is_not_used() -> None:
     claim = {"metadata": {"name": "p-scratch", "namespace": "n"}}
     (action,) = plan_claims(POD, lambda name: claim).actions
     assert isinstance(action, Emit)
@@ -61,7 +61,7 @@ def test_a_claim_of_somebody_else_is_not_taken() -> None:
         (["a"], True, False, None),
     ],
 )
-def test_a_finalizer_goes_when_nobody_uses_a_deleted_object(
+def test_the_finalizer_is_removed_when_a_deleted_object_is_unused(
     finalizers: list[str], deleting: bool, used: bool, expected: list[str] | None
 ) -> None:
     meta: Object = {"name": "c", "namespace": "n", "finalizers": finalizers}

@@ -91,7 +91,7 @@ async def running(*controllers: str) -> AsyncIterator[tuple[FakeApi, RestClient]
                 await task
 
 
-async def test_a_controller_of_ones_own_runs_beside_the_others() -> None:
+async def test_a_custom_controller_runs_alongside_the_builtin_ones() -> None:
     async with running(*CONTROLLERS, __name__) as (api, client):
 
         def count() -> str | None:
@@ -129,7 +129,7 @@ def test_every_folder_with_a_loop_is_in_the_table() -> None:
     assert len({record.name for record in records}) == len(records)
 
 
-def test_a_module_that_is_no_controller_is_told() -> None:
+def test_a_module_without_a_controller_is_reported() -> None:
     with pytest.raises(UsageError, match=r"controller nosuch: No module named '.*nosuch'"):
         load("nosuch")
     with pytest.raises(UsageError, match=r"controller tests\.support\.waiting: .* no CONTROLLER"):

@@ -73,7 +73,7 @@ def test_leases_of_other_backends_and_garbage_are_ignored_aloud() -> None:
     assert ignored[1].startswith("error decoding subnet lease JSON of 10.2.5.0/24")
 
 
-def test_unsupported_backend_says_what_there_is() -> None:
+def test_an_unsupported_backend_error_lists_the_supported_ones() -> None:
     with pytest.raises(UsageError, match=r"unsupported backend 'udp'.*vxlan, host-gw"):
         backend_mtu(BackendConfig(), IFACE)
 
@@ -107,7 +107,7 @@ def test_removed_node_leaves_nothing_behind() -> None:
     ]  # fmt: skip
 
 
-def test_device_of_another_shape_is_made_anew_with_all_that_hangs_on_it() -> None:
+def test_a_device_with_different_settings_is_recreated_with_its_dependent_state() -> None:
     state, _ = desired_state(VXLAN, IFACE, OWN, [lease("10.2.3.0/24", "172.17.4.101")])
     assert state.link is not None
     other = NetworkState(

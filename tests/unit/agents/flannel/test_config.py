@@ -67,7 +67,7 @@ def test_2017_halves_a_small_network_and_checks_no_alignment() -> None:
         ({"Network": "10.2.0.0/16", "Backend": {}}, "unknown backend type: "),
     ],
 )
-def test_wrong_configurations_are_refused_in_flannels_words(
+def test_invalid_configurations_are_rejected_with_flannel_messages(
     fields: dict[str, object], text: str
 ) -> None:
     with pytest.raises(ConfigError) as caught:

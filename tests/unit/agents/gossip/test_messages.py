@@ -124,19 +124,19 @@ def test_compressed_data_is_the_same_as_go_s() -> None:
         (b"\xf4\x04blue" + PING, "label b'blue' does not match this cluster's label b''"),
     ],
 )
-def test_a_packet_that_is_wrong_is_refused_with_the_reason(packet: bytes, reason: str) -> None:
+def test_an_invalid_packet_is_rejected_with_the_reason(packet: bytes, reason: str) -> None:
     with pytest.raises(GossipMessageError, match=reason):
         parse_packet(packet)
 
 
-def test_data_that_would_grow_without_end_is_refused() -> None:
+def test_data_that_would_grow_without_end_is_rejected() -> None:
     bomb = emit_packet([emit_message(User(bytes(MAX_UNPACKED)))], compressed=True)
     assert len(bomb) < 1000
     with pytest.raises(GossipMessageError, match="more than 65507 bytes"):
         parse_packet(bomb)
 
 
-def test_a_stream_that_would_grow_without_end_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_stream_that_would_grow_without_end_is_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
     stream = emit_stream(User(bytes(MAX_UNPACKED)), compressed=True)
     assert len(stream) < 1000
     assert StreamReader().receive_data(stream) == User(bytes(MAX_UNPACKED))
@@ -160,7 +160,7 @@ def test_a_stream_that_would_grow_without_end_is_refused(monkeypatch: pytest.Mon
         (STATE[:1] + b"\x82\xa4Algo\x00\xa3Buf\xa0", "no end code"),
     ],
 )
-def test_a_stream_that_is_wrong_is_refused_with_the_reason(data: bytes, reason: str) -> None:
+def test_an_invalid_stream_is_rejected_with_the_reason(data: bytes, reason: str) -> None:
     with pytest.raises(GossipMessageError, match=reason):
         StreamReader().receive_data(data)
 

@@ -66,7 +66,7 @@ def test_tags_are_serf_s() -> None:
         (emit_tags({"role": "node", "addr": "1.2.3.4", "podcidr": "x/y"}), "not an IPv4"),
     ],
 )
-def test_invalid_tags_are_refused_with_the_reason(meta: bytes, reason: str) -> None:
+def test_invalid_tags_are_rejected_with_the_reason(meta: bytes, reason: str) -> None:
     with pytest.raises(GossipMessageError, match=reason):
         NodeTags.parse(meta)
 
@@ -93,7 +93,7 @@ def test_routes_lead_to_all_nodes_that_are_not_gone() -> None:
     assert [*routes.direct.values()] == ["node-1", "node-2", "node-5"]
 
 
-def test_only_what_changed_is_told() -> None:
+def test_only_changed_routes_are_reported() -> None:
     first, second = map(Prefix.parse, ("10.244.1.0/24", "10.244.9.0/24"))
     routes = routes_among(member(f"node-{n}", f"10.244.{n}.0/24") for n in range(4))
     routes.take_changes()
@@ -141,7 +141,7 @@ def test_of_nodes_with_one_subnet_all_choose_the_same_owner() -> None:
 
 
 @pytest.mark.parametrize("subnet", ["0.0.0.0/0", "10.244.0.0/16", "10.245.0.0/24", "10.244.1.0/25"])
-def test_other_subnets_are_refused(subnet: str) -> None:
+def test_other_subnets_are_rejected(subnet: str) -> None:
     routes = routes_among([member("node-1", subnet)])
     assert routes.take_changes() == {}
     assert routes.problems == [f"node-1: {subnet} is not a /24 of 10.244.0.0/16"]
@@ -162,7 +162,7 @@ def test_other_subnets_are_refused(subnet: str) -> None:
         max_size=12,
     )
 )
-def test_changes_add_up_to_what_all_members_say_at_the_end(
+def test_incremental_changes_add_up_to_the_final_routes(
     story: list[tuple[str, MemberState, list[int]] | dict[str, str]],
 ) -> None:
     routes, known = routes_among([]), {}

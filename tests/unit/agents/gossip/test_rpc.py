@@ -116,7 +116,7 @@ def test_a_monitor_gets_what_was_logged_before_and_what_follows() -> None:
     assert client.read() == [{"Seq": 3, "Error": ""}, {"Log": "hello"}]
 
 
-def test_a_query_is_answered_and_ends() -> None:
+def test_a_query_gets_a_response_and_completes() -> None:
     client = Client()
     client.ask("stream", {"Type": "query"})
     answers = client.ask("query", {"Name": "uptime", "RequestAck": True, "Timeout": 10**9})
@@ -177,7 +177,7 @@ def test_a_join_without_an_answer_fails() -> None:
     assert client.read() == [{"Seq": 2, "Error": "Failed to join: no response"}, {"Num": 0}]
 
 
-def test_tags_that_say_where_a_node_is_stay() -> None:
+def test_tags_that_describe_the_node_network_are_immutable() -> None:
     client = Client()
     assert client.error("tags", {"Tags": {"role": "db", "zone": "a"}}) == ""
     assert client.error("tags", {"DeleteTags": ["zone"]}) == ""
@@ -187,6 +187,6 @@ def test_tags_that_say_where_a_node_is_stay() -> None:
 
 
 @pytest.mark.parametrize("data", [b"\x01", b"\xc1", b"\x81\xa7Command\xa1x\x80", b"\x91" * 3000])
-def test_what_is_no_request_ends_the_connection(data: bytes) -> None:
+def test_an_invalid_request_closes_the_connection(data: bytes) -> None:
     with pytest.raises(GossipMessageError, match="serf RPC"):
         Client().session.receive_data(data, now=0.0)

@@ -54,7 +54,7 @@ def test_an_error_names_the_field_and_never_the_key(fields: str, reason: str) ->
     assert "secret" not in str(raised.value)
 
 
-def test_a_node_keeps_the_keys_it_was_told_until_the_cluster_file_has_others(
+def test_a_node_keeps_its_saved_keys_until_the_cluster_file_changes_them(
     tmp_path: Path,
 ) -> None:
     path, log, rng = tmp_path / "var/keys.json", logging.getLogger("test"), random.Random(0)

@@ -93,7 +93,7 @@ async def test_the_node_is_not_ready_until_flannel_has_written_its_file(tmp_path
 
 
 @pytest.mark.slow
-async def test_what_others_say_of_the_node_is_put_right(tmp_path: Path) -> None:
+async def test_external_changes_to_the_node_status_are_corrected(tmp_path: Path) -> None:
     async with node(tmp_path) as world:
         path = "/api/v1/nodes/node-0"
 
@@ -110,7 +110,7 @@ async def test_what_others_say_of_the_node_is_put_right(tmp_path: Path) -> None:
         await world.api.until(lambda: ready()["reason"] == "KubeletReady")
 
 
-async def test_what_others_say_of_a_pod_is_put_right(tmp_path: Path) -> None:
+async def test_external_changes_to_a_pod_status_are_corrected(tmp_path: Path) -> None:
     async with node(tmp_path) as world:
         world.create("web", NGINX)
         await world.running("web")
@@ -139,7 +139,9 @@ async def test_a_status_that_is_as_it_was_is_not_sent_again(tmp_path: Path) -> N
         assert world.api.patches.count(f"{path}/status") == sent
 
 
-async def test_the_last_word_on_a_pod_is_not_said_of_the_next_of_its_name(tmp_path: Path) -> None:
+async def test_the_final_status_of_a_pod_is_not_applied_to_a_new_pod_of_the_same_name(
+    tmp_path: Path,
+) -> None:
     async with node(tmp_path) as world:
         path = "/api/v1/namespaces/default/pods/web"
         world.create("web", NGINX | {"image": "busybox", "args": ["sleep", "3600"]})
@@ -235,7 +237,7 @@ async def test_a_right_image_does_not_wait_for_the_wrong_one(tmp_path: Path) -> 
         assert asyncio.get_running_loop().time() - began < record.BACKOFF_START_S / 2
 
 
-async def test_a_crashing_container_loops_and_tells(tmp_path: Path) -> None:
+async def test_a_crashing_container_reports_crash_loop_backoff(tmp_path: Path) -> None:
     async with node(tmp_path) as world:
         command = ["sh", "-c", "echo run; exit 3"]
         world.create("crash", {"name": "c", "image": "busybox", "command": command})
@@ -459,7 +461,7 @@ async def test_input_waits_for_a_command_that_does_not_read_it() -> None:
     await waiting
 
 
-async def test_a_command_ends_with_its_container(tmp_path: Path) -> None:
+async def test_an_exec_command_is_killed_with_its_container(tmp_path: Path) -> None:
     async with node(tmp_path) as world:
         world.create("web", NGINX)
         await world.running("web")
@@ -476,7 +478,7 @@ async def test_a_command_ends_with_its_container(tmp_path: Path) -> None:
             assert b'"message":"137"' in await socket.receive_bytes(timeout=10)
 
 
-async def test_a_command_that_breaks_ends_itself_only(
+async def test_a_crashing_command_does_not_affect_its_container(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     async def breaks(ctx: ShellContext, argv: list[str]) -> int:

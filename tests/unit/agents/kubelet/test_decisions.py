@@ -121,7 +121,7 @@ def test_init_containers_run_one_after_the_other() -> None:
     assert compute_actions(pod, record, NOW).start == ("web",)
 
 
-def test_a_sidecar_starts_before_and_runs_beside_the_others() -> None:
+def test_a_sidecar_starts_before_and_runs_alongside_the_other_containers() -> None:
     pod = make_pod(initContainers=[{"name": "side", "image": "x", "restartPolicy": "Always"}])
     record = PodRecord(pod.uid, NOW, sandbox_id="s")
     assert compute_actions(pod, record, NOW).start == ("side",)
@@ -163,7 +163,7 @@ def test_crashes_back_off_ten_seconds_doubling_to_five_minutes() -> None:
     assert state.next_try_at == now + 601
 
 
-def test_a_crash_loop_says_so_and_wakes_when_it_is_over() -> None:
+def test_a_crash_loop_is_reported_and_restarts_after_the_backoff() -> None:
     pod = make_pod()
     record = make_record(pod)
     state = record.container("web")
@@ -245,7 +245,7 @@ def test_containers_wait_for_init_containers_with_their_own_reason() -> None:
     assert waiting_reasons(pod, record) == {**everything, "one": "CrashLoopBackOff"}
 
 
-def test_an_init_container_says_why_its_image_is_missing() -> None:
+def test_an_init_container_reports_its_image_pull_error() -> None:
     pod = make_pod(initContainers=[{"name": "one", "image": "x"}])
     record = PodRecord(pod.uid, NOW, sandbox_id="s")
     record.container("one").pull_failed("not found", NOW)
@@ -314,7 +314,7 @@ def test_an_object_that_is_a_write_behind_does_not_take_times_back() -> None:
         ("Always", 0, "Running"),
     ],
 )
-def test_phases_of_ended_containers(policy: str, code: int, phase: str) -> None:
+def test_pod_phases_for_terminated_containers(policy: str, code: int, phase: str) -> None:
     pod = make_pod(restartPolicy=policy)
     record = make_record(pod, web=State.RUNNING)
     record.container("web").end(code, "Error", "", NOW)
@@ -574,7 +574,7 @@ def test_the_node_speaks_the_real_texts() -> None:
     assert table["PIDPressure"]["lastHeartbeatTime"] == "2023-11-14T22:13:25Z"
 
 
-def test_the_nodes_annotations_follow_what_it_says() -> None:
+def test_node_annotations_follow_the_configuration() -> None:
     def node_of(config: KubeletConfig) -> dict[str, Any]:
         status = node_status(config, not_ready=None, known=None, boot_id="0-0", now=NOW, port=10250)
         return new_node(config, status)

@@ -55,7 +55,9 @@ async def test_an_ephemeral_container_runs_once_in_its_pod(tmp_path: Path) -> No
         await world.api.until(lambda: "spec.ephemeralContainers{e}" in started())
 
 
-async def test_a_pod_ends_without_its_ephemeral_containers(tmp_path: Path) -> None:
+async def test_a_pod_terminates_without_waiting_for_its_ephemeral_containers(
+    tmp_path: Path,
+) -> None:
     async with node(tmp_path) as world:
         main = {"name": "c", "image": "busybox", "command": ["sleep", "999"]}
         world.create("a", main, restartPolicy="Never", terminationGracePeriodSeconds=0)

@@ -37,7 +37,7 @@ def told(answer_s: float, start_s: float) -> int:
     return simulate(scenario, seed=1)
 
 
-def test_each_pod_tells_an_api_server_that_answers_at_once() -> None:
+def test_each_pod_sends_its_first_status_to_a_fast_api_server() -> None:
     assert told(answer_s=0.0005, start_s=0.001) == 20
 
 
@@ -45,7 +45,7 @@ def test_a_busy_api_server_hears_of_most_pods_when_they_run() -> None:
     assert told(answer_s=0.2, start_s=0.3) <= 2
 
 
-def test_pods_that_take_long_to_start_tell_a_busy_api_server_too() -> None:
+def test_slow_starting_pods_also_send_their_first_status_to_a_busy_api_server() -> None:
     assert told(answer_s=0.05, start_s=60) == 20
 
 

@@ -123,7 +123,7 @@ async def test_hooks_run_at_start_and_before_the_signal(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-async def test_hooks_that_fail_are_told(tmp_path: Path) -> None:
+async def test_failed_hooks_are_reported(tmp_path: Path) -> None:
     async with node(tmp_path) as world:
         fails = {"exec": {"command": ["sh", "-c", "echo no; exit 3"]}}
         world.create(

@@ -29,7 +29,7 @@ def containers(folder: Path) -> RealContainers:
     return RealContainers(ImageStore(folder / "images"), host_namespaces, folder / "own", (), log)
 
 
-async def test_a_node_goes_on_while_many_files_are_deleted(
+async def test_deleting_many_files_does_not_block_the_node(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     made = containers(tmp_path)
@@ -50,7 +50,7 @@ async def test_a_node_goes_on_while_many_files_are_deleted(
             await asyncio.sleep(0.01)
 
 
-async def test_files_that_cannot_be_deleted_are_told(
+async def test_files_that_cannot_be_deleted_are_reported(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     made = containers(tmp_path)

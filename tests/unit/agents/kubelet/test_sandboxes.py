@@ -96,7 +96,7 @@ async def test_a_sandbox_that_fails_is_tried_again_and_its_events_do_not_pile_up
         assert asked[13] in combined["message"]
 
 
-async def test_a_failed_sandbox_waits_its_time_unless_somebody_changes_the_pod(
+async def test_a_failed_sandbox_backs_off_unless_the_pod_changes(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     asked = refuse_adds(monkeypatch, 2)
@@ -193,7 +193,7 @@ async def test_a_finished_pod_without_a_network_does_not_run_again(tmp_path: Pat
 
 
 @pytest.mark.slow
-async def test_a_node_without_open_files_is_not_ready_and_goes_on(
+async def test_a_node_out_of_file_descriptors_is_not_ready_and_recovers(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def fail(*args: Any) -> Any:

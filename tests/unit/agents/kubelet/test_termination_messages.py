@@ -27,7 +27,9 @@ def test_messages_have_upstreams_limits() -> None:
     assert termination_message(b"\xff", b"", 0) == "\ufffd"
 
 
-async def test_a_program_leaves_a_message_or_its_log_stands_for_it(tmp_path: Path) -> None:
+async def test_the_termination_message_comes_from_the_file_or_falls_back_to_the_log(
+    tmp_path: Path,
+) -> None:
     def container(script: str, path: str, **more: Any) -> dict[str, Any]:
         return {
             "name": "c",

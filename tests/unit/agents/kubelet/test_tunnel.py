@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 
-async def test_a_tunnel_carries_bytes_to_a_pod_and_says_why_not(tmp_path: Path) -> None:
+async def test_a_tunnel_carries_bytes_to_a_pod_or_reports_why_it_cannot(tmp_path: Path) -> None:
     headers = {"Authorization": "Bearer secret"}
     async with node(tmp_path) as world, aiohttp.ClientSession(headers=headers) as session:
         world.create("web", NGINX)

@@ -133,7 +133,7 @@ async def test_programs_have_the_numbers_of_their_user(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-async def test_a_pod_ends_at_its_deadline(tmp_path: Path) -> None:
+async def test_a_pod_fails_at_its_deadline(tmp_path: Path) -> None:
     container = {"name": "c", "image": "busybox", "command": ["sleep", "99"]}
     async with node(tmp_path) as world:
         world.create("p", container, activeDeadlineSeconds=1, terminationGracePeriodSeconds=0)

@@ -158,7 +158,7 @@ async def test_endpoints_are_not_taken_for_their_service(proxy: Proxy) -> None:
         task.cancel()
 
 
-async def test_rules_that_were_refused_halfway_are_not_taken_for_those_before(
+async def test_a_partly_failed_restore_is_not_mistaken_for_the_previous_rules(
     proxy: Proxy, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     restore = Netfilter.restore_in_steps

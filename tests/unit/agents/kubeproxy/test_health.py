@@ -37,7 +37,7 @@ async def ask(network: StackNetwork, port: int) -> tuple[int, str, Any]:
         return head.status, head.get("X-Load-Balancing-Endpoint-Weight"), json.loads(body)
 
 
-async def test_a_node_says_whether_it_has_endpoints() -> None:
+async def test_the_health_check_reports_whether_a_node_has_endpoints() -> None:
     kernel = Kernel("n1", clock=asyncio.get_running_loop().time, rng=random.Random(1))
     timers, network = KernelTimers(kernel), StackNetwork(kernel.root)
     servers = HealthServers(network, real_clock(), logging.getLogger())

@@ -168,7 +168,7 @@ def test_many_endpoints_that_come_and_go_get_equal_shares() -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(examples(8)))
-def test_endpoints_that_nobody_asked_for_have_the_same_rules_when_somebody_does(
+def test_lazy_endpoint_chains_have_the_same_rules_once_materialized(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(writer, "LARGE_CLUSTER_ENDPOINTS", 3 * MANY_ENDPOINTS)
@@ -203,7 +203,7 @@ def test_endpoints_that_nobody_asked_for_have_the_same_rules_when_somebody_does(
     assert table.references == read.netfilter.tables["nat"].references
 
 
-def test_a_change_is_written_when_somebody_looks_or_connects() -> None:
+def test_a_change_is_written_on_the_first_read_or_connection() -> None:
     namespace = Namespace()
     netfilter = namespace.netfilter
     proxier = IptablesProxier(namespace, NODE)

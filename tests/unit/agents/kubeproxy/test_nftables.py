@@ -79,7 +79,7 @@ def test_parts_are_listed_alone_and_errors_point_at_the_word() -> None:
 @pytest.mark.parametrize(
     "vandal", ["flush ruleset", "delete table ip kube-proxy", "flush table ip kube-proxy"]
 )
-def test_rules_somebody_removed_come_back(vandal: str) -> None:
+def test_externally_removed_rules_are_restored(vandal: str) -> None:
     node = Node(*SERVICES, endpoints=ENDPOINTS, config=NFTABLES)
     before = listed(node)
     assert listed(node, vandal) == ""

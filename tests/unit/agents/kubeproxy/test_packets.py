@@ -84,7 +84,7 @@ def test_where_packets_go(
     assert node.send(source, destination, port) == outcome
 
 
-def test_a_port_that_a_service_lacks_is_refused_in_nftables_mode_only() -> None:
+def test_a_port_that_a_service_lacks_is_rejected_in_nftables_mode_only() -> None:
     assert Node(BALANCED, endpoints=ONE).send(CLIENT, "172.30.0.41", 81) == "172.30.0.41:81"
     node = Node(BALANCED, endpoints=ONE, config=NFTABLES)
     assert node.send(CLIENT, "172.30.0.41", 81) == node.send(NODE_IP, "172.30.0.41", 81) == "REJECT"
@@ -173,7 +173,7 @@ def test_vanished_services_take_their_chains_along() -> None:
     [("-t", "nat", "-F"), ("-t", "nat", "-F", "KUBE-SERVICES"),
      ("-t", "nat", "-D", "PREROUTING", "1"), ("-F", "FORWARD")],
 )  # fmt: skip
-def test_rules_somebody_removed_come_back(vandal: tuple[str, ...]) -> None:
+def test_externally_removed_rules_are_restored(vandal: tuple[str, ...]) -> None:
     node = Node(BALANCED, endpoints=ONE)
     before = node.netfilter.snapshot()
     assert run_iptables(node.netfilter, list(vandal)).exit_code == 0
@@ -183,7 +183,7 @@ def test_rules_somebody_removed_come_back(vandal: tuple[str, ...]) -> None:
 
 
 @pytest.mark.parametrize("config", [NODE, NFTABLES], ids=lambda node: node.mode)
-def test_udp_clients_of_a_gone_endpoint_are_balanced_anew(config: NodeConfig) -> None:
+def test_udp_clients_of_a_removed_endpoint_are_rebalanced(config: NodeConfig) -> None:
     dns = ServicePort(KEY, "udp", "172.30.0.10", 53)
     node = Node(dns, endpoints={KEY: [Endpoint("10.180.0.1", 53)]}, config=config)
     assert node.send(POD, "172.30.0.10", 53, "udp") == "10.180.0.1:53"

@@ -7,7 +7,7 @@ import pytest
 from podwire.agents.kubeproxy.core.pause import MAX_GROWN_S, MAX_S, PER_SYNC, Pause, Rest
 
 
-def test_single_changes_are_applied_at_once_and_those_of_a_rollout_together() -> None:
+def test_single_changes_apply_immediately_and_rollout_changes_are_batched() -> None:
     pause = Pause(0.02)
     assert [pause.after(0.001, at_once=False) for _ in range(3)] == [Rest(0.02, 0)] * 3
     rests = [sum(pause.after(0.001, at_once=True)) for _ in range(7)]

@@ -201,7 +201,7 @@ def test_internal_local_policy_uses_only_this_nodes_endpoints() -> None:
     assert "DNAT --to" not in elsewhere
 
 
-def test_terminating_endpoints_serve_only_when_nobody_is_ready() -> None:
+def test_terminating_endpoints_serve_only_when_none_is_ready() -> None:
     leaving = {
         "addresses": ["10.0.0.7"],
         "conditions": {"ready": False, "serving": True, "terminating": True},

@@ -88,7 +88,7 @@ async def test_machines_have_names() -> None:
             await addresses(network, "node-2")
 
 
-async def test_every_question_is_refused_without_the_host() -> None:
+async def test_every_query_gets_rcode_refused_without_a_host_resolver() -> None:
     async with name_server(None) as network:
         assert await rcode(network) == REFUSED
         assert await rcode(network, tcp=True) == REFUSED
@@ -106,7 +106,7 @@ async def test_mistyped_services_do_not_exist(name: str) -> None:
 
 
 @pytest.mark.parametrize("tcp", [False, True])
-async def test_a_server_that_is_away_ends_the_wait(tcp: bool) -> None:
+async def test_an_unreachable_server_gives_servfail(tcp: bool) -> None:
     with silent_server() as port:
         pass
     async with name_server(HostResolver.of((HERE, port))) as network:
@@ -128,7 +128,7 @@ async def test_the_next_server_answers_for_a_silent_one(monkeypatch: pytest.Monk
             assert await rcode(network) == SERVFAIL
 
 
-async def test_too_many_questions_are_refused() -> None:
+async def test_too_many_concurrent_queries_get_rcode_refused() -> None:
     with silent_server() as port:
         async with name_server(HostResolver.of((HERE, port))) as network:
             questions = [asyncio.ensure_future(rcode(network)) for _ in range(MAX_WAITING + 1)]
@@ -139,7 +139,9 @@ async def test_too_many_questions_are_refused() -> None:
             await asyncio.wait(waiting)
 
 
-def test_servers_of_the_host_are_read_anew(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_name_servers_of_the_host_are_reread(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     file = tmp_path / "resolv.conf"
     monkeypatch.setattr(host_resolver, "HOST_CONFIG", file)
     assert list(host_resolver.servers_of_host()) == []

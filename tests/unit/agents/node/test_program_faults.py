@@ -58,7 +58,7 @@ def test_a_program_runs_unless_it_is_down_or_slow() -> None:
     assert told == ["it runs", str(DOWN), "it runs", str(SLOW), str(SLOW), str(SLOW), "it runs"]
 
 
-def test_an_error_of_the_program_is_told() -> None:
+def test_an_error_in_the_program_is_propagated() -> None:
     async def fail(_: object) -> None:
         raise LookupError("no rules")
 

@@ -73,7 +73,7 @@ HELPLESS = "preemption: 0/2 nodes are available: 2 Preemption is not helpful for
         ),
     ],
 )
-def test_a_claim_that_no_node_helps_is_told(found: Object | None, problem: str) -> None:
+def test_a_claim_that_no_node_can_satisfy_is_reported(found: Object | None, problem: str) -> None:
     said = f"0/2 nodes are available: {problem}. {HELPLESS}"
     assert decide(look_up(found)) == ("", said)
 

@@ -56,7 +56,7 @@ TAINT = {"key": "node-role.kubernetes.io/control-plane", "effect": "NoSchedule"}
         ({}, {"cpu": "2"}, ["Insufficient cpu"]),
     ],
 )
-def test_each_filter_says_why(spec: Object, pod_spec: Object, reasons: list[str]) -> None:
+def test_each_filter_gives_its_reason(spec: Object, pod_spec: Object, reasons: list[str]) -> None:
     assert reasons_not_to_fit(pod_info(pod(**pod_spec)), node(spec=spec)) == reasons
 
 

@@ -69,7 +69,7 @@ def test_budgets_are_kept_where_another_way_is_left() -> None:
     assert victims(decide(state, pod("x", 9), *both))[0] == "n2"
 
 
-def test_reasons_why_nobody_leaves() -> None:
+def test_reasons_why_no_pod_is_preempted() -> None:
     state = cluster({"n1": [pod("a", 5, 2000)], "n2": []})
     full = "0/2 nodes are available: 2 Insufficient cpu. preemption: "
     none = "No preemption victims found for incoming pod."

@@ -153,7 +153,7 @@ def test_a_claim_before_there_is_a_ring() -> None:
     assert [claimed.ident for claimed in node.allocator.claims] == ["b"]
 
 
-def test_freeing_what_nobody_has() -> None:
+def test_freeing_an_unallocated_address_fails() -> None:
     node = joined(1, 0).nodes[1]
     with pytest.raises(AddressError, match="Delete: no addresses for pod"):
         node.allocator.delete("pod")
@@ -173,7 +173,7 @@ def test_taking_over_from_a_dead_peer() -> None:
     assert mesh.nodes[2].allocator.ring.entries == first.allocator.ring.entries
 
 
-def test_a_peer_that_returns_after_a_takeover_begins_anew() -> None:
+def test_a_peer_that_returns_after_a_takeover_starts_over() -> None:
     mesh = joined(3, LIKELY)
     first, second = mesh.nodes[1], mesh.nodes.pop(2)
     second.allocate("pod")
@@ -215,7 +215,7 @@ def test_a_restart_keeps_all_addresses() -> None:
     assert second.addresses("next") == "10.44.0.2"
 
 
-def test_damaged_or_foreign_files_are_refused() -> None:
+def test_damaged_or_foreign_files_are_rejected() -> None:
     mesh = joined(1, 0)
     first = mesh.nodes[1]
     disk = first.disk
@@ -243,7 +243,7 @@ def test_damaged_or_foreign_files_are_refused() -> None:
         (b"\x00" + encode((INT, 1)), "gob: int instead of a struct"),
     ],
 )
-def test_malformed_messages_are_refused(data: bytes, error: str) -> None:
+def test_malformed_messages_are_rejected(data: bytes, error: str) -> None:
     node = joined(1, 0).nodes[1]
     disk = node.disk
     with pytest.raises(MeshError, match=error):

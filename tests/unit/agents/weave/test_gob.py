@@ -113,7 +113,7 @@ def test_unknown_fields_of_every_kind_are_skipped() -> None:
         (bytes.fromhex("f8" + "ff" * 8), STRING, "a message declares 18446744073709551615 bytes"),
     ],
 )
-def test_what_is_refused(stream: bytes, kind: GobType[object], message: str) -> None:
+def test_invalid_streams_are_rejected(stream: bytes, kind: GobType[object], message: str) -> None:
     with pytest.raises(GobError, match=message):
         Decoder(stream).read(kind)
 
@@ -126,12 +126,12 @@ CIRCLES = [
 
 
 @pytest.mark.parametrize("octets", CIRCLES)
-def test_types_that_contain_themselves_are_refused(octets: str) -> None:
+def test_types_that_contain_themselves_are_rejected(octets: str) -> None:
     with pytest.raises(GobError, match="is defined in terms of itself"):
         Decoder(bytes.fromhex(octets)).read(Slice(POINT))
 
 
-def test_gigantic_definitions_are_refused() -> None:
+def test_gigantic_definitions_are_rejected() -> None:
     many = Struct(Point, {"X" * 5000: INT, "Y": INT})
     with pytest.raises(GobError, match=r"a definition has 50\d\d bytes, at most 4096"):
         Decoder(encode((many, Point(1, 2)))).read(POINT)
@@ -142,7 +142,7 @@ def test_gigantic_definitions_are_refused() -> None:
         decoder.read(POINT)
 
 
-def test_a_count_beyond_the_data_is_refused() -> None:
+def test_a_count_beyond_the_data_is_rejected() -> None:
     numbers = Slice(INT)
     stream = encode((numbers, (1, 2, 3)))
     lying = stream[:-4] + b"\x7f" + stream[-3:]

@@ -80,7 +80,7 @@ def told(connection: Connection, wire: Wire) -> list[bytes]:
     ],
 )
 @pytest.mark.parametrize("size", [1, 100], ids=["octet by octet", "at once"])
-def test_strangers_that_are_refused(octets: bytes, text: str, size: int) -> None:
+def test_invalid_peers_are_rejected(octets: bytes, text: str, size: int) -> None:
     mesh = make_mesh()
     before = mesh.topology.own
     connection = mesh.accept("10.0.0.2:40000", now=0.0)
@@ -92,7 +92,7 @@ def test_strangers_that_are_refused(octets: bytes, text: str, size: int) -> None
     assert (mesh.topology.own, mesh.connections) == (before, {})
 
 
-def test_a_peer_without_a_password_is_refused_by_one_with_it() -> None:
+def test_a_peer_without_a_password_is_rejected_by_one_with_it() -> None:
     mesh = make_mesh(MeshSettings(password=b"secret"))
     connection = mesh.accept("10.0.0.2:40000", now=0.0)
     connection.receive_data(HEADER + b"\0", now=0.0)
@@ -174,7 +174,7 @@ def test_too_many_peers_and_too_many_strangers() -> None:
     )
 
 
-def test_silence_ends_a_connection() -> None:
+def test_a_silent_connection_times_out() -> None:
     mesh = make_mesh()
     mute = mesh.accept("10.0.0.2:40000", now=0.0)
     talking, wire = join(mesh, Peer(THEIRS, "kube-1", 1))
@@ -296,7 +296,7 @@ def test_a_peer_that_is_about_to_introduce_itself_is_waited_for() -> None:
     assert [type(event) for event in events] == [ConnectionEnded, ConnectWanted]
 
 
-def test_an_attempt_ends_when_the_peer_comes_by_itself() -> None:
+def test_an_outgoing_attempt_is_cancelled_when_the_peer_connects_first() -> None:
     mesh = make_mesh()
     mesh.connect(["10.0.0.2"], now=0.0)
     wanted = mesh.next_event()
@@ -349,7 +349,7 @@ def test_only_so_many_connections_are_opened_at_a_time() -> None:
     }
 
 
-def test_a_peer_may_open_all_its_connections_at_once() -> None:
+def test_a_peer_may_open_all_its_connections_concurrently() -> None:
     """Else the peers of a large mesh begin with a part of it, and their votes go round in it."""
     limit = MeshSettings().connection_limit
     assert limit

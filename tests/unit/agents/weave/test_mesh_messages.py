@@ -106,7 +106,7 @@ def test_connections_in_another_form_than_the_usual_are_read_too() -> None:
         ({"NickName": "x" * 256}, "nickname too long: 256 characters"),
     ],
 )
-def test_features_that_are_refused(missing: dict[str, str | None], text: str) -> None:
+def test_invalid_features_are_rejected(missing: dict[str, str | None], text: str) -> None:
     kind = Map(STRING, STRING)
     features = {**(Decoder(FEATURES).read(kind) or {}), **missing}
     kept = {key: value for key, value in features.items() if value is not None}

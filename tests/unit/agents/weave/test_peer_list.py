@@ -34,7 +34,7 @@ def test_the_first_one_writes_the_whole_cluster() -> None:
 
 
 @pytest.mark.parametrize("text", ["", "[]", "{", '{"Peers":[{"PeerName":"x"}]}', '{"Peers":3}'])
-def test_a_damaged_list_is_written_anew(text: str) -> None:
+def test_a_damaged_list_is_rewritten(text: str) -> None:
     assert nodes_of({PEERS: text}) == {}
     assert nodes_of(add({PEERS: text}, ONE, {ONE: "node-a"})) == {ONE: "node-a"}
 

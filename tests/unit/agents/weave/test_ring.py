@@ -67,7 +67,7 @@ def test_giving_a_range_in_the_middle() -> None:
     assert ring.owner(HALF) == ring.owner(HALF + 15) == OTHER
 
 
-def test_the_last_range_goes_on_at_the_beginning() -> None:
+def test_the_last_range_wraps_around() -> None:
     ring = make_ring(Entry(START + 8, OTHER, 0, 0), Entry(HALF, ME, 0, 0))
     assert ring.owned_by(ME) == [AddressRange(START, START + 8), AddressRange(HALF, END)]
     ring.give(AddressRange(HALF, END), THIRD)
@@ -145,12 +145,12 @@ def test_what_cannot_be_merged(own: list[Entry], other: list[Entry], error: str)
     assert ring.entries == own
 
 
-def test_a_range_after_my_last_entry_is_refused_even_if_it_is_free() -> None:
+def test_a_range_after_my_last_entry_is_rejected_even_if_it_is_free() -> None:
     with pytest.raises(RingError, match=r"from 10\.40\.0\.0, which I think I own"):
         make_ring(MINE).merge(told(Entry(HALF, OTHER, 0, 0)), unused, {})
 
 
-def test_other_seeds_and_ranges_are_refused() -> None:
+def test_other_seeds_and_ranges_are_rejected() -> None:
     ring = make_ring(MINE, seeds=(1,))
     with pytest.raises(RingError) as caught:
         ring.merge(told(MINE, seeds=(1, 2)), unused, {1: "kube-0"})

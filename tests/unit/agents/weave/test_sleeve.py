@@ -111,7 +111,7 @@ def test_datagrams_may_overtake_each_other_but_not_by_far() -> None:
     assert far.link.receive_datagram(datagrams[0], HERE) == []
 
 
-def test_heartbeats_establish_a_connection_and_their_absence_ends_it() -> None:
+def test_heartbeats_establish_a_connection_and_their_absence_times_it_out() -> None:
     near, far = pair()
     near.link.start()
     far.link.start()

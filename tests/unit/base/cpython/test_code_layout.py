@@ -42,7 +42,7 @@ def test_copied_functions_do_the_same() -> None:
     assert sums(3) == [3, 4, 5]
 
 
-def test_a_profile_of_other_code_is_told() -> None:
+def test_a_profile_for_different_code_is_detected() -> None:
     assert not code_layout.move_code_together(Profile())
     assert not code_layout.move_code_together(Profile({__name__: frozenset({"sums", "gone"})}))
     assert sums(2) == [2, 3]

@@ -76,7 +76,7 @@ def test_a_dash_is_standard_input(monkeypatch: pytest.MonkeyPatch) -> None:
     assert read_text_file("-") == "ü"
 
 
-def test_a_file_without_an_end_is_refused() -> None:
+def test_an_endless_file_is_rejected() -> None:
     with pytest.raises(UsageError, match="/dev/zero: more than 64 MiB"):
         read_text_file("/dev/zero")
 

@@ -26,12 +26,12 @@ from podwire.emulator.base.files.yamltext import MAX_VALUES, load_yaml
     ],
     ids=["brackets", "indents", "nodes", "numbers"],
 )
-def test_too_much_is_refused_where_it_becomes_too_much(text: str, said: str) -> None:
+def test_yaml_that_exceeds_a_limit_is_rejected_with_its_position(text: str, said: str) -> None:
     with pytest.raises(UsageError, match=said):
         load_yaml(text)
 
 
-def test_a_key_that_stands_twice_is_refused_and_merged_ones_are_not() -> None:
+def test_duplicate_keys_are_rejected_and_merge_keys_are_not() -> None:
     with pytest.raises(UsageError, match='line 3, column 1: key "nodes" already set in map'):
         load_yaml("nodes: 3\nname: a\nnodes: 2\n")
     assert load_yaml("nodes: 3\nnodes: 2\n", repeated_keys=True) == [{"nodes": 2}]

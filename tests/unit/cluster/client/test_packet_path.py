@@ -37,7 +37,7 @@ def test_the_report_agrees_with_what_python_imports() -> None:
     assert packet_path.inspect()[:2] == (kernel.__file__.endswith(".so"), "")
 
 
-def test_a_checkout_is_told_how_to_get_the_other(
+def test_a_checkout_gets_instructions_for_switching_builds(
     emulator: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     root = emulator.parent
@@ -52,7 +52,7 @@ def test_a_checkout_is_told_how_to_get_the_other(
     assert packet_path.describe(emulator) == (True, expected)
 
 
-def test_an_installation_is_told_to_reinstall_from_the_sources(emulator: Path) -> None:
+def test_an_installation_gets_instructions_to_reinstall_from_source(emulator: Path) -> None:
     (emulator.parent / "hatch_build.py").unlink()
     assert f": {packet_path.ENABLE} " in packet_path.describe(emulator)[1]
     add_libraries(emulator)

@@ -68,7 +68,7 @@ def test_the_node_that_has_the_pod_is_found(serve: Callable[..., None]) -> None:
     os.close(place.network)
 
 
-def test_a_pod_that_nobody_has_is_an_error(serve: Callable[..., None]) -> None:
+def test_a_pod_that_is_on_no_node_is_an_error(serve: Callable[..., None]) -> None:
     serve(node_0=MISSING, node_1=MISSING)
     with pytest.raises(UsageError, match="no pod 'web' in namespace 'default'"):
         pod_namespace.join("podwire", "web", "default")

@@ -72,7 +72,7 @@ def test_verbose_leaves_nothing_out() -> None:
     assert "options [mss 1410], length 0, ttl 64\n" in text
 
 
-def test_a_probe_sent_again_is_told_once() -> None:
+def test_a_retransmitted_probe_is_shown_once() -> None:
     text = render([*STEPS, *STEPS], {})
     assert text.count("locally generated") == 1
     assert text.endswith("\nThe probe was sent 2 times; only the first is shown.\n")

@@ -89,7 +89,7 @@ async def test_places_have_addresses(text: str, ip: str, port: int) -> None:
         ("pod:", "is not a port"),
     ],
 )
-async def test_what_has_none_is_told(text: str, said: str) -> None:
+async def test_an_unresolvable_target_is_reported(text: str, said: str) -> None:
     with pytest.raises(UsageError, match=said):
         await target(text)
 

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     import pytest
 
 
-def test_only_a_crowd_of_nodes_gives_way() -> None:
+def test_only_large_clusters_lower_the_priority_of_nodes() -> None:
     assert nodes.nodes_niceness(3, 1) == 0
     assert nodes.nodes_niceness(16, 2) == 0
     assert nodes.nodes_niceness(17, 2) == nodes.NODE_NICENESS

@@ -23,7 +23,7 @@ class NoAccounts:
         return None
 
 
-def test_programs_of_a_node_are_users_of_their_own_with_rbac(tmp_path: Path) -> None:
+def test_node_components_are_separate_users_with_rbac(tmp_path: Path) -> None:
     names = ("kubernetes-admin", "system:kube-controller-manager", "system:kube-scheduler", NODE,
              "kube-apiserver-kubelet-client")  # fmt: skip
     users = make_tokens(tmp_path / "tokens.csv", [(name, ()) for name in names])

@@ -245,7 +245,7 @@ async def test_a_command_replaces_only_the_fault_of_the_same_link_and_port() -> 
     assert cluster.faults() == (other, second)
 
 
-def test_a_deployment_has_the_pods_of_its_own_replicasets() -> None:
+def test_a_deployment_matches_only_the_pods_of_its_replicasets() -> None:
     def owned_by(replicaset: str) -> bool:
         pod = obj("any", {"pod-template-hash": "abc"})
         pod["metadata"]["ownerReferences"] = [{"kind": "ReplicaSet", "name": replicaset}]

@@ -37,12 +37,12 @@ def test_they_grow_only_where_the_usual_ones_are_too_small(
         ("nodeNetwork: {cidr: 172.17.4.0/22}\nnodes: 900", "no address for node number 823"),
     ],
 )
-def test_what_the_file_says_is_not_changed(text: str, error: str) -> None:
+def test_networks_set_in_the_file_are_not_adjusted(text: str, error: str) -> None:
     with pytest.raises(UsageError, match=error):
         load_spec(text)
 
 
-def test_a_cluster_that_has_shrunk_goes_on_with_its_networks() -> None:
+def test_a_cluster_that_has_shrunk_keeps_its_networks() -> None:
     asked = Request(nodes=900)
     large = asked.spec()
     small = asked._replace(changed_nodes=tuple(map(node_entry, large.nodes[:2]))).spec()

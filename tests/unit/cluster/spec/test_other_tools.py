@@ -135,7 +135,7 @@ def test_a_file_of_k3d_becomes_the_same_nodes_and_subnets() -> None:
 
 
 @pytest.mark.slow
-def test_what_podwire_refuses_is_said_with_the_file() -> None:
+def test_problems_in_a_converted_file_are_listed_in_its_comments() -> None:
     with pytest.raises(
         UsageError, match=r"# Fix this first: name: 'a.b' is not a valid cluster name"
     ):

@@ -278,7 +278,7 @@ def test_a_calico_network_has_the_pool_calico_node_makes() -> None:
     assert (spec.network.ipip_mode, spec.network.block_size) == ("Always", 26)
 
 
-def test_a_calico_network_is_watched_as_the_file_says() -> None:
+def test_calico_monitoring_options_are_read_from_the_file() -> None:
     calico = load_spec("network: calico").network
     assert isinstance(calico, Calico)
     assert (calico.bfd, calico.bmp, calico.mrt_messages) == (None, None, False)
@@ -291,7 +291,7 @@ def test_a_calico_network_is_watched_as_the_file_says() -> None:
     assert calico.mrt_messages
 
 
-def test_calico_is_refused_where_nodes_share_one_address(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_calico_is_rejected_where_nodes_share_one_address(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PODWIRE_UNDERLAY", "shared")
     with pytest.raises(UsageError, match="calico needs a loopback address for every node"):
         make_plan(load_spec("network: calico"), Path("/tmp/podwire"), 77)

@@ -45,7 +45,7 @@ def certificate(path: Path) -> x509.Certificate:
     return x509.load_pem_x509_certificate(path.read_bytes())
 
 
-def test_clusters_have_one_authority_and_keys_of_their_own(home: Path) -> None:
+def test_clusters_share_one_authority_but_have_separate_keys(home: Path) -> None:
     one, other = (write_credentials(plan_of(home, name)) for name in ("one", "other"))
     assert one.ca.read_bytes() == other.ca.read_bytes()
     for made in (one, other):

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 
-def test_whoever_looks_whether_a_cluster_runs_does_not_keep_it_from_starting(
+def test_a_concurrent_status_check_does_not_prevent_a_cluster_from_starting(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("PODWIRE_HOME", str(tmp_path))
@@ -44,7 +44,7 @@ def test_whoever_looks_whether_a_cluster_runs_does_not_keep_it_from_starting(
     os.close(looking)
 
 
-def test_roles_that_share_a_directory_are_told_from_a_whole_cluster(
+def test_standalone_components_are_distinguished_from_a_whole_cluster(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("PODWIRE_HOME", str(tmp_path))
@@ -103,7 +103,7 @@ def test_who_lost_its_directory_leaves_that_of_its_successor_alone(
     assert list(home.iterdir()) == []
 
 
-def test_a_home_whose_path_is_no_text_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_home_path_that_is_not_utf8_is_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PODWIRE_HOME", os.fsdecode(b"/tmp/caf\xe9"))
     with pytest.raises(
         UsageError, match=r"^b'/tmp/caf\\xe9': the path is not valid UTF-8; set PODWIRE_HOME"

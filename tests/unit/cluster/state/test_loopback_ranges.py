@@ -39,7 +39,7 @@ def homes(tmp_path: Path) -> tuple[Path, Path]:
 
 
 @pytest.mark.usefixtures("_underlay")
-def test_roles_share_a_block_with_those_of_their_own_directory_only(
+def test_components_share_a_loopback_range_only_within_one_directory(
     homes: tuple[Path, Path],
 ) -> None:
     block, claim = claim_free_range(NAME)
@@ -67,7 +67,7 @@ def test_roles_leave_a_block_to_a_whole_cluster(homes: tuple[Path, Path]) -> Non
     share_range(block, homes[1]).close()
 
 
-def test_a_program_that_has_the_port_at_all_addresses_is_told(
+def test_a_program_bound_to_the_port_on_all_addresses_is_reported(
     homes: tuple[Path, Path], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as program:

@@ -89,7 +89,7 @@ def test_a_home_opened_two_years_later_is_good_for_another_year(pki: Pki) -> Non
     assert made.ca_expired_at == old.not_valid_after_utc
 
 
-def test_old_clients_and_new_servers_trust_each_other_until_the_old_authority_ends(
+def test_old_clients_and_new_servers_trust_each_other_until_the_old_authority_expires(
     pki: Pki,
 ) -> None:
     old_ca, old_admin = pki.read("ca"), pki.read("admin")

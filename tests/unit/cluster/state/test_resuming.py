@@ -42,7 +42,7 @@ def test_without_a_stored_cluster_it_starts_empty(fresh: bool) -> None:
     assert choose_start(None, PLAIN, fresh=fresh) == (Start.EMPTY, ())
 
 
-def test_the_same_cluster_goes_on_unless_it_shall_be_fresh() -> None:
+def test_an_unchanged_cluster_resumes_unless_fresh_is_set() -> None:
     same = load_spec("# other words, same meaning\nnodes: 3\nnetwork: flannel", name="other")
     assert choose_start(same, PLAIN, fresh=False) == (Start.RESUMED, ())
     assert choose_start(same, PLAIN, fresh=True) == (Start.EMPTY, ())
@@ -91,7 +91,7 @@ def test_a_cluster_without_a_record_is_known_by_its_traces(
     assert choose_start(traces, PLAIN, fresh=False) == (start, differs)
 
 
-def test_a_stored_cluster_gets_a_name_that_nobody_has() -> None:
+def test_a_stored_cluster_gets_an_unused_name() -> None:
     assert name_aside("podwire", ["podwire"]) == "podwire-old"
     assert name_aside("podwire", ["podwire-old", "podwire-old2"]) == "podwire-old3"
     taken: list[str] = []
@@ -134,7 +134,7 @@ def test_a_damaged_record_is_none(text: str) -> None:
     assert Record.parse(text, "c") is None
 
 
-def test_a_record_of_a_later_version_is_refused() -> None:
+def test_a_record_of_a_later_version_is_rejected() -> None:
     text = Record(Request(), 99).to_json().replace(f'"format": {FORMAT}', f'"format": {FORMAT + 1}')
     with pytest.raises(UsageError, match=r"^cluster 'c' was stored by a newer version of Podwire"):
         Record.parse(text, "c")

@@ -121,7 +121,7 @@ def test_the_last_role_removes_the_folder(deep: Path, removed: bool) -> None:
 
 
 @pytest.mark.parametrize("mode", [0o755, 0o770])
-def test_a_folder_others_may_enter_is_refused_and_kept(deep: Path, mode: int) -> None:
+def test_a_directory_accessible_to_other_users_is_rejected_and_kept(deep: Path, mode: int) -> None:
     directory = ClusterDirectory("c")
     directory.join(ROLES)
     folder = directory.sockets
@@ -136,7 +136,7 @@ def test_a_folder_others_may_enter_is_refused_and_kept(deep: Path, mode: int) ->
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can make a folder somebody else's")
-def test_a_folder_of_somebody_else_is_refused_and_kept(deep: Path) -> None:
+def test_a_directory_owned_by_another_user_is_rejected_and_kept(deep: Path) -> None:
     directory = ClusterDirectory("c")
     directory.join(ROLES)
     folder = directory.sockets

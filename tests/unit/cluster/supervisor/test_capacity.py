@@ -21,12 +21,12 @@ def machine(root: Path, files: dict[str, str]) -> Path:
     return root
 
 
-def test_nothing_is_said_of_a_cluster_that_fits() -> None:
+def test_a_cluster_that_fits_causes_no_warning() -> None:
     assert shortage(100, Capacity(4_000_000_000, 104)) is None
     assert shortage(1000, Capacity(None, None)) is None
 
 
-def test_one_line_says_what_it_takes_and_what_there_is() -> None:
+def test_the_warning_gives_required_and_available_resources() -> None:
     takes = "10.15" if has_immortals() else "19.25"
     assert shortage(1000, Capacity(8_000_000_000, 512)) == (
         f"1000 nodes need about {takes} GB of memory (8.00 GB are free) and 1004 processes "

@@ -26,7 +26,7 @@ def test_a_ttl_is_written_as_in_kubernetes(text: str, seconds: float) -> None:
         ("999999h", "--ttl: must be between 1s and 8784h, got 999999h"),
     ],
 )
-def test_a_ttl_that_cannot_be_is_refused(text: str, said: str) -> None:
+def test_an_invalid_ttl_is_rejected(text: str, said: str) -> None:
     with pytest.raises(UsageError) as caught:
         parse_ttl(text)
     assert str(caught.value).startswith(said)
@@ -48,7 +48,7 @@ def test_the_time_counts_from_when_the_cluster_is_up() -> None:
     assert lifetime.end_reason() == "its TTL of 10m has expired"
 
 
-def test_nothing_ends_a_cluster_by_default() -> None:
+def test_a_cluster_has_no_lifetime_limit_by_default() -> None:
     lifetime = Lifetime()
     lifetime.begin()
     assert lifetime.end_reason() is None

@@ -105,7 +105,7 @@ async def test_progress_of_a_lagging_server_does_not_repeat_events() -> None:
         assert [(await anext(batches)).revision for _ in range(2)] == [14, 15]
 
 
-async def test_a_watch_that_is_refused_ends_with_the_servers_reason() -> None:
+async def test_a_rejected_watch_raises_the_reason_from_the_server() -> None:
     refused = pb.WatchResponse(canceled=True, cancel_reason="etcdserver: permission denied")
     batches, _ = watch(Stream(created(10), refused))
     async with batches:

@@ -76,7 +76,7 @@ def test_permissions_of_several_roles_and_touching_ranges_count_together(store: 
     store.check_write(AuthInfo("root", store.revision), b"", b"\0")
 
 
-def test_a_revoked_permission_affects_the_roles_users_at_once(store: AuthStore) -> None:
+def test_a_revoked_permission_affects_users_of_the_role_immediately(store: AuthStore) -> None:
     store.check_read(AuthInfo("alice", store.revision), b"c0")
     store.role_revoke("reader", b"c", b"d")
     refused(

@@ -66,7 +66,7 @@ def test_either_meta_page_is_enough() -> None:
         content(bytes(data))
 
 
-def test_a_cut_file_is_refused() -> None:
+def test_a_truncated_file_is_rejected() -> None:
     data = written(Bucket.of(b"b", {b"%d" % n: bytes(900) for n in range(20)}))
     with pytest.raises(CorruptionError, match="the file is truncated"):
         content(data[:-PAGE_BYTES])

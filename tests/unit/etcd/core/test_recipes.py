@@ -126,7 +126,7 @@ def campaign(engine: Engine, lease: int, value: bytes) -> Caller:
     return Caller(engine, recipes.campaign(request))
 
 
-def test_a_candidate_who_stands_again_proclaims_the_new_value(engine: Engine) -> None:
+def test_a_leader_that_campaigns_again_proclaims_the_new_value(engine: Engine) -> None:
     first = campaign(engine, 1, b"a").answer
     again = campaign(engine, 1, b"b").answer
     assert again.leader == first.leader

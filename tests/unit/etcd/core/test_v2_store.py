@@ -83,7 +83,7 @@ def test_a_very_deep_tree_is_listed_and_removed() -> None:
     assert store.root.children == {}
 
 
-def test_a_stream_that_does_not_read_is_ended() -> None:
+def test_a_stream_that_does_not_read_is_closed() -> None:
     store = V2Store()
     listener = Listener()
     store.watch(listener, "/", recursive=True, stream=True, since=0)

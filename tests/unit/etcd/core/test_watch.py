@@ -133,7 +133,7 @@ def test_prev_kv_and_filters() -> None:
     assert not response.events[0].HasField("prev_kv")
 
 
-def test_refused_watches_are_created_and_cancelled_at_once() -> None:
+def test_rejected_watches_are_created_and_cancelled_in_one_response() -> None:
     bench = Bench()
     (refusal,) = bench.watch(key=b"b", range_end=b"a")
     assert (refusal.watch_id, refusal.created, refusal.canceled) == (-1, True, True)

@@ -38,7 +38,7 @@ async def test_transactions_meet_the_quota_as_puts_do() -> None:
         assert (await client.delete(b"k", prefix=True)).deleted == 2
 
 
-async def test_with_damaged_data_only_reads_go_on() -> None:
+async def test_the_corrupt_alarm_allows_only_reads() -> None:
     """As of 3.4.23 and 3.5.1 (server/etcdserver/corrupt.go, applierV3Corrupt)."""
     async with memory_etcd() as etcd, EtcdClient([etcd.endpoint]) as client:
         await client.put(b"a", b"1")

@@ -97,7 +97,7 @@ async def test_a_transaction_needs_every_right_of_every_branch_at_every_depth(
         await refused(DENIED, alice("KV/Txn", compare=[compare], success=[allowed]))
 
 
-async def test_a_longer_transaction_is_allowed_where_the_flag_says_so() -> None:
+async def test_max_txn_ops_allows_longer_transactions() -> None:
     ops = [pb.RequestOp(request_range=pb.RangeRequest(key=b"r"))] * 200
     async with memory_etcd(bcrypt_cost=4, max_txn_ops=200) as server:
         await populate(server.endpoint)

@@ -85,11 +85,11 @@ def test_an_empty_store_stays_at_revision_1() -> None:
         KeyValue(b"k", b"", 0, 9, 0, 0),
     ],
 )
-def test_message_bytes_is_what_protobuf_says(kv: KeyValue) -> None:
+def test_message_bytes_matches_the_protobuf_size(kv: KeyValue) -> None:
     assert backup.message_bytes(kv) == len(kv_message(kv).SerializeToString())
 
 
-def test_a_database_of_something_else_is_refused() -> None:
+def test_a_database_of_something_else_is_rejected() -> None:
     layout = run_out(bbolt.plan([bbolt.Bucket.of(b"mine", {b"a": b"b"})]))
     with pytest.raises(CorruptionError, match="not an etcd database"):
         backup.load(bbolt.Database(b"".join(layout.pages()), "x.db"), Engine(1, 2), "x.db")
@@ -103,7 +103,7 @@ def test_an_unknown_type_of_alarm_is_not_restored() -> None:
     assert list(back.alarms) == [(33, pb.NOSPACE)]
 
 
-def test_restore_says_what_is_wrong_with_a_file(tmp_path: Path) -> None:
+def test_restore_reports_what_is_wrong_with_a_file(tmp_path: Path) -> None:
     path, to = tmp_path / "x.db", str(tmp_path / "to")
     path.write_bytes(file_of(busy_engine()))
     with pytest.raises(UsageError, match="no trailing sha256"):

@@ -37,7 +37,7 @@ async def test_a_header_beyond_8_kib_is_a_bad_request() -> None:
         assert b" 200 " in (await _http(etcd.endpoint, good)).split(b"\r\n")[0]
 
 
-async def test_a_v2_form_beyond_10_mib_is_refused_as_go_refuses_it() -> None:
+async def test_a_v2_form_over_10_mib_is_rejected_as_in_go() -> None:
     async with memory_etcd(enable_v2=True) as etcd:
         size = 10 * 1024 * 1024 + 1
         head = (
@@ -63,7 +63,7 @@ async def test_the_gateways_messages_have_the_limit_of_grpcs() -> None:
         assert b" 200 " in (await _http(etcd.endpoint, head + body)).partition(b"\r\n")[0]
 
 
-async def test_a_json_body_of_very_many_values_is_refused(
+async def test_a_json_body_of_very_many_values_is_rejected(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(gojson, "MAX_VALUES", 1000)

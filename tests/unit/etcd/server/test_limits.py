@@ -79,7 +79,7 @@ def test_settings_that_move_many_windows_cost_more() -> None:
     ends_calm(connection, flood, h2.IDLE_FRAME_BURST // 10)
 
 
-def test_a_window_opened_byte_by_byte_ends_the_connection() -> None:
+def test_a_window_opened_byte_by_byte_closes_the_connection() -> None:
     connection = server()
     tiny = f.settings_payload({f.SETTINGS_INITIAL_WINDOW_SIZE: 0})
     connection.receive_data(f.frame(f.SETTINGS, 0, 0, tiny) + headers(1), now=0.0)
@@ -104,7 +104,7 @@ def test_a_window_opened_in_larger_steps_does_not() -> None:
     assert connection.queued_total == 0
 
 
-def test_streams_beyond_the_limit_are_refused_one_by_one() -> None:
+def test_streams_beyond_the_limit_are_rejected_one_by_one() -> None:
     connection = server(max_streams=3)
     for number in (1, 3, 5):
         connection.receive_data(headers(number), now=0.0)
@@ -301,7 +301,7 @@ async def test_a_malformed_deadline_is_reset(timeout: bytes) -> None:
 
 
 @pytest.mark.parametrize("path", [RANGE, "/etcdserverpb.Watch/Watch"])
-async def test_a_request_that_never_ends_meets_its_deadline(path: str) -> None:
+async def test_an_unfinished_request_fails_at_its_deadline(path: str) -> None:
     async with memory_etcd() as etcd, await Raw.connect(etcd.endpoint) as raw:
         answer = await raw.answer(path, b"", [(b"grpc-timeout", b"50m")], end=False)
         assert answer == (4, "context deadline exceeded")
@@ -331,7 +331,7 @@ async def test_leases_and_watchers_are_bounded(monkeypatch: pytest.MonkeyPatch) 
                     await anext(second)
 
 
-async def test_new_calls_of_a_client_that_does_not_read_are_refused(
+async def test_new_calls_of_a_client_that_does_not_read_are_rejected(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     from podwire.etcd.server import grpc_server
@@ -352,7 +352,7 @@ async def test_new_calls_of_a_client_that_does_not_read_are_refused(
         assert (await client.get(b"k")).count == 1
 
 
-async def test_a_stream_whose_client_requests_without_reading_is_ended(
+async def test_a_stream_whose_client_sends_without_reading_is_closed(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     from podwire.etcd.server import grpc_server

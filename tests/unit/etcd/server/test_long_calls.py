@@ -119,7 +119,7 @@ async def test_a_snapshot_waits_for_a_client_that_does_not_read() -> None:
 
 @pytest.mark.usefixtures("tiny_slices")
 @pytest.mark.slow
-async def test_a_physical_compaction_answers_when_it_is_done_and_others_at_once() -> None:
+async def test_only_a_physical_compaction_delays_its_response_until_done() -> None:
     async with memory_etcd() as server, EtcdClient([server.endpoint]) as client:
         fill(server)
         fill(server)

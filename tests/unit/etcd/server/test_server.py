@@ -120,7 +120,7 @@ async def test_errors_have_etcds_codes_and_texts(client: EtcdClient) -> None:
     assert gone.value.compact_revision == 3
 
 
-async def test_unknown_calls_and_garbage_messages_are_refused_as_grpc_go_does(
+async def test_unknown_calls_and_garbage_messages_are_rejected_as_grpc_go_does(
     client: EtcdClient,
 ) -> None:
     call = client._channel.call
@@ -146,7 +146,7 @@ async def test_a_list_larger_than_every_window_arrives(client: EtcdClient) -> No
     assert [kv.value for kv in found.kvs] == [big] * 20
 
 
-async def test_a_watcher_that_does_not_read_misses_nothing_and_blocks_nobody(
+async def test_a_watcher_that_does_not_read_misses_nothing_and_blocks_no_others(
     server: EtcdServer, client: EtcdClient
 ) -> None:
     rounds, data = 60, bytes(300_000)
@@ -179,7 +179,7 @@ async def test_a_watcher_that_does_not_read_misses_nothing_and_blocks_nobody(
         random.Random(7).randbytes(4096),
     ],
 )
-async def test_garbage_ends_only_its_own_connection(
+async def test_garbage_closes_only_the_affected_connection(
     server: EtcdServer, client: EtcdClient, data: bytes
 ) -> None:
     await client.put(b"a", b"1")
@@ -294,7 +294,7 @@ async def test_the_same_port_speaks_http(server: EtcdServer) -> None:
     assert (await _http(server, "GET", "/"))[1] == "404 page not found\n"
 
 
-async def test_shutdown_ends_watches_with_an_error() -> None:
+async def test_shutdown_closes_watches_with_an_error() -> None:
     async with memory_etcd() as server, EtcdClient([server.endpoint]) as client:
         stream = await client._channel.open("/etcdserverpb.Watch/Watch")
         create = pb.WatchCreateRequest(key=b"a")

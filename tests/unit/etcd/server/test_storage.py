@@ -123,7 +123,9 @@ def test_a_torn_write_at_the_end_is_cut_off(tmp_path: Path) -> None:
         again.close()
 
 
-def test_a_damaged_middle_refuses_to_start_and_says_where(tmp_path: Path) -> None:
+def test_corruption_in_the_middle_of_the_log_prevents_startup_and_gives_the_offset(
+    tmp_path: Path,
+) -> None:
     storage, engine = _open(tmp_path)
     at = storage._offset
     _put(storage, engine, b"a", b"1")
@@ -137,7 +139,7 @@ def test_a_damaged_middle_refuses_to_start_and_says_where(tmp_path: Path) -> Non
         _open(tmp_path)
 
 
-def test_a_damaged_snapshot_refuses_to_start(tmp_path: Path) -> None:
+def test_a_damaged_snapshot_prevents_startup(tmp_path: Path) -> None:
     storage, engine = _open(tmp_path)
     _fill(storage, engine)
     for _ in storage.write_snapshot(engine.snapshot(storage.sequence)):
@@ -151,7 +153,7 @@ def test_a_damaged_snapshot_refuses_to_start(tmp_path: Path) -> None:
         _open(tmp_path)
 
 
-def test_a_missing_log_file_refuses_to_start(tmp_path: Path) -> None:
+def test_a_missing_log_file_prevents_startup(tmp_path: Path) -> None:
     storage, engine = _open(tmp_path)
     _fill(storage, engine)
     for _ in storage.write_snapshot(engine.snapshot(storage.sequence)):
@@ -162,7 +164,7 @@ def test_a_missing_log_file_refuses_to_start(tmp_path: Path) -> None:
         _open(tmp_path)
 
 
-def test_a_record_of_a_newer_version_refuses_to_start_and_says_so(tmp_path: Path) -> None:
+def test_a_record_from_a_newer_version_prevents_startup(tmp_path: Path) -> None:
     storage, engine = _open(tmp_path)
     _put(storage, engine, b"a", b"1")
     storage.append([b"\x63\x01\0\0\0x"])
@@ -359,7 +361,7 @@ async def test_a_failed_sync_stops_the_server_and_acknowledges_nothing(
 
 
 @pytest.mark.slow
-async def test_a_change_that_watchers_cannot_be_told_ends_the_server(
+async def test_a_failure_to_notify_watchers_stops_the_server(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with (

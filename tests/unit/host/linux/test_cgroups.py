@@ -43,7 +43,7 @@ def test_a_delegated_group_is_found(group: Path, tmp_path: Path) -> None:
     assert delegated_group(proc) is None
 
 
-def test_a_container_gets_a_quota_in_a_group_of_its_own(group: Path) -> None:
+def test_a_container_gets_a_quota_in_a_dedicated_cgroup(group: Path) -> None:
     groups = CpuCgroups(group, "node-0")
     made = groups.make("web", 0.25)
     assert (made / "cpu.max").read_text() == "25000 100000"

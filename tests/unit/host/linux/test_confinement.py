@@ -46,7 +46,7 @@ def test_a_user_is_found_by_the_images_files(text: str, user: User) -> None:
 
 
 @pytest.mark.parametrize("text", ["nobody", "web:nobody", "broken"])
-def test_an_unknown_user_is_refused(text: str) -> None:
+def test_an_unknown_user_is_rejected(text: str) -> None:
     with pytest.raises(ValueError, match="unable to find"):
         find_user(text, PASSWD, GROUP)
 

@@ -102,7 +102,7 @@ async def test_a_listener_takes_no_segments_of_other_connections(wire: Wire) -> 
         assert ipv4.Ipv4.parse(await wire.receive()).payload == answer
 
 
-async def test_a_refused_packet_is_answered_with_icmp(wire: Wire) -> None:
+async def test_a_rejected_packet_gets_an_icmp_error(wire: Wire) -> None:
     nowhere = parse_ip("192.0.2.1")
     wire.send(datagram(POD, nowhere, 10001, 53, b"x"))
     async with asyncio.timeout(60):
@@ -120,7 +120,7 @@ async def test_fragments_pass_as_one_packet(wire: Wire) -> None:
     assert received.data == bytes(4000)
 
 
-async def test_the_cable_ends_with_the_namespace(wire: Wire) -> None:
+async def test_the_link_closes_with_the_namespace(wire: Wire) -> None:
     wire.kernel.netns_del("pod")
     assert wire.ended == 1
     assert wire.real.recv(100) == b""

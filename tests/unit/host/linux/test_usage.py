@@ -30,5 +30,5 @@ def test_memory_and_time_of_a_process() -> None:
     held.close()
 
 
-def test_what_has_ended_uses_nothing() -> None:
+def test_exited_processes_use_nothing() -> None:
     assert used_by([-1, 0]) == (0.0, 0)

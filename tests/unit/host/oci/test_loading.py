@@ -120,7 +120,7 @@ def test_damage_is_found_and_leaves_nothing(store: ImageStore, tmp_path: Path) -
     assert list((store.folder / "new").iterdir()) == []
 
 
-def test_entries_that_leave_the_layer_are_refused(tmp_path: Path) -> None:
+def test_entries_that_leave_the_layer_are_rejected(tmp_path: Path) -> None:
     secret = tmp_path / "secret"
     secret.write_text("mine")
     folder = tmp_path / "layer"

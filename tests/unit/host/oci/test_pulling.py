@@ -108,7 +108,7 @@ async def test_the_logins_of_a_pod_are_tried_first(tmp_path: Path) -> None:
         assert found == store.find(reference)
 
 
-async def test_a_certificate_authority_of_ones_own_is_trusted_if_told(tmp_path: Path) -> None:
+async def test_a_custom_certificate_authority_is_trusted_if_configured(tmp_path: Path) -> None:
     store = ImageStore(tmp_path / "store")
     authority = Authority(tmp_path / "pki", datetime.datetime.now(datetime.UTC))
     certificate = authority.issue("registry", "registry", names=["127.0.0.1"])
@@ -201,7 +201,7 @@ async def test_a_lasting_rate_limit_is_reported_in_the_registrys_words(tmp_path:
     assert len(registry.asked) == registries.MAX_ATTEMPTS
 
 
-async def test_a_broken_download_resumes_where_it_ended(tmp_path: Path) -> None:
+async def test_an_interrupted_download_resumes_at_its_offset(tmp_path: Path) -> None:
     data, starts = IMAGE.blobs[LAYER], []
 
     def trickle(request: Any) -> bool:

@@ -120,7 +120,7 @@ async def test_a_caller_that_stops_reading_cancels_the_stream(tmp_path: Path) ->
     await server.close()
 
 
-async def test_calls_fail_when_the_server_has_ended(tmp_path: Path) -> None:
+async def test_calls_fail_after_the_server_has_stopped(tmp_path: Path) -> None:
     server = ControlServer({"add": add}, LOG)
     await server.listen(str(tmp_path / "s"))
     async with ControlClient(str(tmp_path / "s")) as client:
@@ -132,7 +132,7 @@ async def test_calls_fail_when_the_server_has_ended(tmp_path: Path) -> None:
                     await client.call("add", a=1, b=1)
 
 
-async def test_messages_that_are_too_long_are_told_and_end_only_their_call(tmp_path: Path) -> None:
+async def test_oversized_messages_fail_only_their_call(tmp_path: Path) -> None:
     async def much(call: Call) -> bytes:
         return bytes(call.param("size", int))
 
@@ -153,7 +153,7 @@ async def test_messages_that_are_too_long_are_told_and_end_only_their_call(tmp_p
     await server.close()
 
 
-async def test_an_answer_that_is_not_one_is_told(tmp_path: Path) -> None:
+async def test_an_invalid_response_is_reported(tmp_path: Path) -> None:
     async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.read(1)
         writer.write(b"HTTP/1.1 400 Bad Request")
@@ -166,7 +166,7 @@ async def test_an_answer_that_is_not_one_is_told(tmp_path: Path) -> None:
                 await client.call("add")
 
 
-async def test_garbage_ends_only_its_own_connection(socket_path: str) -> None:
+async def test_garbage_closes_only_the_affected_connection(socket_path: str) -> None:
     reader, writer = await asyncio.open_unix_connection(socket_path)
     writer.write(b"\xff\xff\xff\xffgarbage")
     async with asyncio.timeout(30):
@@ -182,7 +182,7 @@ async def test_a_missing_process_is_reported_clearly(tmp_path: Path) -> None:
             pass
 
 
-async def test_unread_input_ends_the_connection_instead_of_being_lost(
+async def test_unread_input_closes_the_connection_instead_of_being_lost(
     tmp_path: Path,
 ) -> None:
     async def deaf(call: Call) -> AsyncGenerator[object, None]:

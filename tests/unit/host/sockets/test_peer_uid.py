@@ -157,7 +157,7 @@ def test_bgp_and_serf_get_the_errors_of_their_protocols() -> None:
 @pytest.mark.parametrize(
     "data", [b"\x00", b"\x82\xa1x\x01\xa1y\x02", b"GET " + b"x" * MAX_REQUEST, b"\x82\xc1"]
 )
-def test_others_are_told_nothing(data: bytes) -> None:
+def test_unknown_protocols_get_no_rejection_message(data: bytes) -> None:
     refusal = Rejection("closed")
     assert refusal.receive(data) == b""
     assert refusal.is_done
@@ -193,7 +193,7 @@ async def ask(address: tuple[str, int]) -> bytes:
     return answer
 
 
-async def test_a_server_answers_us_and_refuses_others(
+async def test_a_server_accepts_its_owner_and_rejects_other_users(
     guard: PeerUidCheck, monkeypatch, caplog
 ) -> None:
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -215,7 +215,7 @@ async def test_a_server_answers_us_and_refuses_others(
     assert caplog.text.count(text) == 1
 
 
-async def test_datagrams_of_others_are_refused(guard: PeerUidCheck, monkeypatch) -> None:
+async def test_datagrams_from_other_users_are_rejected(guard: PeerUidCheck, monkeypatch) -> None:
     senders = guard.senders(HOST, 4789, "VXLAN")
     assert senders is not None
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as ours:
@@ -227,7 +227,7 @@ async def test_datagrams_of_others_are_refused(guard: PeerUidCheck, monkeypatch)
     assert senders.refused == 1
 
 
-async def test_a_system_that_cannot_tell_is_reported_once(
+async def test_a_system_that_cannot_identify_peers_is_reported_once(
     guard: PeerUidCheck, monkeypatch, caplog
 ) -> None:
     def fail(*args: object) -> None:
@@ -240,7 +240,7 @@ async def test_a_system_that_cannot_tell_is_reported_once(
     assert caplog.text.count("cannot identify the owner of a connection") == 1
 
 
-async def test_a_failure_of_the_moment_lets_nobody_in(guard: PeerUidCheck, monkeypatch) -> None:
+async def test_a_transient_lookup_failure_denies_access(guard: PeerUidCheck, monkeypatch) -> None:
     senders = guard.senders(HOST, 1, "VXLAN")
     assert senders is not None
 

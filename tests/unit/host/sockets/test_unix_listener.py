@@ -42,7 +42,7 @@ def test_a_file_that_is_no_socket_is_not_replaced(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_one_of_several_processes_that_start_at_once_gets_the_socket(tmp_path: Path) -> None:
+def test_exactly_one_of_several_concurrent_listeners_gets_the_socket(tmp_path: Path) -> None:
     together = threading.Barrier(4)
 
     def start(number: int) -> UnixListener | None:

@@ -78,7 +78,7 @@ def test_labels_join_the_others() -> None:
         ),
     ],
 )  # fmt: skip
-def test_what_can_only_be_replaced_as_a_whole_is_refused(wanted: Obj, places: str) -> None:
+def test_mutating_atomic_values_is_rejected(wanted: Obj, places: str) -> None:
     with pytest.raises(ConfigurationError) as caught:
         merge(deployment(), wanted, DEPLOYMENT, shapes())
     assert str(caught.value) == (

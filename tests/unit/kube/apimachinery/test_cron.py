@@ -83,7 +83,7 @@ def test_clocks_that_are_put_forward_and_back() -> None:
         ),
     ],
 )
-def test_what_is_no_schedule_is_refused_in_upstreams_words(text: str, words: str) -> None:
+def test_an_invalid_schedule_is_rejected_with_the_upstream_message(text: str, words: str) -> None:
     with pytest.raises(ScheduleError) as failure:
         parse_schedule(text)
     assert str(failure.value) == words

@@ -54,7 +54,7 @@ def test_a_deep_place_in_the_underlay_map_is_no_place() -> None:
 
 
 @pytest.mark.parametrize("value", [b"garbage", b"[]", b"null", b'{"metadata":[]}', nested(5000)])
-def test_what_is_no_object_is_told_with_its_key(value: bytes) -> None:
+def test_a_value_that_is_not_an_object_is_reported_with_its_key(value: bytes) -> None:
     assert decode(value) is None
     with pytest.raises(
         StatusError, match="unable to decode default/x: the value in etcd is not an object"
@@ -62,7 +62,7 @@ def test_what_is_no_object_is_told_with_its_key(value: bytes) -> None:
         _ = Entry("default/x", value, 1).obj
 
 
-def test_what_kubectl_writes_too_deep_is_said_to_be() -> None:
+def test_a_resource_that_is_nested_too_deeply_is_reported() -> None:
     deep: object = 1
     for _ in range(2000):
         deep = {"a": deep}

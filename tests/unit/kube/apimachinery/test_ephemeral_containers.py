@@ -56,7 +56,7 @@ def test_only_ephemeral_containers_change() -> None:
         ),
     ],
 )
-def test_a_wrong_one_is_refused(container: dict[str, Any], text: str) -> None:
+def test_an_invalid_ephemeral_container_is_rejected(container: dict[str, Any], text: str) -> None:
     with pytest.raises(StatusError) as error:
         add(container)
     assert error.value.code == 422

@@ -93,11 +93,11 @@ def test_answers_are_those_of_the_official_runtime() -> None:
         ("self.replicas < 3.5", True),
     ],
 )
-def test_kubernetes_has_functions_of_its_own(expression: str, wanted: Any) -> None:
+def test_kubernetes_extension_functions(expression: str, wanted: Any) -> None:
     assert evaluate(expression) == wanted
 
 
-def test_errors_say_where_they_are() -> None:
+def test_errors_include_their_position() -> None:
     names = {"self": Type("object", (), {"replicas": Type("int")})}
     with pytest.raises(ExpressionError) as caught:
         Program("self.replicas > 1 &&\n  self.size > 'a'", names)
@@ -144,7 +144,7 @@ def test_a_value_cannot_cost_more_than_its_parts(expression: str) -> None:
 
 
 @pytest.mark.slow
-def test_deep_expressions_are_refused() -> None:
+def test_deep_expressions_are_rejected() -> None:
     deep = ("(" * 5000 + "1" + ")" * 5000, "!" * 5000 + "true", "[" * 5000, "1" + " + 1" * 5000)
     for expression in deep:
         with pytest.raises(ExpressionError):
@@ -215,7 +215,7 @@ def test_objects_have_types(expression: str, wanted: str) -> None:
         ("Object{?a: 1}", "1:10: expected type 'optional_type(dyn)' but found 'int'"),
     ],
 )
-def test_wrong_objects_are_refused(expression: str, error: str) -> None:
+def test_invalid_objects_are_rejected(expression: str, error: str) -> None:
     with pytest.raises(ExpressionError) as caught:
         Program(expression, {}, patch_structs)
     assert f"ERROR: <input>:{error}" in str(caught.value)
@@ -227,7 +227,7 @@ def test_only_some_expressions_make_objects() -> None:
             Program(expression, {})
 
 
-def test_objects_stand_where_their_names_say() -> None:
+def test_object_type_names_must_match_their_field_path() -> None:
     with pytest.raises(ValueError, match="unexpected type name") as caught:
         made("Object{spec: Object.specx{a: [Object.specx.b{}], c: Object.spec.c{}}}")
     assert str(caught.value).splitlines() == [

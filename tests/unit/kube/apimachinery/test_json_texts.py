@@ -77,7 +77,7 @@ def test_large_numbers_are_read_as_go_reads_them() -> None:
 
 
 @pytest.mark.parametrize("number", ["NaN", "Infinity", "-Infinity", "1e999", "-1e999"])
-def test_what_is_no_number_of_json_is_refused(number: str) -> None:
+def test_numbers_that_are_invalid_in_json_are_rejected(number: str) -> None:
     data = f'{{"a":{number}}}'.encode()
     with pytest.raises(strict.DecodeError, match=r"json: cannot unmarshal|looking for beginning"):
         strict.load_json(data)
@@ -87,7 +87,7 @@ def test_what_is_no_number_of_json_is_refused(number: str) -> None:
 
 
 @pytest.mark.parametrize("depth", [200, 300, 900, 2000, 100_000])
-def test_deep_documents_are_read_or_refused(depth: int) -> None:
+def test_deeply_nested_documents_are_parsed_or_rejected(depth: int) -> None:
     data = b'{"a":' * depth + b"1" + b"}" * depth
     for read in (strict.load_json, strict.load_patch):
         try:

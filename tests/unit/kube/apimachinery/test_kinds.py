@@ -54,7 +54,7 @@ async def test_a_kind_of_another_package_is_served(
     assert await answer_all(ALARM, kinds=("alarm_of_ours",)) == ALARM
 
 
-def test_a_module_that_is_no_kind_is_told() -> None:
+def test_a_module_without_a_kind_is_reported() -> None:
     with pytest.raises(UsageError, match=r"kind nosuch: No module named 'nosuch'"):
         load_kinds(("nosuch",))
     with pytest.raises(UsageError, match=r"kind tests\.support\.waiting: .* no KIND"):

@@ -23,6 +23,6 @@ def test_what_is_no_revision_is_dropped(version: str) -> None:
 
 
 @pytest.mark.parametrize("version", ["1", "010"])
-def test_a_revision_is_refused(version: str) -> None:
+def test_a_resource_version_on_creation_is_rejected(version: str) -> None:
     with pytest.raises(StatusError, match="resourceVersion should not be set"):
         metadata_after_creation(version)

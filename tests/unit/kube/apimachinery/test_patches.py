@@ -86,7 +86,7 @@ def test_taints_are_replaced_whole_and_null_deletes() -> None:
         {"spec": {"$retainKeys": "x"}},
     ],
 )
-def test_impossible_patches_are_refused(patch: dict[str, Any]) -> None:
+def test_impossible_patches_are_rejected(patch: dict[str, Any]) -> None:
     with pytest.raises(strategic.PatchError):
         smp({"spec": {"containers": [{"name": "a"}]}}, patch, "core.v1.Pod")
 

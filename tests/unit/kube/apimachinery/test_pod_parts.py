@@ -60,7 +60,7 @@ def env(source: dict[str, Any], **entry: Any) -> dict[str, Any]:
         ),
     ],
 )
-def test_a_malformed_container_is_refused(container: dict[str, Any], text: str) -> None:
+def test_a_malformed_container_is_rejected(container: dict[str, Any], text: str) -> None:
     (found,) = errors(container)
     assert text in found
 
@@ -103,7 +103,7 @@ TERMS = "requiredDuringSchedulingIgnoredDuringExecution"
         ),
     ],
 )
-def test_a_malformed_spec_is_refused(spec: dict[str, Any], text: str) -> None:
+def test_a_malformed_spec_is_rejected(spec: dict[str, Any], text: str) -> None:
     (found,) = errors({}, **spec)
     assert text in found
 

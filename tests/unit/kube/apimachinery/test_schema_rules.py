@@ -76,11 +76,11 @@ ORDER = {"rule": "self.min <= self.max", "message": "min is more than max"}
         ),
     ],
 )
-def test_a_rule_judges_its_part_of_the_object(rule: Obj, new: Obj, expected: list[str]) -> None:
+def test_a_rule_validates_its_part_of_the_object(rule: Obj, new: Obj, expected: list[str]) -> None:
     assert said(schema(rule), new) == expected
 
 
-def test_rules_wait_for_what_the_schema_says() -> None:
+def test_rules_are_skipped_when_schema_validation_fails() -> None:
     found = said(schema(ORDER), {"min": "1", "max": 2})
     assert found[0].startswith("spec.min: Invalid value")
     assert found[1] == (
@@ -154,7 +154,7 @@ def test_transitions_compare_with_what_there_was() -> None:
         ),
     ],
 )
-def test_wrong_definitions_are_refused(wrong: Obj, expected: str) -> None:
+def test_invalid_definitions_are_rejected(wrong: Obj, expected: str) -> None:
     (found,) = check_schema(wrong, "s")
     assert expected in str(found)
 

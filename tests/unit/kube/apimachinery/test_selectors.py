@@ -42,7 +42,7 @@ def test_label_selector_matches(text: str, matching: dict[str, str], other: dict
         ("a=(b)", "found '(', expected: identifier"),
     ],
 )
-def test_bad_label_selector_says_what_is_wrong(text: str, message: str) -> None:
+def test_an_invalid_label_selector_reports_what_is_wrong(text: str, message: str) -> None:
     with pytest.raises(labels.SelectorError) as caught:
         labels.parse(text)
     assert str(caught.value).startswith(message)

@@ -55,7 +55,7 @@ def test_patterns_have_the_syntax_of_go() -> None:
     assert validate("x", {"type": "string", "pattern": r"^\pL{2}$"}, "p")
 
 
-def test_a_pattern_that_takes_too_long_refuses_the_object_and_says_so() -> None:
+def test_a_pattern_that_takes_too_long_rejects_the_object_with_the_reason() -> None:
     costly = {"type": "string", "pattern": "[ab]*a[ab]{900}c"}
     schema = {"type": "object", "additionalProperties": {"anyOf": [costly, {"type": "string"}]}}
     (error,) = validate({"a": "ab" * 100_000, "b": ""}, schema)

@@ -231,7 +231,7 @@ def test_restarts_of_sidecars_count_and_those_of_init_containers_do_not() -> Non
     assert status_of(spec=spec, status=pod) == ["1/2", "Init:Error", "0"]
 
 
-def test_a_load_balancer_s_addresses_are_sorted_and_each_told_once() -> None:
+def test_load_balancer_addresses_are_sorted_and_deduplicated() -> None:
     ingress = [
         {"ip": "10.0.0.9"},
         {"hostname": "b.example"},
@@ -261,7 +261,7 @@ def test_an_ingress_shows_three_hosts(hosts: list[str], shown: str) -> None:
     assert cells("ingresses", ingress, "networking.k8s.io")[2] == shown
 
 
-def test_an_event_without_times_or_source_says_what_it_knows() -> None:
+def test_an_event_without_times_or_source_falls_back_to_other_fields() -> None:
     event = {
         "eventTime": BORN,
         "reportingComponent": "kubelet",

@@ -121,7 +121,7 @@ async def test_a_failed_write_without_retry_after_is_not_sent_twice(
 
 
 @pytest.mark.slow
-async def test_nobody_listening_is_said_with_the_address() -> None:
+async def test_an_unreachable_server_is_reported_with_its_address() -> None:
     async with RestClient(KubeConfig("http://127.0.0.1:1"), rng=random.Random(1)) as client:
         with pytest.raises(ApiUnreachableError, match=r"127\.0\.0\.1:1.*GET /api/v1/pods"):
             await client.list(PODS)
@@ -182,7 +182,7 @@ async def test_a_cut_watch_resumes_where_it_was_without_listing(
         task.cancel()
 
 
-async def test_a_bookmark_is_where_a_watch_goes_on(api: FakeApi, client: RestClient) -> None:
+async def test_a_watch_resumes_from_a_bookmark(api: FakeApi, client: RestClient) -> None:
     informer = Informer(client, PODS, backoff=QUICK, field_selector="spec.nodeName=kube-0")
     async with asyncio.TaskGroup() as group:
         task = group.create_task(informer.run())
@@ -195,7 +195,7 @@ async def test_a_bookmark_is_where_a_watch_goes_on(api: FakeApi, client: RestCli
         task.cancel()
 
 
-async def test_watches_that_end_at_once_are_not_begun_again_at_once(
+async def test_watches_that_close_immediately_are_retried_with_backoff(
     api: FakeApi, client: RestClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     reflector = Reflector(client, PODS, backoff=QUICK)
@@ -227,7 +227,7 @@ async def test_watches_that_end_at_once_are_not_begun_again_at_once(
     assert reflector.relists == 1
 
 
-async def test_a_server_that_is_away_is_said_once_and_its_return_once(
+async def test_an_outage_and_its_recovery_are_each_logged_once(
     api: FakeApi, client: RestClient, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.DEBUG, "podwire.kubeclient")
@@ -313,7 +313,7 @@ async def test_the_same_event_again_raises_its_count(api: FakeApi, client: RestC
     assert int(nanos, 16) > 0
 
 
-async def test_a_watch_that_is_refused_raises_the_status(api: FakeApi, client: RestClient) -> None:
+async def test_a_rejected_watch_raises_the_status(api: FakeApi, client: RestClient) -> None:
     api.compact()
     api.put(SERVICES, pod("s"))
     with pytest.raises(ApiError) as expired:
@@ -352,7 +352,7 @@ users: [{{name: u, user: {{token: t, client-key-data: {key}}}}}]
         ),
     ],
 )
-def test_a_bad_kubeconfig_says_what_is_wrong_where(
+def test_an_invalid_kubeconfig_reports_the_problem_and_the_file(
     tmp_path: Path, text: str, complaint: str
 ) -> None:
     file = tmp_path / "config"

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
         (422, "Invalid", True),
     ],
 )
-async def test_what_the_next_event_mends_is_no_warning(
+async def test_errors_that_the_next_event_resolves_are_not_warnings(
     caplog: pytest.LogCaptureFixture, status: int, reason: str, *, warns: bool
 ) -> None:
     """A controller may decide before its informer has seen what it wrote itself."""

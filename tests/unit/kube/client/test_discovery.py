@@ -75,7 +75,9 @@ class Server:
 
 
 @pytest.mark.parametrize(("documents", "requests"), [(TOGETHER, 2), (PLAIN, 5)])
-async def test_both_tell_the_same(documents: dict[str, Any], requests: int) -> None:
+async def test_aggregated_and_legacy_discovery_give_the_same_result(
+    documents: dict[str, Any], requests: int
+) -> None:
     server: Any = Server(documents)
     assert await discover(server) == Discovered([PODS, JOBS], frozenset({"metrics.example"}))
     assert len(server.asked) == requests

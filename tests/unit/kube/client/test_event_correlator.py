@@ -45,14 +45,14 @@ def test_other_objects_reasons_and_hosts_count_for_themselves() -> None:
     assert correlator.aggregate(said, 0.0).message.startswith("(combined")
 
 
-def test_after_ten_minutes_of_silence_messages_are_told_apart_again() -> None:
+def test_aggregation_resets_after_ten_minutes_of_silence() -> None:
     correlator = EventCorrelator()
     messages(correlator, 20)
     assert correlator.aggregate(WEB._replace(message="x"), 600.0).message.startswith("(combined")
     assert correlator.aggregate(WEB._replace(message="y"), 1201.0).message == "y"
 
 
-def test_a_source_says_25_things_of_an_object_and_then_one_in_five_minutes() -> None:
+def test_a_source_may_emit_25_events_per_object_and_then_one_every_five_minutes() -> None:
     correlator = EventCorrelator()
     said = [correlator.accept(WEB._replace(reason=f"R{n}"), 0.0) for n in range(30)]
     assert said == [True] * 25 + [False] * 5

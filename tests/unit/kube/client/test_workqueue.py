@@ -19,7 +19,7 @@ async def test_a_key_waits_only_once() -> None:
     assert [await queue.get(), await queue.get()] == ["a", "b"]
 
 
-async def test_a_key_added_during_its_work_is_worked_once_more_and_never_twice_at_once() -> None:
+async def test_a_key_added_during_processing_is_processed_again_but_never_concurrently() -> None:
     queue = WorkQueue()
     queue.add("a")
     assert await queue.get() == "a"
@@ -62,7 +62,7 @@ def test_failures_wait_longer_each_time_until_forgotten() -> None:
     simulate(main)
 
 
-async def test_shut_down_hands_out_the_rest_and_ends_the_workers() -> None:
+async def test_shutdown_drains_the_queue_and_stops_the_workers() -> None:
     queue = WorkQueue()
     queue.add("a")
     queue.add_after("late", 60)

@@ -238,7 +238,7 @@ async def test_no_route_is_network_unreachable(a: Host) -> None:
     assert caught.value.errno == errno.ENETUNREACH
 
 
-async def test_binding_twice_or_to_a_foreign_address_is_refused(b: Host) -> None:
+async def test_binding_twice_or_to_a_foreign_address_is_rejected(b: Host) -> None:
     server = await b.network.start_server(echo, None, 80)
     with pytest.raises(OSError, match="address already in use"):
         await b.network.start_server(echo, B, 80)
@@ -268,7 +268,7 @@ async def test_abort_is_connection_reset_at_the_other_end(a: Host, b: Host) -> N
         await reader.read()
 
 
-async def test_a_reader_that_pauses_makes_the_writer_pause_and_both_go_on(a, b) -> None:
+async def test_a_paused_reader_pauses_the_writer_and_both_resume(a, b) -> None:
     got = bytearray()
     transports: list[asyncio.Transport] = []
 
@@ -528,7 +528,7 @@ async def test_http_server_notices_a_client_that_went_away(a: Host, site) -> Non
         await asyncio.wait_for(site.wait(), 5)
 
 
-async def test_a_port_beyond_all_ports_is_refused_at_once(a: Host) -> None:
+async def test_an_out_of_range_port_is_rejected_immediately(a: Host) -> None:
     for attempt in (
         a.network.open_connection(B, 99999),
         a.network.create_server(asyncio.Protocol, None, 99999),

@@ -336,7 +336,7 @@ async def test_both_nodes_see_the_same_outer_packet(cluster: Cluster) -> None:
     assert all(first <= int.from_bytes(f[34:36], "big") <= last for f in requests["b"])
 
 
-async def test_a_packet_on_an_idle_line_leaves_at_once_and_others_together(
+async def test_a_packet_on_an_idle_link_is_sent_immediately_and_others_are_batched(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(underlay, "IDLE_S", 0.0)

@@ -186,7 +186,7 @@ def impair_nodes(pods: Pods, *settings: Impairment) -> None:
         kernel.root.device("eth0").impairments = LinkImpairments(lambda _: found, random.Random(0))
 
 
-def test_the_delays_of_a_link_between_nodes_add_up_beside_a_loss(pods: Pods) -> None:
+def test_delays_of_a_link_between_nodes_add_up_when_combined_with_loss(pods: Pods) -> None:
     impair_nodes(pods, Impairment(delay_s=0.05), Impairment(loss=1e-9), Impairment(delay_s=0.01))
     pods.round_trip(pods.a, B)  # resolves the neighbours
     assert 0.12 <= pods.round_trip(pods.a, B) < 0.13
@@ -235,7 +235,7 @@ def test_a_rate_spaces_packets_and_what_waits_is_limited() -> None:
     assert [at for at, _ in link.carry(bytes(100), 1000.0)] == pytest.approx([1000.1])
 
 
-def test_what_a_link_does_is_told_in_words() -> None:
+def test_an_impairment_has_a_readable_description() -> None:
     told = str(cut("a", "b", loss=5, delay_s=0.1, jitter_s=0.02, rate=2_000_000))
     assert told == (
         "default/a ↔ default/b loses 5 % of packets, delays packets by 100 ms ± 20 ms, "

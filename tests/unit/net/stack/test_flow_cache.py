@@ -96,7 +96,7 @@ def test_a_pod_reaches_itself_through_its_service_only_with_hairpin() -> None:
         assert connection.connected is hairpin
 
 
-def test_a_rule_stops_an_established_flow_at_once() -> None:
+def test_a_rule_stops_an_established_flow_immediately() -> None:
     net = Segment()
     a, b = net.pod(0, 2), net.pod(1, 2)
     sender, receiver = connected(net, a, b, "10.2.2.2")
@@ -109,7 +109,7 @@ def test_a_rule_stops_an_established_flow_at_once() -> None:
     assert root.drops[DropReason.NETFILTER_DROP].packets >= 1
 
 
-def test_a_removed_route_stops_an_established_flow_at_once() -> None:
+def test_a_removed_route_stops_an_established_flow_immediately() -> None:
     net = Segment()
     a, b = net.pod(0, 2), net.pod(1, 2)
     sender, receiver = connected(net, a, b, "10.2.2.2")

@@ -324,7 +324,7 @@ def test_a_learning_vxlan_floods_to_its_remote_and_learns() -> None:
     assert all(e.permanent for e in net.kernels[0].root.fdb() if e.dev == "vx7")
 
 
-def test_a_veth_loop_between_two_bridges_ends() -> None:
+def test_packets_in_a_veth_loop_between_two_bridges_are_dropped() -> None:
     net = Segment()
     root = net.kernels[0].root
     root.link_add("br1", "bridge")

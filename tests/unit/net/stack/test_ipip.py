@@ -109,7 +109,7 @@ def test_congestion_marks_are_copied_to_the_inner_header() -> None:
     assert net.kernels[1].root.drops[DropReason.BAD_HEADER].packets == 1
 
 
-def test_a_tunnel_to_itself_is_a_loop_that_ends() -> None:
+def test_packets_in_a_tunnel_to_itself_are_dropped_as_a_loop() -> None:
     net = CalicoSegment()
     root = net.kernels[0].root
     root.route_add(Route(Prefix.parse("10.9.0.0/16"), dev="tunl0"))

@@ -37,7 +37,7 @@ def world(rules: str) -> tuple[CalicoSegment, object, object]:
     return net, pod, sets
 
 
-def test_a_changed_ipset_affects_cached_flows_at_once() -> None:
+def test_a_changed_ipset_affects_cached_flows_immediately() -> None:
     net, pod, sets = world("*filter\n-A FORWARD -m set ! --match-set nets src -j DROP\nCOMMIT\n")
     assert not received(net, pod, "192.168.0.9", 53)
     sets.add("nets", "192.168.0.0/28")

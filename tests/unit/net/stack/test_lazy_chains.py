@@ -68,7 +68,7 @@ def restored(*numbers: int) -> Netfilter:
 
 
 @pytest.mark.slow
-def test_only_the_first_chain_of_a_kind_is_read_at_once() -> None:
+def test_only_the_first_chain_of_a_kind_is_parsed_eagerly() -> None:
     chains = Chains()
     chains.make(*range(1, 101))
     assert chains.read == [1]
@@ -106,7 +106,7 @@ def test_late_chains_are_replaced_and_deleted_unread() -> None:
     assert chains.netfilter.snapshot() == same.snapshot()
 
 
-def test_where_a_target_may_stand_is_checked_unread() -> None:
+def test_target_placement_is_checked_for_lazy_chains() -> None:
     """DNAT is refused below POSTROUTING, whether the chain was read or not."""
     chains = Chains()
     chains.make(1, 2)
@@ -128,7 +128,7 @@ def led_to(*numbers: int) -> Netfilter:
     ["-L E2", "-S TOP", "-F TOP", "-N E2", "-X E2", "-A OUTPUT -j E2", "-D TOP 2", "-E TOP NEW",
      "-F", "-A POSTROUTING -j TOP", "-N OTHER", "-X TOP", "-Z", "-I TOP -j E3", "-A INPUT -j E9"],
 )  # fmt: skip
-def test_whoever_asks_finds_the_chains_that_another_one_brings(command: str) -> None:
+def test_any_command_sees_the_chains_that_a_lazy_chain_materializes(command: str) -> None:
     chains = Chains()
     chains.lead_to(1, 2)
     chains.lead_to(1, 2, 3)

@@ -14,7 +14,7 @@ def packet(source: int, target: int) -> bytes:
     return bytes(12) + source.to_bytes(4, "big") + target.to_bytes(4, "big") + b"...."
 
 
-def test_behind_the_gateway_the_header_tells_which_machine_a_packet_is_for() -> None:
+def test_behind_the_gateway_the_ip_header_selects_the_impaired_machine() -> None:
     gateway, server, node = 1, 2, 3
     cut = Impairment(100, "cut")
     links = LinkImpairments(

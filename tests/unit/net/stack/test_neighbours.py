@@ -163,7 +163,7 @@ def test_a_device_that_goes_down_loses_its_neighbours() -> None:
 
 
 @pytest.mark.parametrize("direction", ["there", "back"])
-def test_nobody_answers_arp_over_a_cut_wire(direction: str) -> None:
+def test_arp_fails_across_a_link_fault(direction: str) -> None:
     net = Segment()
     root, other = net.kernels[0].root, net.node_ip(1)
     address = format_ip(other)

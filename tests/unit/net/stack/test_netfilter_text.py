@@ -113,7 +113,7 @@ def test_reading_a_table_does_not_create_it() -> None:
     assert not netfilter.tracking
 
 
-def test_a_refused_table_leaves_everything_as_it_was() -> None:
+def test_a_rejected_table_leaves_everything_as_it_was() -> None:
     netfilter = fresh(FRONTEND_2017)
     before = netfilter.snapshot()
     broken = "*nat\n-F KUBE-SERVICES\n:NEW - [0:0]\n-A NEW -j NOWHERE\nCOMMIT\n"
@@ -196,14 +196,14 @@ def test_a_thousand_packets_count_the_same_with_and_without_the_index(
     assert counted[0] == counted[1]
 
 
-def test_a_loop_is_refused_when_a_built_in_chain_can_reach_it() -> None:
+def test_a_loop_is_rejected_when_a_built_in_chain_can_reach_it() -> None:
     netfilter = fresh("*filter\n:A - [0:0]\n:B - [0:0]\n-A A -j B\n-A B -j A\nCOMMIT\n")
     result = run_iptables(netfilter, ["-A", "FORWARD", "-j", "A"])
     assert result.exit_code == 4
     assert "RULE_APPEND failed (Too many links): rule in chain FORWARD" in result.stderr
 
 
-def test_a_target_is_refused_where_a_built_in_chain_may_not_reach_it() -> None:
+def test_a_target_is_rejected_if_it_is_reachable_from_a_hook_that_forbids_it() -> None:
     netfilter = fresh("*nat\n:A - [0:0]\n-A A -j MASQUERADE\nCOMMIT\n")
     allowed = run_iptables(netfilter, ["-t", "nat", "-A", "POSTROUTING", "-j", "A"])
     refused = run_iptables(netfilter, ["-t", "nat", "-A", "PREROUTING", "-j", "A"])
@@ -229,7 +229,7 @@ def test_conntrack_rejects_unknown_options() -> None:
     )
 
 
-def test_a_refused_renaming_leaves_every_rule_as_it_was() -> None:
+def test_a_rejected_rename_leaves_every_rule_unchanged() -> None:
     kernel = Kernel("n", clock=lambda: 0.0, rng=random.Random(1))
     netfilter = kernel.root.netfilter
     netfilter.restore("*filter\n:a - [0:0]\n-A OUTPUT -j a\nCOMMIT\n")

@@ -214,7 +214,7 @@ def test_our_gso_segments_are_marked(ns: Namespace) -> None:
     assert checksum(data[:20]) == 0
 
 
-def test_deleting_a_namespace_ends_its_sockets(ns: Namespace) -> None:
+def test_deleting_a_namespace_closes_its_sockets(ns: Namespace) -> None:
     ns.table.tcp_listen(0, 80)
     connection = ns.table.tcp_connect(Endpoint(THEM, 80))
     sock = ns.table.udp_bind(0, 53)

@@ -45,7 +45,7 @@ def test_frames_pass_between_a_program_and_a_bridge() -> None:
         tap.write(b"short")  # type: ignore[attr-defined]
 
 
-def test_frames_for_nobody_are_counted() -> None:
+def test_frames_for_a_tap_without_a_reader_are_counted_as_drops() -> None:
     net = Segment(1)
     root = net.kernels[0].root
     net.pod(0, 2)

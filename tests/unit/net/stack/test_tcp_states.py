@@ -193,7 +193,7 @@ def test_segment_in_state_and_segments_out(state, segment, after, sent) -> None:
     ],
     ids=lambda value: str(value),
 )
-def test_a_reset_ends_with_the_errno_of_linux(state: State, error: int) -> None:
+def test_a_reset_closes_the_connection_with_the_linux_errno(state: State, error: int) -> None:
     c = in_state(state)
     give(c, RST | ACK, c.rcv.next - IRS - 1 if state is not State.SYN_SENT else 0, 0)
     assert c.state is State.CLOSED
@@ -209,7 +209,7 @@ def test_the_syn_carries_mss_window_scale_and_sack() -> None:
     assert syn.window == 65535
 
 
-def test_options_are_only_used_if_both_ends_have_them() -> None:
+def test_options_are_used_only_if_both_sides_support_them() -> None:
     c = established(Options(mss=500))
     assert c.snd.mss == 500
     assert c.rcv.scale == 0

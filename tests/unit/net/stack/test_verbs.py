@@ -60,7 +60,7 @@ def test_a_moved_veth_takes_a_free_index_and_loses_its_addresses(kernel: Kernel)
     assert root.link("a").link_netnsid == 0
 
 
-def test_deleting_a_namespace_deletes_the_other_ends(kernel: Kernel) -> None:
+def test_deleting_a_namespace_deletes_its_veth_peers(kernel: Kernel) -> None:
     root, pod = kernel.root, kernel.netns_add("pod")
     root.link_add("cni0", "bridge")
     pod.link_add("eth0", "veth", peer="veth1", peer_ns=root)

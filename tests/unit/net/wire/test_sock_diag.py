@@ -39,7 +39,7 @@ def test_a_query_is_that_of_linux() -> None:
         emit_query(TCP, CLIENT, (bytes(16), 1))
 
 
-def test_answers_say_whose_a_socket_is() -> None:
+def test_replies_identify_the_owner_of_a_socket() -> None:
     assert parse_reply(IPV4) == SocketRecord(ESTABLISHED, CLIENT, SERVER, 0, 2216106)
     found = parse_reply(MAPPED)
     assert found is not None

@@ -221,12 +221,12 @@ def test_server_blocks_are_chosen_by_the_longest_zone() -> None:
         ("dnssec", "plugin 'dnssec' is not emulated"),
     ],
 )  # fmt: skip
-def test_wrong_corefiles_say_where(text: str, message: str) -> None:
+def test_invalid_corefiles_report_the_position(text: str, message: str) -> None:
     with pytest.raises(CorefileError) as caught:
         NameServer(f".:53 {{\n{text}\n}}\n" if text != "hosts {" else f".:53 {{\n{text}\n")
     assert message in str(caught.value)
 
 
-def test_refused_without_a_plugin_that_answers() -> None:
+def test_rcode_is_refused_if_no_plugin_responds() -> None:
     server = NameServer(block("errors"))
     assert server.ask("example.com").reply.rcode == dns.rcode.REFUSED

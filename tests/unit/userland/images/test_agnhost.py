@@ -77,14 +77,14 @@ def test_flags_have_the_forms_of_pflag(words: list[str]) -> None:
         ),
     ],
 )
-def test_a_wrong_flag_is_told_in_pflag_s_words(words: list[str], said: str) -> None:
+def test_an_invalid_flag_is_reported_with_the_pflag_message(words: list[str], said: str) -> None:
     with pytest.raises(CommandLineError) as error:
         parse(words, FLAGS)
     assert str(error.value) == said
 
 
 @given(st.lists(st.text("-=pw1s ", max_size=8), max_size=6))
-def test_any_words_are_read_or_refused(words: list[str]) -> None:
+def test_any_arguments_are_parsed_or_rejected(words: list[str]) -> None:
     with contextlib.suppress(CommandLineError):
         parse(words, FLAGS)
 
@@ -95,7 +95,7 @@ def test_any_words_are_read_or_refused(words: list[str]) -> None:
         st.text("-udp019 ", max_size=6),
     )
 )
-def test_any_query_is_a_dial_or_refused(query: dict[str, str]) -> None:
+def test_any_query_parses_as_a_dial_or_is_rejected(query: dict[str, str]) -> None:
     with contextlib.suppress(RequestError):
         dial = Dial.parse(query)
         assert dial.request == query["request"]
@@ -198,5 +198,5 @@ def test_any_bytes_leave_the_grpc_server_whole(data: bytes) -> None:
         server.data_to_send()
 
 
-def test_no_subcommand_is_both_built_and_refused() -> None:
+def test_no_subcommand_is_both_implemented_and_listed_as_unsupported() -> None:
     assert not set(SUBCOMMANDS) & set(NOT_BUILT)

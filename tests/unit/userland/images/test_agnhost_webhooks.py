@@ -42,7 +42,7 @@ def patch(answer: dict[str, Any]) -> tuple[str, Any]:
          "the crd contains unwanted label"),
     ],
 )  # fmt: skip
-def test_marked_objects_are_refused(
+def test_marked_objects_are_rejected(
     path: str, obj: dict[str, Any], operation: str, why: str
 ) -> None:
     answer = asked(path, obj, operation)

@@ -35,7 +35,7 @@ def test_echo_server_sends_messages_back() -> None:
     in_virtual_time(story)
 
 
-def test_kuard_works_through_a_queue_and_ends() -> None:
+def test_kuard_drains_a_queue_and_exits() -> None:
     async def story(pods: ImagePods) -> None:
         queue = pods.run("gcr.io/kuar-demo/kuard-amd64:blue")
         pods.services["queue"] = [queue.ip]
@@ -96,7 +96,7 @@ def test_httpd_passes_requests_on() -> None:
     in_virtual_time(story)
 
 
-def test_kuard_refuses_settings_of_another_type_and_goes_on() -> None:
+def test_kuard_rejects_settings_of_the_wrong_type_and_keeps_running() -> None:
     async def story(pods: ImagePods) -> None:
         pod = pods.run("gcr.io/kuar-demo/kuard-amd64:blue")
         await pods.until(lambda: "Serving" in pod.log)

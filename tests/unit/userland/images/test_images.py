@@ -50,7 +50,7 @@ def test_a_filter_matches_a_repository_or_one_tag_in_any_spelling() -> None:
     assert [each for each in filters if names_image(each, "nginx:1")] == [*filters[:3]]
 
 
-def test_known_images_resolve_and_say_what_they_run() -> None:
+def test_known_images_resolve_and_define_their_commands() -> None:
     registry = default_registry()
     image = registry.resolve("nginx:1.7.9")
     assert image.image.cmd[0] in image.image.programs

@@ -129,7 +129,9 @@ async def test_a_broken_one_is_named_where_its_image_is_missed(
         ("acme_x:IMAGE", image_named("nginx"), "docker.io/library/nginx is built in"),
     ],
 )
-def test_what_is_wrong_is_said(install: Install, value: str, code: str, cause: str) -> None:
+def test_an_invalid_image_entry_point_is_reported(
+    install: Install, value: str, code: str, cause: str
+) -> None:
     install("acme-x", {"x": value}, acme_x=code)
     text = failure("acme/nosuch")
     assert 'entry point "x" of acme-x 1.0 is not a valid image: ' in text
@@ -182,7 +184,7 @@ def test_an_image_that_is_described_wrongly_cannot_be_pulled(
     assert cause in failure("acme/x")
 
 
-async def test_a_program_that_exits_ends_its_container_alone(
+async def test_a_program_that_exits_stops_only_its_container(
     tmp_path: Path, install: Install
 ) -> None:
     code = """

@@ -128,7 +128,7 @@ def test_what_users_write_stays_text(path: str, target: str) -> None:
     assert not config.groups.keys() - {"default-web-http"}
 
 
-def test_the_class_says_who_serves_an_ingress() -> None:
+def test_the_class_determines_which_controller_serves_an_ingress() -> None:
     def made(name: str, controller: str, **notes: str) -> Object:
         return {
             "metadata": {"name": name, "annotations": notes},

@@ -128,7 +128,7 @@ def test_every_site_serves_static_files_without_aiohttp(
     assert [answer.split()[1] for answer, _ in answers] == [b"200", b"206", b"200", b"404"]
 
 
-def test_a_connection_is_closed_when_it_has_been_idle_or_nginx_ends(pod: Pod) -> None:
+def test_a_connection_is_closed_when_idle_or_when_nginx_stops(pod: Pod) -> None:
     async def open_for_s() -> float:
         reader, writer = await pod.network.open_connection("127.0.0.1", 80)
         with contextlib.closing(writer):

@@ -106,7 +106,7 @@ def test_retries_stop_when_the_client_is_gone() -> None:
     in_virtual_time(scenario)
 
 
-def test_a_branching_loop_ends_with_its_client() -> None:
+def test_a_branching_loop_stops_when_its_client_disconnects() -> None:
     async def scenario(pods: ImagePods) -> None:
         # Each hop asks twice, so 30 hops would make a billion requests.
         again = "error_page 502 500 = @again; proxy_intercept_errors on; location @again"
@@ -219,7 +219,7 @@ def test_maps_in_a_cycle() -> None:
     in_virtual_time(scenario)
 
 
-def test_a_loop_of_httpd_ends_when_its_headers_are_too_large() -> None:
+def test_an_httpd_proxy_loop_stops_when_its_headers_are_too_large() -> None:
     async def scenario(pods: ImagePods) -> None:
         modules = ("mpm_event", "authz_core", "unixd", "proxy", "proxy_http")
         text = "".join(f"LoadModule {name}_module modules/mod_{name}.so\n" for name in modules)

@@ -76,7 +76,7 @@ def test_logs_go_to_a_mounted_directory(pod: Pod) -> None:
     assert not pod.err.text
 
 
-def test_directives_without_effect_say_so(pod: Pod) -> None:
+def test_ignored_directives_cause_a_warning(pod: Pod) -> None:
     text = (
         "limit_req_zone $remote_addr zone=a:1m rate=1r/s;\nserver { listen 80;\nlimit_req zone=a; }"
     )
@@ -88,19 +88,19 @@ def test_directives_without_effect_say_so(pod: Pod) -> None:
     ]
 
 
-def test_a_start_is_told_as_by_the_official_image(pod: Pod) -> None:
+def test_startup_is_logged_as_by_the_official_image(pod: Pod) -> None:
     pod.run({})
     assert pod.out.text.endswith("Configuration complete; ready for start up\n")
     told = [line.partition("[notice] 1#1: ")[2] for line in pod.err.text.splitlines()]
     assert [told[0], told[-1]] == ['using the "epoll" event method', "start worker processes"]
 
 
-def test_a_configuration_of_ones_own_tells_no_start(pod: Pod) -> None:
+def test_a_custom_configuration_logs_no_startup_notices(pod: Pod) -> None:
     pod.run({"/etc/nginx/nginx.conf": "events {} http { server { listen 80; } }"})
     assert not pod.err.text
 
 
-def test_a_large_body_is_refused_while_it_arrives(pod: Pod) -> None:
+def test_a_large_body_is_rejected_while_it_arrives(pod: Pod) -> None:
     text = (
         "server { location / { client_max_body_size 3; proxy_pass http://127.0.0.1:81; } }"
         "server { listen 81; return 200 $http_content_length; }"

@@ -5,5 +5,5 @@ from __future__ import annotations
 from tests.support.programs.nginx_refusals import cases, own_words
 
 
-def test_arguments_are_refused_in_the_real_words() -> None:
+def test_arguments_are_rejected_with_the_real_nginx_messages() -> None:
     assert [case._replace(words=own_words(case)) for case in cases()] == cases()

@@ -118,7 +118,7 @@ def test_a_reload_takes_a_new_certificate(pod: Pod) -> None:
         ),
     ],
 )
-def test_wrong_certificates_are_told_as_nginx_does(pod: Pod, server: str, problem: str) -> None:
+def test_invalid_certificates_are_reported_as_by_nginx(pod: Pod, server: str, problem: str) -> None:
     pod.run({SITE: f"server {{ {server} }}", **certificates("a", "b")})
     (line,) = [each for each in pod.err.text.splitlines() if each.startswith("nginx: ")]
     assert line.startswith(f"nginx: [emerg] {problem}")

@@ -143,7 +143,7 @@ def test_a_configuration_is_read_as_redis_does() -> None:
         ("repl-ping-replica-period 0", "argument must be between 1 and 2147483647 inclusive"),
     ],
 )
-def test_a_number_with_which_the_server_cannot_work_is_refused(line: str, complaint: str) -> None:
+def test_an_unusable_numeric_setting_is_rejected(line: str, complaint: str) -> None:
     with pytest.raises(ConfigError, match=f"\n{complaint}$"):
         parse_config(line, "7.0.15")
 
@@ -157,7 +157,7 @@ def test_a_number_with_which_the_server_cannot_work_is_refused(line: str, compla
         ("6.0.1-alpine3.12", "6.0.1"),
     ],
 )
-def test_a_tag_says_the_version(tag: str, version: str) -> None:
+def test_the_tag_determines_the_version(tag: str, version: str) -> None:
     assert full_version(tag) == version
     assert full_version("latest") == full_version("alpine") == full_version("bookworm")
 

@@ -55,7 +55,7 @@ def test_a_waiting_client_gets_the_first_element() -> None:
     in_virtual_time(story)
 
 
-def test_a_server_that_has_ended_does_nothing_more(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_stopped_server_runs_no_timers(monkeypatch: pytest.MonkeyPatch) -> None:
     """It would go on to remove expired keys, and keep them all in memory until then."""
     woken: list[_Daemon] = []
 
@@ -74,7 +74,7 @@ def test_a_server_that_has_ended_does_nothing_more(monkeypatch: pytest.MonkeyPat
     assert not woken
 
 
-def test_what_is_too_long_is_refused() -> None:
+def test_oversized_requests_and_replies_are_rejected() -> None:
     async def story(pods: RedisPods) -> None:
         pod = pods.pod()
         await pod.start()
@@ -94,7 +94,7 @@ def test_what_is_too_long_is_refused() -> None:
     in_virtual_time(story)
 
 
-def test_half_a_command_waits_and_hinders_nobody() -> None:
+def test_a_partial_command_does_not_block_other_clients() -> None:
     async def story(pods: RedisPods) -> None:
         pod = pods.pod()
         await pod.start()
@@ -157,7 +157,7 @@ def test_data_is_saved_and_loaded_again() -> None:
     in_virtual_time(story)
 
 
-def test_shutdown_ends_the_program() -> None:
+def test_shutdown_stops_the_program() -> None:
     async def story(pods: RedisPods) -> None:
         pod = pods.pod()
         await pod.start()

@@ -32,7 +32,7 @@ async def test_a_directory_travels_through_a_pipe() -> None:
     assert target.listdir("/dst/src") == ["a", "b"]
 
 
-async def test_a_missing_name_and_a_broken_archive_are_told() -> None:
+async def test_a_missing_file_and_a_broken_archive_are_reported() -> None:
     code, _, err = await packed(memory(), "cf", "-", "/nope")
     assert code == 2
     assert "tar: /nope: Cannot stat: No such file or directory\n" in err

@@ -24,6 +24,6 @@ def test_numbers_are_those_of_c(text: str, value: int) -> None:
 
 
 @pytest.mark.parametrize("text", ["1/0", "1+", "(1", "1 2", "@", "09", "((" * 60])
-def test_what_makes_no_sense_is_told(text: str) -> None:
+def test_invalid_expressions_are_rejected(text: str) -> None:
     with pytest.raises(UsageError):
         evaluate(text, {})

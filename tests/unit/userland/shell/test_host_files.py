@@ -23,7 +23,7 @@ def pod(root: Path, path: str) -> MemoryFiles:
     return container
 
 
-def test_changes_are_seen_at_once_on_both_sides(tmp_path: Path) -> None:
+def test_changes_are_visible_immediately_on_both_sides(tmp_path: Path) -> None:
     node, one, two = DiskFiles(tmp_path), pod(tmp_path, "/data"), pod(tmp_path, "/")
     one.write("/host/f", b"a")
     one.write("/host/f", b"b", append=True)

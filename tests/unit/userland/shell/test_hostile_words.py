@@ -51,7 +51,7 @@ def test_a_backslash_at_the_end_is_itself() -> None:
 
 
 @pytest.mark.slow
-async def test_a_substitution_without_end_ends_and_lets_others_run() -> None:
+async def test_an_endless_substitution_is_bounded_and_yields_to_other_tasks() -> None:
     turns = 0
 
     async def others() -> None:
@@ -70,7 +70,7 @@ async def test_a_substitution_without_end_ends_and_lets_others_run() -> None:
     assert turns > 100
 
 
-async def test_a_variable_that_doubles_without_end_ends_the_script() -> None:
+async def test_a_variable_that_doubles_endlessly_aborts_the_script() -> None:
     status, _, err = await run("x=aaaaaaaaaaaaaaaa; while true; do x=$x$x$x$x; done")
     assert status == 2
     assert err == f"sh: 1: a word of more than {MAX_EXPANSION_BYTES} bytes\n"
@@ -203,9 +203,7 @@ async def test_ss_and_netstat_call_states_by_their_own_names() -> None:
         ("traceroute -f 256 127.0.0.1", 2, "first hop out of range"),
     ],
 )
-async def test_numbers_that_fit_no_field_are_refused(
-    command: str, status: int, complaint: str
-) -> None:
+async def test_out_of_range_numbers_are_rejected(command: str, status: int, complaint: str) -> None:
     ctx = place(memory())
     ctx.kernel.root.link_set("lo", up=True)
     async with asyncio.timeout(30):

@@ -263,7 +263,7 @@ def closed_port() -> int:
         return port
 
 
-async def test_refused_and_unknown_hosts_have_the_real_texts_and_codes() -> None:
+async def test_refused_connections_and_unknown_hosts_give_the_real_messages_and_codes() -> None:
     async with running("nginx:1.7.9") as pod:
         port = closed_port()
         status, _, err = await pod.run("curl", f"http://127.0.0.1:{port}/")
@@ -387,7 +387,7 @@ async def test_only_a_redirect_leads_elsewhere() -> None:
         assert asked == [0]
 
 
-async def test_whoami_tells_who_asked() -> None:
+async def test_whoami_reports_the_client_and_its_request() -> None:
     async with running("traefik/whoami") as pod:
         status, out, _ = await pod.run("curl", "-s", f"127.0.0.1:{pod.port()}/path?x=1")
         lines = out.splitlines()

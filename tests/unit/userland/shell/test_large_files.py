@@ -66,7 +66,7 @@ async def test_a_large_file_travels_in_an_archive(files: MemoryFiles) -> None:
     assert files.read("/tmp/before") == files.read("/tmp/after") != b""
 
 
-async def test_dd_tells_what_it_copied(files: MemoryFiles) -> None:
+async def test_dd_reports_what_it_copied(files: MemoryFiles) -> None:
     status, _, told = await sh(files, "dd if=/dev/zero of=/tmp/f bs=1M count=2")
     assert (status, told.splitlines()[:2]) == (0, ["2+0 records in", "2+0 records out"])
     assert told.splitlines()[2].startswith("2097152 bytes (2.1 MB, 2.0 MiB) copied, ")
@@ -78,7 +78,7 @@ async def test_dd_tells_what_it_copied(files: MemoryFiles) -> None:
     assert files.size("/tmp/g") == 5 * MIB
 
 
-async def test_a_full_file_system_says_so(tmp_path: Path) -> None:
+async def test_a_full_file_system_is_reported(tmp_path: Path) -> None:
     files = MemoryFiles(lambda: 1.0, directories=("/tmp",), disk=tmp_path, disk_limit=4 * MIB)
     status, _, told = await sh(files, "dd if=/dev/zero of=/tmp/f bs=1M count=8")
     assert status == 1
@@ -88,7 +88,7 @@ async def test_a_full_file_system_says_so(tmp_path: Path) -> None:
     assert out == f"{3 * MIB}\n"
 
 
-async def test_a_full_disk_is_told_as_one(
+async def test_a_full_host_disk_is_reported_as_no_space_left(
     files: MemoryFiles, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def full(*_: object) -> int:

@@ -32,7 +32,7 @@ if TYPE_CHECKING:
         "echo x | sed ':a;ba'",
     ],
 )
-async def test_ctrl_c_ends_a_loop_that_lets_others_run(loop: str) -> None:
+async def test_a_busy_loop_yields_and_ctrl_c_interrupts_it(loop: str) -> None:
     context, out, _ = make_context()
     async with asyncio.timeout(60):
         script = asyncio.create_task(run_command(context, ["sh", "-c", loop]), name="script")

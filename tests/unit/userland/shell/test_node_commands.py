@@ -209,7 +209,7 @@ async def test_links_and_addresses_of_today(tmp_path: Path) -> None:
         ("nosuch", 127, "sh: 1: nosuch: not found\n"),
     ],
 )
-async def test_wrong_commands_say_what_the_tool_says(
+async def test_invalid_commands_print_the_errors_of_the_real_tools(
     tmp_path: Path, line: str, status: int, err: str | None
 ) -> None:
     with a_node(tmp_path) as node:
@@ -237,7 +237,7 @@ async def test_ping_reaches_a_pod_and_counts(tmp_path: Path) -> None:
         assert "1 packets transmitted, 1 packets received, 0% packet loss\n" in out
 
 
-async def test_ping_into_a_blackhole_is_refused_at_once(tmp_path: Path) -> None:
+async def test_ping_to_a_blackhole_route_fails_immediately(tmp_path: Path) -> None:
     with a_node(tmp_path) as node:
         await node.out("ip route add blackhole 10.9.0.0/16")
         status, out, err = await node.run("ping -c 1 10.9.0.1")
@@ -386,7 +386,7 @@ async def test_a_damaged_result_is_made_again(tmp_path: Path) -> None:
         assert node.cni.add("p1", "cni-p1").ip == "10.2.59.4"
 
 
-async def test_a_changed_subnet_is_refused_as_the_real_plugin_does(tmp_path: Path) -> None:
+async def test_a_changed_subnet_is_rejected_as_the_real_plugin_does(tmp_path: Path) -> None:
     with a_node(tmp_path) as node:
         (tmp_path / "run/flannel/subnet.env").write_text(SUBNET_ENV.replace(".59.", ".60."))
         node.kernel.netns_add("cni-p3")

@@ -67,7 +67,9 @@ def test_only_mounts_can_be_written_to(files: MemoryFiles) -> None:
         "find /etc/passwd -delete",
     ],
 )
-async def test_commands_say_it(files: MemoryFiles, command: str, style: str) -> None:
+async def test_commands_report_a_read_only_file_system(
+    files: MemoryFiles, command: str, style: str
+) -> None:
     context = place(files)
     context.style = style
     status = await run_command(context, ["sh", "-c", command])

@@ -69,7 +69,7 @@ async def test_scripts_do_what_a_shell_does(script: str, status: int, out: str) 
     assert text == out
 
 
-async def test_exit_ends_with_its_status() -> None:
+async def test_exit_stops_the_script_with_its_status() -> None:
     assert (await run("echo a; exit 7; echo b"))[:2] == (7, "a\n")
 
 
@@ -93,7 +93,7 @@ async def test_an_unknown_command_is_127(style: str, text: str) -> None:
         "}",
     ],
 )
-def test_a_syntax_error_is_said(script: str) -> None:
+def test_a_syntax_error_is_reported(script: str) -> None:
     with pytest.raises(UsageError, match="syntax error"):
         parse(script)
 
@@ -118,7 +118,7 @@ async def test_a_missing_file_is_the_tool_s_own_complaint() -> None:
     assert (await run("ls /nope"))[0] == 2
 
 
-async def test_an_endless_writer_ends_with_its_reader() -> None:
+async def test_an_endless_writer_stops_when_its_reader_exits() -> None:
     async with asyncio.timeout(30):
         assert (await run("while true; do echo y; done | head -n 1"))[1] == "y\n"
 
@@ -148,7 +148,7 @@ def test_memory_files_share_volumes_and_keep_limits() -> None:
         one.write("/data/nodir/x", b"")
 
 
-async def test_a_shell_asks_for_the_rest_of_a_command_and_says_what_never_ends() -> None:
+async def test_the_shell_prompts_for_continuation_lines_and_reports_unterminated_input() -> None:
     context, out, err = make_context(stdin=b"if true\nthen echo a; fi\ncd /tmp\necho )\n(echo\n")
     asked: list[str] = []
 
@@ -201,7 +201,7 @@ async def test_a_command_at_the_prompt_reads_lines_until_ctrl_d_or_ctrl_c() -> N
         assert await shell == 0
 
 
-async def test_ctrl_c_ends_what_waits_for_input_and_a_script_with_it() -> None:
+async def test_ctrl_c_interrupts_a_command_waiting_for_input_and_its_script() -> None:
     context, out, _ = make_context()
     pipe = Pipe()
     context.stdin = pipe.reader
@@ -249,13 +249,13 @@ async def test_an_escaped_end_of_line_is_none_within_quotes_either() -> None:
     assert await run('echo "a\\\nb" c\\\nd') == (0, "ab cd\n", "")
 
 
-async def test_only_blanks_tabs_and_ends_of_lines_separate_words() -> None:
+async def test_only_spaces_tabs_and_newlines_separate_words() -> None:
     script = "X=$(printf 'a\\rb c'); for w in $X d\u00a0e f\rg; do echo \"[$w]\"; done;#;x"
     assert await run(script) == (0, "[a\rb]\n[c]\n[d\u00a0e]\n[f\rg]\n", "")
 
 
 @pytest.mark.slow
-async def test_a_full_disk_ends_the_command_that_writes() -> None:
+async def test_a_full_disk_fails_the_command_that_writes() -> None:
     many = f"{10**17} {10**17 + 500_000}"
     script = f"seq {many} > /tmp/big; echo $?; rm /tmp/big; echo y > /tmp/x; cat /tmp/x"
     assert await run(script) == (0, "1\ny\n", "seq: write error: No space left on device\n")

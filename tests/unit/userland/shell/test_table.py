@@ -53,7 +53,7 @@ async def nothing(ctx: ShellContext, argv: Sequence[str]) -> int:
         (Command(nothing, usage="", in_images=()), "node"),
     ],
 )
-def test_a_command_is_where_its_record_says(
+def test_a_command_is_available_where_its_record_specifies(
     record: Command, places: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("podwire.emulator.userland.shell.commands.system.true.COMMAND", record)

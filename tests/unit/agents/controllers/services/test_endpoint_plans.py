@@ -45,7 +45,7 @@ def subsets(plan: Plan) -> Any:
     return action.body["subsets"]
 
 
-def test_ready_and_unready_addresses_stand_apart_in_order() -> None:
+def test_ready_and_unready_addresses_are_listed_separately_and_sorted() -> None:
     plan = plan_endpoints(service(), [pod(9), pod(1, ready=False), pod(0)], None)
     (subset,) = subsets(plan)
     assert [a["ip"] for a in subset["addresses"]] == ["10.244.0.2", "10.244.0.11"]
@@ -117,7 +117,7 @@ def addresses(slices: list[Object]) -> list[str]:
     return sorted(e["addresses"][0] for piece in slices for e in piece["endpoints"])
 
 
-def test_a_slice_says_what_a_pod_can_do() -> None:
+def test_a_slice_reports_pod_conditions() -> None:
     pods = [pod(0), pod(1, ready=False), pod(2, deletionTimestamp="now")]
     (piece,) = store(plan_slices(service(), pods, [], random.Random(1)), [])
     assert [e["conditions"] for e in piece["endpoints"]] == [
@@ -222,7 +222,7 @@ def test_a_pod_has_a_name_only_in_its_own_subdomain() -> None:
     assert [a.get("hostname") for a in subset["addresses"]] == ["first", None]
 
 
-def test_endpoints_hold_so_many_the_ready_first_and_say_so() -> None:
+def test_endpoints_over_capacity_are_truncated_ready_first_and_annotated() -> None:
     many = [pod(number, ready=number >= 10) for number in range(1005)]
     (create,) = plan_endpoints(service(), many, None).actions
     assert isinstance(create, Create)
@@ -254,7 +254,7 @@ def test_endpoints_follow_the_services_labels() -> None:
         (None, None),
     ],
 )
-def test_endpoints_say_for_whom_they_are(distribution: str | None, hints: Object | None) -> None:
+def test_endpoints_carry_zone_hints(distribution: str | None, hints: Object | None) -> None:
     made = service(**({"trafficDistribution": distribution} if distribution else {}))
     pods = [pod(0), pod(1, ready=False)]
     plan = plan_slices(made, pods, [], random.Random(1), zones={"node-0": "a"})

@@ -68,7 +68,7 @@ def test_the_first_free_address_is_given_and_kept() -> None:
         ("", "no free address in 172.17.7.128/29 (loadBalancerPool)"),
     ],
 )
-def test_what_cannot_be_had_is_told_once(wanted: str, problem: str) -> None:
+def test_an_unavailable_address_is_reported_once(wanted: str, problem: str) -> None:
     obj = service(loadBalancerIP=wanted)
     taken = [f"172.17.7.{number}" for number in range(129, 135)]
     found = plan(obj, *taken)

@@ -167,7 +167,7 @@ def test_limits_come_before_metrics() -> None:
     assert world.condition("ScalingActive") == ("False", "ScalingDisabled")
 
 
-def test_a_target_that_refuses_is_asked_again() -> None:
+def test_a_failed_scale_update_is_retried() -> None:
     world = World()
     world.step(0.1)
     step = world.step(0.5)
@@ -178,7 +178,7 @@ def test_a_target_that_refuses_is_asked_again() -> None:
     assert world.step(0.5).replicas == 4
 
 
-def test_metrics_that_nobody_serves() -> None:
+def test_unavailable_metrics_deactivate_scaling() -> None:
     requests = {"metric": {"name": "requests"}, "target": {"type": "AverageValue"}}
     world = World(metrics=[{"type": "Pods", "pods": requests}])
     world.step(1)

@@ -137,7 +137,7 @@ def test_history_keeps_the_newest_and_the_status_their_end() -> None:
     }
 
 
-def test_jobs_that_vanish_and_jobs_of_others_are_told() -> None:
+def test_missing_and_unexpected_jobs_are_reported() -> None:
     cluster = Cluster(cron())
     cluster.step(NOON + 300)
     (name,) = cluster.jobs
@@ -148,7 +148,7 @@ def test_jobs_that_vanish_and_jobs_of_others_are_told() -> None:
     assert "active" not in cluster.cron["status"]
 
 
-def test_what_cannot_run_says_why() -> None:
+def test_a_cronjob_that_cannot_run_reports_why() -> None:
     assert plan_cronjob(cron(suspend=True), [], NOON + 900)[1:] == (None, {}, None)
     unknown = told(plan_cronjob(cron(timeZone="X"), [], NOON))
     assert unknown == [("UnknownTimeZone", 'invalid timeZone: "X": unknown time zone X')]

@@ -83,7 +83,7 @@ def test_each_node_gets_one_pod_and_keeps_the_older_of_two() -> None:
 
 
 @pytest.mark.parametrize("phase", ["Failed", "Succeeded"])
-def test_a_pod_that_ended_goes_before_its_successor_comes(phase: str) -> None:
+def test_a_terminated_pod_is_deleted_before_its_replacement_is_created(phase: str) -> None:
     pods = [*everywhere()[1:], pod("ended", "a", phase=phase)]
     assert plan(pods) == ((), ["ended"], ["ended"])
     assert plan([*everywhere()[1:], pod("leaving", "a", going=True)]) == ((), [], [])

@@ -85,7 +85,7 @@ def test_the_hash_is_made_of_letters_that_spell_nothing() -> None:
     assert value != template_hash(deployment()["spec"]["template"], 1)
 
 
-def test_the_first_pass_creates_the_replica_set_and_says_so() -> None:
+def test_the_first_pass_creates_the_replica_set_and_emits_an_event() -> None:
     plan = plan_deployment(deployment(), [], {}, NOW)
     create, emit, mark, status = plan.actions
     assert isinstance(create, Create)
@@ -171,7 +171,7 @@ def test_old_revisions_beyond_the_limit_are_removed_when_the_rollout_is_done() -
     assert removed == [rs["metadata"]["name"] for rs in sets[:2]]
 
 
-def test_no_progress_within_the_deadline_is_said_once() -> None:
+def test_an_exceeded_progress_deadline_is_reported_once() -> None:
     owner = deployment()
     owner["metadata"]["annotations"] = {"deployment.kubernetes.io/revision": "1"}
     rs = stored(new_replicaset(owner, 3, 1), available=0)
@@ -286,7 +286,7 @@ def test_a_ready_pod_is_available_only_after_min_ready_seconds() -> None:
     assert again_s == 20
 
 
-def test_of_many_pods_only_so_many_come_and_go_at_once() -> None:
+def test_pod_creations_and_deletions_per_pass_are_limited() -> None:
     assert plan_replicas(10_000, [pod("one")]) == (500, ())
     assert len(plan_replicas(0, [pod(f"p{number}") for number in range(600)]).delete) == 500
 

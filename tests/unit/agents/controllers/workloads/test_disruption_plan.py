@@ -49,7 +49,7 @@ def test_numbers_and_shares() -> None:
     assert numbers(budget(minAvailable=0), [], 0) == (0, 0, 0, 0)
 
 
-def test_the_condition_says_why() -> None:
+def test_the_condition_gives_the_reason() -> None:
     wanted = budget(minAvailable=1)
     status = plan_budget(wanted, [pod("a")], 0, NOW).status
     (condition,) = status["conditions"]
@@ -70,7 +70,7 @@ def test_selectors() -> None:
     assert failure.value.code == 500
 
 
-def test_a_full_budget_refuses_in_upstreams_words() -> None:
+def test_an_exhausted_budget_denies_eviction_with_the_upstream_message() -> None:
     wanted = budget(minAvailable=2)
     wanted["status"] = plan_budget(wanted, [pod("a"), pod("b")], 0, NOW).status
     with pytest.raises(StatusError) as failure:

@@ -106,7 +106,7 @@ class World:
         return found
 
 
-def test_as_many_run_at_once_as_are_still_needed() -> None:
+def test_parallelism_is_limited_by_the_remaining_completions() -> None:
     world = World(job(parallelism=3, completions=5))
     world.settle()
     assert (len(world.pods), world.status["active"]) == (3, 3)
@@ -180,14 +180,14 @@ def test_restarts_count_where_containers_restart() -> None:
     assert world.conditions()[-1] == ("Failed", "BackoffLimitExceeded")
 
 
-def test_a_deadline_ends_it() -> None:
+def test_an_exceeded_deadline_fails_the_job() -> None:
     world = World(job(activeDeadlineSeconds=5))
     assert world.step().again_s == 5
     world.step(5)
     assert world.conditions() == [("FailureTarget", "DeadlineExceeded")]
 
 
-def test_a_suspended_job_runs_nothing_and_starts_anew() -> None:
+def test_a_suspended_job_runs_no_pods_and_resets_its_start_time_on_resume() -> None:
     world = World(job(suspend=True, activeDeadlineSeconds=5))
     world.settle()
     assert world.conditions() == [("Suspended", "JobSuspended")]
@@ -204,7 +204,7 @@ def test_a_suspended_job_runs_nothing_and_starts_anew() -> None:
     assert world.events == ["Suspended", "Resumed", "Suspended"]
 
 
-def test_a_work_queue_ends_when_one_succeeded_and_all_are_done() -> None:
+def test_a_work_queue_job_completes_when_one_pod_succeeded_and_all_are_done() -> None:
     world = World(job(parallelism=3, completions=None))
     world.settle()
     world.end(world.running()[0])
@@ -313,7 +313,7 @@ def test_a_pod_that_no_node_has_is_not_waited_for() -> None:
     assert len(world.running()) == 1
 
 
-def test_a_job_of_an_earlier_release_goes_on() -> None:
+def test_a_job_from_an_earlier_release_continues() -> None:
     """It had counts but no finalizers."""
     old = job(completions=3, parallelism=2)
     old["status"] = {"startTime": format_time(NOW), "active": 1, "succeeded": 1, "failed": 1}

@@ -59,7 +59,7 @@ def test_pods_are_made_in_order_each_when_those_before_it_are_ready() -> None:
     assert steps(stateful_set(2, ordinals={"start": 5}), pod(5)) == ([6], [])
 
 
-def test_parallel_pods_are_made_and_deleted_at_once() -> None:
+def test_parallel_pods_are_created_and_deleted_concurrently() -> None:
     parallel = {"podManagementPolicy": "Parallel"}
     assert steps(stateful_set(**parallel), pod(1, ready=False)) == ([0, 2], [])
     assert steps(stateful_set(0, **parallel), pod(0), pod(1)) == ([], ["web-1", "web-0"])
@@ -100,7 +100,7 @@ def test_old_pods_are_replaced_from_the_highest(strategy: Object, deleted: list[
     assert steps(stateful_set(updateStrategy=strategy), *old) == ([], deleted)
 
 
-def test_an_update_waits_for_each_pod_and_ends_at_the_partition() -> None:
+def test_an_update_waits_for_each_pod_and_stops_at_the_partition() -> None:
     owner = stateful_set(updateStrategy={"rollingUpdate": {"partition": 1}})
     old = [pod(number, revision=OLD) for number in range(2)]
     assert steps(owner, *old, pod(2, ready=False)) == ([], [])

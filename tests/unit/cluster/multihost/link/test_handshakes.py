@@ -76,7 +76,7 @@ async def test_a_temporary_error_is_not_a_rejection(first):
         await first.join()
 
 
-async def test_a_new_token_ends_the_old_one_but_not_the_certificates(first):
+async def test_a_new_token_invalidates_the_old_one_but_not_the_certificates(first):
     identity = await first.join()
     new_token(first.pki)
     with pytest.raises(Rejected, match="wrong token"):

@@ -43,7 +43,7 @@ def test_an_object_keeps_what_was_applied() -> None:
     assert last_applied(BEFORE) is None
 
 
-def test_what_controllers_write_meanwhile_is_no_change() -> None:
+def test_concurrent_controller_updates_do_not_count_as_a_change() -> None:
     def state(version: str, ready: int, replicas: int) -> dict[str, Any]:
         metadata = {"name": "web", "resourceVersion": version}
         return {

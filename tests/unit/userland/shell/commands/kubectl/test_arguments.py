@@ -16,7 +16,7 @@ OPTIONS = {
 }
 
 
-def test_options_stand_anywhere_before_the_dashes() -> None:
+def test_options_may_appear_anywhere_before_the_double_dash() -> None:
     args = parse(["pods", "-n", "kube-system", "web", "--replicas=3", "--", "ls", "-n"], OPTIONS)
     assert args.words == ["pods", "web"]
     assert args.text("namespace") == "kube-system"

@@ -44,7 +44,7 @@ def test_templates(template: str, text: str) -> None:
 
 
 @pytest.mark.parametrize("template", ["{.items[5]}", "{range .items}", "{end}", "{.a", "{.a[x]}"])
-def test_wrong_templates_are_refused(template: str) -> None:
+def test_invalid_templates_are_rejected(template: str) -> None:
     with pytest.raises(UsageError, match="jsonpath"):
         jsonpath.render(template, {"items": [], "a": [1]})
 
@@ -68,7 +68,7 @@ def test_json_is_indented_and_escapes_html() -> None:
     assert to_json({"b": "<a>", "a": 1}) == '{\n    "a": 1,\n    "b": "\\u003ca\\u003e"\n}\n'
 
 
-def test_exported_objects_say_nothing_of_their_cluster() -> None:
+def test_exported_objects_omit_cluster_specific_fields() -> None:
     found = exported(
         {
             "kind": "Deployment",

@@ -29,7 +29,7 @@ def test_old_releases_made_workloads(options: str, old: str, now: str) -> None:
     assert made.run(args, makes_workloads=False)["kind"] == now
 
 
-def test_an_unknown_generator_is_refused() -> None:
+def test_an_unknown_generator_is_rejected() -> None:
     args = parse(["web", "--image=nginx", "--generator=x"], VERB.options)
     with pytest.raises(UsageError, match='generator "x" not found'):
         made.run(args, makes_workloads=True)
