@@ -307,4 +307,27 @@ LATER: Final = (
     ("emulator.kube.client.sharing", "emulator.kube.client.shared_parts"),
     ("emulator.userland.images.agnhost.serving", "emulator.userland.images.agnhost.server_base"),
     ("etcd.core.http2.sending", "etcd.core.http2.sender"),
+    ("emulator.diagnosis.core.services.objects", "emulator.diagnosis.core.objects"),
+    ("emulator.diagnosis.core.routing.obstacle", "emulator.diagnosis.core.obstacle"),
+    ("emulator.diagnosis.core.datapath.places", "emulator.diagnosis.core.places"),
+    ("emulator.diagnosis.core.routing.reach", "emulator.diagnosis.core.reach"),
+    (
+        "emulator.diagnosis.core.datapath.explain",
+        "emulator.diagnosis.core.explainers.kernel_losses",
+    ),
+    ("emulator.diagnosis.core.fabric.explain", "emulator.diagnosis.core.explainers.fabric_losses"),
+    (
+        "emulator.diagnosis.core.services.explainer",
+        "emulator.diagnosis.core.explainers.service_failures",
+    ),
+    ("emulator.diagnosis.core.services.proxies", "emulator.diagnosis.core.explainers.proxies"),
+    (
+        "emulator.diagnosis.core.routing.consequences",
+        "emulator.diagnosis.core.explainers.consequences",
+    ),
+    ("emulator.diagnosis.core.ordering", "emulator.diagnosis.core.causal_order"),
+    ("emulator.diagnosis.probing", "emulator.diagnosis.prober"),
+    ("emulator.diagnosis.settling", "emulator.diagnosis.lasting_findings"),
+    ("emulator.diagnosis.tracing", "emulator.diagnosis.tracer"),
+    ("emulator.diagnosis.traced", "emulator.diagnosis.trace_result"),
 )

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async
 from podwire.emulator.diagnosis.core import report
-from podwire.emulator.diagnosis.settling import settled_findings
+from podwire.emulator.diagnosis.lasting_findings import settled_findings
 from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.rest import RestClient
 

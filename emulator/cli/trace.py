@@ -11,8 +11,8 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async
 from podwire.emulator.cluster.client.faults import injector_of
 from podwire.emulator.diagnosis.matrix import trace_matrix
-from podwire.emulator.diagnosis.probing import DEFAULT_TIMEOUT_S, PATIENT_TIMEOUT_S
-from podwire.emulator.diagnosis.tracing import trace
+from podwire.emulator.diagnosis.prober import DEFAULT_TIMEOUT_S, PATIENT_TIMEOUT_S
+from podwire.emulator.diagnosis.tracer import trace
 from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.rest import RestClient
 from podwire.emulator.map import trace_files

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final, Self, TypeVar
 from podwire.emulator.base.commands import suggest
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.client.status import check_node, machines_of
+from podwire.emulator.diagnosis.core.causal_order import Offset, in_causal_order, unreceived
 from podwire.emulator.diagnosis.core.exchanges import (
     RETRANSMITTED_S,
     is_dropped,
@@ -16,7 +17,6 @@ from podwire.emulator.diagnosis.core.exchanges import (
     with_directions,
 )
 from podwire.emulator.diagnosis.core.families import version_of
-from podwire.emulator.diagnosis.core.ordering import Offset, in_causal_order, unreceived
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.net.addr import format_ip, format_mac
 from podwire.emulator.net.topology import Topology

@@ -16,7 +16,7 @@ from podwire.emulator.map.styles import stylesheet
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from podwire.emulator.diagnosis.traced import Traced
+    from podwire.emulator.diagnosis.trace_result import Traced
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
     from podwire.emulator.kube.client.rest import RestClient
 

@@ -11,7 +11,7 @@ from podwire.emulator.net.wire.describe import describe_packet
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from podwire.emulator.diagnosis.traced import Traced
+    from podwire.emulator.diagnosis.trace_result import Traced
 
 
 class Completed(NamedTuple):

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.emulator.base.commands import suggesting_for
 from podwire.emulator.cluster.client.faults import injector_of
 from podwire.emulator.cluster.client.status import fetch_status
-from podwire.emulator.diagnosis.tracing import trace
+from podwire.emulator.diagnosis.tracer import trace
 from podwire.emulator.kube.apimachinery.status import StatusError
 from podwire.emulator.map.core.probe.report import report_of
 from podwire.emulator.map.core.probe.way import way_of

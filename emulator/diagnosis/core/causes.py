@@ -12,11 +12,13 @@ from podwire.emulator.diagnosis.core.datapath.diversions import (
     check_addresses,
     explain_redirect,
 )
-from podwire.emulator.diagnosis.core.datapath.explain import explain_loss
 from podwire.emulator.diagnosis.core.dns.clients import check_clients
 from podwire.emulator.diagnosis.core.dns.lookups import explain_lookup
 from podwire.emulator.diagnosis.core.dns.names import check_aliases
 from podwire.emulator.diagnosis.core.dns.server import check_server
+from podwire.emulator.diagnosis.core.explainers import consequences
+from podwire.emulator.diagnosis.core.explainers.kernel_losses import explain_loss
+from podwire.emulator.diagnosis.core.explainers.service_failures import explain as explain_services
 from podwire.emulator.diagnosis.core.families import version_of
 from podwire.emulator.diagnosis.core.finding import Depth
 from podwire.emulator.diagnosis.core.policies.addons import check_addon_policies
@@ -27,10 +29,8 @@ from podwire.emulator.diagnosis.core.policies.ineffective import (
     explain_not_blocked,
 )
 from podwire.emulator.diagnosis.core.policies.ports import check_ports
-from podwire.emulator.diagnosis.core.routing import consequences
-from podwire.emulator.diagnosis.core.routing.reach import obstacles, survey
+from podwire.emulator.diagnosis.core.reach import obstacles, survey
 from podwire.emulator.diagnosis.core.services.checks import check as check_services
-from podwire.emulator.diagnosis.core.services.explainer import explain as explain_services
 from podwire.emulator.diagnosis.core.services.gateways import check_gateways
 from podwire.emulator.diagnosis.core.services.other_family import explain_other_family
 
@@ -61,7 +61,7 @@ def _explain_lookup(attempt: Attempt, evidence: Evidence) -> Finding | None:
 def _explain_in_fabric(attempt: Attempt, evidence: Evidence) -> Finding | None:
     if not evidence.topology.is_routed or not (fabric := survey(evidence)[0]):
         return None
-    from podwire.emulator.diagnosis.core.fabric.explain import explain_in_fabric
+    from podwire.emulator.diagnosis.core.explainers.fabric_losses import explain_in_fabric
 
     return explain_in_fabric(attempt, fabric)
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from podwire.emulator.diagnosis.core.services.objects import machine_of
+from podwire.emulator.diagnosis.core.objects import machine_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.diagnosis.core.services import objects
+from podwire.emulator.diagnosis.core import objects
 from podwire.emulator.kube.client.meta import pod_ips
 from podwire.emulator.map.core import actions
 from podwire.emulator.map.core.keys import finding_key

@@ -6,8 +6,8 @@ from collections import deque
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 
 from podwire.emulator.base.phrases import counted
-from podwire.emulator.diagnosis.core.routing.obstacle import listed
-from podwire.emulator.diagnosis.core.services.objects import condition, has_finished, label
+from podwire.emulator.diagnosis.core.objects import condition, has_finished, label
+from podwire.emulator.diagnosis.core.obstacle import listed
 from podwire.emulator.map.core.keys import finding_key, object_key
 from podwire.emulator.map.core.last_known import LAST_KNOWN
 from podwire.emulator.map.core.snapshot import key

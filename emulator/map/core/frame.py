@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.phrases import counted
-from podwire.emulator.diagnosis.core.services import objects
+from podwire.emulator.diagnosis.core import objects
 from podwire.emulator.map.core import actions
 from podwire.emulator.map.core.details import details
 from podwire.emulator.map.core.keys import finding_key, object_key

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.emulator.diagnosis.core.routing.obstacle import listed
-from podwire.emulator.diagnosis.core.services.objects import (
+from podwire.emulator.diagnosis.core.objects import (
     condition,
     has_finished,
     label,
     machine_of,
 )
+from podwire.emulator.diagnosis.core.obstacle import listed
 from podwire.emulator.kube.client.meta import parse_time
 from podwire.emulator.map.core.snapshot import key
 

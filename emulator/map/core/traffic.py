@@ -6,7 +6,7 @@ import itertools
 import math
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.diagnosis.core.services import objects
+from podwire.emulator.diagnosis.core import objects
 from podwire.emulator.host.control.node_state import ROUTINE_DROPS
 from podwire.emulator.map.core.keys import object_key
 from podwire.emulator.map.core.snapshot import Flow, Load, NicLoad, key

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cluster.client.status import machines_of
-from podwire.emulator.diagnosis.tracing import trace
+from podwire.emulator.diagnosis.tracer import trace
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.host.control.transport import UNIX_SOCKETS
 from podwire.emulator.kube.client.resource import PODS
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.cluster.faults.injector import Injector
     from podwire.emulator.cluster.faults.targets import Listings
-    from podwire.emulator.diagnosis.traced import Traced
+    from podwire.emulator.diagnosis.trace_result import Traced
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus, ComponentStatus
     from podwire.emulator.host.control.transport import Connector
     from podwire.emulator.kube.apimachinery.objects import Object

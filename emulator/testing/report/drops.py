@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents import networks
 from podwire.agents.networkpolicy.core.flows import End, Flow
+from podwire.emulator.diagnosis.core.objects import external_addresses, label
 from podwire.emulator.diagnosis.core.policies.drops import is_allowed, why_denied
-from podwire.emulator.diagnosis.core.services.objects import external_addresses, label
 from podwire.emulator.kube.apimachinery.objects import dig, namespace_of
 from podwire.emulator.kube.client.meta import key_of, parse_time, pod_ips
 from podwire.emulator.net.addr import bracketed, format_ip

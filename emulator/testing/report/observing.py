@@ -12,7 +12,7 @@ from podwire.emulator.cluster.client.status import machines_of
 from podwire.emulator.diagnosis.core import causes
 from podwire.emulator.diagnosis.core.evidence import Evidence
 from podwire.emulator.diagnosis.gather import gather
-from podwire.emulator.diagnosis.settling import settled_findings
+from podwire.emulator.diagnosis.lasting_findings import settled_findings
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.resource import NETWORKPOLICIES, PODS, SERVICES

@@ -6,7 +6,7 @@ import math
 import re
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.diagnosis.core.services.objects import label
+from podwire.emulator.diagnosis.core.objects import label
 from podwire.emulator.kube.client.meta import parse_time
 from podwire.emulator.testing.report.containers import exit_of, statuses
 

@@ -11,8 +11,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from podwire.emulator.base.commands import Command, suggest, suggesting_for
-from podwire.emulator.diagnosis.core.routing.obstacle import on_node, reported
-from podwire.emulator.diagnosis.core.services import objects
+from podwire.emulator.diagnosis.core import objects
+from podwire.emulator.diagnosis.core.obstacle import on_node, reported
 from podwire.emulator.host.control.wants import one_command
 from podwire.emulator.testing.report.collecting import sections
 from tests.support.cluster.diagnosis import pod, service, set_scene

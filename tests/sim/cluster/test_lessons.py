@@ -10,7 +10,7 @@ import pytest
 from podwire.agents.calico.kubecontrollers import policy
 from podwire.agents.calico.node import tunnel
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.diagnosis.settling import settled_findings
+from podwire.emulator.diagnosis.lasting_findings import settled_findings
 from podwire.emulator.learn import catalog, verification
 from podwire.emulator.learn.lesson import parse
 from tests.support.lessons import example_with

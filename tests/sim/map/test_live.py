@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 import podwire
 from podwire.agents.node.control import inspection, traffic
-from podwire.emulator.diagnosis import settling
+from podwire.emulator.diagnosis import lasting_findings as settling
 from podwire.emulator.kube.client import resource
 from podwire.emulator.map.core import pace
 from podwire.emulator.map.core.snapshot import View

@@ -28,7 +28,7 @@ from tests.support.cluster.diagnosis import pod, service, set_scene, sh
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from podwire.emulator.diagnosis.traced import Traced
+    from podwire.emulator.diagnosis.trace_result import Traced
     from podwire.emulator.map.core.scene import Box, Layout
 
 HOSTILE = "</text></style><script>alert(1)</script><img src=x onerror=alert(1)>]]>&amp;\"'"

@@ -7,7 +7,7 @@ import json
 from podwire import Depth, Finding, Subject
 from podwire.emulator.diagnosis.core import causes, report
 from podwire.emulator.diagnosis.core.evidence import Evidence
-from podwire.emulator.diagnosis.core.routing.obstacle import sides
+from podwire.emulator.diagnosis.core.obstacle import sides
 
 NODE = Subject("Machine", "node-1")
 

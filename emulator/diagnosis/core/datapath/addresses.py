@@ -5,16 +5,16 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.emulator.diagnosis.core.datapath import routes
-from podwire.emulator.diagnosis.core.datapath.places import (
+from podwire.emulator.diagnosis.core.families import ANSWERS
+from podwire.emulator.diagnosis.core.finding import Depth
+from podwire.emulator.diagnosis.core.objects import listed
+from podwire.emulator.diagnosis.core.path import route_text
+from podwire.emulator.diagnosis.core.places import (
     is_router,
     nics_of,
     place_at,
     place_with,
 )
-from podwire.emulator.diagnosis.core.families import ANSWERS
-from podwire.emulator.diagnosis.core.finding import Depth
-from podwire.emulator.diagnosis.core.path import route_text
-from podwire.emulator.diagnosis.core.services.objects import listed
 from podwire.emulator.net.addr import parse_address
 from podwire.emulator.net.topology import NIC
 
@@ -22,9 +22,9 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from podwire.emulator.diagnosis.core.attempt import Attempt
-    from podwire.emulator.diagnosis.core.datapath.places import Place
     from podwire.emulator.diagnosis.core.evidence import Evidence
     from podwire.emulator.diagnosis.core.finding import Finding
+    from podwire.emulator.diagnosis.core.places import Place
     from podwire.emulator.host.control.node_state import Route
 
 

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.diagnosis.core.datapath.places import place_at, place_with
 from podwire.emulator.diagnosis.core.finding import Depth
+from podwire.emulator.diagnosis.core.places import place_at, place_with
 from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.net.faults import DNS_RACE, INVALID_RESET, SNAT_RACE, VXLAN_CHECKSUM
 
 if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.attempt import Attempt
-    from podwire.emulator.diagnosis.core.datapath.places import Place
     from podwire.emulator.diagnosis.core.evidence import Evidence
     from podwire.emulator.diagnosis.core.finding import Finding
+    from podwire.emulator.diagnosis.core.places import Place
     from podwire.emulator.host.control.node_state import Anomaly
 
 NAT_EXHAUSTED: Final = "nat-exhausted"

@@ -12,22 +12,22 @@ from podwire.emulator.diagnosis.core.datapath import (
     routes,
     settings,
 )
-from podwire.emulator.diagnosis.core.datapath.places import (
+from podwire.emulator.diagnosis.core.finding import Depth
+from podwire.emulator.diagnosis.core.objects import listed
+from podwire.emulator.diagnosis.core.obstacle import reported
+from podwire.emulator.diagnosis.core.places import (
     is_in,
     is_node,
     is_router,
     places,
 )
-from podwire.emulator.diagnosis.core.finding import Depth
-from podwire.emulator.diagnosis.core.routing.obstacle import reported
-from podwire.emulator.diagnosis.core.services.objects import listed
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
 
-    from podwire.emulator.diagnosis.core.datapath.places import Place
     from podwire.emulator.diagnosis.core.evidence import Evidence
     from podwire.emulator.diagnosis.core.finding import Finding
+    from podwire.emulator.diagnosis.core.places import Place
     from podwire.emulator.host.control.node_state import Device, FilteredTraffic
 
 # The kinds and aspects of the mismatches by which a daemon reports the same fault.

@@ -6,15 +6,15 @@ from collections import Counter
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.commands import Command
-from podwire.emulator.diagnosis.core.datapath.places import is_in, place_at, place_with
 from podwire.emulator.diagnosis.core.families import host_prefix
 from podwire.emulator.diagnosis.core.finding import Depth
-from podwire.emulator.diagnosis.core.services.objects import kubectl
+from podwire.emulator.diagnosis.core.objects import kubectl
+from podwire.emulator.diagnosis.core.places import is_in, place_at, place_with
 
 if TYPE_CHECKING:
-    from podwire.emulator.diagnosis.core.datapath.places import Place
     from podwire.emulator.diagnosis.core.evidence import Evidence
     from podwire.emulator.diagnosis.core.finding import Finding
+    from podwire.emulator.diagnosis.core.places import Place
     from podwire.emulator.host.control.node_state import Device, NamespaceState, Neighbour
 
 TUNNELS: Final = ("vxlan", "ipip")

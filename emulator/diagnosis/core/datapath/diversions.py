@@ -6,17 +6,17 @@ from ipaddress import ip_address
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.diagnosis.core.datapath.drops import is_managed, removal
-from podwire.emulator.diagnosis.core.datapath.places import (
+from podwire.emulator.diagnosis.core.finding import Depth
+from podwire.emulator.diagnosis.core.journey import destination_of, journey_of, place_of
+from podwire.emulator.diagnosis.core.objects import kubectl, label, machine_of
+from podwire.emulator.diagnosis.core.path import rule_text
+from podwire.emulator.diagnosis.core.places import (
     Place,
     machine_with,
     place_at,
     place_with,
 )
-from podwire.emulator.diagnosis.core.finding import Depth
-from podwire.emulator.diagnosis.core.journey import destination_of, journey_of, place_of
-from podwire.emulator.diagnosis.core.path import rule_text
 from podwire.emulator.diagnosis.core.services.addresses import services_at
-from podwire.emulator.diagnosis.core.services.objects import kubectl, label, machine_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

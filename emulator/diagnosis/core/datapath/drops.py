@@ -11,7 +11,11 @@ from podwire.emulator.diagnosis.core.datapath import (
     devices,
     settings,
 )
-from podwire.emulator.diagnosis.core.datapath.places import (
+from podwire.emulator.diagnosis.core.finding import Depth
+from podwire.emulator.diagnosis.core.journey import destination_of, place_of
+from podwire.emulator.diagnosis.core.obstacle import heal_all
+from podwire.emulator.diagnosis.core.path import TUNNELS, rule_text
+from podwire.emulator.diagnosis.core.places import (
     is_node,
     is_router,
     machine_with,
@@ -19,10 +23,6 @@ from podwire.emulator.diagnosis.core.datapath.places import (
     place_at,
     place_with,
 )
-from podwire.emulator.diagnosis.core.finding import Depth
-from podwire.emulator.diagnosis.core.journey import destination_of, place_of
-from podwire.emulator.diagnosis.core.path import TUNNELS, rule_text
-from podwire.emulator.diagnosis.core.routing.obstacle import heal_all
 from podwire.emulator.net.faults import SNAT_RACE
 from podwire.emulator.net.stack.netfilter.iptables.lexer import saved_arguments
 
@@ -30,10 +30,10 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
     from podwire.emulator.base.commands import Command
-    from podwire.emulator.diagnosis.core.datapath.places import Place
     from podwire.emulator.diagnosis.core.evidence import Evidence
     from podwire.emulator.diagnosis.core.finding import Finding
     from podwire.emulator.diagnosis.core.journey import Journey
+    from podwire.emulator.diagnosis.core.places import Place
     from podwire.emulator.host.control.node_messages import Step
     from podwire.emulator.net.steps import MatchedRule
 

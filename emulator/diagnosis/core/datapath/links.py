@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.commands import suggest
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, Subject
+from podwire.emulator.diagnosis.core.obstacle import heal_all
 from podwire.emulator.diagnosis.core.path import duration
-from podwire.emulator.diagnosis.core.routing.obstacle import heal_all
 from podwire.emulator.net.faults import MACHINE, LinkFault, ProcessFault
 
 if TYPE_CHECKING:

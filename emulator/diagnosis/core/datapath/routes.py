@@ -4,22 +4,22 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.diagnosis.core.datapath.places import (
+from podwire.emulator.diagnosis.core.families import DEFAULT_ROUTES, only
+from podwire.emulator.diagnosis.core.finding import Depth
+from podwire.emulator.diagnosis.core.path import route_text
+from podwire.emulator.diagnosis.core.places import (
     is_in,
     machine_with,
     place_at,
     place_with,
 )
-from podwire.emulator.diagnosis.core.families import DEFAULT_ROUTES, only
-from podwire.emulator.diagnosis.core.finding import Depth
-from podwire.emulator.diagnosis.core.path import route_text
 from podwire.emulator.diagnosis.core.routing.machines import default_route
 from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
-    from podwire.emulator.diagnosis.core.datapath.places import Place
     from podwire.emulator.diagnosis.core.evidence import Evidence
     from podwire.emulator.diagnosis.core.finding import Finding
+    from podwire.emulator.diagnosis.core.places import Place
     from podwire.emulator.host.control.node_state import Route
 
 DEFAULTS: Final = frozenset(DEFAULT_ROUTES.values())

@@ -5,12 +5,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.diagnosis.core.finding import Depth
-from podwire.emulator.diagnosis.core.routing.obstacle import on_node, reported
+from podwire.emulator.diagnosis.core.obstacle import on_node, reported
 from podwire.emulator.host.control.wants import BRIDGE_FILTERING_OF, FORWARDING_OF
 
 if TYPE_CHECKING:
-    from podwire.emulator.diagnosis.core.datapath.places import Place
     from podwire.emulator.diagnosis.core.finding import Finding
+    from podwire.emulator.diagnosis.core.places import Place
 
 _CONNTRACK_MAX: Final = "net.netfilter.nf_conntrack_max"
 _AMPLE_CONNTRACK_MAX: Final = 131072

@@ -5,16 +5,16 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.emulator.diagnosis.core.datapath import devices
-from podwire.emulator.diagnosis.core.datapath.places import is_node, machine_with, place_at
 from podwire.emulator.diagnosis.core.finding import Depth
+from podwire.emulator.diagnosis.core.places import is_node, machine_with, place_at
 from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from podwire.emulator.diagnosis.core.datapath.places import Place
     from podwire.emulator.diagnosis.core.evidence import Evidence
     from podwire.emulator.diagnosis.core.finding import Finding
+    from podwire.emulator.diagnosis.core.places import Place
     from podwire.emulator.host.control.node_messages import Step
 
 

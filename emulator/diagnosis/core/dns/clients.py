@@ -8,8 +8,7 @@ from typing import TYPE_CHECKING
 from podwire.agents.networkpolicy.core.flows import Flow
 from podwire.emulator.diagnosis.core.dns import server
 from podwire.emulator.diagnosis.core.finding import Depth, Finding
-from podwire.emulator.diagnosis.core.policies import drops, rules
-from podwire.emulator.diagnosis.core.services.objects import (
+from podwire.emulator.diagnosis.core.objects import (
     endpoints_of,
     external_addresses,
     has_finished,
@@ -17,6 +16,7 @@ from podwire.emulator.diagnosis.core.services.objects import (
     listed,
     subject,
 )
+from podwire.emulator.diagnosis.core.policies import drops, rules
 from podwire.emulator.kube.apimachinery.objects import items, name_of, namespace_of
 
 if TYPE_CHECKING:

@@ -10,8 +10,8 @@ from podwire.emulator.base.commands import suggest
 from podwire.emulator.diagnosis.core.attempt import Attempt, Destination
 from podwire.emulator.diagnosis.core.dns import clients, names, server
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, Subject
+from podwire.emulator.diagnosis.core.objects import label, listed, quoted
 from podwire.emulator.diagnosis.core.path import duration
-from podwire.emulator.diagnosis.core.services.objects import label, listed, quoted
 from podwire.emulator.diagnosis.core.services.pods import TRANSIENT
 from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 

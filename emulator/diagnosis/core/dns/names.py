@@ -7,8 +7,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.diagnosis.core.dns import server
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, Subject
-from podwire.emulator.diagnosis.core.services.endpoints import why_no_endpoints
-from podwire.emulator.diagnosis.core.services.objects import (
+from podwire.emulator.diagnosis.core.objects import (
     about_service,
     is_headless,
     kubectl,
@@ -17,6 +16,7 @@ from podwire.emulator.diagnosis.core.services.objects import (
     similar,
     slices_of,
 )
+from podwire.emulator.diagnosis.core.services.endpoints import why_no_endpoints
 from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
 
 if TYPE_CHECKING:

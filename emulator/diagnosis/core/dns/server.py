@@ -8,15 +8,15 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.commands import Command, suggest
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, Subject
-from podwire.emulator.diagnosis.core.path import duration
-from podwire.emulator.diagnosis.core.services.endpoints import why_no_endpoints
-from podwire.emulator.diagnosis.core.services.objects import (
+from podwire.emulator.diagnosis.core.objects import (
     listed,
     ports_of,
     quoted,
     selected_pods,
     subject,
 )
+from podwire.emulator.diagnosis.core.path import duration
+from podwire.emulator.diagnosis.core.services.endpoints import why_no_endpoints
 from podwire.emulator.diagnosis.core.services.pods import TRANSIENT, is_ready, why_not_ready
 from podwire.emulator.kube.apimachinery.objects import dig, name_of
 from podwire.emulator.userland.dns.core.corefile import CorefileError, parse_corefile

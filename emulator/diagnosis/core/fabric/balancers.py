@@ -5,13 +5,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.diagnosis.core.finding import Depth, Finding
-from podwire.emulator.diagnosis.core.routing.obstacle import listed, on_node
-from podwire.emulator.diagnosis.core.services.objects import (
+from podwire.emulator.diagnosis.core.objects import (
     endpoints_of,
     label,
     machine_of,
     subject,
 )
+from podwire.emulator.diagnosis.core.obstacle import listed, on_node
 from podwire.emulator.kube.apimachinery.objects import items
 from podwire.emulator.kube.client.announcements import (
     ADD_POOL,
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.diagnosis.core.evidence import Object
     from podwire.emulator.diagnosis.core.fabric.paths import Fabric
-    from podwire.emulator.diagnosis.core.routing.obstacle import Obstacle
+    from podwire.emulator.diagnosis.core.obstacle import Obstacle
 
 
 _ENDS: Final = ("no-route", "no-answer")

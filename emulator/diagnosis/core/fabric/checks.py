@@ -7,14 +7,14 @@ from typing import TYPE_CHECKING
 
 from podwire.emulator.diagnosis.core.fabric import links, routes
 from podwire.emulator.diagnosis.core.fabric.paths import Fabric, address_of
+from podwire.emulator.diagnosis.core.obstacle import Breaks
 from podwire.emulator.diagnosis.core.routing import kernels, sessions
-from podwire.emulator.diagnosis.core.routing.obstacle import Breaks
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from podwire.emulator.diagnosis.core.evidence import Evidence
-    from podwire.emulator.diagnosis.core.routing.obstacle import Obstacle
+    from podwire.emulator.diagnosis.core.obstacle import Obstacle
 
 
 def examine(evidence: Evidence, roots: Sequence[Obstacle]) -> tuple[Fabric, list[Obstacle]]:

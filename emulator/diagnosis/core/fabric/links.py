@@ -8,14 +8,14 @@ from typing import TYPE_CHECKING
 from podwire.emulator.base.commands import suggest
 from podwire.emulator.diagnosis.core.fabric.paths import address_of
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, Subject
-from podwire.emulator.diagnosis.core.routing.machines import default_route, is_multihomed
-from podwire.emulator.diagnosis.core.routing.obstacle import (
+from podwire.emulator.diagnosis.core.obstacle import (
     Breaks,
     Obstacle,
     listed,
     on_node,
     sides,
 )
+from podwire.emulator.diagnosis.core.routing.machines import default_route, is_multihomed
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
-from podwire.emulator.diagnosis.core.routing.obstacle import Breaks
+from podwire.emulator.diagnosis.core.obstacle import Breaks
 from podwire.emulator.host.control.wants import FORWARDING_OF
 from podwire.emulator.net.addr import Prefix, parse_address
 from podwire.emulator.net.topology import MANAGEMENT
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from podwire.emulator.diagnosis.core.evidence import Evidence
-    from podwire.emulator.diagnosis.core.routing.obstacle import Obstacle
+    from podwire.emulator.diagnosis.core.obstacle import Obstacle
     from podwire.emulator.host.control.node_state import Route
     from podwire.emulator.net.topology import Interface, Machine, Port
 

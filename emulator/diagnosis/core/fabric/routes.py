@@ -5,11 +5,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.emulator.diagnosis.core.datapath import addresses, settings
-from podwire.emulator.diagnosis.core.datapath.places import place_at
 from podwire.emulator.diagnosis.core.fabric.paths import address_of
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, Subject
-from podwire.emulator.diagnosis.core.path import route_text
-from podwire.emulator.diagnosis.core.routing.obstacle import (
+from podwire.emulator.diagnosis.core.obstacle import (
     Breaks,
     Obstacle,
     in_order,
@@ -17,6 +15,8 @@ from podwire.emulator.diagnosis.core.routing.obstacle import (
     on_node,
     reported,
 )
+from podwire.emulator.diagnosis.core.path import route_text
+from podwire.emulator.diagnosis.core.places import place_at
 from podwire.emulator.net.addr import Prefix, format_ip
 
 if TYPE_CHECKING:

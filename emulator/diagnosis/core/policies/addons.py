@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.emulator.diagnosis.core.finding import Depth, Finding
-from podwire.emulator.diagnosis.core.services.objects import label, listed, subject
+from podwire.emulator.diagnosis.core.objects import label, listed, subject
 from podwire.emulator.kube.client.addon_kinds import NOT_ENFORCED, is_unenforced_policy
 
 if TYPE_CHECKING:

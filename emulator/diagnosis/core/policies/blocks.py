@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.diagnosis.core.families import DEFAULT_ROUTES, only
 from podwire.emulator.diagnosis.core.finding import Depth, Finding
+from podwire.emulator.diagnosis.core.objects import kubectl, label, subject
 from podwire.emulator.diagnosis.core.policies import rules
-from podwire.emulator.diagnosis.core.services.objects import kubectl, label, subject
 from podwire.emulator.kube.apimachinery.objects import items
 
 if TYPE_CHECKING:

@@ -9,14 +9,14 @@ from podwire.agents import networks
 from podwire.agents.networkpolicy.core.flows import End, Flow, distance
 from podwire.emulator.diagnosis.core.families import host_prefix
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, Subject
-from podwire.emulator.diagnosis.core.policies.rules import DNS_PORT, applies, ruling_of
-from podwire.emulator.diagnosis.core.services.objects import (
+from podwire.emulator.diagnosis.core.objects import (
     external_addresses,
     label,
     listed,
     patch_service,
     ports_of,
 )
+from podwire.emulator.diagnosis.core.policies.rules import DNS_PORT, applies, ruling_of
 from podwire.emulator.kube.apimachinery.objects import dig, namespace_of
 
 if TYPE_CHECKING:

@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.agents.networkpolicy.core.flows import Flow
 from podwire.emulator.diagnosis.core.finding import Depth, Finding
+from podwire.emulator.diagnosis.core.objects import kubectl, label, listed, subject
 from podwire.emulator.diagnosis.core.policies import rules
 from podwire.emulator.diagnosis.core.policies.drops import end_at, is_allowed
-from podwire.emulator.diagnosis.core.services.objects import kubectl, label, listed, subject
 from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
 
 if TYPE_CHECKING:

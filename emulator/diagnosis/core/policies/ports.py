@@ -5,15 +5,15 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.emulator.diagnosis.core.finding import Depth, Finding
-from podwire.emulator.diagnosis.core.policies import rules
-from podwire.emulator.diagnosis.core.services.listeners import is_closed
-from podwire.emulator.diagnosis.core.services.objects import (
+from podwire.emulator.diagnosis.core.objects import (
     endpoints_of,
     kubectl,
     label,
     protocol_of,
     subject,
 )
+from podwire.emulator.diagnosis.core.policies import rules
+from podwire.emulator.diagnosis.core.services.listeners import is_closed
 from podwire.emulator.kube.apimachinery.objects import items
 
 if TYPE_CHECKING:

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.agents.networkpolicy.core.flows import Miss, Ruling, distance, labels_text
 from podwire.emulator.diagnosis.core.families import DEFAULT_ROUTES, host_prefix, version_of
-from podwire.emulator.diagnosis.core.services.objects import kubectl, listed, similar
+from podwire.emulator.diagnosis.core.objects import kubectl, listed, similar
 from podwire.emulator.kube.apimachinery.labels import Requirement, from_label_selector
 from podwire.emulator.kube.apimachinery.objects import items, name_of, namespace_of
 

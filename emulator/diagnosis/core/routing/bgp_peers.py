@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, Subject
-from podwire.emulator.diagnosis.core.routing.obstacle import Breaks, Obstacle, listed
+from podwire.emulator.diagnosis.core.obstacle import Breaks, Obstacle, listed
 from podwire.emulator.kube.client.announcements import OFF_LINK, PEER_ASN, TAKEN
 
 if TYPE_CHECKING:

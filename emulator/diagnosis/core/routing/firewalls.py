@@ -6,7 +6,7 @@ import re
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, Subject
-from podwire.emulator.diagnosis.core.routing.obstacle import (
+from podwire.emulator.diagnosis.core.obstacle import (
     API_SERVER,
     ETCD,
     MAX_NAMES,

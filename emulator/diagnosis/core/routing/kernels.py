@@ -5,10 +5,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.commands import Command, log_of
-from podwire.emulator.diagnosis.core.datapath.places import is_router
 from podwire.emulator.diagnosis.core.families import version_of
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, Subject
-from podwire.emulator.diagnosis.core.routing.obstacle import (
+from podwire.emulator.diagnosis.core.obstacle import (
     MAX_NAMES,
     Breaks,
     Obstacle,
@@ -16,6 +15,7 @@ from podwire.emulator.diagnosis.core.routing.obstacle import (
     on_node,
     reported,
 )
+from podwire.emulator.diagnosis.core.places import is_router
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence

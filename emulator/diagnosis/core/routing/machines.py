@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.commands import Command, log_of, suggest
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, Subject
-from podwire.emulator.diagnosis.core.routing.obstacle import (
+from podwire.emulator.diagnosis.core.obstacle import (
     API_SERVER,
     ETCD,
     Breaks,

@@ -7,8 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.commands import Command
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, Subject
-from podwire.emulator.diagnosis.core.routing import bgp_peers
-from podwire.emulator.diagnosis.core.routing.obstacle import (
+from podwire.emulator.diagnosis.core.obstacle import (
     API_SERVER,
     ETCD,
     Breaks,
@@ -17,6 +16,7 @@ from podwire.emulator.diagnosis.core.routing.obstacle import (
     on_node,
     sides,
 )
+from podwire.emulator.diagnosis.core.routing import bgp_peers
 from podwire.emulator.host.control.wants import DISABLED
 
 if TYPE_CHECKING:

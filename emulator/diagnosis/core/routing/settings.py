@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.commands import Command, suggest
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, Subject
-from podwire.emulator.diagnosis.core.routing.obstacle import Breaks, Obstacle, listed
+from podwire.emulator.diagnosis.core.obstacle import Breaks, Obstacle, listed
 from podwire.emulator.net.addr import Prefix
 from podwire.emulator.net.topology import Address
 

@@ -6,7 +6,7 @@ import ipaddress
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, Subject
-from podwire.emulator.diagnosis.core.services.objects import (
+from podwire.emulator.diagnosis.core.objects import (
     about_service,
     container_ports,
     external_addresses,

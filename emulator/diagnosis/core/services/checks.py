@@ -5,6 +5,15 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.diagnosis.core.finding import Finding, Subject
+from podwire.emulator.diagnosis.core.objects import (
+    endpoints_of,
+    is_headless,
+    ports_of,
+    protocol_of,
+    punctuated,
+    selected_pods,
+    subject,
+)
 from podwire.emulator.diagnosis.core.services.addresses import invalid_endpoint, is_within
 from podwire.emulator.diagnosis.core.services.endpoints import why_no_endpoints
 from podwire.emulator.diagnosis.core.services.fallback_pool import uses_fallback_pool
@@ -18,15 +27,6 @@ from podwire.emulator.diagnosis.core.services.listeners import (
     listeners_at,
     missing_image,
     why_endpoint_closed,
-)
-from podwire.emulator.diagnosis.core.services.objects import (
-    endpoints_of,
-    is_headless,
-    ports_of,
-    protocol_of,
-    punctuated,
-    selected_pods,
-    subject,
 )
 from podwire.emulator.diagnosis.core.services.pods import TRANSIENT, why_not_ready
 from podwire.emulator.diagnosis.core.services.traffic import (

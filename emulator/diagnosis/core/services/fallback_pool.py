@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from podwire.emulator.diagnosis.core.services.objects import about_service, label
+from podwire.emulator.diagnosis.core.objects import about_service, label
 from podwire.emulator.kube.client.announcements import addresses_of
 from podwire.emulator.kube.client.meta import annotations_of
 from podwire.emulator.kube.metallb.allocation import FALLBACK_REASON

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.diagnosis.core.finding import Depth, Finding
-from podwire.emulator.diagnosis.core.services.objects import (
+from podwire.emulator.diagnosis.core.objects import (
     kubectl,
     label,
     punctuated,

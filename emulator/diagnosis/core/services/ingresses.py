@@ -6,12 +6,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, Subject
-from podwire.emulator.diagnosis.core.services.endpoints import why_no_endpoints
-from podwire.emulator.diagnosis.core.services.listeners import (
-    is_closed,
-    why_endpoint_closed,
-)
-from podwire.emulator.diagnosis.core.services.objects import (
+from podwire.emulator.diagnosis.core.objects import (
     endpoints_of,
     external_addresses,
     kubectl,
@@ -21,6 +16,11 @@ from podwire.emulator.diagnosis.core.services.objects import (
     selects,
     similar,
     subject,
+)
+from podwire.emulator.diagnosis.core.services.endpoints import why_no_endpoints
+from podwire.emulator.diagnosis.core.services.listeners import (
+    is_closed,
+    why_endpoint_closed,
 )
 from podwire.emulator.diagnosis.core.services.traffic import pending_load_balancer
 from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from podwire.emulator.diagnosis.core.families import ANY_ADDRESS, version_of
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, Subject
-from podwire.emulator.diagnosis.core.services.objects import (
+from podwire.emulator.diagnosis.core.objects import (
     about_service,
     endpoints_of,
     is_headless,
@@ -23,7 +23,7 @@ from podwire.emulator.net.addr import join_host_port
 
 if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.evidence import Evidence, Object
-    from podwire.emulator.diagnosis.core.services.objects import Endpoint
+    from podwire.emulator.diagnosis.core.objects import Endpoint
     from podwire.emulator.host.control.node_state import Listener
 
 

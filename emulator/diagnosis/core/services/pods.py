@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.base.commands import suggest
 from podwire.emulator.diagnosis.core.families import ANY_ADDRESS, version_of
 from podwire.emulator.diagnosis.core.finding import Depth, Finding
-from podwire.emulator.diagnosis.core.services.objects import (
+from podwire.emulator.diagnosis.core.objects import (
     condition,
     has_finished,
     kubectl,

@@ -4,14 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from podwire.emulator.diagnosis.core.datapath.places import is_router
 from podwire.emulator.diagnosis.core.families import host_prefix
-from podwire.emulator.diagnosis.core.services.addresses import (
-    is_outside,
-    is_within,
-    node_at,
-)
-from podwire.emulator.diagnosis.core.services.objects import (
+from podwire.emulator.diagnosis.core.objects import (
     about_service,
     endpoints_of,
     external_addresses,
@@ -22,6 +16,12 @@ from podwire.emulator.diagnosis.core.services.objects import (
     machine_of,
     patch_service,
     quoted,
+)
+from podwire.emulator.diagnosis.core.places import is_router
+from podwire.emulator.diagnosis.core.services.addresses import (
+    is_outside,
+    is_within,
+    node_at,
 )
 from podwire.emulator.kube.apimachinery.objects import items
 from podwire.emulator.kube.client.announcements import addresses_of, announced_condition

@@ -17,7 +17,7 @@ from podwire.emulator.map.core.snapshot import LAYERS, View
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from podwire.emulator.diagnosis.traced import Traced
+    from podwire.emulator.diagnosis.trace_result import Traced
     from podwire.emulator.map.core.element import Element
     from podwire.emulator.map.core.probe.report import Entry, Packet, Report, Table
     from podwire.emulator.map.core.probe.way import Way

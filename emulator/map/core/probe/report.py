@@ -10,7 +10,7 @@ from podwire.emulator.diagnosis.core.text import heading, measurements
 
 if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.path import Stage
-    from podwire.emulator.diagnosis.traced import Traced
+    from podwire.emulator.diagnosis.trace_result import Traced
     from podwire.emulator.net.steps import Header
 
 # These stages follow another packet than the stage before them.

@@ -6,8 +6,8 @@ import itertools
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.diagnosis.core.journey import ROOT
+from podwire.emulator.diagnosis.core.objects import external_addresses
 from podwire.emulator.diagnosis.core.path import service_of
-from podwire.emulator.diagnosis.core.services.objects import external_addresses
 from podwire.emulator.map.core.snapshot import key
 
 if TYPE_CHECKING:
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.diagnosis.core.evidence import Evidence, Object
     from podwire.emulator.diagnosis.core.path import Stage
-    from podwire.emulator.diagnosis.traced import Traced
+    from podwire.emulator.diagnosis.trace_result import Traced
 
 _DEVICE_EVENTS: Final = ("receive", "conntrack", "neigh", "transmit", "encap", "decap")
 _VETH_EVENTS: Final = ("receive", "route", "transmit")

@@ -6,7 +6,7 @@ import itertools
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.phrases import counted
-from podwire.emulator.diagnosis.core.routing.obstacle import sides
+from podwire.emulator.diagnosis.core.obstacle import sides
 from podwire.emulator.map.core.element import Element, element
 from podwire.emulator.map.core.scene.arrangement import LEFT, RIGHT
 from podwire.emulator.map.core.scene.geometry import Box, arc, rounded

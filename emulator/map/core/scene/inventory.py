@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.emulator.diagnosis.core.routing.obstacle import sides
-from podwire.emulator.diagnosis.core.services.objects import has_finished, machine_of
+from podwire.emulator.diagnosis.core.objects import has_finished, machine_of
+from podwire.emulator.diagnosis.core.obstacle import sides
 from podwire.emulator.diagnosis.core.services.pods import is_ready
 from podwire.emulator.map.core.snapshot import key
 from podwire.emulator.net.addr import join_host_port

@@ -5,14 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from podwire.emulator.diagnosis.core.services import addresses, listeners, traffic
-from podwire.emulator.diagnosis.core.services.endpoints import why_no_endpoints
-from podwire.emulator.diagnosis.core.services.ingresses import (
-    is_controller,
-    why_no_address,
-    why_request_failed,
-)
-from podwire.emulator.diagnosis.core.services.objects import (
+from podwire.emulator.diagnosis.core.explainers.proxies import former_endpoint, not_translated
+from podwire.emulator.diagnosis.core.objects import (
     about_service,
     endpoints_of,
     is_headless,
@@ -22,7 +16,13 @@ from podwire.emulator.diagnosis.core.services.objects import (
     protocol_of,
     punctuated,
 )
-from podwire.emulator.diagnosis.core.services.proxies import former_endpoint, not_translated
+from podwire.emulator.diagnosis.core.services import addresses, listeners, traffic
+from podwire.emulator.diagnosis.core.services.endpoints import why_no_endpoints
+from podwire.emulator.diagnosis.core.services.ingresses import (
+    is_controller,
+    why_no_address,
+    why_request_failed,
+)
 
 if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.attempt import Attempt, Exchange, Lookup

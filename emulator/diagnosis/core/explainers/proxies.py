@@ -7,9 +7,9 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, Subject
-from podwire.emulator.diagnosis.core.routing.obstacle import on_node
-from podwire.emulator.diagnosis.core.routing.reach import why_stale
-from podwire.emulator.diagnosis.core.services.objects import label
+from podwire.emulator.diagnosis.core.objects import label
+from podwire.emulator.diagnosis.core.obstacle import on_node
+from podwire.emulator.diagnosis.core.reach import why_stale
 from podwire.emulator.net.addr import join_host_port
 
 if TYPE_CHECKING:

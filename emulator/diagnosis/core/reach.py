@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.emulator.diagnosis.core.finding import Depth
+from podwire.emulator.diagnosis.core.obstacle import API_SERVER, ETCD, Breaks
 from podwire.emulator.diagnosis.core.routing import (
     firewalls,
     kernels,
@@ -12,13 +13,12 @@ from podwire.emulator.diagnosis.core.routing import (
     sessions,
     settings,
 )
-from podwire.emulator.diagnosis.core.routing.obstacle import API_SERVER, ETCD, Breaks
 
 if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.evidence import Evidence
     from podwire.emulator.diagnosis.core.fabric.paths import Fabric
     from podwire.emulator.diagnosis.core.finding import Finding
-    from podwire.emulator.diagnosis.core.routing.obstacle import Obstacle
+    from podwire.emulator.diagnosis.core.obstacle import Obstacle
 
 
 def obstacles(evidence: Evidence) -> list[Obstacle]:

@@ -13,18 +13,18 @@ from podwire.emulator.cluster.faults.targets import laptop_hint
 from podwire.emulator.diagnosis.core import symptoms
 from podwire.emulator.diagnosis.core.attempt import Attempt
 from podwire.emulator.diagnosis.core.causes import explain
+from podwire.emulator.diagnosis.core.explainers.service_failures import judged
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, Subject
+from podwire.emulator.diagnosis.core.objects import external_addresses
 from podwire.emulator.diagnosis.core.policies.addons import check_addon_policies
 from podwire.emulator.diagnosis.core.routing.settings import unconnected_pods
-from podwire.emulator.diagnosis.core.services.explainer import judged
-from podwire.emulator.diagnosis.core.services.objects import external_addresses
 from podwire.emulator.diagnosis.core.services.pods import why_not_ready
 from podwire.emulator.diagnosis.core.suspects import suspects
 from podwire.emulator.diagnosis.gather import gather, versions_of, why_down
-from podwire.emulator.diagnosis.probing import Options, Prober
+from podwire.emulator.diagnosis.prober import Options, Prober
 from podwire.emulator.diagnosis.sender import Sender
 from podwire.emulator.diagnosis.targets import Targets
-from podwire.emulator.diagnosis.traced import Traced
+from podwire.emulator.diagnosis.trace_result import Traced
 from podwire.emulator.host.control.transport import UNIX_SOCKETS
 from podwire.emulator.kube.client.errors import ApiUnreachableError
 from podwire.emulator.net.addr import address_or_none, format_ip, is_port

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 from podwire.emulator.base.commands import Command, suggest
 from podwire.emulator.diagnosis.core.finding import Finding, Subject
 from podwire.emulator.diagnosis.core.journey import ROOT
-from podwire.emulator.diagnosis.core.routing.obstacle import words
-from podwire.emulator.diagnosis.core.services.objects import kubectl, label, machine_of
+from podwire.emulator.diagnosis.core.objects import kubectl, label, machine_of
+from podwire.emulator.diagnosis.core.obstacle import words
 from podwire.emulator.net.addr import Prefix, parse_address
 
 if TYPE_CHECKING:

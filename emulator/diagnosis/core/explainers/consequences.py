@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.emulator.diagnosis.core.finding import Depth
-from podwire.emulator.diagnosis.core.routing.obstacle import API_SERVER, Breaks
-from podwire.emulator.diagnosis.core.routing.reach import (
+from podwire.emulator.diagnosis.core.obstacle import API_SERVER, Breaks
+from podwire.emulator.diagnosis.core.reach import (
     is_idle_daemon,
     obstacles,
     why_unreachable,
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.attempt import Attempt
     from podwire.emulator.diagnosis.core.evidence import Evidence, Object
     from podwire.emulator.diagnosis.core.finding import Finding, Subject
-    from podwire.emulator.diagnosis.core.routing.obstacle import Obstacle
+    from podwire.emulator.diagnosis.core.obstacle import Obstacle
 
 
 def root_of(finding: Finding, evidence: Evidence, found: Sequence[Obstacle]) -> Obstacle | None:

@@ -7,16 +7,16 @@ from typing import TYPE_CHECKING
 
 from podwire.emulator.base.commands import suggest
 from podwire.emulator.diagnosis.core.datapath import drops
-from podwire.emulator.diagnosis.core.datapath.explain import as_clause
-from podwire.emulator.diagnosis.core.datapath.places import machine_with, place_at
+from podwire.emulator.diagnosis.core.explainers.kernel_losses import as_clause
 from podwire.emulator.diagnosis.core.fabric import balancers, routes
 from podwire.emulator.diagnosis.core.fabric.paths import Crossing
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, Subject
 from podwire.emulator.diagnosis.core.journey import ROOT, journey_of
-from podwire.emulator.diagnosis.core.routing.obstacle import listed
+from podwire.emulator.diagnosis.core.objects import external_addresses, punctuated
+from podwire.emulator.diagnosis.core.obstacle import listed
+from podwire.emulator.diagnosis.core.places import machine_with, place_at
 from podwire.emulator.diagnosis.core.services import addresses
 from podwire.emulator.diagnosis.core.services.endpoints import why_no_endpoints
-from podwire.emulator.diagnosis.core.services.objects import external_addresses, punctuated
 from podwire.emulator.net.addr import parse_address
 
 if TYPE_CHECKING:

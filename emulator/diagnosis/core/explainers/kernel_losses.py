@@ -15,17 +15,17 @@ from podwire.emulator.diagnosis.core.datapath import (
     settings,
     tunnels,
 )
-from podwire.emulator.diagnosis.core.datapath.places import (
+from podwire.emulator.diagnosis.core.families import ANSWERS
+from podwire.emulator.diagnosis.core.finding import Depth, Finding
+from podwire.emulator.diagnosis.core.journey import ROOT, journey_of, place_of
+from podwire.emulator.diagnosis.core.path import route_text
+from podwire.emulator.diagnosis.core.places import (
     is_node,
     machine_with,
     place_at,
     place_with,
 )
-from podwire.emulator.diagnosis.core.families import ANSWERS
-from podwire.emulator.diagnosis.core.finding import Depth, Finding
-from podwire.emulator.diagnosis.core.journey import ROOT, journey_of, place_of
-from podwire.emulator.diagnosis.core.path import route_text
-from podwire.emulator.diagnosis.core.routing.reach import is_idle_daemon, why_unreachable
+from podwire.emulator.diagnosis.core.reach import is_idle_daemon, why_unreachable
 from podwire.emulator.host.control.node_state import Route
 from podwire.emulator.net.addr import Prefix
 from podwire.emulator.net.topology import NIC
@@ -34,9 +34,9 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from podwire.emulator.diagnosis.core.attempt import Attempt
-    from podwire.emulator.diagnosis.core.datapath.places import Place
     from podwire.emulator.diagnosis.core.evidence import Evidence
     from podwire.emulator.diagnosis.core.journey import Journey
+    from podwire.emulator.diagnosis.core.places import Place
     from podwire.emulator.host.control.node_messages import Step
 
 _REJECTING_ROUTES: Final = ("blackhole", "unreachable", "prohibited")
