@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 import podwire
 from podwire.agents.node.control import inspection, traffic
-from podwire.emulator.diagnosis import lasting_findings as settling
+from podwire.emulator.diagnosis import lasting_findings
 from podwire.emulator.kube.client import resource
 from podwire.emulator.map.core import pace
 from podwire.emulator.map.core.snapshot import View
@@ -229,7 +229,7 @@ def test_in_a_large_cluster_only_a_node_that_changes_is_read_and_within_a_second
 
 
 def test_the_second_look_of_diagnose_in_a_large_cluster_reads_only_the_named_node(monkeypatch):
-    monkeypatch.setattr(settling, "MAX_MACHINES_READ_TWICE", 0)
+    monkeypatch.setattr(lasting_findings, "MAX_MACHINES_READ_TWICE", 0)
     inspect, read = inspection.inspect, []
     monkeypatch.setattr(
         inspection, "inspect", lambda n, *a, **k: read.append(n) or inspect(n, *a, **k)
