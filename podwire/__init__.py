@@ -57,12 +57,12 @@ if TYPE_CHECKING:
         Topology,
     )
     from podwire.emulator.testing.cluster import Cluster
+    from podwire.emulator.testing.instances.instance import current_pod
     from podwire.emulator.testing.objects import Manifest
     from podwire.emulator.testing.observed import CapturedPacket, Completed, Hop, Trace
     from podwire.emulator.testing.run import run
     from podwire.emulator.testing.schedule import Timetable
     from podwire.emulator.testing.search.record import Chaos
-    from podwire.emulator.testing.serving.instance import current_pod
     from podwire.emulator.testing.serving.programs import (
         AsgiApp,
         Message,
@@ -154,7 +154,7 @@ _SOURCES = {
     "emulator.testing.observed": "CapturedPacket Completed Hop Trace",
     "emulator.testing.run": "run",
     "emulator.testing.schedule": "Timetable",
-    "emulator.testing.serving.instance": "current_pod",
+    "emulator.testing.instances.instance": "current_pod",
     "emulator.testing.serving.programs": "AsgiApp Message Program StreamHandler WsgiApp",
     "emulator.testing.serving.sync_process": "SyncProcess",
     "emulator.testing.search.record": "Chaos",

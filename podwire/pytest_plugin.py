@@ -24,10 +24,10 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Generator, Mapping, Sequence
 
     from podwire import Cluster
-    from podwire.emulator.testing.cleaning import Snapshot
     from podwire.emulator.testing.cluster_pool import ClusterPool
     from podwire.emulator.testing.plugin.marker import Settings
     from podwire.emulator.testing.plugin.virtual import VirtualTest
+    from podwire.emulator.testing.shared_cleanup import Snapshot
 
 MARKER: Final = (
     "podwire(nodes=…, network=…, …): configure this test's podwire_cluster with the arguments "
@@ -102,7 +102,7 @@ def pytest_configure(config: pytest.Config) -> None:
     if (count := config.getoption("--podwire-explore")) is not None and count < 1:
         raise pytest.UsageError(f"--podwire-explore: expected a positive integer, got {count}")
     if config.getoption("--podwire-replay") is not None:
-        from podwire.emulator.testing.plugin.replaying import replay_of
+        from podwire.emulator.testing.plugin.replay import replay_of
 
         replay_of(config)  # validates the file
     if config.getoption("--podwire-as-kind"):
@@ -138,7 +138,7 @@ def _replace_default_paths(kind_cluster: Any, program: str) -> None:
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Select the test of ``--podwire-replay``."""
     if config.getoption("--podwire-replay") is not None:
-        from podwire.emulator.testing.plugin.replaying import select
+        from podwire.emulator.testing.plugin.replay import select
 
         select(config, items)
 
@@ -221,7 +221,7 @@ def _drain_loop(result: Any) -> None:
 def pytest_runtest_call(item: pytest.Item) -> None:
     """Reject a marker that had no effect.  Until now, the test could still request a cluster."""
     if item.config.getoption("--podwire-replay") is not None:
-        from podwire.emulator.testing.plugin.replaying import check_used
+        from podwire.emulator.testing.plugin.replay import check_used
 
         check_used(item.config, _cluster_of(item))
     if item.get_closest_marker("podwire") is not None and not _state(item).has_own_cluster:
@@ -237,7 +237,7 @@ def _cluster_of(item: pytest.Item) -> Cluster | None:
 
 def _assign(request: pytest.FixtureRequest, cluster: Cluster) -> None:
     """Make a cluster in real time the test's, with the test's seed for ``chaos()``."""
-    from podwire.emulator.testing.plugin.replaying import plan_for
+    from podwire.emulator.testing.plugin.replay import plan_for
 
     _state(request.node).cluster = cluster
     cluster._chaos = plan_for(request.config, _settings_of(request.node))
@@ -334,8 +334,8 @@ def _podwire_for_all(podwire_settings: dict[str, Any]) -> Generator[tuple[Cluste
     import asyncio
 
     from podwire import Cluster
-    from podwire.emulator.testing.cleaning import Snapshot
     from podwire.emulator.testing.plugin.marker import check_names
+    from podwire.emulator.testing.shared_cleanup import Snapshot
 
     check_names("podwire_settings", podwire_settings)
     cluster = Cluster(**podwire_settings).start()
@@ -402,7 +402,7 @@ def _recorded(
     if not folder:
         yield
         return
-    from podwire.emulator.testing.recording import record
+    from podwire.emulator.testing.node_captures import record
 
     with record(cluster, folder, request.node.nodeid) as files:
         _state(request.node).packets = files
@@ -427,7 +427,7 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any, None]:
         return
     report = outcome.get_result()
     if report.failed and report.when == "call" and (state.cluster or state.virtual):
-        from podwire.emulator.testing.plugin.replaying import add_section
+        from podwire.emulator.testing.plugin.replay import add_section
 
         add_section(item, report, state.cluster, state.virtual)
     if state.virtual is not None and report.failed and report.when == "call":

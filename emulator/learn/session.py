@@ -12,8 +12,8 @@ from podwire.emulator.cluster.state.contents import own_entries
 from podwire.emulator.cluster.state.home import cluster_directory
 from podwire.emulator.learn.exercise import exercise_on
 from podwire.emulator.learn.progress import Progress
-from podwire.emulator.testing.backends.process import run_podwire_now
 from podwire.emulator.testing.backends.processes import Processes
+from podwire.emulator.testing.backends.subcommands import run_podwire_now
 
 if TYPE_CHECKING:
     from podwire.emulator.learn.exercise import Result

@@ -10,7 +10,7 @@ from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.phrases import abridged
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.resource import PODS
-from podwire.emulator.testing.waiting import describe_state, is_ready
+from podwire.emulator.testing.conditions import describe_state, is_ready
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Mapping

@@ -19,8 +19,8 @@ from podwire.emulator.testing.backends.processes import Processes
 from podwire.emulator.testing.blocks import block
 from podwire.emulator.testing.cluster_objects import TIMEOUT_S
 from podwire.emulator.testing.cluster_programs import ClusterPrograms
-from podwire.emulator.testing.serving import joined
-from podwire.emulator.testing.watching import time_limit
+from podwire.emulator.testing.serving import host_programs
+from podwire.emulator.testing.watches import time_limit
 
 if TYPE_CHECKING:
     import asyncio
@@ -64,8 +64,8 @@ class ClusterHostPrograms(ClusterPrograms):
         """
         if not isinstance(self._machines, Processes):
             raise UsageError("host programs cannot run in virtual time")
-        joined.check_command(argv, options)
-        numbers = joined.service_ports(port, ports)
+        host_programs.check_command(argv, options)
+        numbers = host_programs.service_ports(port, ports)
         client = self._api.client
         async with contextlib.AsyncExitStack() as stack:
             labels, listening, ready_port = {LABEL: name}, None, None
@@ -73,18 +73,18 @@ class ClusterHostPrograms(ClusterPrograms):
                 service = await self._program_service(stack, name, namespace, numbers, ports)
                 labels = service["spec"].get("selector") or labels
                 listening = None if port is None else target_port(service, port)
-                ready_port = listening if joined.may_delay_readiness(service) else None
+                ready_port = listening if host_programs.may_delay_readiness(service) else None
             new = program_pod(name, namespace, labels, await self._prepare_pod(node))
             pod = await self._program_pod(stack, host_program_pod(new, ready_port, service_account))
-            process = await stack.enter_async_context(joined.kept(pod, argv, **options))
+            process = await stack.enter_async_context(host_programs.kept(pod, argv, **options))
             if listening is not None:
                 missing = f"{argv[0]} runs as pod/{name}, but did not listen on port {listening}"
                 advice = "make it listen on that port at 0.0.0.0, or pass the port that it uses"
                 async with time_limit(TIMEOUT_S, missing, advice):
                     network = self.network(name, namespace=namespace)
-                    await joined.until_listening(process, network, listening)
+                    await host_programs.until_listening(process, network, listening)
             async with time_limit(TIMEOUT_S, f"pod/{name} was not ready", "see cluster.diagnose()"):
-                await joined.until_ready(client, pod, process)
+                await host_programs.until_ready(client, pod, process)
             if numbers and process.returncode is None:
                 await self._until_served(name, namespace)
             yield process
@@ -100,7 +100,7 @@ class ClusterHostPrograms(ClusterPrograms):
         """Create a Service until ``stack`` closes, unless one exists with ``required`` ports."""
         service = await self._find(SERVICES, namespace, name)
         if service is None:
-            new = joined.new_service(name, namespace, ports)
+            new = host_programs.new_service(name, namespace, ports)
             async with advised(self._api, namespace):
                 service = await self._api.client.create(SERVICES, new)
             stack.push_async_callback(self._remove, SERVICES, namespace, name)
@@ -121,5 +121,5 @@ class ClusterHostPrograms(ClusterPrograms):
         stack.push_async_callback(self._remove, PODS, namespace, name)
         pod = Pod(self.name, namespace, name, made["metadata"]["uid"])
         async with time_limit(TIMEOUT_S, f"pod/{name} did not start", "see cluster.diagnose()"):
-            await joined.until_addressed(client, pod)
+            await host_programs.until_addressed(client, pod)
         return pod

@@ -12,14 +12,14 @@ from podwire.emulator.kube.client.resource import NODES, SERVICES
 from podwire.emulator.testing.advice import advised, state_of_pods
 from podwire.emulator.testing.blocks import check_switches, check_text
 from podwire.emulator.testing.cluster_life import ClusterLife
-from podwire.emulator.testing.objects import read_manifest
-from podwire.emulator.testing.waiting import (
+from podwire.emulator.testing.conditions import (
     UnreachableError,
     describe_state,
     parse_condition,
     why_unreachable,
 )
-from podwire.emulator.testing.watching import time_limit, until, until_served
+from podwire.emulator.testing.objects import read_manifest
+from podwire.emulator.testing.watches import time_limit, until, until_served
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.objects import Object

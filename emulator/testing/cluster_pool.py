@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from podwire import Cluster
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.testing.backends.process import expect_more
+from podwire.emulator.testing.backends.subcommands import expect_more
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

@@ -23,12 +23,12 @@ from podwire.emulator.testing.advice import advised
 from podwire.emulator.testing.blocks import block
 from podwire.emulator.testing.cluster_objects import TIMEOUT_S, ClusterObjects
 from podwire.emulator.testing.serving.chosen_network import ChosenNetwork
-from podwire.emulator.testing.serving.dialing.hooks import intercepting
 from podwire.emulator.testing.serving.host_access import Forwarder
+from podwire.emulator.testing.serving.network.hooks import intercepting
 from podwire.emulator.testing.serving.programs import check_program
 from podwire.emulator.testing.serving.replica import Replica
 from podwire.emulator.testing.serving.replicas import pod_names, running, served_pod
-from podwire.emulator.testing.watching import time_limit, until_served
+from podwire.emulator.testing.watches import time_limit, until_served
 
 if TYPE_CHECKING:
     import ssl

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Generator
 
-    from podwire.emulator.testing.report.observing import Observation
+    from podwire.emulator.testing.report.observation import Observation
 
 # Older entries are discarded.
 MAX_ENTRIES: Final = 1000

@@ -20,7 +20,7 @@ from podwire.emulator.host.control.transport import UNIX_SOCKETS
 from podwire.emulator.kube.client.resource import PODS
 from podwire.emulator.kube.client.responses import status_error
 from podwire.emulator.net.faults import ProcessFault
-from podwire.emulator.testing.capturing import capture
+from podwire.emulator.testing.captures import capture
 from podwire.emulator.testing.commands import run_in_pod, run_on_node
 
 if TYPE_CHECKING:

@@ -17,7 +17,7 @@ from podwire.emulator.kube.client.rest import RestClient
 from podwire.emulator.net.aio.remote_network import RemoteNetwork
 from podwire.emulator.testing.backends.leftovers import remove_leftovers
 from podwire.emulator.testing.backends.machines import Machines, not_running
-from podwire.emulator.testing.backends.process import (
+from podwire.emulator.testing.backends.subcommands import (
     begin_podwire,
     complete,
     complete_later,

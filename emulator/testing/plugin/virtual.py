@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING, Any, Final
 
 import pytest
 
+from podwire.emulator.testing.plugin.fault_search import run_or_search
 from podwire.emulator.testing.plugin.fixtures import DeferredFixtures, check_scopes
 from podwire.emulator.testing.plugin.marker import WHERE
-from podwire.emulator.testing.plugin.reporting import Reporter
-from podwire.emulator.testing.plugin.searching import run_or_search
+from podwire.emulator.testing.plugin.reporter import Reporter
 from podwire.emulator.testing.search.plan import ChaosPlan
 from podwire.emulator.testing.search.runs import ending_within
 from podwire.emulator.testing.simulation.simulation import Simulation

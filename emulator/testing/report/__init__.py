@@ -1,6 +1,6 @@
 """The report of a failed test: what happened in its cluster, and why."""
 
-from podwire.emulator.testing.report.collecting import (
+from podwire.emulator.testing.report.builder import (
     CAPTURES,
     begin,
     describe,

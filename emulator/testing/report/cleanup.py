@@ -13,7 +13,7 @@ from podwire.emulator.kube.client.meta import key_of
 if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.finding import Finding
     from podwire.emulator.kube.apimachinery.objects import Object
-    from podwire.emulator.testing.report.observing import Observation
+    from podwire.emulator.testing.report.observation import Observation
 
 
 def lasting_findings(seen: Observation) -> list[Finding]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.emulator.kube.client.meta import key_of, parse_time
-from podwire.emulator.testing.waiting import containers_that_wait, is_ready
+from podwire.emulator.testing.conditions import containers_that_wait, is_ready
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.evidence import Evidence
     from podwire.emulator.host.control.node_state import DroppedFlow
     from podwire.emulator.kube.apimachinery.objects import Object
-    from podwire.emulator.testing.report.observing import Observation
+    from podwire.emulator.testing.report.observation import Observation
 
 MAX_LINES: Final = 12
 _DIRECTIONS: Final[tuple[Direction, ...]] = ("ingress", "egress")

@@ -12,7 +12,7 @@ from podwire.emulator.net.faults import DNS
 from podwire.emulator.testing.search.core.steps import STOPS, Step
 from podwire.emulator.testing.search.fabric_recovery import FabricRecovery
 from podwire.emulator.testing.search.targets import is_live, key_of, stable_name
-from podwire.emulator.testing.watching import time_limit, until, until_served
+from podwire.emulator.testing.watches import time_limit, until, until_served
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

@@ -11,7 +11,7 @@ from urllib.parse import unquote
 from aiohttp import WSCloseCode, WSMsgType, web
 
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.testing.serving.instance import is_dead
+from podwire.emulator.testing.instances.instance import is_dead
 from podwire.emulator.testing.serving.programs import SHUTDOWN_S
 
 if TYPE_CHECKING:

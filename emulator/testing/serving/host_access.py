@@ -20,8 +20,8 @@ from typing import TYPE_CHECKING, Final, cast
 from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.net.aio.relay import Relays
 from podwire.emulator.net.aio.remote_network import has_unread_requests
-from podwire.emulator.testing.serving.dialing.guard import ENTRANCES
-from podwire.emulator.testing.serving.instance import CURRENT, outside_pods
+from podwire.emulator.testing.instances.instance import CURRENT, outside_pods
+from podwire.emulator.testing.serving.network.guard import ENTRANCES
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -7,7 +7,7 @@ import copy
 import logging
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.emulator.testing.serving.instance import CURRENT, State
+from podwire.emulator.testing.instances.instance import CURRENT, State
 
 if TYPE_CHECKING:
     from collections.abc import Generator

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final
 from aiohttp import web
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.testing.serving.instance import is_dead
+from podwire.emulator.testing.instances.instance import is_dead
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Generator

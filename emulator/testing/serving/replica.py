@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.client.container_watch import ContainerFollower
 from podwire.emulator.net.aio.stack_tls import TlsAccepting
+from podwire.emulator.testing.instances.instance import Instance, State, outside_pods
 from podwire.emulator.testing.serving.asgi import LIFESPAN_TASK
-from podwire.emulator.testing.serving.dialing.transports import PodTransport
-from podwire.emulator.testing.serving.instance import Instance, State, outside_pods
+from podwire.emulator.testing.serving.network.transports import PodTransport
 from podwire.emulator.testing.serving.programs import started
-from podwire.emulator.testing.serving.unwinding import unwind
+from podwire.emulator.testing.serving.teardown import unwind
 
 if TYPE_CHECKING:
     import ssl

@@ -16,15 +16,15 @@ import warnings
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Any
 
-from podwire.emulator.testing.serving.instance import CURRENT, Killed, outside_pods
-from podwire.emulator.testing.serving.pausing import pause_if_stopped, pausing
+from podwire.emulator.testing.instances.instance import CURRENT, Killed, outside_pods
+from podwire.emulator.testing.serving.thread_pauses import pause_if_stopped, pausing
 from podwire.emulator.testing.simulation.membership import THREAD
 from podwire.emulator.testing.simulation.simulation import ThreadedLoop
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator
 
-    from podwire.emulator.testing.serving.instance import Instance
+    from podwire.emulator.testing.instances.instance import Instance
 
 _lock = threading.Lock()
 _blocks = 0

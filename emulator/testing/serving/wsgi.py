@@ -19,7 +19,7 @@ from urllib.parse import unquote
 from aiohttp import web
 
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.testing.serving.instance import is_dead
+from podwire.emulator.testing.instances.instance import is_dead
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Iterator

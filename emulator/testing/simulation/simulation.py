@@ -14,7 +14,7 @@ from podwire.emulator.base.cpython.redirects import SharedRedirects
 from podwire.emulator.base.rng import seeded_rng
 from podwire.emulator.net.sim.loop import NotSimulatedError, SimLoop
 from podwire.emulator.net.sim.world import World
-from podwire.emulator.testing.simulation import blocking, certificates, clocks, entropy
+from podwire.emulator.testing.simulation import certificates, clocks, entropy, thread_hooks
 from podwire.emulator.testing.simulation.membership import member_of
 from podwire.emulator.testing.simulation.threads import Threads
 
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 _REDIRECTS: Final = SharedRedirects(
-    clocks.install, entropy.install, blocking.install, certificates.install
+    clocks.install, entropy.install, thread_hooks.install, certificates.install
 )
 
 

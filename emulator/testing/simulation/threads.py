@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.cpython.interrupts import request_exit
 from podwire.emulator.net.sim.loop import StalledError
-from podwire.emulator.testing.serving.instance import CURRENT, Killed, State
+from podwire.emulator.testing.instances.instance import CURRENT, Killed, State
 from podwire.emulator.testing.simulation.membership import THREAD, member_of
 
 if TYPE_CHECKING:
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from types import FrameType
 
-    from podwire.emulator.testing.serving.instance import Instance
+    from podwire.emulator.testing.instances.instance import Instance
     from podwire.emulator.testing.simulation.simulation import Simulation
 
 # For how long, in real time, a thread may keep the clock from advancing.

@@ -16,9 +16,9 @@ from aiohttp import web
 
 import podwire
 from podwire import Cluster, PodwireError, UsageError
-from podwire.emulator.testing.serving.instance import Instance
+from podwire.emulator.testing.instances.instance import Instance
+from podwire.emulator.testing.serving.teardown import unwind
 from podwire.emulator.testing.serving.threads import threads_in_pods
-from podwire.emulator.testing.serving.unwinding import unwind
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator

@@ -14,7 +14,7 @@ from podwire.emulator.base.commands import Command, suggest, suggesting_for
 from podwire.emulator.diagnosis.core import objects
 from podwire.emulator.diagnosis.core.obstacle import on_node, reported
 from podwire.emulator.host.control.wants import one_command
-from podwire.emulator.testing.report.collecting import sections
+from podwire.emulator.testing.report.builder import sections
 from tests.support.cluster.diagnosis import pod, service, set_scene
 from tests.support.pasting import CONTROLS, FRAGMENTS, SHELL_SYNTAX, paste
 

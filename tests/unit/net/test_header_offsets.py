@@ -21,7 +21,7 @@ CHECKED = (
     "emulator/host/linux/host_link.py",
     "emulator/host/linux/core/frames.py",
     "emulator/userland/shell/commands/net/*.py",
-    "emulator/testing/capturing.py",
+    "emulator/testing/captures.py",
     "agents/node/*.py",
     "agents/node/gateway/stack.py",
     "agents/weave/core/mesh/dataplane.py",

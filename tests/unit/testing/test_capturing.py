@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.testing.capturing import capture
+from podwire.emulator.testing.captures import capture
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, AsyncIterator

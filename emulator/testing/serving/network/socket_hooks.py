@@ -9,25 +9,25 @@ import ssl
 from typing import TYPE_CHECKING, Any
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.testing.serving.dialing import blocking
-from podwire.emulator.testing.serving.dialing.blocking import BRIDGES, inode
-from podwire.emulator.testing.serving.dialing.errors import crossed
-from podwire.emulator.testing.serving.dialing.guard import is_entrance, is_internet
-from podwire.emulator.testing.serving.dialing.pod import (
+from podwire.emulator.testing.instances.instance import CURRENT
+from podwire.emulator.testing.serving.network import blocking_sockets
+from podwire.emulator.testing.serving.network.blocking_sockets import BRIDGES, inode
+from podwire.emulator.testing.serving.network.errors import crossed
+from podwire.emulator.testing.serving.network.guard import is_entrance, is_internet
+from podwire.emulator.testing.serving.network.pod import (
     address_infos,
     host_text,
     lookup_name,
     unnamed_addresses,
 )
-from podwire.emulator.testing.serving.dialing.raw import RAW
-from podwire.emulator.testing.serving.instance import CURRENT
+from podwire.emulator.testing.serving.network.raw import RAW
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from podwire.emulator.testing.serving.dialing.patches import Patches
-    from podwire.emulator.testing.serving.dialing.virtual_bridge import VirtualBridge
-    from podwire.emulator.testing.serving.instance import Instance
+    from podwire.emulator.testing.instances.instance import Instance
+    from podwire.emulator.testing.patches.installer import Patches
+    from podwire.emulator.testing.serving.network.virtual_bridge import VirtualBridge
 
     Original = Callable[..., Any]
 
@@ -65,12 +65,14 @@ def _getaddrinfo(original: Original, *args: Any, **options: Any) -> Any:
     given = {**dict.fromkeys(names[2:], 0), **dict(zip(names, args, strict=False)), **options}
     name = lookup_name(given["host"], given["flags"])
     known = unnamed_addresses(instance, name, given["family"], given["flags"])
-    addresses = known or blocking.lookup(instance, name)
+    addresses = known or blocking_sockets.lookup(instance, name)
     return address_infos(addresses, given["port"], given["family"], given["type"])
 
 
 def _ipv4_addresses(instance: Instance, host: str) -> list[str]:
-    found = address_infos(blocking.lookup(instance, host), 0, socket.AF_INET, socket.SOCK_STREAM)
+    found = address_infos(
+        blocking_sockets.lookup(instance, host), 0, socket.AF_INET, socket.SOCK_STREAM
+    )
     return [address[0] for *_, address in found]
 
 
@@ -112,7 +114,7 @@ def _connect(original: Original, sock: socket.socket, address: Any) -> None:
         original(sock, address)
         return
     try:
-        blocking.connect(instance, sock, host_text(address[0]) or "localhost", address[1])
+        blocking_sockets.connect(instance, sock, host_text(address[0]) or "localhost", address[1])
     except UsageError:
         sock.close()  # callers close it only after an OSError
         raise

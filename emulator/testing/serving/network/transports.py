@@ -15,15 +15,15 @@ from collections import deque
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.net.aio.asyncio_network import feed
-from podwire.emulator.testing.serving.dialing.errors import LOG, crossed
-from podwire.emulator.testing.serving.dialing.pod import address_infos, known_addresses, resolve
-from podwire.emulator.testing.serving.dialing.socket_view import SocketView
-from podwire.emulator.testing.serving.instance import CURRENT, State, outside_pods
+from podwire.emulator.testing.instances.instance import CURRENT, State, outside_pods
+from podwire.emulator.testing.serving.network.errors import LOG, crossed
+from podwire.emulator.testing.serving.network.pod import address_infos, known_addresses, resolve
+from podwire.emulator.testing.serving.network.socket_view import SocketView
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from podwire.emulator.testing.serving.instance import Instance
+    from podwire.emulator.testing.instances.instance import Instance
 
     Bytes = bytes | bytearray | memoryview
 

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final
 import pytest
 
 from podwire.emulator.testing.backends.leftovers import create_directory
-from podwire.emulator.testing.plugin.replaying import plan_for, replay_of
+from podwire.emulator.testing.plugin.replay import plan_for, replay_of
 from podwire.emulator.testing.search.explorer import explore
 from podwire.emulator.testing.search.plan import ChaosPlan
 from podwire.emulator.testing.search.runs import Outcome, failure_of

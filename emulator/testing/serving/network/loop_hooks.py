@@ -8,10 +8,11 @@ import socket
 from typing import TYPE_CHECKING, Any
 
 from podwire.emulator.net.aio.asyncio_network import of_family
-from podwire.emulator.testing.serving.dialing import endpoints
-from podwire.emulator.testing.serving.dialing.errors import rejected
-from podwire.emulator.testing.serving.dialing.guard import is_entrance, is_internet
-from podwire.emulator.testing.serving.dialing.pod import (
+from podwire.emulator.testing.instances.instance import CURRENT, outside_pods
+from podwire.emulator.testing.serving.network import endpoints
+from podwire.emulator.testing.serving.network.errors import rejected
+from podwire.emulator.testing.serving.network.guard import is_entrance, is_internet
+from podwire.emulator.testing.serving.network.pod import (
     address_infos,
     host_text,
     lookup_name,
@@ -19,15 +20,14 @@ from podwire.emulator.testing.serving.dialing.pod import (
     resolve,
     unnamed_addresses,
 )
-from podwire.emulator.testing.serving.dialing.raw import RAW, RawConnection
-from podwire.emulator.testing.serving.dialing.transports import PodTransport
-from podwire.emulator.testing.serving.instance import CURRENT, outside_pods
+from podwire.emulator.testing.serving.network.raw import RAW, RawConnection
+from podwire.emulator.testing.serving.network.transports import PodTransport
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from podwire.emulator.testing.serving.dialing.patches import Patches
-    from podwire.emulator.testing.serving.instance import Instance
+    from podwire.emulator.testing.instances.instance import Instance
+    from podwire.emulator.testing.patches.installer import Patches
 
     Original = Callable[..., Any]
 

@@ -13,7 +13,7 @@ import weakref
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.emulator.testing.serving import freezer
+from podwire.emulator.testing.instances import freezer
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 if TYPE_CHECKING:
     import socket
 
-    from podwire.emulator.testing.serving.dialing.transports import PodTransport
+    from podwire.emulator.testing.serving.network.transports import PodTransport
 
 
 class RawConnection:

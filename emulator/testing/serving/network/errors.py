@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.base.errors import UsageError
 
 if TYPE_CHECKING:
-    from podwire.emulator.testing.serving.instance import Instance
+    from podwire.emulator.testing.instances.instance import Instance
 
 LOG: Final = logging.getLogger("podwire")
 RUN: Final = "start the program with run(), which puts a whole process into a pod"

@@ -20,7 +20,7 @@ from podwire.emulator.testing.journal import Journal, cluster_time
 from podwire.emulator.testing.report.cleanup import lasting_findings
 from podwire.emulator.testing.report.containers import not_ready
 from podwire.emulator.testing.report.drops import dropped, versions
-from podwire.emulator.testing.report.observing import Observation, observe
+from podwire.emulator.testing.report.observation import Observation, observe
 from podwire.emulator.testing.report.timeline import offset, timeline
 
 if TYPE_CHECKING:

@@ -8,14 +8,14 @@ import ipaddress
 import socket
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
-from podwire.emulator.testing.serving.dialing.errors import owner_name
-from podwire.emulator.testing.serving.instance import State, outside_pods
+from podwire.emulator.testing.instances.instance import State, outside_pods
+from podwire.emulator.testing.serving.network.errors import owner_name
 
 if TYPE_CHECKING:
     import asyncio
     from collections.abc import Callable, Coroutine
 
-    from podwire.emulator.testing.serving.instance import Instance
+    from podwire.emulator.testing.instances.instance import Instance
 
 T = TypeVar("T")
 AddressInfo = tuple[socket.AddressFamily, socket.SocketKind, int, str, tuple[Any, ...]]

@@ -12,16 +12,16 @@ from podwire.emulator.cluster.client.status import fetch_status
 from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.rest import RestClient
-from podwire.emulator.testing.cleaning import changes
-from podwire.emulator.testing.cleaning.inventory import DEFINITIONS, EMPTY
-from podwire.emulator.testing.waiting import is_ready
+from podwire.emulator.testing.conditions import is_ready
+from podwire.emulator.testing.shared_cleanup import changes
+from podwire.emulator.testing.shared_cleanup.inventory import DEFINITIONS, EMPTY
 from podwire.etcd.client import EtcdClient
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Mapping
 
-    from podwire.emulator.testing.cleaning.inventory import Inventory, Stored
     from podwire.emulator.testing.cluster import Cluster
+    from podwire.emulator.testing.shared_cleanup.inventory import Inventory, Stored
 
 WORKLOADS: Final = ("deployments", "daemonsets", "statefulsets")
 # Kinds that create other objects, and kinds that contain them.

@@ -11,15 +11,15 @@ import ssl
 from asyncio import sslproto
 from typing import TYPE_CHECKING, Any
 
-from podwire.emulator.testing.serving.dialing.pod import in_kernel
-from podwire.emulator.testing.serving.dialing.socket_view import SocketView
-from podwire.emulator.testing.serving.dialing.transports import PodDatagramTransport, PodTransport
-from podwire.emulator.testing.serving.instance import outside_pods
+from podwire.emulator.testing.instances.instance import outside_pods
+from podwire.emulator.testing.serving.network.pod import in_kernel
+from podwire.emulator.testing.serving.network.socket_view import SocketView
+from podwire.emulator.testing.serving.network.transports import PodDatagramTransport, PodTransport
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from podwire.emulator.testing.serving.instance import Instance
+    from podwire.emulator.testing.instances.instance import Instance
 
     Factory = Callable[[], asyncio.BaseProtocol]
 

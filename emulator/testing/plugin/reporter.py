@@ -6,7 +6,7 @@ import contextlib
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.testing import report
-from podwire.emulator.testing.recording import recorded
+from podwire.emulator.testing.node_captures import recorded
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator

@@ -10,14 +10,14 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.emulator.testing.serving import freezer
-from podwire.emulator.testing.serving.instance import CURRENT
+from podwire.emulator.testing.instances import freezer
+from podwire.emulator.testing.instances.instance import CURRENT
 from podwire.emulator.testing.serving.threads import end_threads
 
 if TYPE_CHECKING:
     from collections.abc import Collection
 
-    from podwire.emulator.testing.serving.instance import Instance
+    from podwire.emulator.testing.instances.instance import Instance
 
 # How often a task is cancelled; one that ignores all of it is abandoned.
 MAX_CANCELLATIONS: Final = 50

@@ -11,14 +11,14 @@ from typing import TYPE_CHECKING, Any, Final
 
 import aiohttp
 
-from podwire.emulator.testing.serving.dialing.errors import rejected, warn_of_subprocess
-from podwire.emulator.testing.serving.dialing.socket_hooks import is_foreign
-from podwire.emulator.testing.serving.instance import CURRENT
+from podwire.emulator.testing.instances.instance import CURRENT
+from podwire.emulator.testing.serving.network.errors import rejected, warn_of_subprocess
+from podwire.emulator.testing.serving.network.socket_hooks import is_foreign
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from podwire.emulator.testing.serving.dialing.patches import Patches
+    from podwire.emulator.testing.patches.installer import Patches
 
     Original = Callable[..., Any]
 

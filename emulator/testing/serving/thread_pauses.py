@@ -17,7 +17,7 @@ import time
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.cpython.redirects import Redirects, SharedRedirects
-from podwire.emulator.testing.serving.instance import CURRENT, Killed, State
+from podwire.emulator.testing.instances.instance import CURRENT, Killed, State
 from podwire.emulator.testing.simulation.membership import THREAD
 
 if TYPE_CHECKING:

@@ -18,8 +18,8 @@ from typing import TYPE_CHECKING, Any, Final
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from podwire.emulator.testing.serving.dialing.transports import PodTransport
-    from podwire.emulator.testing.serving.instance import Instance
+    from podwire.emulator.testing.instances.instance import Instance
+    from podwire.emulator.testing.serving.network.transports import PodTransport
 
 CHUNK_BYTES: Final = 64 * 1024
 WOULD_BLOCK: Final = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)

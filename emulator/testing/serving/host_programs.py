@@ -17,7 +17,7 @@ from podwire.emulator.cluster.client.program_keeper import CLIENT_VARIABLES
 from podwire.emulator.cluster.client.program_pods import service_for
 from podwire.emulator.cluster.state.home import home
 from podwire.emulator.kube.client.resource import PODS
-from podwire.emulator.testing.watching import until
+from podwire.emulator.testing.watches import until
 
 if TYPE_CHECKING:
     from asyncio.subprocess import Process

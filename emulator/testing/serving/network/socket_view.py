@@ -8,7 +8,7 @@ import os
 import socket
 from typing import TYPE_CHECKING, Any
 
-from podwire.emulator.testing.serving.dialing.pod import PROTOCOLS
+from podwire.emulator.testing.serving.network.pod import PROTOCOLS
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -8,7 +8,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from podwire.emulator.kube.apimachinery.objects import Object
-    from podwire.emulator.testing.cleaning.inventory import Stored
+    from podwire.emulator.testing.shared_cleanup.inventory import Stored
 
 # The metadata that users control.
 METADATA: Final = ("labels", "annotations", "finalizers", "ownerReferences")

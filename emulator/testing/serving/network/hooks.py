@@ -9,11 +9,11 @@ from collections import Counter
 from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
-from podwire.emulator.testing.serving.dialing.guard import ENTRANCES, install_guard
-from podwire.emulator.testing.serving.dialing.libraries import hook_libraries
-from podwire.emulator.testing.serving.dialing.loop_hooks import hook_loop
-from podwire.emulator.testing.serving.dialing.patches import Patches
-from podwire.emulator.testing.serving.dialing.socket_hooks import hook_sockets
+from podwire.emulator.testing.patches.installer import Patches
+from podwire.emulator.testing.serving.network.guard import ENTRANCES, install_guard
+from podwire.emulator.testing.serving.network.libraries import hook_libraries
+from podwire.emulator.testing.serving.network.loop_hooks import hook_loop
+from podwire.emulator.testing.serving.network.socket_hooks import hook_sockets
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator

@@ -20,18 +20,18 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
 from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.net.aio.relay import Relays
 from podwire.emulator.net.sim.loop import SimLoop
-from podwire.emulator.testing.serving.dialing import endpoints
-from podwire.emulator.testing.serving.dialing.errors import LOG, rejected
-from podwire.emulator.testing.serving.dialing.pod import check_alive, local_addresses, resolve
-from podwire.emulator.testing.serving.dialing.virtual_bridge import VirtualBridge
-from podwire.emulator.testing.serving.instance import outside_pods
+from podwire.emulator.testing.instances.instance import outside_pods
+from podwire.emulator.testing.serving.network import endpoints
+from podwire.emulator.testing.serving.network.errors import LOG, rejected
+from podwire.emulator.testing.serving.network.pod import check_alive, local_addresses, resolve
+from podwire.emulator.testing.serving.network.virtual_bridge import VirtualBridge
 from podwire.emulator.testing.simulation.membership import THREAD
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine
 
-    from podwire.emulator.testing.serving.dialing.transports import PodTransport
-    from podwire.emulator.testing.serving.instance import Instance
+    from podwire.emulator.testing.instances.instance import Instance
+    from podwire.emulator.testing.serving.network.transports import PodTransport
 
 T = TypeVar("T")
 

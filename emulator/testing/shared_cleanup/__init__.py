@@ -1,5 +1,5 @@
 """Resets a shared cluster between the tests that use it."""
 
-from podwire.emulator.testing.cleaning.snapshot import Snapshot
+from podwire.emulator.testing.shared_cleanup.snapshot import Snapshot
 
 __all__ = ["Snapshot"]

@@ -13,9 +13,9 @@ import socket
 import sys
 from typing import Any, Final
 
-from podwire.emulator.testing.serving.dialing.errors import rejected, warn_of_subprocess
-from podwire.emulator.testing.serving.dialing.pod import host_text, known_addresses
-from podwire.emulator.testing.serving.instance import CURRENT
+from podwire.emulator.testing.instances.instance import CURRENT
+from podwire.emulator.testing.serving.network.errors import rejected, warn_of_subprocess
+from podwire.emulator.testing.serving.network.pod import host_text, known_addresses
 
 SOCKET_EVENTS: Final = {"socket.connect", "socket.bind", "socket.sendto", "socket.sendmsg"}
 LOOKUP_EVENTS: Final = {"socket.getaddrinfo", "socket.gethostbyname"}

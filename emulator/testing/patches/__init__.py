@@ -1,0 +1,1 @@
+"""The patches of the interpreter and of libraries."""
