@@ -58,7 +58,7 @@ def frame_of(seen: Observation, view: View, overlay: Overlay | None = None) -> J
         "cluster": seen.cluster,
         "network": evidence.network,
         "heading": _heading(evidence),
-        "summary": f"{_counted_or_none(nodes, 'node')}, {_counted_or_none(len(snapshot.findings), 'finding')}",
+        "summary": f"{_how_many(nodes, 'node')}, {_how_many(len(snapshot.findings), 'finding')}",
         "scene": draw(snapshot, view, overlay).to_json(),
         "legend": [
             {"sample": sample.to_json(), "text": text} for sample, text in legend(snapshot, view)
@@ -91,7 +91,7 @@ def frame_of(seen: Observation, view: View, overlay: Overlay | None = None) -> J
     return frame
 
 
-def _counted_or_none(count: int, noun: str) -> str:
+def _how_many(count: int, noun: str) -> str:
     return counted(count, noun) if count else f"no {noun}s"
 
 
