@@ -353,4 +353,5 @@ LATER: Final = (
     ("emulator.testing.watching", "emulator.testing.watches"),
     ("emulator.testing.capturing", "emulator.testing.captures"),
     ("emulator.testing.recording", "emulator.testing.node_captures"),
+    ("emulator.kube.client.backoff", "emulator.base.backoff"),
 )

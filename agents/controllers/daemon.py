@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Any
 from podwire.agents.controllers.shared.context import ControllerContext
 from podwire.agents.controllers.shared.kinds import Kinds
 from podwire.agents.controllers.table import load
+from podwire.emulator.base.backoff import Backoff, BackoffPolicy
 from podwire.emulator.base.notices import API_SERVER
-from podwire.emulator.kube.client.backoff import Backoff, BackoffPolicy
 from podwire.emulator.kube.client.discovery import deletable, discover
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kube.client.events import EventRecorder

@@ -4,7 +4,7 @@
 only add keys to a ``WorkQueue``, from which a ``Controller`` reconciles them.
 """
 
-from podwire.emulator.kube.client.backoff import Backoff, BackoffPolicy
+from podwire.emulator.base.backoff import Backoff, BackoffPolicy
 from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.controller import Controller
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError

@@ -16,8 +16,8 @@ from podwire.emulator.kube.client.store import Lister, Store
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from podwire.emulator.base.backoff import BackoffPolicy
     from podwire.emulator.kube.apimachinery.objects import Object
-    from podwire.emulator.kube.client.backoff import BackoffPolicy
     from podwire.emulator.kube.client.resource import Resource
     from podwire.emulator.kube.client.rest import RestClient
     from podwire.emulator.kube.client.store import IndexFunction

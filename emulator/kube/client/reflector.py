@@ -10,8 +10,8 @@ import asyncio
 import logging
 from typing import TYPE_CHECKING, NamedTuple
 
+from podwire.emulator.base.backoff import Backoff, BackoffPolicy
 from podwire.emulator.base.notices import level_of
-from podwire.emulator.kube.client.backoff import Backoff, BackoffPolicy
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 
 if TYPE_CHECKING:

@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple
 import aiohttp
 from yarl import URL
 
+from podwire.emulator.base.backoff import Backoff, BackoffPolicy
 from podwire.emulator.base.notices import reason_of
 from podwire.emulator.base.rng import real_rng
 from podwire.emulator.kube.apimachinery.objects import dump_json, name_of, namespace_of
 from podwire.emulator.kube.apimachinery.request_size import check_url_size
-from podwire.emulator.kube.client.backoff import Backoff, BackoffPolicy
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kube.client.resource import EVENTS
 from podwire.emulator.kube.client.responses import (

@@ -14,6 +14,7 @@ import pytest
 
 from podwire.agents.apiserver.config import ApiServerConfig, UserInfo
 from podwire.agents.kubelet.config import KubeletConfig
+from podwire.emulator.base.backoff import Backoff
 from podwire.emulator.base.clock import real_clock
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.kube.client import (
@@ -25,7 +26,6 @@ from podwire.emulator.kube.client import (
     KubeConfig,
     RestClient,
 )
-from podwire.emulator.kube.client.backoff import Backoff
 from podwire.emulator.kube.client.reflector import Reflector
 from podwire.emulator.kube.client.resource import DEPLOYMENTS, EVENTS, NODES, PODS, SERVICES
 from tests.support.apiserver.kube_fakes import FakeApi
