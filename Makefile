@@ -59,7 +59,7 @@ GATE_CLUSTERS = \
   tests/sim/cluster/test_incidents.py \
   tests/e2e/docs/test_tutorial_coreos.py \
   tests/e2e/docs/test_typed_calico_tutorial.py \
-  tests/e2e/networks/test_calico_roles.py \
+  tests/e2e/networks/test_calico_components.py \
   tests/e2e/testing/test_python_cluster.py \
   tests/e2e/testing/test_virtual_plugin.py \
   tests/e2e/cli/test_selected_cluster.py \

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from tests.released.checkout import THIS, Checkout, unpack
+from tests.released.etcd_requests import READER, ROOT, put, put_v2
 from tests.released.etcd_state import EtcdReader
-from tests.released.etcd_story import READER, ROOT, put, put_v2
 from tests.released.write import etcd_state, serving
 
 if TYPE_CHECKING:

@@ -35,8 +35,8 @@ from typing import TYPE_CHECKING, Any
 from tests.released.checkout import Checkout, pack, wait_until
 from tests.released.command_line import command_line
 from tests.released.documented_names import documented_names
+from tests.released.etcd_requests import HIDDEN, ROOT, fill_log, fill_snapshot, trigger_snapshot
 from tests.released.etcd_state import EtcdReader
-from tests.released.etcd_story import HIDDEN, ROOT, fill_log, fill_snapshot, trigger_snapshot
 from tests.released.json_fields import json_fields
 from tests.released.kube_objects import api, objects
 from tests.released.machines import install, join, start_web, until_web_responds

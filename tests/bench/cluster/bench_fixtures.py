@@ -26,7 +26,7 @@ from podwire import Cluster
 from podwire.emulator.testing.cluster_pool import ClusterPool
 from podwire.emulator.testing.shared_cleanup import Snapshot
 from tests.bench.trees import FIRST_RELEASE, tree
-from tests.support.processor_time import adopt_orphans, processor_s
+from tests.support.cpu_time import adopt_orphans, processor_s
 
 if TYPE_CHECKING:
     from collections.abc import Callable

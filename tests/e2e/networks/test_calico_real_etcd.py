@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from tests.e2e.networks.test_calico_roles import check_it_works
+from tests.e2e.networks.test_calico_components import check_it_works
 from tests.support.etcd.etcd_servers import NO_REAL_ETCD, real_etcd_binary
 from tests.support.etcd.real_etcd import RealEtcd
 from tests.support.networks.calico_e2e import calico, cluster_file

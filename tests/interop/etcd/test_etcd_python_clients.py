@@ -59,7 +59,7 @@ AETCD_STORIES = (
 async def _told(endpoint: str) -> dict[str, Seen]:
     """Run all of aetcd's stories in a process of their own."""
     process = await asyncio.create_subprocess_exec(
-        *(sys.executable, "-m", "tests.support.etcd.aetcd_stories", endpoint),
+        *(sys.executable, "-m", "tests.support.etcd.aetcd_scenarios", endpoint),
         stdout=asyncio.subprocess.PIPE,
         stderr=asyncio.subprocess.PIPE,
     )

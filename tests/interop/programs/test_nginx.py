@@ -19,7 +19,7 @@ from tests.support.programs.nginx_answers import (
     configuration,
     request_bytes,
 )
-from tests.support.programs.nginx_refusals import cases, real_words
+from tests.support.programs.nginx_rejections import cases, real_words
 
 FAILING = """
 upstream two { server 127.0.0.1:18084; server 127.0.0.1:18083; }

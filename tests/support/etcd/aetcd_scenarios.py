@@ -1,4 +1,4 @@
-"""What aetcd sees of a server, as JSON: ``python -m tests.support.etcd.aetcd_stories host:port``.
+"""What aetcd sees of a server, as JSON: ``python -m tests.support.etcd.aetcd_scenarios host:port``.
 
 Runs as a process of its own: aetcd registers etcd's protobuf messages under the same names as
 Podwire, which a process can do only once.

@@ -1,7 +1,7 @@
 """Directives whose arguments nginx refuses, and its words.
 
 ``refusals.txt`` has on each line a context, a directive, and after ``→`` what nginx said of it, or
-``ok``.  ``python -m tests.support.programs.nginx_refusals`` asks the installed nginx and
+``ok``.  ``python -m tests.support.programs.nginx_rejections`` asks the installed nginx and
 writes all anew.
 """
 

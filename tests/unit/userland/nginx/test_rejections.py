@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.support.programs.nginx_refusals import cases, own_words
+from tests.support.programs.nginx_rejections import cases, own_words
 
 
 def test_arguments_are_rejected_with_the_real_nginx_messages() -> None:
