@@ -54,48 +54,37 @@ markdown_extensions:
 
 # "repository/" is the root of the repository: see docs/tools/repository_links.py.
 nav:
-  - Home: index.md
-  - getting-started.md
-  - Concepts:
+  - Start:
+      - Overview: index.md
+      - getting-started.md
       - concepts.md
-      - routing.md
-  - Guides:
-      - Docker Compose: containers.md
-      - Racks and routers: racks.md
-      - Many machines: machines.md
-      - terminals.md
-      - Integration tests: testing.md
-      - Your code in virtual time: virtual-time.md
-      - Serving Python code: serving.md
-      - fault-search.md
-      - kind.md
-      - commands.md
+      - troubleshooting.md
+  - Run:
+      - clusters.md
+      - containers.md
+      - machines.md
+      - clients.md
+      - workloads.md
+  - Network:
       - networks.md
-      - IPv6 and dual stack: ipv6.md
-      - compare.md
+      - racks.md
+      - dns.md
+      - ipv6.md
+  - Break and explain:
       - faults.md
+      - diagnosis.md
       - incidents.md
       - lessons.md
-      - system-pods.md
-      - dns.md
-      - access.md
-      - dashboard.md
-      - clients.md
-      - real-programs.md
-      - tutorials.md
-      - diagnosis.md
-      - troubleshooting.md
+  - Test:
+      - testing.md
+      - virtual-time.md
   - Reference:
       - cli.md
       - python-api.md
       - extension-api.md
       - cluster-file.md
-      - emulated.md
-      - images.md
-      - metrics.md
-      - limits.md
-      - packet-path.md
-      - Benchmarks: benchmarks.md
+      - features.md
+      - benchmarks.md
   - Project:
       - repository/CONTRIBUTING.md
       - repository/ARCHITECTURE.md

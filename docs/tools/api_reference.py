@@ -31,7 +31,8 @@ from `podwire`. Later releases keep these names working.
 an earlier release documented remain as aliases. For an introduction with examples, see
 [Integration tests](testing.md)."""
 EXTENSIONS: Final = """\
-These modules are for authors of [pod networks](networks.md) and [images](images.md). A type that
+These modules are for authors of [pod networks](networks.md) and
+[images](workloads.md#writing-a-custom-image). A type that
 appears in a signature but has no section here is internal: use the values that you receive, but do
 not import it. For tests, see the [Python API](python-api.md)."""
 RESULTS: Final = (

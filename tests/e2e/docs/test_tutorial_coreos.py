@@ -2,7 +2,7 @@
 
 ``tutorials/guestbook.txt`` has its commands with what they printed.  What must differ is replaced
 on both sides: times, counters, and names that are drawn.  What differs otherwise is listed in
-docs/tutorials.md.
+docs/lessons.md#tutorials.
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 
 What the tutorial prints stands here as it does there, but for blanks at the ends of lines, and for
 lines that its author had wrapped.
-docs/tutorials.md lists what differs, which ``masked`` makes equal.
+docs/lessons.md#tutorials lists what differs, which ``masked`` makes equal.
 """
 
 from __future__ import annotations

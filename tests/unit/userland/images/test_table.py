@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 async def test_the_example_of_the_manual_runs_in_a_pod(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    manual = (Path(podwire.__file__).parents[1] / "docs/images.md").read_text()
+    manual = (Path(podwire.__file__).parents[1] / "docs/workloads.md").read_text()
     (tmp_path / "fortune.py").write_text(manual.split("```python\n")[1].partition("```")[0])
     monkeypatch.setattr(images, "__path__", [*images.__path__, str(tmp_path)])
     monkeypatch.setattr(table, "IMAGES", (*IMAGES, "fortune"))
