@@ -8,12 +8,13 @@ from typing import TYPE_CHECKING, Any
 from podwire.agents.controllers.shared.context import ControllerContext
 from podwire.agents.controllers.shared.kinds import Kinds
 from podwire.agents.controllers.table import load
-from podwire.emulator.base.backoff import Backoff, BackoffPolicy
+from podwire.emulator.base.backoff import Backoff
 from podwire.emulator.base.notices import API_SERVER
 from podwire.emulator.kube.client.discovery import deletable, discover
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kube.client.events import EventRecorder
 from podwire.emulator.kube.client.informer import SharedInformers
+from podwire.emulator.kube.client.reflector import API_BACKOFF
 from podwire.emulator.kube.client.resource import APISERVICES
 
 if TYPE_CHECKING:
@@ -72,7 +73,7 @@ async def _served(client: RestClient, env: RoleEnv) -> list[Resource]:
 
     Aggregated APIs are discovered later: startup does not wait for them.
     """
-    backoff = Backoff(BackoffPolicy(), env.rng)
+    backoff = Backoff(API_BACKOFF, env.rng)
     while True:
         try:
             found = await discover(client)

@@ -33,6 +33,7 @@ from podwire.agents.flannel.core.subnetenv import SubnetEnv, docker_options, par
 from podwire.agents.flannel.family import FamilyBackend, Knowledge
 from podwire.agents.flannel.netlink import FlannelKernel, NodeNamespace
 from podwire.agents.flannel.registry import LeaseRegistry
+from podwire.emulator.base.backoff import Backoff, BackoffPolicy
 from podwire.emulator.base.eras import MODERN
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.files.replace_file import replace_file
@@ -59,13 +60,13 @@ T = TypeVar("T")
 # Between attempts to read the network configuration, as in flannel.
 CONFIG_RETRY_S: Final = 1.0
 # Shorter at first: in a starting cluster the configuration is written very soon.
-FIRST_CONFIG_RETRY_S: Final = 0.05
+CONFIG_RETRY: Final = BackoffPolicy(0.05, CONFIG_RETRY_S)
 # Between attempts to renew a lease, as in flannel.
 RENEW_RETRY_S: Final = 60.0
 # flannel's --subnet-lease-renew-margin may be 1 to 1439 minutes.
 MARGIN_RANGE_S: Final = (60, 1439 * 60)
-# First and longest pause after an error of the watch, doubled each time, as in flannel.
-WATCH_RETRY_S: Final = (0.1, 5.0)
+# After an error of the watch, as in flannel.
+WATCH_RETRY: Final = BackoffPolicy(0.1, 5.0)
 
 
 class NodeKernel(Protocol):
@@ -211,7 +212,7 @@ class _Flanneld:
     # Start
 
     async def _wait_for_config(self) -> NetworkConfig:
-        wait_s = FIRST_CONFIG_RETRY_S
+        backoff = Backoff(CONFIG_RETRY)
         last_logged = ""
         while True:
             try:
@@ -230,8 +231,7 @@ class _Flanneld:
                         ",".join(self._config.etcd_endpoints),
                         self._config.prefix,
                     )
-            await asyncio.sleep(wait_s)
-            wait_s = min(wait_s * 2, CONFIG_RETRY_S)
+            await asyncio.sleep(backoff.next_delay_s())
 
     def _check_families(self, network: NetworkConfig) -> None:
         """Raise ConfigError unless the network has exactly the cluster's IP families."""
@@ -360,7 +360,7 @@ class _Flanneld:
     # Leases
 
     async def _follow_leases(self) -> None:
-        wait_s = WATCH_RETRY_S[0]
+        backoff = Backoff(WATCH_RETRY)
         while True:
             try:
                 async with self._config.reading_nodes():
@@ -370,7 +370,7 @@ class _Flanneld:
                 # They would stay as long as the watch.
                 del leases
                 self._registry.forget_list()
-                wait_s = WATCH_RETRY_S[0]
+                backoff.reset()
                 async with self._client.watch(
                     self._registry.subnets_prefix, prefix=True, start_revision=revision + 1
                 ) as batches:
@@ -383,8 +383,7 @@ class _Flanneld:
                 )
             except (EtcdError, OSError) as error:
                 self._log.log(level_of(error, logging.ERROR), "Watch subnets: %s", error)
-                await asyncio.sleep(wait_s)
-                wait_s = min(wait_s * 2, WATCH_RETRY_S[1])
+                await asyncio.sleep(backoff.next_delay_s())
 
     def _apply_snapshot(self, leases: list[Lease]) -> None:
         own = next((lease for lease in leases if lease.subnet == self._lease.subnet), None)

@@ -19,6 +19,7 @@ from podwire.agents.kubelet.core.node import (
 )
 from podwire.agents.kubelet.core.sandbox import complaint_of
 from podwire.agents.kubelet.core.texts import STARTING
+from podwire.emulator.base.backoff import Backoff, BackoffPolicy
 from podwire.emulator.base.notices import level_of
 from podwire.emulator.base.ticks import next_tick, until_tick
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
@@ -48,7 +49,7 @@ REGISTER_POLLS = 10
 API_RETRY_S = 0.2
 # nodeStatusUpdateFrequency.
 STATUS_RETRY_S = 10.0
-API_RETRY_MAX_S = 3.0
+LEASE_RETRY = BackoffPolicy(API_RETRY_S, 3.0)
 
 
 class OwnNode:
@@ -251,17 +252,16 @@ class OwnNode:
 
     async def _renew_lease(self) -> None:
         """Create or renew the node's Lease in kube-node-lease; retry soon after a failure."""
-        retry_s = API_RETRY_S
+        backoff = Backoff(LEASE_RETRY)
         while True:
             await self._role.gate.until_open()
             try:
                 await self._put_lease()
             except (ApiError, ApiUnreachableError) as error:
                 self._role.log.log(level_of(error), "cannot renew node lease: %s", error)
-                await asyncio.sleep(retry_s)
-                retry_s = min(retry_s * 2, API_RETRY_MAX_S)
+                await asyncio.sleep(backoff.next_delay_s())
                 continue
-            retry_s = API_RETRY_S
+            backoff.reset()
             self._on_heartbeat()
             await until_tick(self._config.heartbeat_s)
 

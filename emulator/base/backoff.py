@@ -1,46 +1,61 @@
-"""Computes exponential backoff with jitter; pure, the caller sleeps."""
+"""Exponential backoff.  It only computes delays; the caller sleeps or sets a timer."""
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 if TYPE_CHECKING:
     import random
 
+# Keeps a day of failures from overflowing a float; every policy reaches its maximum much earlier.
+_MAX_EXPONENT: Final = 64
 
-@dataclass(frozen=True, slots=True)
-class BackoffPolicy:
-    """First delay, growth, maximum, and the share of random jitter that is added.
 
-    client-go's reflectors use 0.8 s doubling to 30 s with jitter 1.0.  On one machine a server
-    restarts much faster, so delays are shorter here.
-    """
+class Jitter(NamedTuple):
+    """Multiplies a delay by a random factor from ``least`` to ``least + spread``."""
 
-    initial_s: float = 0.05
+    least: float
+    spread: float
+
+
+class BackoffPolicy(NamedTuple):
+    """Delays that grow by ``factor`` from ``initial_s`` to ``max_s``, before jitter."""
+
+    initial_s: float
+    max_s: float
     factor: float = 2.0
-    max_s: float = 5.0
-    jitter: float = 1.0
+    jitter: Jitter | None = None
+
+    def delay_s(self, failures: int) -> float:
+        """Return the delay after ``failures`` consecutive failures, which is at least one."""
+        return min(self.initial_s * self.factor ** min(failures - 1, _MAX_EXPONENT), self.max_s)
+
+    def after(self, previous_s: float) -> float:
+        """Return the delay that follows ``previous_s``; the first one follows 0."""
+        return min(max(previous_s * self.factor, self.initial_s), self.max_s)
 
 
 class Backoff:
-    """One series of failures; ``reset()`` after a success."""
+    """The delays of one series of failures; call ``reset`` after a success.
 
-    __slots__ = ("_failures", "_policy", "_rng")
+    With jitter, each delay draws one number from ``rng``.  Without ``rng``, delays are exact.
+    """
 
-    def __init__(self, policy: BackoffPolicy, rng: random.Random) -> None:
+    __slots__ = ("_policy", "_previous_s", "_rng")
+
+    def __init__(self, policy: BackoffPolicy, rng: random.Random | None = None) -> None:
         self._policy = policy
         self._rng = rng
-        self._failures = 0
+        self._previous_s = 0.0
 
     def next_delay_s(self) -> float:
-        """Seconds to wait before the next try; each call counts one more failure."""
-        policy = self._policy
-        # The exponent is capped so that a day of failures cannot overflow the float.
-        delay = min(policy.initial_s * policy.factor ** min(self._failures, 64), policy.max_s)
-        self._failures += 1
-        return delay * (1.0 + policy.jitter * self._rng.random())
+        """Count a failure, and return the seconds to wait before the next attempt."""
+        delay_s = self._previous_s = self._policy.after(self._previous_s)
+        jitter = self._policy.jitter
+        if jitter is None or self._rng is None:
+            return delay_s
+        return delay_s * (jitter.least + jitter.spread * self._rng.random())
 
     def reset(self) -> None:
         """Forget the failures."""
-        self._failures = 0
+        self._previous_s = 0.0

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Protocol, TypeVar
 
 from google.protobuf.message import Message
 
+from podwire.emulator.base.backoff import Backoff, BackoffPolicy, Jitter
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.notices import reason_of
 from podwire.etcd.client.access import TokenHolder, client_tls, is_stale
@@ -60,30 +61,9 @@ DIAL_TIMEOUT_OF_SEVERAL_S = 2.0
 _LEADERLESS = ("etcdserver: no leader", "etcdserver: request timed out")
 # Pauses between attempts at all endpoints. gRPC's backoff starts at 1 s; on one machine a restarted
 # server is back sooner.
-BACKOFF_MIN_S = 0.05
-BACKOFF_MAX_S = 3.0
+BACKOFF = BackoffPolicy(0.05, 3.0, jitter=Jitter(least=0.8, spread=0.4))
 # Tokens fetched for one call; more than one is needed only while users are being changed.
 MAX_RENEWALS = 3
-
-
-class Backoff:
-    """Exponential backoff with 20 % jitter; without ``rng`` the pauses are exact."""
-
-    def __init__(self, rng: random.Random | None) -> None:
-        self._rng = rng
-        self._next_s = BACKOFF_MIN_S
-
-    def reset(self) -> None:
-        """Return to the shortest pause."""
-        self._next_s = BACKOFF_MIN_S
-
-    async def sleep(self) -> None:
-        """Pause, longer each time."""
-        pause = self._next_s
-        self._next_s = min(pause * 2, BACKOFF_MAX_S)
-        if self._rng is not None:
-            pause *= 0.8 + 0.4 * self._rng.random()
-        await asyncio.sleep(pause)
 
 
 def _consume_exception(task: asyncio.Task[ClientConnection]) -> None:
@@ -279,13 +259,13 @@ class Channel:
         self, due_s: float, path: str, message: bytes, last: EtcdError | None, *, read: bool
     ) -> bytes:
         """Try until it is due; ``last`` is the error of a try before."""
-        backoff = Backoff(self.rng)
+        backoff = Backoff(BACKOFF, self.rng)
         metadata: tuple[Header, ...] = ()
         renewals = 0
         try:
             async with asyncio.timeout_at(due_s):
                 if last is not None:
-                    await backoff.sleep()
+                    await asyncio.sleep(backoff.next_delay_s())
                 while True:
                     connection = None
                     try:
@@ -303,7 +283,7 @@ class Channel:
                             self.leave_if_leaderless(connection, error)
                         if not self._retry(error, read):
                             raise
-                    await backoff.sleep()
+                    await asyncio.sleep(backoff.next_delay_s())
         except TimeoutError:
             cause = f" ({last.message})" if last is not None else ""
             raise EtcdError(

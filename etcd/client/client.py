@@ -12,10 +12,11 @@ import asyncio
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING
 
+from podwire.emulator.base.backoff import Backoff
 from podwire.emulator.base.single_error import single_error
 from podwire.etcd.client import guarded
 from podwire.etcd.client import model as m
-from podwire.etcd.client.channel import Backoff, Channel
+from podwire.etcd.client.channel import BACKOFF, Channel
 from podwire.etcd.client.fence import FencedAccess
 from podwire.etcd.client.watch import Watch
 from podwire.etcd.core.access import NO_ACCESS, EtcdAccess
@@ -307,7 +308,7 @@ class EtcdClient:
                     task.cancel()
 
     async def _keep(self, lease_id: int) -> None:
-        backoff = Backoff(self._channel.rng)
+        backoff = Backoff(BACKOFF, self._channel.rng)
         timeout_s = self._timeout_s
         while True:
             try:
@@ -315,7 +316,7 @@ class EtcdClient:
             except EtcdError as error:
                 if error.code not in _TRANSIENT:
                     raise
-                await backoff.sleep()
+                await asyncio.sleep(backoff.next_delay_s())
                 continue
             backoff.reset()
             # Like the Go client, renew three times per TTL; after one that hangs there is time for

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
 from typing import TYPE_CHECKING
 
-from podwire.etcd.client.channel import Backoff
+from podwire.emulator.base.backoff import Backoff
+from podwire.etcd.client.channel import BACKOFF
 from podwire.etcd.client.model import WatchBatch, event_from
 from podwire.etcd.core.errors import (
     AUTH_OLD_REVISION,
@@ -44,7 +46,7 @@ class Watch:
         self._channel = channel
         self._request = request
         self._stream: ClientStream | None = None
-        self._backoff = Backoff(channel.rng)
+        self._backoff = Backoff(BACKOFF, channel.rng)
         # Start revision of a new stream; 0 until the server has sent its revision.
         self._next_revision = request.start_revision
         # The token headers of the newest stream.
@@ -124,7 +126,7 @@ class Watch:
             except BaseException:
                 self._drop()
                 raise
-            await self._backoff.sleep()
+            await asyncio.sleep(self._backoff.next_delay_s())
 
     def _on_created(self, response: pb.WatchResponse) -> None:
         if response.canceled:

@@ -19,6 +19,7 @@ from podwire.agents.apiserver.aggregation.extension import (
 )
 from podwire.agents.apiserver.aggregation.registration import needs_registration, register
 from podwire.agents.apiserver.config import GZIP
+from podwire.emulator.base.backoff import Backoff, BackoffPolicy
 from podwire.emulator.kube.apimachinery.kinds.apiregistration.apiservice import (
     HTTPS_PORT,
     condition,
@@ -47,8 +48,7 @@ if TYPE_CHECKING:
 
 # How often a server that answers is asked again (the resync of upstream's controller).
 RECHECK_S: Final = 30.0
-# After a failure, doubled with each one up to RECHECK_S.
-RETRY_S: Final = 0.25
+RETRY: Final = BackoffPolicy(0.25, RECHECK_S)
 WORKERS: Final = 4
 # The queue's key for the APIServices of groups that are served here.
 _LOCAL: Final = ""
@@ -65,7 +65,7 @@ class Remote:
         # What it said last about its resources, and its OpenAPI document, if somebody has asked.
         self.resources: list[Object] = []
         self.openapi: bytes | None = None
-        self.retry_s = RETRY_S
+        self.backoff = Backoff(RETRY)
         # The revisions of its Service and endpoints when they were looked at last.
         self.seen: tuple[int, int] | None = None
 
@@ -262,7 +262,7 @@ class Aggregation:
             if resources != remote.resources:
                 remote.resources = resources
                 self.generation += 1
-            remote.retry_s, remote.openapi = RETRY_S, None
+            remote.backoff.reset()
+            remote.openapi = None
             return availability.passed(), RECHECK_S
-        again_s, remote.retry_s = remote.retry_s, min(RECHECK_S, 2 * remote.retry_s)
-        return availability.failed_discovery(url, why), again_s
+        return availability.failed_discovery(url, why), remote.backoff.next_delay_s()

@@ -53,6 +53,7 @@ from podwire.agents.gossip.core.streams import (
     StreamReader,
     emit_stream,
 )
+from podwire.emulator.base.backoff import BackoffPolicy
 
 if TYPE_CHECKING:
     import random
@@ -66,7 +67,7 @@ if TYPE_CHECKING:
 
 PORT: Final = 7946
 # Waits between attempts to find members: at the start all begin together, later as in serf.
-SEEK_S: Final = (0.05, 30.0)
+SEEK: Final = BackoffPolicy(0.05, 30.0)
 # A member that did not run for so long reports it; shorter pauses are usual on a busy host.
 REPORT_MISSED_S: Final = 2.0
 # How many members look themselves when they hear that one is suspected.  Without that confirmations
@@ -154,7 +155,7 @@ class Membership:
         self._gossip_at = now
         self._sync_at = now + rng.random() * settings.sync_interval_s
         self._seek_at = now
-        self._seek_wait_s = SEEK_S[0]
+        self._seek_wait_s = SEEK.initial_s
 
     # -- what is known -----------------------------------------------------------------------------
 
@@ -496,7 +497,7 @@ class Membership:
     @property
     def _is_new(self) -> bool:
         """True in the first minute."""
-        return self._seek_wait_s < SEEK_S[1]
+        return self._seek_wait_s < SEEK.max_s
 
     def _seek(self, now: float) -> None:
         """Retry a failed member, or a seed address where no member was found yet.
@@ -513,4 +514,4 @@ class Membership:
         if missing and (self._is_new or self._rng.random() * alive < len(missing)):
             self._sync(*self._rng.choice(missing), now, join=True)
         self._seek_at = now + self._seek_wait_s
-        self._seek_wait_s = min(SEEK_S[1], 2 * self._seek_wait_s)
+        self._seek_wait_s = SEEK.after(self._seek_wait_s)

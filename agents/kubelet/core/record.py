@@ -6,12 +6,12 @@ import enum
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from podwire.emulator.base.backoff import BackoffPolicy
+
 # Backoff of container restarts (kubelet.go); image pulls have the same.
-BACKOFF_START_S = 10.0
-BACKOFF_MAX_S = 300.0
+BACKOFF = BackoffPolicy(10.0, 300.0)
 # The volume manager's own backoff (pkg/util/goroutinemap/exponentialbackoff).
-MOUNT_BACKOFF_START_S = 0.5
-MOUNT_BACKOFF_MAX_S = 122.0
+MOUNT_BACKOFF = BackoffPolicy(0.5, 122.0)
 # pod_workers.go: when a sync failed the next comes after backOffPeriod, or, while only the network
 # is not ready, after backOffOnTransientErrorPeriod; each is longer by up to
 # workerBackOffPeriodJitterFactor.
@@ -115,13 +115,13 @@ class ContainerRecord:
         self.state = State.TERMINATED
         self.reason, self.message = reason, message
         self.ready = self.started = self.is_in_hook = False
-        if now - self.started_at > 2 * BACKOFF_MAX_S:
+        if now - self.started_at > 2 * BACKOFF.max_s:
             self.backoff_s = 0.0
         # The first restart is immediate, the second waits 10 s (client-go's flowcontrol.Backoff).
         if self.is_outdated:
             self.backoff_s = 0.0
         self.next_try_at = now + self.backoff_s
-        self.backoff_s = min(max(self.backoff_s * 2, BACKOFF_START_S), BACKOFF_MAX_S)
+        self.backoff_s = BACKOFF.after(self.backoff_s)
 
     def wait(self, reason: str, message: str = "") -> None:
         """The container is waiting for this reason."""
@@ -137,7 +137,7 @@ class ContainerRecord:
     def pull_failed(self, message: str, now: float) -> None:
         """The image could not be pulled; the backoff grows each time."""
         self.wait("ErrImagePull", message)
-        self.pull_backoff_s = min(max(self.pull_backoff_s * 2, BACKOFF_START_S), BACKOFF_MAX_S)
+        self.pull_backoff_s = BACKOFF.after(self.pull_backoff_s)
         self.next_try_at = now + self.pull_backoff_s
         self.backoff_shown_at = now + PULL_BACKOFF_SHOWN_AFTER_S
 
@@ -186,8 +186,7 @@ class PodRecord:
 
     def mount_failed(self, now: float) -> None:
         """A volume could not be set up; the backoff grows each time."""
-        doubled = max(self.mount_backoff_s * 2, MOUNT_BACKOFF_START_S)
-        self.mount_backoff_s = min(doubled, MOUNT_BACKOFF_MAX_S)
+        self.mount_backoff_s = MOUNT_BACKOFF.after(self.mount_backoff_s)
         self.mount_try_at = now + self.mount_backoff_s
 
     def container(self, name: str) -> ContainerRecord:

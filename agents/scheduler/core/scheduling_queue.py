@@ -10,6 +10,8 @@ import heapq
 import math
 from typing import TYPE_CHECKING
 
+from podwire.emulator.base.backoff import BackoffPolicy
+
 if TYPE_CHECKING:
     from podwire.agents.scheduler.core.cluster import PodInfo
 
@@ -38,8 +40,7 @@ class SchedulingQueue:
     def __init__(
         self, initial_backoff_s: float = INITIAL_BACKOFF_S, max_backoff_s: float = MAX_BACKOFF_S
     ) -> None:
-        self._initial_backoff_s = initial_backoff_s
-        self._max_backoff_s = max_backoff_s
+        self._retry = BackoffPolicy(initial_backoff_s, max_backoff_s)
         self._entries: dict[str, _Entry] = {}
         self._arrivals = 0
         self._active: list[tuple[int, int, str]] = []
@@ -97,8 +98,7 @@ class SchedulingQueue:
             return
         entry.in_flight = False
         entry.attempted_at = now
-        backoff = self._initial_backoff_s * 2.0 ** min(entry.attempts - 1, 32)
-        entry.backoff_until = now + min(backoff, self._max_backoff_s)
+        entry.backoff_until = now + self._retry.delay_s(entry.attempts)
         # If something changed during the attempt, the pod may fit by now.
         waits = self._backoff if retry or entry.changed else self._unschedulable
         waits[uid] = None

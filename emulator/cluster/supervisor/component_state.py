@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.emulator.base.backoff import BackoffPolicy
 from podwire.emulator.net.faults import SLOW
 
 if TYPE_CHECKING:
@@ -15,7 +16,7 @@ if TYPE_CHECKING:
 # Backoff of a crashing component: it doubles at each restart, like the kubelet's, which begins at
 # 10 s. It is shorter here since developers wait for it.  Like a container's, the first restart
 # after a long run is immediate.
-RESTART_FIRST_S: Final = 0.1
+RESTART: Final = BackoffPolicy(0.1, 10.0)
 
 
 @dataclass(slots=True)
@@ -31,7 +32,7 @@ class ComponentState:
     last_exit: str = ""
     # How many times in a row it exited in the same way.
     repeated_exits: int = 0
-    backoff_s: float = RESTART_FIRST_S
+    backoff_s: float = RESTART.initial_s
     started_at: float = 0.0
     # A node of a large cluster that has not discovered its peers yet.
     waits_at_barrier: bool = False

@@ -25,7 +25,7 @@ from podwire.emulator.base.control_methods import SupervisorMethod
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cluster.spec.names import LAPTOP, SPANNING_ROLES
 from podwire.emulator.cluster.state.retention import End
-from podwire.emulator.cluster.supervisor.component_state import RESTART_FIRST_S, ComponentState
+from podwire.emulator.cluster.supervisor.component_state import RESTART, ComponentState
 from podwire.emulator.cluster.supervisor.lifetime import Lifetime
 from podwire.emulator.cluster.supervisor.live_topology import LiveTopology, with_state
 from podwire.emulator.cluster.supervisor.membership import changes
@@ -59,7 +59,6 @@ if TYPE_CHECKING:
     from podwire.emulator.host.sockets.control import Handler
     from podwire.emulator.net.topology import State, Topology
 
-RESTART_MAX_S: Final = 10.0
 # The backoff is reset for a component that ran this long.
 STABLE_AFTER_S: Final = 10.0
 # If a component crashes this often with the same error while the cluster starts, the start fails
@@ -330,7 +329,7 @@ class Supervisor:
             return
         wait_s = state.backoff_s
         if time.monotonic() - state.started_at >= STABLE_AFTER_S:
-            wait_s, state.backoff_s = 0.0, RESTART_FIRST_S
+            wait_s, state.backoff_s = 0.0, RESTART.initial_s
         self._log.warning(
             "%s exited (%s), restarting in %.1f s", state.component, state.last_exit, wait_s
         )
@@ -338,7 +337,7 @@ class Supervisor:
         self._restarts[state.component] = asyncio.get_running_loop().call_later(
             wait_s, self.spawn, state
         )
-        state.backoff_s = min(state.backoff_s * 2, RESTART_MAX_S)
+        state.backoff_s = RESTART.after(state.backoff_s)
 
     def _report_death(self, name: str) -> None:
         """Have the other nodes' connections to a node reset, as its kernel died with its programs.
@@ -501,7 +500,7 @@ class Supervisor:
     async def _restart_healed(self, state: ComponentState) -> None:
         await self.end_processes([state])
         if state.fault:  # not healed concurrently
-            state.injected, state.backoff_s = None, RESTART_FIRST_S
+            state.injected, state.backoff_s = None, RESTART.initial_s
             self.spawn(state)
 
     def _lacks_server(self, needed: Collection[str]) -> bool:

@@ -4,7 +4,6 @@
 only add keys to a ``WorkQueue``, from which a ``Controller`` reconciles them.
 """
 
-from podwire.emulator.base.backoff import Backoff, BackoffPolicy
 from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.controller import Controller
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
@@ -19,8 +18,6 @@ from podwire.emulator.kube.client.workqueue import QueueShutDownError, WorkQueue
 __all__ = [
     "ApiError",
     "ApiUnreachableError",
-    "Backoff",
-    "BackoffPolicy",
     "Controller",
     "EventRecorder",
     "Informer",

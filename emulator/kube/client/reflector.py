@@ -8,9 +8,9 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.emulator.base.backoff import Backoff, BackoffPolicy
+from podwire.emulator.base.backoff import Backoff, BackoffPolicy, Jitter
 from podwire.emulator.base.notices import level_of
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 
@@ -27,6 +27,9 @@ MAX_PENDING_BATCHES = 256
 MIN_WATCH_S = 300
 # A watch that ends sooner than this without an event counts as a failure, with backoff.
 SHORT_WATCH_S = 1.0
+# client-go's reflectors wait 0.8 s, doubling to 30 s, with the same jitter.  On one machine a
+# server restarts much faster, so delays are shorter here.
+API_BACKOFF: Final = BackoffPolicy(0.05, 5.0, jitter=Jitter(least=1.0, spread=1.0))
 
 
 class Replace(NamedTuple):
@@ -61,7 +64,7 @@ class Reflector:
         self._label_selector = label_selector
         self._field_selector = field_selector
         self._log = log or logging.getLogger("podwire.kubeclient")
-        self._backoff = Backoff(backoff or BackoffPolicy(), client.rng)
+        self._backoff = Backoff(backoff or API_BACKOFF, client.rng)
         self.queue: asyncio.Queue[Replace | Changes] = asyncio.Queue(MAX_PENDING_BATCHES)
         self.resource_version = ""
         """The newest revision seen: of the list, of an event, or of a bookmark."""

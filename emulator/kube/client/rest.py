@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple
 import aiohttp
 from yarl import URL
 
-from podwire.emulator.base.backoff import Backoff, BackoffPolicy
+from podwire.emulator.base.backoff import Backoff, BackoffPolicy, Jitter
 from podwire.emulator.base.notices import reason_of
 from podwire.emulator.base.rng import real_rng
 from podwire.emulator.kube.apimachinery.objects import dump_json, name_of, namespace_of
@@ -65,7 +65,7 @@ KEEPALIVE_S = 60.0
 # If a watch gets no data for this long after its timeoutSeconds, the server is unreachable.
 WATCH_SLACK_S = 15.0
 
-_RETRY = BackoffPolicy(initial_s=0.02, max_s=1.0)
+_RETRY = BackoffPolicy(0.02, 1.0, jitter=Jitter(least=1.0, spread=1.0))
 
 
 class ObjectList(NamedTuple):

@@ -10,6 +10,8 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 
+from podwire.emulator.base.backoff import BackoffPolicy
+
 # client-go's default item limiter: 5 ms doubling to 1000 s.  The maximum is lower here, as clusters
 # often run for minutes only and API servers restart within seconds.
 BASE_DELAY_S = 0.005
@@ -24,8 +26,7 @@ class WorkQueue:
     """Keys (``namespace/name``) to reconcile, in order of arrival."""
 
     def __init__(self, *, base_delay_s: float = BASE_DELAY_S, max_delay_s: float = MAX_DELAY_S):
-        self._base_delay_s = base_delay_s
-        self._max_delay_s = max_delay_s
+        self._backoff = BackoffPolicy(base_delay_s, max_delay_s)
         self._ready: deque[str] = deque()
         self._dirty: dict[str, None] = {}
         self._processing: dict[str, None] = {}
@@ -70,9 +71,8 @@ class WorkQueue:
 
     def add_rate_limited(self, key: str) -> None:
         """Add a key after a delay that doubles with each failure since ``forget``."""
-        failures = self._failures.get(key, 0)
-        self._failures[key] = failures + 1
-        self.add_after(key, min(self._base_delay_s * 2.0 ** min(failures, 64), self._max_delay_s))
+        failures = self._failures[key] = self._failures.get(key, 0) + 1
+        self.add_after(key, self._backoff.delay_s(failures))
 
     def forget(self, key: str) -> None:
         """Reset the backoff of a key after a success."""

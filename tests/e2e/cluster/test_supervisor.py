@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from podwire.emulator.base.backoff import BackoffPolicy
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cluster.spec.cluster_file import load_spec
 from podwire.emulator.cluster.spec.plan import make_plan
@@ -243,7 +244,7 @@ def test_a_component_that_was_stable_restarts_immediately(
 ) -> None:
     monkeypatch.setattr(supervisor_module, "STABLE_AFTER_S", 0.0)
     # Longer than the story waits.
-    monkeypatch.setattr(supervisor_module, "RESTART_FIRST_S", 60.0)
+    monkeypatch.setattr(supervisor_module, "RESTART", BackoffPolicy(60.0, 60.0))
 
     async def story(supervisor: Supervisor) -> None:
         for name in ("etcd", "node-1"):

@@ -16,6 +16,7 @@ from podwire.agents.controllers.job.core.pod_counts import (
 from podwire.agents.controllers.shared.core.actions import soonest
 from podwire.agents.controllers.shared.core.pods import deletion_order, is_finished, phase_of
 from podwire.agents.controllers.shared.core.template import pod_from_template
+from podwire.emulator.base.backoff import BackoffPolicy
 from podwire.emulator.kube.apimachinery.names import MAX_GENERATED_BASE
 from podwire.emulator.kube.apimachinery.objects import name_of
 from podwire.emulator.kube.client.meta import uid_of
@@ -29,8 +30,7 @@ if TYPE_CHECKING:
 
 # Wait after the first failure, doubled by each further one (upstream's DefaultJobPodFailureBackOff
 # and MaxJobPodFailureBackOff).
-FAILURE_BACKOFF_S: Final = 10.0
-MAX_FAILURE_BACKOFF_S: Final = 600.0
+FAILURE_BACKOFF: Final = BackoffPolicy(10.0, 600.0)
 # Pods made or deleted in one pass (MaxPodCreateDeletePerSync).
 MAX_CHANGES: Final = 500
 
@@ -134,8 +134,7 @@ def _failure_backoff(facts: Facts) -> float:
 def _backoff(failures: int, last: float, now: float) -> float:
     if not failures:
         return 0.0
-    delay_s = min(FAILURE_BACKOFF_S * 2.0 ** min(failures - 1, 32), MAX_FAILURE_BACKOFF_S)
-    return max(0.0, last + delay_s - now)
+    return max(0.0, last + FAILURE_BACKOFF.delay_s(failures) - now)
 
 
 def make_pod(job: Object, new: NewPod, rng: random.Random) -> Object:

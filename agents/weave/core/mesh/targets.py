@@ -7,13 +7,13 @@ from enum import Enum
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.agents.weave.core.channel import MeshError
+from podwire.emulator.base.backoff import Backoff, BackoffPolicy, Jitter
 
 if TYPE_CHECKING:
     import random
     from collections.abc import Callable, Iterable, Sequence
 
-FIRST_RETRY_S: Final = 2.0
-LAST_RETRY_S: Final = 360.0
+RETRY: Final = BackoffPolicy(2.0, 360.0, factor=1.5, jitter=Jitter(least=0.5, spread=1.0))
 # A peer that has just been found, and opens connections between the two, gets so much time for it.
 DEFER_S: Final = 0.5
 # A connection that lived for this long is reopened immediately.
@@ -42,7 +42,7 @@ class Target:
 
     state: TargetState
     try_at: float | None
-    retry_s: float = FIRST_RETRY_S
+    backoff: Backoff
     error: str = ""
 
 
@@ -90,7 +90,8 @@ class Targets:
         self.peers[text] = address
         target = self.by_address.get(address.text(self._port))
         if target is not None:
-            target.try_at, target.retry_s = now, FIRST_RETRY_S
+            target.try_at = now
+            target.backoff.reset()
 
     def forget(self, text: str) -> None:
         """Remove a configured peer; connections stay."""
@@ -126,7 +127,9 @@ class Targets:
         for address in sorted(wanted - self.by_address.keys()):
             if len(self.by_address) < MAX_TARGETS:
                 when = now if opens_first(address) else now + DEFER_S
-                self.by_address[address] = Target(TargetState.WAITING, when)
+                self.by_address[address] = Target(
+                    TargetState.WAITING, when, Backoff(RETRY, self._rng)
+                )
         attempts = sum(
             target.state is TargetState.ATTEMPTING for target in self.by_address.values()
         )
@@ -174,7 +177,7 @@ class Targets:
         if forever:
             target.try_at = None
         elif target.try_at is not None and now > target.try_at + STABLE_S:
-            target.try_at, target.retry_s = now, FIRST_RETRY_S
+            target.try_at = now
+            target.backoff.reset()
         else:
-            target.try_at = now + target.retry_s * (0.5 + self._rng.random())
-            target.retry_s = min(target.retry_s * 1.5, LAST_RETRY_S)
+            target.try_at = now + target.backoff.next_delay_s()

@@ -14,6 +14,7 @@ from collections import Counter
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.emulator.base.backoff import Backoff, BackoffPolicy, Jitter
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.multihost.link.dialer import dial, parse_address
 from podwire.emulator.host.sockets.peer_uid import is_loopback
@@ -28,10 +29,8 @@ if TYPE_CHECKING:
     from podwire.emulator.host.role import RoleEnv
 
 # The back-off between attempts to dial the first machine, and another one.
-FIRST_RETRY_S: Final = 0.1
-MAX_RETRY_S: Final = 2.0
-DIRECT_RETRY_S: Final = 1.0
-MAX_DIRECT_RETRY_S: Final = 60.0
+FIRST_RETRY: Final = BackoffPolicy(0.1, 2.0, jitter=Jitter(least=0.5, spread=0.5))
+DIRECT_RETRY: Final = BackoffPolicy(1.0, 60.0)
 # Of two machines, the one with the greater name waits this long, so that they rarely both dial.
 YIELD_S: Final = 0.1
 # How long a new stream waits for the first attempt at a direct link, which outlives the relay.
@@ -41,7 +40,7 @@ HANDOVER_S: Final = 2.0
 # How often the first machine repeats its report, which includes round-trip times.
 REPORT_S: Final = 10.0
 # The longest wait for the faults; there are none to wait for while the first machine is away.
-MAX_HOLD_S: Final = 2 * MAX_RETRY_S
+MAX_HOLD_S: Final = 2 * FIRST_RETRY.max_s
 
 
 @dataclass(eq=False)
@@ -57,7 +56,7 @@ class Peer:
     relay_trip_s: float | None = None
     dialing: asyncio.Task[None] | None = None
     retry_at: float = 0.0
-    retry_s: float = DIRECT_RETRY_S
+    backoff: Backoff = field(default_factory=lambda: Backoff(DIRECT_RETRY))
     was_dialed: asyncio.Event = field(default_factory=asyncio.Event)
     # Only between the loss of the relay and a direct link, for at most HANDOVER_S.
     handover: asyncio.Event | None = None
@@ -66,6 +65,11 @@ class Peer:
     @property
     def link(self) -> Link | None:
         return next(iter(self.links.values()), None)
+
+    def allow_dialing(self) -> None:
+        """Forget the failed attempts, so that the next one needs no delay."""
+        self.retry_at = 0.0
+        self.backoff.reset()
 
 
 class Mesh:
@@ -112,7 +116,7 @@ class Mesh:
                 peer.member.address,
                 peer.member.fingerprint,
             ):
-                peer.retry_at, peer.retry_s = 0.0, DIRECT_RETRY_S
+                peer.allow_dialing()
             peer.member = member
         for member in roster.members:
             if member.name != self.name and member.name not in self.peers:
@@ -177,8 +181,7 @@ class Mesh:
             peer.dialing = None
             peer.was_dialed.set()
             if not peer.links:
-                peer.retry_at = time.monotonic() + peer.retry_s
-                peer.retry_s = min(peer.retry_s * 2, MAX_DIRECT_RETRY_S)
+                peer.retry_at = time.monotonic() + peer.backoff.next_delay_s()
 
     # -- links -------------------------------------------------------------------------------------
 
@@ -194,13 +197,13 @@ class Mesh:
 
     async def keep_first(self, link: Link | None) -> None:
         """Dial the first machine again whenever its link has closed; raises Rejected."""
-        retry_s = FIRST_RETRY_S
+        backoff = Backoff(FIRST_RETRY, self._env.rng)
         while True:
             if link is not None:
                 await link.wait_closed()
-                link, retry_s = None, FIRST_RETRY_S
-            await asyncio.sleep(retry_s * self._env.rng.uniform(0.5, 1))
-            retry_s = min(retry_s * 2, MAX_RETRY_S)
+                link = None
+                backoff.reset()
+            await asyncio.sleep(backoff.next_delay_s())
             link = await self.dial_first()
             if link is None:
                 # Without the first machine's reports, only a link shows that a machine is alive.
@@ -231,7 +234,7 @@ class Mesh:
         elif not peer.links:
             self._env.log_event("machine is linked", link.peer)
         peer.links[is_dialed] = link
-        peer.retry_at, peer.retry_s = 0.0, DIRECT_RETRY_S
+        peer.allow_dialing()
         peer.was_dialed.set()
         if peer.handover is not None:
             peer.handover.set()
@@ -254,7 +257,7 @@ class Mesh:
             for other in self.peers.values():
                 if other.relay_trip_s is not None:
                     other.relay_trip_s, other.heard_at = None, peer.heard_at
-                    other.retry_at, other.retry_s = 0.0, DIRECT_RETRY_S
+                    other.allow_dialing()
                     self.want_direct(other)
                     if not other.links and other.handover is None:
                         other.handover = asyncio.Event()
@@ -304,7 +307,7 @@ class Mesh:
         for name, trip_s in self._relay_trips.items():
             if (peer := self.peers.get(name)) is not None:
                 if peer.relay_trip_s is None:
-                    peer.retry_at, peer.retry_s = 0.0, DIRECT_RETRY_S
+                    peer.allow_dialing()
                 peer.relay_trip_s = trip_s
         for name, silent_s in dict(note["lost"]).items():
             if (peer := self.peers.get(name)) is not None:

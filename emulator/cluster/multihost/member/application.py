@@ -12,6 +12,7 @@ import socket
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from podwire.emulator.base.backoff import Backoff, BackoffPolicy
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.replace_file import replace_file
 from podwire.emulator.cluster.multihost.core.roster import DEFAULT_PORT
@@ -42,8 +43,7 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.spec.request import Request
     from podwire.emulator.cluster.state.directory import ClusterDirectory
 
-RETRY_FIRST_S: Final = 0.1
-RETRY_MAX_S: Final = 2.0
+RETRY: Final = BackoffPolicy(0.1, 2.0)
 
 
 class Applicant(NamedTuple):
@@ -74,7 +74,7 @@ def inquire(applicant: Applicant) -> Offer:
 
 
 async def _send(applicant: Applicant, application: Application) -> Offer:
-    pause_s, reasons = RETRY_FIRST_S, set[str]()
+    backoff, reasons = Backoff(RETRY), set[str]()
     while True:
         try:
             welcome = await enroll(applicant.first, applicant.token, application)
@@ -82,8 +82,7 @@ async def _send(applicant: Applicant, application: Application) -> Offer:
             if (reason := _describe(error)) not in reasons:
                 reasons.add(reason)
                 applicant.on_waiting(reason)
-            await asyncio.sleep(pause_s)
-            pause_s = min(pause_s * 2, RETRY_MAX_S)
+            await asyncio.sleep(backoff.next_delay_s())
         else:
             return read_welcome(welcome, applicant.images)
 

@@ -12,14 +12,14 @@ import string
 from typing import Final, NamedTuple
 from urllib.parse import quote, urljoin, urlsplit
 
+from podwire.emulator.base.backoff import BackoffPolicy
 from podwire.emulator.host.oci.core.documents import ImageError, read_document
 
 # Requests for one manifest or blob that make no progress, and redirects of one; as in containerd.
 MAX_ATTEMPTS: Final = 5
 MAX_REDIRECTS: Final = 10
-FIRST_DELAY_S: Final = 0.1
 # Docker Hub's rate limit asks for hours; the kubelet's backoff does the longer waiting.
-MAX_DELAY_S: Final = 10.0
+RETRY: Final = BackoffPolicy(0.1, 10.0)
 REDIRECTS: Final = (301, 302, 303, 307, 308)
 BUSY: Final = (408, 429)
 UNAVAILABLE: Final = (500, 502, 503, 504)
@@ -68,7 +68,7 @@ def read_token(body: bytes) -> str:
 def retry_delay(failures: int, retry_after: str = "") -> float:
     """Return the seconds to wait before the next attempt."""
     requested = float(retry_after) if retry_after.isascii() and retry_after.isdigit() else 0.0
-    return min(MAX_DELAY_S, max(requested, FIRST_DELAY_S * 2.0 ** (failures - 1)))
+    return min(RETRY.max_s, max(requested, RETRY.delay_s(failures)))
 
 
 def redirect_target(url: str, location: str) -> str:

@@ -9,6 +9,7 @@ import socket
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.backoff import Backoff, BackoffPolicy
 from podwire.emulator.userland.workloads.dockercoins import TAGS, names_of
 from podwire.emulator.userland.workloads.entry_point import checked
 from podwire.emulator.userland.workloads.go_program import listen_and_serve
@@ -24,11 +25,9 @@ if TYPE_CHECKING:
 
 PAGE: Final = Path(__file__).parents[1] / "pages" / "dockercoins.html"
 DOCUMENT_ROOT: Final = "/files"
-# The wait between two tries to reach Redis grows by this factor.  The original has no limit, and so
-# may need minutes after Redis is back.
-FIRST_RETRY_S: Final = 0.2
-RETRY_FACTOR: Final = 1.7
-MAX_RETRY_S: Final = 5.0
+# Between attempts to reach Redis.  The original has no maximum, and so may need minutes after Redis
+# is back.
+RETRY: Final = BackoffPolicy(0.2, 5.0, factor=1.7)
 
 
 class WebUi:
@@ -49,16 +48,15 @@ class WebUi:
         return status
 
     async def _stay_connected(self) -> None:
-        wait_s = FIRST_RETRY_S
+        backoff = Backoff(RETRY)
         while True:
             try:
                 self._redis = await RedisClient.connect(self._ctx.network, "redis")
             except OSError as error:
                 self._ctx.print_error(f"Redis error {_described(error)}")
-                await asyncio.sleep(wait_s)
-                wait_s = min(wait_s * RETRY_FACTOR, MAX_RETRY_S)
+                await asyncio.sleep(backoff.next_delay_s())
                 continue
-            wait_s = FIRST_RETRY_S
+            backoff.reset()
             self._connected.set()
             try:
                 await self._redis.lost.wait()

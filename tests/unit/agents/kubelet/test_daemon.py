@@ -13,6 +13,7 @@ import pytest
 
 from podwire.agents.kubelet.api.exec_stream import _Input
 from podwire.agents.kubelet.core import record
+from podwire.emulator.base.backoff import BackoffPolicy
 from podwire.emulator.userland.shell.context import PIPE_BYTES, Command, Pipe, ShellContext
 from podwire.emulator.userland.shell.http import Exchange
 
@@ -234,7 +235,7 @@ async def test_a_right_image_does_not_wait_for_the_wrong_one(tmp_path: Path) -> 
         set_image(world, "web", "nginx")
         began = asyncio.get_running_loop().time()
         await world.running("web")
-        assert asyncio.get_running_loop().time() - began < record.BACKOFF_START_S / 2
+        assert asyncio.get_running_loop().time() - began < record.BACKOFF.initial_s / 2
 
 
 async def test_a_crashing_container_reports_crash_loop_backoff(tmp_path: Path) -> None:
@@ -256,8 +257,7 @@ async def test_a_crashing_container_reports_crash_loop_backoff(tmp_path: Path) -
 async def test_logs_of_the_last_two_runs_are_kept(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(record, "BACKOFF_START_S", 0.02)
-    monkeypatch.setattr(record, "BACKOFF_MAX_S", 0.02)
+    monkeypatch.setattr(record, "BACKOFF", BackoffPolicy(0.02, 0.02))
     command = ["sh", "-c", "echo run; exit 3"]
     async with node(tmp_path) as world:
         world.create("crash", {"name": "c", "image": "busybox", "command": command})

@@ -271,7 +271,7 @@ def test_retries_take_longer_and_longer() -> None:
     assert all(180 <= wait <= 540 for wait in waits[-5:])
     # The operator is in a hurry.
     mesh.connect(["10.0.0.9"], now=mesh.now)
-    assert target.retry_s == 2.0
+    assert 1.0 <= target.backoff.next_delay_s() < 3.0
 
 
 def test_a_configured_peer_that_has_connected_itself_is_left_alone() -> None:

@@ -35,7 +35,7 @@ IMAGE = image((pack((entry("a", b"1"),)), pack((entry("b", b"2"),))), {"Cmd": ["
 def _own_logins(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("DOCKER_CONFIG", "HOME", "XDG_RUNTIME_DIR", "XDG_CONFIG_HOME"):
         monkeypatch.setenv(name, str(tmp_path))
-    monkeypatch.setattr(registries, "FIRST_DELAY_S", 0.0)
+    monkeypatch.setattr(registries, "RETRY", registries.RETRY._replace(initial_s=0.0))
 
 
 async def test_an_image_is_pulled_once(tmp_path: Path) -> None:

@@ -14,13 +14,12 @@ import pytest
 
 from podwire.agents.apiserver.config import ApiServerConfig, UserInfo
 from podwire.agents.kubelet.config import KubeletConfig
-from podwire.emulator.base.backoff import Backoff
+from podwire.emulator.base.backoff import Backoff, BackoffPolicy
 from podwire.emulator.base.clock import real_clock
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.kube.client import (
     ApiError,
     ApiUnreachableError,
-    BackoffPolicy,
     EventRecorder,
     Informer,
     KubeConfig,

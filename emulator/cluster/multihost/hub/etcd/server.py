@@ -12,6 +12,7 @@ import os
 import ssl
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.backoff import BackoffPolicy
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.notices import ETCD
 from podwire.emulator.base.single_error import single_error
@@ -32,8 +33,8 @@ if TYPE_CHECKING:
     from podwire.emulator.host.role import RoleEnv
     from podwire.etcd.core.access import EtcdAccess
 
-# The first and the longest pause between attempts to reach etcd.
-REDIAL_S: Final = (0.02, 0.25)
+# The pauses between attempts to reach etcd.
+REDIAL: Final = BackoffPolicy(0.02, 0.25)
 BACKLOG: Final = 1024
 # The time for a client's first bytes, which show its protocol.
 FIRST_BYTES_TIMEOUT_S: Final = 60.0
@@ -73,7 +74,7 @@ class EtcdProxy:
 
     async def run(self) -> None:
         """Serve until cancelled; raises UsageError if an address is in use."""
-        pause_s = REDIAL_S[0]
+        pause_s = REDIAL.initial_s
         while True:
             channel = Channel(
                 self._endpoints,
@@ -87,9 +88,9 @@ class EtcdProxy:
                 connection = await channel.connect()
             except EtcdError:
                 self._report_ready()
-                pause_s = min(pause_s * 2, REDIAL_S[1])
+                pause_s = REDIAL.after(pause_s)
             else:
-                pause_s = REDIAL_S[0]
+                pause_s = REDIAL.initial_s
                 lost = asyncio.Event()
                 connection.on_lost = lost.set
                 if connection.gone:

@@ -12,6 +12,7 @@ import zlib
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import urljoin
 
+from podwire.emulator.base.backoff import BackoffPolicy
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.userland.shell.commands.http.curl_addresses import addresses_of, sources_of
@@ -62,9 +63,9 @@ _OTHER_SCHEMES: Final = (
     *("dict", "file", "ftp", "ftps", "gopher", "gophers", "imap", "imaps", "ldap", "ldaps"),
     *("mqtt", "pop3", "pop3s", "rtsp", "scp", "sftp", "smb", "smbs", "smtp", "smtps", "tftp"),
 )
-# The responses that --retry treats as transient, and the limit of its doubling delay.
+# The responses that --retry treats as transient, and its delays.
 _TRANSIENT: Final = (408, 429, 500, 502, 503, 504)
-MAX_RETRY_DELAY_S: Final = 600.0
+RETRY: Final = BackoffPolicy(1.0, 600.0)
 USAGE = """Usage: curl [options...] <url>
  -d, --data <data>          HTTP POST data
  -f, --fail                 Fail fast with no output on HTTP errors
@@ -153,7 +154,7 @@ async def curl(ctx: ShellContext, argv: list[str]) -> int:
 async def _with_retries(ctx: ShellContext, options: Options, url: str, output: str) -> Transfer:
     """Transfer a URL, again after transient errors with --retry; returns the last attempt."""
     began = ctx.clock.monotonic()
-    left, backoff = int(options.retry), 1.0
+    left, backoff = int(options.retry), RETRY.initial_s
     while True:
         transfer = Transfer(url, ctx.clock.monotonic(), output)
         error = await _attempt(ctx, options, transfer)
@@ -171,7 +172,7 @@ async def _with_retries(ctx: ShellContext, options: Options, url: str, output: s
                 f"{left} retries left.\n"
             )
         await asyncio.sleep(delay)
-        left, backoff = left - 1, min(backoff * 2, MAX_RETRY_DELAY_S)
+        left, backoff = left - 1, RETRY.after(backoff)
 
 
 def _transient_problem(options: Options, transfer: Transfer, error: CurlError | None) -> str:
