@@ -1,6 +1,6 @@
 """The table of built-in images.
 
-An image is a module that defines ``IMAGE``; docs/workloads.md#writing-a-custom-image has an example.
+An image is a module that defines ``IMAGE``; see docs/workloads.md#writing-a-custom-image.
 
 To add an image, write its module and add the name to ``IMAGES``.  Name the module like the image,
 with ``_`` for ``-``: it is then found without importing the others.  A program gets everything it
