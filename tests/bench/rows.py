@@ -54,9 +54,7 @@ def machine() -> str:
 
 def show(rows: Iterable[Row]) -> None:
     """Print a table."""
-    print(
-        f"{machine()}\n\n| Benchmark | Result | Ratio to peers in the same run |\n|---|---|---|",
-        flush=True,
-    )
+    header = "| Benchmark | Result | Ratio to peers in the same run |\n|---|---|---|"
+    print(f"Measured on {machine()}.\n\n{header}", flush=True)
     for row in rows:
         print(row, flush=True)

@@ -1,4 +1,4 @@
-"""The table of docs/benchmarks.md: what users wait for, beside its peers and targets.
+"""The table of docs/benchmarks.md: what users wait for, beside its peers.
 
 Standard output is Markdown for that page; the reasons for missing figures go to standard error.
 """
@@ -22,21 +22,18 @@ if TYPE_CHECKING:
 
     from tests.bench.trees import Tree
 
-HEADER: Final = "| Benchmark | Peer | Pure Python | Compiled | Target |\n|---|---|---|---|---|"
+HEADER: Final = "| Benchmark | Peer | Pure Python | Compiled |\n|---|---|---|---|"
 RELAY: Final = "Python relay"
 VXLAN: Final = "kernel VXLAN"
 MININET: Final = "Mininet, hosts without Kubernetes"
-# Title, field of ``bench_packets.Figures``, unit, peer and target.
+CPU_TIME: Final = "… CPU time per request"
+# Title, field of ``bench_packets.Figures``, unit and peer.
 TRAFFIC: Final = (
-    (
-        "New connections through a NodePort (`ab -c16`)",
-        *("connections", "/s", RELAY, "≥ 0.2 ×; compiled ≥ 0.4 ×"),
-    ),
-    (
-        "Requests with an arbitrary header (`wrk -c16 -H 'X-Other: 1'`)",
-        *("with_header", "/s", RELAY, "≥ 0.3 ×; compiled ≥ 0.6 ×"),
-    ),
-    ("TCP throughput between pods", "tcp_mbit", "Mbit/s", VXLAN, "compiled ≥ 0.4 ×"),
+    ("New connections through a NodePort (`ab -c16`)", "connections", "/s", RELAY),
+    (CPU_TIME, "connection_cpu_us", "µs", RELAY),
+    ("Requests with an arbitrary header (`wrk -c16 -H 'X-Other: 1'`)", "with_header", "/s", RELAY),
+    (CPU_TIME, "with_header_cpu_us", "µs", RELAY),
+    ("TCP throughput between pods", "tcp_mbit", "Mbit/s", VXLAN),
 )
 
 
@@ -49,11 +46,10 @@ class Line(NamedTuple):
     theirs: float | None
     pure: float
     compiled: float | None = None
-    target: str = ""
 
     def __str__(self) -> str:
         peer = "" if self.theirs is None else f"{self.peer}: {amount(self.theirs, self.unit)}"
-        cells = (self.what, peer, self._cell(self.pure), self._cell(self.compiled), self.target)
+        cells = (self.what, peer, self._cell(self.pure), self._cell(self.compiled))
         return f"| {' | '.join(cells)} |"
 
     def _cell(self, value: float | None) -> str:
@@ -67,19 +63,18 @@ def small_start(ours: Tree, starts: int = bench_start.STARTS) -> Line:
     """Measure the default cluster."""
     row = bench_start.row(ours, starts)
     theirs = row.peers.get(bench_start.PEER)
-    return Line(row.what, row.unit, bench_start.PEER, theirs, row.value, target="≤ 0.35 ×")
+    return Line(row.what, row.unit, bench_start.PEER, theirs, row.value)
 
 
 def large_starts(ours: Tree, medium: int = 50, large: int = 100) -> Iterator[Line]:
     """Start each network once, after flannel with the same number of nodes."""
     bench_starts.warm_up(ours, ["weave", "calico"])
-    targets = {medium: {"weave": "≤ 3 ×"}, large: {"weave": "≤ 5 ×", "calico": "≤ 1.5 ×"}}
-    for nodes, networks in targets.items():
+    for nodes, networks in ((medium, ["weave"]), (large, ["weave", "calico"])):
         flannel_s = bench_starts.start(ours, "flannel", nodes).converged_s
-        for network, target in networks.items():
+        for network in networks:
             took_s = bench_starts.start(ours, network, nodes).converged_s
             what = f"Start of {nodes} nodes, {bench_starts.TITLES[network]}"
-            yield Line(what, "s", "flannel", flannel_s, took_s, target=target)
+            yield Line(what, "s", "flannel", flannel_s, took_s)
     yield Line(f"Start of {large} nodes, flannel", "s", MININET, _mininet_s(large), flannel_s)
 
 
@@ -113,14 +108,14 @@ def traffic(
         values = [getattr(run, field) for run in runs.get(name, ())]
         return statistics.median(values) if values and None not in values else None
 
-    for what, field, unit, peer, target in TRAFFIC:
+    for what, field, unit, peer in TRAFFIC:
         own, theirs = median("pure", field), median(peer, field)
         if own is None:
             left_out(what, "that program is not installed")
             continue
         if peers and theirs is None:
             left_out(f"the peer for {what}", "it needs nginx")
-        yield Line(what, unit, peer, theirs, own, median("compiled", field), target)
+        yield Line(what, unit, peer, theirs, own, median("compiled", field))
 
 
 def _compiled(stack: contextlib.ExitStack) -> Tree | None:

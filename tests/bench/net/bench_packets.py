@@ -14,6 +14,7 @@ import sys
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from tests.bench.cluster.bench_cluster import MANIFEST, curl, status_of
+from tests.bench.cluster.bench_growth import processor_s
 from tests.bench.net import linux_pods
 from tests.bench.rows import Row, show
 from tests.bench.trees import tree
@@ -28,6 +29,11 @@ if TYPE_CHECKING:
 SECONDS: Final = 2
 ROUNDS: Final = 3
 PING: Final = ("ping", "-c", "100", "-i", "0.01")
+# Where the report of each load generator has the number of requests, and their rate.
+REPORTS: Final = {
+    "wrk": (r"(\d+) requests in", r"Requests/sec: +([\d.]+)"),
+    "ab": (r"Complete requests: +(\d+)", r"Requests per second: +([\d.]+)"),
+}
 
 
 class Figures(NamedTuple):
@@ -37,7 +43,16 @@ class Figures(NamedTuple):
     requests: float | None
     with_header: float | None
     connections: float | None
+    connection_cpu_us: float | None
+    with_header_cpu_us: float | None
     ping_ms: float | None
+
+
+class Load(NamedTuple):
+    """The result of a load generator; None if it is not installed."""
+
+    per_s: float | None = None
+    cpu_us: float | None = None  # of the serving processes, per request
 
 
 TITLES: Final = (
@@ -45,6 +60,8 @@ TITLES: Final = (
     ("HTTP requests through a NodePort, `wrk -c16`", "/s"),
     ("… with another header, `-H 'X-Other: 1'`", "/s"),
     ("… with a new connection for each, `ab -c16`", "/s"),
+    ("CPU time per request with a new connection", "µs"),
+    ("CPU time per request with another header", "µs"),
     ("Ping latency between pods of two nodes, median", "ms"),
 )
 
@@ -59,22 +76,27 @@ def _output(*argv: str) -> str:
     return subprocess.run(argv, capture_output=True, text=True, check=True).stdout
 
 
-def _requests(
-    url: str, seconds: int, inside: Sequence[str] = ()
-) -> tuple[float | None, float | None, float | None]:
-    def wrk(*options: str) -> float | None:
-        if not shutil.which("wrk"):
-            return None
-        said = _output(*inside, "wrk", "-t1", "-c16", f"-d{seconds}s", *options, url)
-        assert "Non-2xx" not in said, said
-        return _number(r"Requests/sec: +([\d.]+)", said)
+def _load(command: Sequence[str], pids: Sequence[int], inside: Sequence[str]) -> Load:
+    """Run wrk or ab, and divide the CPU time of the processes ``pids`` by its requests."""
+    if not shutil.which(command[0]):
+        return Load()
+    before_s = sum(map(processor_s, pids))
+    report = _output(*inside, *command)
+    used_s = sum(map(processor_s, pids)) - before_s
+    assert "Non-2xx" not in report, report
+    count, rate = REPORTS[command[0]]
+    return Load(_number(rate, report), used_s * 1e6 / _number(count, report))
 
-    kept, with_header, new = wrk(), wrk("-H", "X-Other: 1"), None
-    if shutil.which("ab"):
-        said = _output(*inside, "ab", "-q", "-c16", f"-t{seconds}", url)
-        assert "Non-2xx" not in said, said
-        new = _number(r"Requests per second: +([\d.]+)", said)
-    return kept, with_header, new
+
+def _requests(
+    url: str, seconds: int, pids: Sequence[int], inside: Sequence[str] = ()
+) -> tuple[float | None, ...]:
+    """Return the fields of ``Figures`` from ``requests`` to ``with_header_cpu_us``."""
+    wrk = ("wrk", "-t1", "-c16", f"-d{seconds}s")
+    kept = _load((*wrk, url), pids, inside)
+    with_header = _load((*wrk, "-H", "X-Other: 1", url), pids, inside)
+    new = _load(("ab", "-q", "-c16", f"-t{seconds}", url), pids, inside)
+    return kept.per_s, with_header.per_s, new.per_s, new.cpu_us, with_header.cpu_us
 
 
 def _median_ms(pings: str) -> float:
@@ -91,28 +113,29 @@ def of_podwire(version: Tree, seconds: int = SECONDS) -> Figures:
         there = '--overrides={"spec": {"nodeName": "node-1"}}'
         podwire.kubectl("run", "client", "--image=busybox", there, "--", "sleep", "1000")
         podwire.kubectl("wait", "--for=condition=Ready", "pod/client")
-        url = f"http://{status_of(podwire)['nodes'][0]['underlay']}:30080/"
+        nodes = status_of(podwire)["nodes"]
+        url = f"http://{nodes[0]['underlay']}:30080/"
         wait_for("nginx answers", lambda: "Welcome" in curl(url))
         address = podwire.kubectl("get", "pods", "-lapp=web", "-o=jsonpath={..podIP}").out
         ping_ms = _median_ms(podwire.kubectl("exec", "client", "--", *PING, address).out)
-        requests = _requests(url, seconds)
+        requests = _requests(url, seconds, [node["pid"] for node in nodes])
     stream = podwire.run([sys.executable, "-m", version.benchmark("tcp"), str(seconds)]).out
     return Figures(_number(r"([\d,]+) Mbit/s", stream), *requests, ping_ms)
 
 
 def of_linux(pods: linux_pods.Pods) -> Figures:
     """The same between two real namespaces."""
-    ping_ms, requests = None, (None, None, None)
+    ping_ms, requests = None, (None,) * 5
     if shutil.which("ping"):
         ping_ms = _median_ms(_output(*pods.client, *PING, linux_pods.ADDRESSES[1]))
     if NGINX:
-        with pods.nginx() as url:
-            requests = _requests(url, SECONDS, pods.client)
+        with pods.nginx() as (url, pid):
+            requests = _requests(url, SECONDS, (pid, *pods.relay_pids), pods.client)
     return Figures(pods.tcp_mbit(SECONDS), *requests, ping_ms)
 
 
 def tcp_over_ipv6(version: Tree, seconds: int = SECONDS, rounds: int = ROUNDS) -> Row:
-    """Compare the medians of alternating runs; the target is 0.8 times the rate over IPv4."""
+    """Compare the medians of alternating runs over IPv6 and IPv4."""
     options = (str(seconds), "--networks", "flannel6,flannel", "--rounds", str(rounds))
     text = version.tools().run([sys.executable, "-m", version.benchmark("tcp"), *options]).out
 

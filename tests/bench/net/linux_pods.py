@@ -61,6 +61,7 @@ class Pods(NamedTuple):
 
     client: tuple[str, ...]
     server: tuple[str, ...]
+    relay_pids: tuple[int, ...] = ()
 
     def tcp_mbit(self, seconds: float) -> float:
         """The rate of one stream."""
@@ -71,14 +72,15 @@ class Pods(NamedTuple):
             return float(sink.stdout.readline())
 
     @contextlib.contextmanager
-    def nginx(self) -> Iterator[str]:
-        """The URL of a page."""
+    def nginx(self) -> Iterator[tuple[str, int]]:
+        """Yield the URL of a page, and the server's process ID."""
         with tempfile.TemporaryDirectory(prefix="pw-bench-") as folder:
             Path(folder, "index.html").write_bytes(bytes(PAGE_BYTES))
             Path(folder, "nginx.conf").write_text(NGINX.format(folder))
-            with _started(*self.server, nginx_answers.NGINX, "-c", f"{folder}/nginx.conf"):
+            command = (*self.server, nginx_answers.NGINX, "-c", f"{folder}/nginx.conf")
+            with _started(*command) as nginx:
                 wait_for("nginx listens", Path(folder, "pid").exists)
-                yield f"http://{ADDRESSES[1]}/"
+                yield f"http://{ADDRESSES[1]}/", nginx.pid
 
 
 @contextlib.contextmanager
@@ -113,17 +115,19 @@ def _pods(names: list[str]) -> Pods:
 def relayed() -> Iterator[Pods]:
     """Each pod has a tun device, and a process of ``udp_relay.py`` for a node."""
     with _namespaces(2) as names, contextlib.ExitStack() as stack:
+        pids = []
         for own, name in enumerate(names):
             device = f"pwb{os.getpid()}-{own}"
             program = (sys.executable, str(Path(__file__).with_name("udp_relay.py")))
             relay = stack.enter_context(_started(*program, device, RELAYS[own], RELAYS[1 - own]))
             relay.stdout.readline()
+            pids.append(relay.pid)
             _ip(
                 f"link set {device} netns {name}",
                 f"-n {name} addr add {ADDRESSES[own]}/16 dev {device}",
                 f"-n {name} link set {device} mtu {MTU} up",
             )
-        yield _pods(names)
+        yield _pods(names)._replace(relay_pids=tuple(pids))
 
 
 @contextlib.contextmanager

@@ -42,8 +42,6 @@ TITLES: Final = {
 SAMPLED_NODES: Final = 4
 # The smallest cluster that fills the caches of large ones.
 WARM_UP_NODES: Final = 6
-# The target for a start in racks, as a multiple of the start on one segment.
-RACKS_TARGET: Final = 1.5
 
 
 class Start(NamedTuple):
@@ -123,7 +121,7 @@ def rack_rows(
         pass  # compiles the modules that only routed clusters import
     pairs = [[start(version, network, nodes, each) for each in (racks, 0)] for _ in range(rounds)]
     routed, flat = zip(*pairs, strict=True)
-    what = f"Start of {nodes} nodes in {racks} racks, {network} (target: {RACKS_TARGET} ×)"
+    what = f"Start of {nodes} nodes in {racks} racks, {network}"
     figures: dict[str, Callable[[Start], float]] = {
         what: lambda each: each.converged_s,
         "… CPU time": lambda each: sum(each.cpu_s.values()),
