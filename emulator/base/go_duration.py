@@ -6,9 +6,12 @@ import re
 from typing import Final
 
 _SECOND_NS: Final = 10**9
-_UNITS_S: Final = {
-    "ns": 1e-9, "us": 1e-6, "µs": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0
+_UNITS_NS: Final = {
+    "ns": 1, "us": 1000, "µs": 1000, "ms": 10**6, "s": _SECOND_NS, "m": 60 * _SECOND_NS,
+    "h": 3600 * _SECOND_NS,
 }  # fmt: skip
+# A number and its unit, in syntax that a JSON Schema accepts too.
+TERM_PATTERN: Final = r"([0-9]+\.?[0-9]*|\.[0-9]+)(ns|us|µs|ms|s|m|h)"
 
 
 def format_duration(seconds: float, digits: int = 9) -> str:
@@ -32,13 +35,24 @@ def _decimal(number: int, places: int) -> str:
     return f"{integer}.{fraction:0{places}d}".rstrip("0") if fraction else str(integer)
 
 
+def duration_terms(text: str) -> list[tuple[str, int]] | None:
+    """Split a Go duration into decimal numbers and the signed nanoseconds of their units.
+
+    Return None if the text is invalid.
+    """
+    sign = -1 if text.startswith("-") else 1
+    rest = text[1:] if text.startswith(("+", "-")) else text
+    if rest == "0":
+        return []
+    terms = re.findall(TERM_PATTERN, rest)
+    if not terms or "".join(number + unit for number, unit in terms) != rest:
+        return None
+    return [(number, sign * _UNITS_NS[unit]) for number, unit in terms]
+
+
 def parse_duration_s(text: str) -> float | None:
     """Return a Go duration (``1h30m``, ``500ms``, ``0``) in seconds, or None if it is invalid."""
-    if text == "0":
-        return 0.0
-    sign = -1.0 if text.startswith("-") else 1.0
-    rest = text.lstrip("+-")
-    parts = re.findall(r"(\d+\.?\d*|\.\d+)(ns|us|µs|ms|s|m|h)", rest)
-    if not parts or "".join(number + unit for number, unit in parts) != rest:
+    terms = duration_terms(text)
+    if terms is None:
         return None
-    return sign * sum(float(number) * _UNITS_S[unit] for number, unit in parts)
+    return sum((float(number) * (unit_ns / _SECOND_NS) for number, unit_ns in terms), 0.0)

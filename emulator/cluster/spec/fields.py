@@ -11,6 +11,7 @@ from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.go_duration import TERM_PATTERN, parse_duration_s
 from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
 
 if TYPE_CHECKING:
@@ -23,7 +24,7 @@ TOP: Final = "cluster file"
 # The syntax of values, for editors; the parsers also check their ranges.
 IP_PATTERN: Final = r"[0-9]{1,3}(\.[0-9]{1,3}){3}"
 PREFIX_PATTERN: Final = rf"{IP_PATTERN}(/[0-9]+)?"
-_DURATION_PATTERN: Final = r"0|\+?(([0-9]+\.?[0-9]*|\.[0-9]+)(ns|us|µs|ms|s|m|h))+"
+_DURATION_PATTERN: Final = rf"0|\+?({TERM_PATTERN})+"
 _NO_LIMIT: Final = 1 << 63
 
 
@@ -121,7 +122,6 @@ class Fields:
         self.declare(name, minimum=0, maximum=0)
         if name not in self:
             return default
-        from podwire.emulator.base.go_duration import parse_duration_s
 
         seconds = parse_duration_s(str(value))
         if seconds is None or seconds < low:

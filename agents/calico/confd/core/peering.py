@@ -7,7 +7,6 @@ template.
 from __future__ import annotations
 
 import functools
-import re
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, Final
 
@@ -17,6 +16,7 @@ from podwire.agents.calico.resources.selector import parse_selector
 from podwire.agents.calico.resources.validation.bgp import split_peer
 from podwire.agents.calico.resources.validation.fields import parse_as
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.go_duration import parse_duration_s
 from podwire.emulator.net.addr import format_ip, ip_version
 
 if TYPE_CHECKING:
@@ -29,7 +29,6 @@ MAX_MESH: Final = 1024
 MESH: Final = "Mesh"
 GLOBAL: Final = "Global"
 NODE: Final = "Node"
-_UNITS: Final = {"h": 3600.0, "m": 60.0, "s": 1.0, "ms": 1e-3, "us": 1e-6, "µs": 1e-6, "ns": 1e-9}
 
 
 @dataclass(frozen=True, slots=True)
@@ -289,7 +288,7 @@ def seconds(value: Any) -> int | None:
     """Parse a Go duration into whole seconds; None if absent, UsageError if invalid."""
     if not value:
         return None
-    parts = re.findall(r"(\d+(?:\.\d+)?)(h|ms|us|µs|ns|m|s)", str(value))
-    if not parts or "".join(number + unit for number, unit in parts) != str(value):
+    found = parse_duration_s(str(value))
+    if found is None or found < 0:
         raise UsageError(f"{value!r} is not a duration such as 120s")
-    return int(sum(float(number) * _UNITS[unit] for number, unit in parts))
+    return int(found)

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.agents.calico.resources.net import read_ip
 from podwire.agents.calico.resources.validation.fields import parse_as
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.go_duration import parse_duration_s
 
 if TYPE_CHECKING:
     from podwire.agents.calico.resources.kinds import Resource
@@ -20,7 +21,6 @@ if TYPE_CHECKING:
 _IP_PORT_V4: Final = re.compile(r"(\d+\.\d+\.\d+\.\d+):(\d+)")
 _IP_PORT_V6: Final = re.compile(r"\[([0-9a-fA-F:.]+)\]:(\d+)")
 _COMMUNITY: Final = re.compile(r"(\d+):(\d+)(?::(\d+))?")
-_DURATION: Final = re.compile(r"(\d+(\.\d+)?(h|ms|us|µs|ns|m|s))+")
 _INTERFACE: Final = re.compile(r"[a-zA-Z0-9_.*-]{1,15}")
 _LOG_LEVELS: Final = ("Trace", "Debug", "Info", "Warning", "Error", "Fatal")
 _OPERATORS: Final = ("Equal", "In", "NotEqual", "NotIn")
@@ -228,5 +228,6 @@ def _community(name: str, value: object, fields: Fields) -> None:
 
 
 def _duration(name: str, value: object, fields: Fields) -> None:
-    if value is not None and not _DURATION.fullmatch(str(value)):
+    seconds = parse_duration_s(value) if isinstance(value, str) else None
+    if value is not None and (seconds is None or seconds < 0):
         fields.bad(name, "must be a duration like 120s", value)

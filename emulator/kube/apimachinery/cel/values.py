@@ -7,12 +7,9 @@ import re
 from fractions import Fraction
 from typing import Any, Final, NamedTuple
 
+from podwire.emulator.base.go_duration import duration_terms
+
 SECOND: Final = 1_000_000_000
-_UNITS: Final = {
-    "h": 3600 * SECOND, "m": 60 * SECOND, "s": SECOND, "ms": 1_000_000, "us": 1000, "µs": 1000,
-    "ns": 1,
-}  # fmt: skip
-_PART: Final = re.compile(r"(\d+(?:\.\d*)?|\.\d+)(h|ms|m|s|us|µs|ns)", re.A)
 _TIME: Final = re.compile(
     r"(\d{4}-\d\d-\d\d)[Tt](\d\d:\d\d:\d\d)(?:\.(\d{1,9})\d*)?([Zz]|[+-]\d\d:\d\d)", re.A
 )
@@ -113,19 +110,11 @@ def equal(a: Any, b: Any) -> bool:
 
 def parse_duration(text: str) -> Duration:
     """``1h30m``, ``-1.5s``, ``0``; ValueError for anything else."""
-    sign, body = (-1, text[1:]) if text[:1] == "-" else (1, text.removeprefix("+"))
-    if body == "0":
-        return Duration(0)
-    total, at = Fraction(0), 0
-    while at < len(body):
-        part = _PART.match(body, at)
-        if part is None:
-            break
-        total += Fraction(part[1] if part[1][0] != "." else f"0{part[1]}") * _UNITS[part[2]]
-        at = part.end()
-    if not body or at < len(body) or not is_int64(int(total)):
+    terms = duration_terms(text)
+    total_ns = int(sum(Fraction(number) * unit_ns for number, unit_ns in terms or ()))
+    if terms is None or not is_int64(abs(total_ns)):
         raise ValueError(f'time: invalid duration "{text}"')
-    return Duration(sign * int(total))
+    return Duration(total_ns)
 
 
 def format_duration(value: int) -> str:
