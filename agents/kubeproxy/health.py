@@ -22,6 +22,7 @@ from podwire.agents.kubeproxy.core.health import (
 )
 from podwire.agents.kubeproxy.core.model import NO_BACKENDS
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.base.http_head import END_OF_HEAD, split_message
 
 if TYPE_CHECKING:
     import logging
@@ -131,9 +132,8 @@ class HealthServers:
                 async with asyncio.timeout(REQUEST_S):
                     request = b""
                     with contextlib.suppress(asyncio.LimitOverrunError):
-                        request = await reader.readuntil(b"\r\n\r\n")
-                    words = request.decode("latin-1").split(" ", 2)
-                    writer.write(respond(words[1] if len(words) > 1 else ""))
+                        request = await reader.readuntil(END_OF_HEAD)
+                    writer.write(respond(split_message(request)[0].target))
                     await writer.drain()
             writer.close()
 

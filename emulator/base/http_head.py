@@ -15,7 +15,7 @@ _STATUS_LINE: Final = re.compile(r"HTTP/(\d\.\d) (\d{3})(?: (.*))?$")
 class Head(NamedTuple):
     """A parsed head; ``lines`` are as received, without line ends.
 
-    ``status`` is 0 unless the first line is a valid status line.
+    ``status`` is 0 and ``version`` is empty unless the first line is a valid status line.
     """
 
     status: int

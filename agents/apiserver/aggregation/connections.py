@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 from urllib.parse import urlsplit
 
 from podwire.agents.apiserver.proxy.httpproxy import service_endpoint
+from podwire.emulator.base.http_head import split_message
 from podwire.emulator.kube.apimachinery.kinds.apiregistration.apiservice import HTTPS_PORT
 from podwire.emulator.kube.apimachinery.objects import dig
 from podwire.emulator.kube.apimachinery.status import StatusError
@@ -107,10 +108,10 @@ class _ResponseReader(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         self._received += data
-        head, end, body = self._received.partition(b"\r\n\r\n")
-        if not end or self.complete.done():
+        head, body = split_message(self._received)
+        if body is None or self.complete.done():
             return
-        if head.split(maxsplit=2)[1] == b"101":
+        if head.status == 101:
             self.complete.set_result(None)
         elif body:
             reason = body[:MAX_REASON_BYTES].decode("utf-8", "replace")

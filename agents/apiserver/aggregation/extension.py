@@ -18,6 +18,7 @@ from podwire.agents.apiserver.config import UserInfo
 from podwire.agents.apiserver.protocol.streaming import reject_foreign_origin
 from podwire.agents.apiserver.proxy import httpproxy
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.base.http_head import END_OF_HEAD, split_message
 from podwire.emulator.base.tls.webhooks import trusting, why_not_trusted
 from podwire.emulator.kube.apimachinery.kinds.apiregistration.apiservice import HTTPS_PORT
 from podwire.emulator.kube.apimachinery.status import StatusError
@@ -140,10 +141,12 @@ class Extensions:
             lines += [f"{name}: {value}" for name, value in headers if name.lower() != "host"]
             writer.write("\r\n".join([*lines, "", ""]).encode("utf-8", "surrogateescape"))
             try:
-                head = await reader.readuntil(b"\r\n\r\n")
+                head = await reader.readuntil(END_OF_HEAD)
             except (asyncio.IncompleteReadError, asyncio.LimitOverrunError):
                 raise ConnectionError("EOF") from None
-            status = int(head.split(maxsplit=2)[1])
+            status = split_message(head)[0].status
+            if not status:
+                raise ConnectionError("malformed HTTP response")
             if status != 101:
                 # What comes next on this connection would have no user: so it is not shared.
                 text = await reader.read(MAX_HEAD_BYTES)

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 import dns.rcode
 
+from podwire.emulator.base.http_head import split_message
 from podwire.emulator.userland.dns.core.lookup import LookupFailedError, addresses, candidates
 from podwire.emulator.userland.dns.core.rdata import CNAME
 from podwire.emulator.userland.dns.core.resolv_conf import parse_resolv_conf
@@ -26,6 +27,8 @@ if TYPE_CHECKING:
 # How much of a response is read, and for how long; a stream never ends.
 MAX_BODY_BYTES: Final = 256 * 1024
 BODY_TIMEOUT_S: Final = 0.5
+# A longer Content-Length exceeds every body that is read.
+MAX_LENGTH_DIGITS: Final = 18
 _STATUS_LINE: Final = re.compile(rb"HTTP/\d(?:\.\d)? (\d{3})([ -~]{0,64})")
 
 
@@ -116,7 +119,7 @@ async def request(
                 writer.write(head)
                 line = await reader.readline()
                 deadline.reschedule(None)
-                is_reset = _STATUS_LINE.match(line) is not None and await _is_reset(reader)
+                is_reset = _STATUS_LINE.match(line) is not None and await _is_reset(reader, line)
     except TimeoutError:
         return _failure("timeout", f"no HTTP response within {timeout_s:g} s")
     except ssl.SSLCertVerificationError as error:
@@ -142,7 +145,7 @@ async def request(
     return {"result": "http-error" if status >= 500 else "ok", "text": text, "status": status}
 
 
-async def _is_reset(reader: asyncio.StreamReader) -> bool:
+async def _is_reset(reader: asyncio.StreamReader, status_line: bytes) -> bool:
     """Read the start of a response, and return whether a reset ends it before its stated length."""
     data = b""
     try:
@@ -150,9 +153,9 @@ async def _is_reset(reader: asyncio.StreamReader) -> bool:
             while len(data) < MAX_BODY_BYTES and (more := await reader.read(MAX_BODY_BYTES)):
                 data += more
     except OSError as error:  # includes the timeout
-        head, _, body = data.partition(b"\r\n\r\n")
-        length = re.search(rb"(?im)^content-length: *(\d{1,18})", head)
-        is_short = length is not None and len(body) < int(length[1])
+        head, body = split_message(status_line + data)
+        length = head.get("Content-Length")[:MAX_LENGTH_DIGITS]
+        is_short = length.isdecimal() and len(body or b"") < int(length)
         return is_short and isinstance(error, ConnectionResetError)
     return False
 

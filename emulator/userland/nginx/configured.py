@@ -37,10 +37,10 @@ if TYPE_CHECKING:
     import ssl
     from collections.abc import AsyncIterator, Mapping
 
+    from podwire.emulator.base.http_head import Head
     from podwire.emulator.userland.nginx.core.config import Server
     from podwire.emulator.userland.nginx.core.request_head import RequestHead
     from podwire.emulator.userland.nginx.core.visit import Visit
-    from podwire.emulator.userland.shell.http import Head
     from podwire.emulator.userland.workloads.context import ByteSink, ContainerContext
 
 # A request's body is kept in memory until a server has answered; nginx would use a file.

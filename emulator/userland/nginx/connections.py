@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Final, cast
 from aiohttp import web
 from multidict import CIMultiDict
 
+from podwire.emulator.base.http_head import END_OF_HEAD
 from podwire.emulator.net.aio.stack_http import KEEPALIVE_S, ExactResponse
 from podwire.emulator.userland.nginx.core.request_head import (
     MAX_HEAD_BYTES,
@@ -34,7 +35,6 @@ if TYPE_CHECKING:
 MAX_WRITE_BYTES: Final = 32 * 1024
 # Pipelined requests that aiohttp gets one by one when it takes over.
 MAX_SEPARATE_HEADS: Final = 16
-_END_OF_HEAD: Final = b"\r\n\r\n"
 
 
 def head_of(request: web.BaseRequest) -> RequestHead:
@@ -197,9 +197,9 @@ class _Connection(asyncio.Protocol):
         self._transport.set_protocol(protocol)
         protocol.connection_made(self._transport)
         # aiohttp's parser discards the valid requests of a read that also contains an error.
-        *heads, rest = data.split(_END_OF_HEAD, MAX_SEPARATE_HEADS)
+        *heads, rest = data.split(END_OF_HEAD, MAX_SEPARATE_HEADS)
         for head in heads:
-            protocol.data_received(head + _END_OF_HEAD)
+            protocol.data_received(head + END_OF_HEAD)
         if rest:
             protocol.data_received(rest)
 

@@ -9,6 +9,7 @@ import re
 from typing import TYPE_CHECKING, NamedTuple
 from urllib.parse import quote, urlsplit
 
+from podwire.emulator.base.http_head import Head
 from podwire.emulator.net.addr import bracketed
 from podwire.emulator.net.aio.happy_eyeballs import connect_first
 from podwire.emulator.userland.shell.context import whole_number
@@ -72,20 +73,6 @@ class Url(NamedTuple):
         usual = 443 if self.scheme == "https" else 80
         host = bracketed(self.host.partition("%")[0] if ":" in self.host else self.host)
         return host if self.port == usual else f"{host}:{self.port}"
-
-
-class Head(NamedTuple):
-    """Status line and headers of a response; ``lines`` are as received, without line ends."""
-
-    status: int
-    reason: str
-    version: str
-    headers: tuple[tuple[str, str], ...]
-    lines: tuple[str, ...]
-
-    def get(self, name: str) -> str:
-        """The value of the first header with this name, or ""."""
-        return next((value for key, value in self.headers if key.lower() == name.lower()), "")
 
 
 class Exchange:
@@ -190,8 +177,7 @@ class Exchange:
         first = await self._line()
         if not first:
             raise EmptyReplyError
-        match = re.match(r"HTTP/(\d\.\d) (\d{3})(?: (.*))?$", first)
-        if match is None:
+        if not Head.parse([first]).version:
             raise BadReplyError(first[:80])
         lines, size = [first], len(first)
         while line := await self._line():
@@ -199,11 +185,7 @@ class Exchange:
             size += len(line)
             if size > MAX_HEAD_BYTES:
                 raise BadReplyError("head too large")
-        headers = []
-        for line in lines[1:]:
-            name, _, value = line.partition(":")
-            headers.append((name, value.strip()))
-        return Head(int(match[2]), match[3] or "", match[1], tuple(headers), tuple(lines))
+        return Head.parse(lines)
 
     async def _line(self) -> str:
         assert self._reader is not None

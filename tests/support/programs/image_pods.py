@@ -12,12 +12,14 @@ from typing import TYPE_CHECKING, Any, cast
 from podwire.emulator.userland.images.table import default_registry
 from podwire.emulator.userland.shell.context import Buffer
 from podwire.emulator.userland.shell.files import MemoryFiles
-from podwire.emulator.userland.shell.http import Exchange, Head
+from podwire.emulator.userland.shell.http import Exchange
 from podwire.emulator.userland.workloads.context import ContainerContext
 from tests.support.net.bridged_pods import LIMIT_S, BridgedPods, play
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine
+
+    from podwire.emulator.base.http_head import Head
 
 
 class ImagePod:

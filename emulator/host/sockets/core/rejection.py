@@ -10,6 +10,7 @@ from typing import Final
 
 import msgpack
 
+from podwire.emulator.base.http_head import END_OF_HEAD
 from podwire.etcd.core.errors import Code
 from podwire.etcd.core.grpc import status_only
 from podwire.etcd.core.http2.frames import (
@@ -65,7 +66,7 @@ class Rejection:
             self._received = received[len(PREFACE) :]
             return frame(SETTINGS, 0, 0) + self._reject_calls()
         if _HTTP.match(received):
-            if b"\r\n\r\n" not in received:
+            if END_OF_HEAD not in received:
                 return b""
             response = self._http()
         elif received.startswith(_BGP_MARKER):

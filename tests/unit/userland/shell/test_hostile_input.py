@@ -9,12 +9,13 @@ import tarfile
 import pytest
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.http_head import Head
 from podwire.emulator.net.addr import parse_ip
 from podwire.emulator.net.stack.sock.tcp import MIN_MSS, Endpoint
 from podwire.emulator.userland.shell.commands.http.curl_options import parse_options as curl_options
 from podwire.emulator.userland.shell.commands.net.ping import parse_options as ping_options
 from podwire.emulator.userland.shell.context import MAX_EXPANSION_BYTES
-from podwire.emulator.userland.shell.http import BadReplyError, Exchange, Head
+from podwire.emulator.userland.shell.http import BadReplyError, Exchange
 from podwire.emulator.userland.shell.language.parse import parse
 from podwire.emulator.userland.shell.run import run_command
 from podwire.emulator.userland.workloads.web_site import byte_range, path_of

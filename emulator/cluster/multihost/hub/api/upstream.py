@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 from yarl import URL
 
 from podwire.agents.apiserver.config import HUB_PATH
+from podwire.emulator.base.http_head import END_OF_HEAD, split_message
 from podwire.emulator.cluster.multihost.hub.api.replica import Replica
 from podwire.emulator.kube.client.hub_frames import (
     MAX_CALLS,
@@ -64,11 +65,11 @@ class Upstream:
                 f"Authorization: Bearer {config.token}\r\n\r\n".encode()
             )
             try:
-                head = await reader.readuntil(b"\r\n\r\n")
+                head = await reader.readuntil(END_OF_HEAD)
             except (EOFError, asyncio.LimitOverrunError):
                 raise ConnectionResetError("no response to the hub's request") from None
             if head != UPGRADED:
-                raise PermissionError(head.partition(b"\r\n")[0].decode(errors="replace"))
+                raise PermissionError(split_message(head)[0].lines[0])
         except BaseException:
             writer.transport.abort()
             raise

@@ -57,7 +57,7 @@ from podwire.emulator.userland.shell.options import not_emulated
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from podwire.emulator.userland.shell.http import Head
+    from podwire.emulator.base.http_head import Head
 
 _OTHER_SCHEMES: Final = (
     *("dict", "file", "ftp", "ftps", "gopher", "gophers", "imap", "imaps", "ldap", "ldaps"),

@@ -18,7 +18,7 @@ from podwire.emulator.userland.shell.names import ResolveError, resolve
 from podwire.emulator.userland.shell.options import Syntax
 
 if TYPE_CHECKING:
-    from podwire.emulator.userland.shell.http import Head
+    from podwire.emulator.base.http_head import Head
 
 INTERVAL_S: Final = 1.0
 TIMEOUT_S: Final = 30.0

@@ -26,9 +26,9 @@ from podwire.emulator.userland.shell.names import (
 )
 
 if TYPE_CHECKING:
+    from podwire.emulator.base.http_head import Head
     from podwire.emulator.userland.shell.commands.http.wget_options import Options
     from podwire.emulator.userland.shell.context import ShellContext
-    from podwire.emulator.userland.shell.http import Head
 
 
 async def busybox_wget(ctx: ShellContext, options: Options, text: str) -> int:

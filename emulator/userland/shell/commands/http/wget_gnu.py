@@ -26,9 +26,9 @@ from podwire.emulator.userland.shell.names import ResolveError, resolve_all
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from podwire.emulator.base.http_head import Head
     from podwire.emulator.userland.shell.commands.http.wget_options import Options
     from podwire.emulator.userland.shell.context import ShellContext
-    from podwire.emulator.userland.shell.http import Head
 
 _DOTS_PER_LINE_BYTES = 50 * 1024
 _TIMED_OUT = "Connection timed out"

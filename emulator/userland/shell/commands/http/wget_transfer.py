@@ -19,9 +19,9 @@ from podwire.emulator.userland.shell.http import (
 from podwire.emulator.userland.shell.options import not_emulated
 
 if TYPE_CHECKING:
+    from podwire.emulator.base.http_head import Head
     from podwire.emulator.userland.shell.commands.http.wget_options import Options
     from podwire.emulator.userland.shell.context import ShellContext
-    from podwire.emulator.userland.shell.http import Head
 
 MAX_REDIRECTS = 20
 GNU_TIMEOUT_S = 900.0
