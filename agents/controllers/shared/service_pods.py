@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from podwire.agents.controllers.shared.core.backends import SeenPods, is_headless, wants_zone_shares
 from podwire.agents.controllers.shared.core.pods import is_ready
+from podwire.emulator.kube.apimachinery.labels import has_labels
 from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.meta import key_of, labels_of
 from podwire.emulator.kube.client.resource import PODS, SERVICES
@@ -74,7 +75,7 @@ class ServicePods:
         for pod in addressed:
             for value in by_label(pod):
                 for service in self._services.lister.by_index(SELECTOR_INDEX, value):
-                    if service["spec"]["selector"].items() <= labels_of(pod).items():
+                    if _selects(service, pod):
                         self._on_change(key_of(service), name_of(pod))
                         self._queue.add(key_of(service))
 
@@ -90,26 +91,28 @@ class ServicePods:
         """The pods a Service selects; none for one without a selector."""
         if service is None or not (values := by_selector(service)):
             return []
-        selector = service["spec"]["selector"].items()
         pods = self._pods.lister.by_index(LABEL_INDEX, values[0])
-        if len(selector) == 1:
+        if len(service["spec"]["selector"]) == 1:
             return pods
-        return [pod for pod in pods if selector <= labels_of(pod).items()]
+        return [pod for pod in pods if _selects(service, pod)]
 
     def among(self, service: Object, names: Iterable[str]) -> list[Object]:
         """Those of the pods with these names that a Service selects."""
-        selector, namespace = service["spec"]["selector"].items(), namespace_of(service)
+        namespace = namespace_of(service)
         pods = (self._pods.lister.get(namespace, name) for name in names)
-        return [pod for pod in pods if pod is not None and selector <= labels_of(pod).items()]
+        return [pod for pod in pods if pod is not None and _selects(service, pod)]
 
     def are_ready(self, key: str) -> bool:
         """Whether all pods behind a Service are ready."""
         service = self.service(key)
         if service is None or not (values := by_selector(service)):
             return True
-        selector = service["spec"]["selector"].items()
         others = self._pods.lister.in_index(UNREADY_INDEX, values[0])
-        return not any(selector <= labels_of(pod).items() for pod in others)
+        return not any(_selects(service, pod) for pod in others)
+
+
+def _selects(service: Object, pod: Object) -> bool:
+    return has_labels(labels_of(pod), service["spec"]["selector"])
 
 
 def by_selector(service: Object) -> tuple[str, ...]:

@@ -11,6 +11,7 @@ import functools
 import itertools
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from podwire.emulator.kube.apimachinery.labels import service_selects
 from podwire.emulator.net.faults import (
     MACHINE,
     POD,
@@ -58,8 +59,7 @@ def matches(
     if target.kind == SELECTOR:
         return _parse_selector(target.name).matches(pod_labels)
     if target.kind == SERVICE:
-        selector = selector_of(target) or {}
-        return bool(selector) and selector.items() <= pod_labels.items()
+        return service_selects(selector_of(target), pod_labels)
     for owner in meta.get("ownerReferences") or ():
         kind, name = owner["kind"].lower(), owner["name"]
         # A Deployment names its ReplicaSets NAME-HASH.

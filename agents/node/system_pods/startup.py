@@ -7,6 +7,7 @@ import contextlib
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.node.system_pods.manifests import INSTALLED, SYSTEM_NAMESPACE
+from podwire.emulator.kube.apimachinery.labels import has_labels
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kube.client.meta import labels_of
 from podwire.emulator.kube.client.resource import DAEMONSETS, NAMESPACES, NODES
@@ -93,4 +94,4 @@ async def _is_expected(pod: SystemPod, config: NodeConfig, servers: ServerNetwor
         except (ApiError, ApiUnreachableError) as error:
             return not (isinstance(error, ApiError) and error.is_not_found)
     selector = found["spec"]["template"]["spec"].get("nodeSelector") or {}
-    return all(labels.get(key) == value for key, value in selector.items())
+    return has_labels(labels, selector)

@@ -194,6 +194,28 @@ def _value(key: str, text: str) -> str:
 
 
 _OBJECT_OPERATORS = {"In": "in", "NotIn": "notin", "Exists": "exists", "DoesNotExist": "!"}
+_NODE_OPERATORS = {**_OBJECT_OPERATORS, "Gt": "gt", "Lt": "lt"}
+
+
+def has_labels(labels: Mapping[str, str], wanted: Mapping[str, str]) -> bool:
+    """Whether ``labels`` include all ``wanted`` ones, as a pod's ``nodeSelector`` requires."""
+    return wanted.items() <= labels.items()
+
+
+def service_selects(selector: Mapping[str, str] | None, labels: Mapping[str, str] | None) -> bool:
+    """Whether a Service's selector matches the labels; an empty selector matches nothing."""
+    if not selector or not labels:
+        return False
+    return has_labels(labels, selector)
+
+
+def matches_node_expression(expression: Mapping[str, Any], labels: Mapping[str, str]) -> bool:
+    """Whether the labels satisfy an expression of a node selector; an invalid one never does."""
+    operator = _NODE_OPERATORS.get(expression.get("operator", ""))
+    values = tuple(expression.get("values") or ())
+    if operator is None or (operator in ("gt", "lt") and not values):
+        return False
+    return Requirement(expression.get("key", ""), operator, values).matches(labels)
 
 
 def from_label_selector(selector: Any) -> Selector | None:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from podwire.emulator.kube.apimachinery.labels import has_labels, matches_node_expression
 from podwire.emulator.kube.apimachinery.objects import name_of
 from podwire.emulator.kube.client.meta import labels_of
 
@@ -59,7 +60,7 @@ def untolerated_taint(
 def matches_node_affinity(pod_spec: Mapping[str, Any], node: Mapping[str, Any]) -> bool:
     """``nodeSelector`` and the required node affinity, both."""
     selector = pod_spec.get("nodeSelector")
-    if selector and not selector.items() <= labels_of(node).items():
+    if selector and not has_labels(labels_of(node), selector):
         return False
     required = ((pod_spec.get("affinity") or {}).get("nodeAffinity") or {}).get(
         "requiredDuringSchedulingIgnoredDuringExecution"
@@ -84,32 +85,6 @@ def matches_term(term: Mapping[str, Any], node: Mapping[str, Any]) -> bool:
     fields = term.get("matchFields") or ()
     if not expressions and not fields:
         return False
-    return all(_requirement(e, labels_of(node)) for e in expressions) and all(
-        _requirement(f, {"metadata.name": name_of(node)}) for f in fields
+    return all(matches_node_expression(e, labels_of(node)) for e in expressions) and all(
+        matches_node_expression(f, {"metadata.name": name_of(node)}) for f in fields
     )
-
-
-def _requirement(expression: Mapping[str, Any], labels: Mapping[str, str]) -> bool:
-    value = labels.get(expression.get("key", ""))
-    values = expression.get("values") or []
-    match expression.get("operator"):
-        case "In":
-            return value is not None and value in values
-        case "NotIn":
-            return value is None or value not in values
-        case "Exists":
-            return value is not None
-        case "DoesNotExist":
-            return value is None
-        case "Gt" | "Lt" as operator:
-            return _compare(value, operator, values)
-        case _:
-            return False
-
-
-def _compare(value: str | None, operator: str, values: Sequence[str]) -> bool:
-    try:
-        left, right = int(value or ""), int(values[0])
-    except (ValueError, IndexError):
-        return False
-    return left > right if operator == "Gt" else left < right

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from podwire.emulator.kube.apimachinery.labels import has_labels
 from podwire.emulator.kube.apimachinery.objects import namespace_of
 from podwire.emulator.kube.client.meta import join_key, key_of, labels_of
 
@@ -49,8 +50,7 @@ class Lister:
             return found
         if callable(selector):
             return [obj for obj in found if selector(labels_of(obj))]
-        wanted = selector.items()
-        return [obj for obj in found if wanted <= labels_of(obj).items()]
+        return [obj for obj in found if has_labels(labels_of(obj), selector)]
 
     def by_index(self, index: str, value: str) -> Objects:
         """Objects for which the index function gave ``value``, in order of arrival."""

@@ -10,6 +10,7 @@ from podwire.agents import networks
 from podwire.agents.networkpolicy.core.flows import End, Flow
 from podwire.emulator.diagnosis.core.objects import external_addresses, label
 from podwire.emulator.diagnosis.core.policies.drops import is_allowed, why_denied
+from podwire.emulator.kube.apimachinery.labels import service_selects
 from podwire.emulator.kube.apimachinery.objects import dig, namespace_of
 from podwire.emulator.kube.client.meta import key_of, parse_time, pod_ips
 from podwire.emulator.net.addr import bracketed, format_ip
@@ -136,8 +137,7 @@ class _Past:
             spec = service["spec"]
             return (
                 namespace_of(service) == end.namespace
-                and bool(spec.get("selector"))
-                and spec["selector"].items() <= end.labels.items()
+                and service_selects(spec.get("selector"), end.labels)
                 and any(each.get("targetPort") == end.port for each in spec.get("ports") or ())
             )
 

@@ -7,6 +7,7 @@ import contextlib
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.kube.apimachinery.labels import service_selects
 from podwire.emulator.kube.client.resource import PODS, SERVICES
 from podwire.emulator.net.faults import DNS
 from podwire.emulator.testing.search.core.steps import STOPS, Step
@@ -99,9 +100,11 @@ class Recovery:
                 pod = await self._until_back(namespace, name)
                 for service in services if pod is not None else ():
                     assert pod is not None
-                    selector = (service["spec"].get("selector") or {}).items()
-                    labels = (pod["metadata"].get("labels") or {}).items()
-                    if key_of(service)[0] == namespace and selector and selector <= labels:
+                    selector, labels = (
+                        service["spec"].get("selector"),
+                        pod["metadata"].get("labels"),
+                    )
+                    if key_of(service)[0] == namespace and service_selects(selector, labels):
                         address = pod["status"]["podIP"]
                         machines = self._cluster._machines
                         await until_served(client, machines, *key_of(service), address)

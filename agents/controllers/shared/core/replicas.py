@@ -15,6 +15,7 @@ from podwire.agents.controllers.shared.core.pods import (
     deletion_order,
     is_active,
 )
+from podwire.emulator.kube.apimachinery.labels import has_labels
 from podwire.emulator.kube.client.meta import format_time, labels_of
 
 if TYPE_CHECKING:
@@ -65,9 +66,7 @@ def replicaset_status(
     active = [pod for pod in pods if is_active(pod)]
     waits = [available_in_s(pod, min_ready_s, now) for pod in active]
     counts = {
-        "fullyLabeledReplicas": sum(
-            template_labels.items() <= labels_of(pod).items() for pod in active
-        ),
+        "fullyLabeledReplicas": sum(has_labels(labels_of(pod), template_labels) for pod in active),
         "readyReplicas": sum(wait is not None for wait in waits),
         "availableReplicas": sum(wait == 0.0 for wait in waits),
     }
