@@ -354,4 +354,13 @@ LATER: Final = (
     ("emulator.testing.capturing", "emulator.testing.captures"),
     ("emulator.testing.recording", "emulator.testing.node_captures"),
     ("emulator.kube.client.backoff", "emulator.base.backoff"),
+    ("emulator.cluster.multihost.core.roster", "emulator.cluster.spec.roster"),
+    ("emulator.cluster.multihost.plans", "emulator.cluster.state.roster_file"),
+    ("emulator.cluster.multihost.hub.relays", "emulator.cluster.components.hub_relays"),
+    ("emulator.cluster.multihost.hub.addresses", "emulator.cluster.components.hub_addresses"),
+    ("emulator.cluster.supervisor.watched_process", "emulator.host.watched_process"),
+    ("emulator.cluster.client.convergence", "emulator.cluster.supervisor.convergence"),
+    ("emulator.cluster.supervisor.launch", "emulator.cluster.launch"),
+    ("emulator.cluster.components.table", "emulator.cluster.component_table"),
+    ("emulator.cluster.client.pod_names", "emulator.kube.client.pod_references"),
 )

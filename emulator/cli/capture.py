@@ -15,11 +15,11 @@ from podwire.emulator.cli.running_cluster import (
     node_socket,
     run_async,
 )
-from podwire.emulator.cluster.client.pod_names import find_pod
 from podwire.emulator.cluster.client.status import check_api_server
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.errors import ApiError
+from podwire.emulator.kube.client.pod_references import find_pod
 from podwire.emulator.kube.client.resource import PODS
 from podwire.emulator.kube.client.rest import RestClient
 

@@ -59,9 +59,9 @@ def _find_pod(cluster: str, name: str, namespace: str) -> str:
     # Imported for such names alone, as programs are to start quickly.
     import asyncio
 
-    from podwire.emulator.cluster.client.pod_names import find_pod
     from podwire.emulator.cluster.client.status import check_api_server, fetch_status
     from podwire.emulator.kube.client.config import KubeConfig
+    from podwire.emulator.kube.client.pod_references import find_pod
     from podwire.emulator.kube.client.rest import RestClient
 
     async def ask() -> str:

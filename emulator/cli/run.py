@@ -19,7 +19,7 @@ from podwire.emulator.cluster.client.program_pods import (
     service_for,
 )
 from podwire.emulator.cluster.client.status import check_api_server, fetch_status
-from podwire.emulator.cluster.multihost.core.roster import MACHINE_LABEL
+from podwire.emulator.cluster.spec.roster import MACHINE_LABEL
 from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kube.client.resource import PODS, SERVICES

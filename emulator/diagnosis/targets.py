@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from urllib.parse import quote, urlsplit
 
 from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.emulator.cluster.client.pod_names import find_pod, kind_called
 from podwire.emulator.cluster.client.status import machines_of
 from podwire.emulator.cluster.faults.targets import laptop_hint
 from podwire.emulator.diagnosis.core.attempt import Client, Destination
@@ -18,6 +17,7 @@ from podwire.emulator.kube.apimachinery.labels import format_label_selector, for
 from podwire.emulator.kube.apimachinery.names import port_name
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.meta import pod_ips, service_versions
+from podwire.emulator.kube.client.pod_references import find_pod, kind_called
 from podwire.emulator.kube.client.resource import (
     DEPLOYMENTS,
     ENDPOINTSLICES,

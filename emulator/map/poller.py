@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.base.commands import suggesting_for
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.client.status import machines_of
-from podwire.emulator.cluster.supervisor.watched_process import is_suspended
 from podwire.emulator.diagnosis.core import causes
 from podwire.emulator.diagnosis.gather import evidence_of, why_down
+from podwire.emulator.host.watched_process import is_suspended
 from podwire.emulator.map.core import pace
 from podwire.emulator.map.core.frame import Observation
 from podwire.emulator.map.core.last_known import with_last_known, without_objects

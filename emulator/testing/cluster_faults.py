@@ -7,10 +7,10 @@ import warnings
 from typing import TYPE_CHECKING
 
 from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.emulator.cluster.client.pod_names import locate_pod
 from podwire.emulator.cluster.faults.checks import check_impairment, ineffective_setting
 from podwire.emulator.diagnosis.lasting_findings import settled_findings
 from podwire.emulator.diagnosis.matrix import trace_matrix
+from podwire.emulator.kube.client.pod_references import locate_pod
 from podwire.emulator.net.fault_settings import impairment_of, parse_setting
 from podwire.emulator.net.faults import CRASH, HANG, POWEROFF, SLOW, Impairment
 from podwire.emulator.testing.blocks import (

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.printable import printable
-from podwire.emulator.cluster.client.pod_names import locate_pod
+from podwire.emulator.kube.client.pod_references import locate_pod
 from podwire.emulator.kube.client.resource import NODES, SERVICES
 from podwire.emulator.testing.advice import advised, state_of_pods
 from podwire.emulator.testing.blocks import check_switches, check_text

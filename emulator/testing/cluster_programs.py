@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Any, Final
 import aiohttp
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cluster.client.pod_names import locate_pod
 from podwire.emulator.cluster.client.program_pods import (
     LABEL,
     program_pod,
@@ -17,6 +16,7 @@ from podwire.emulator.cluster.client.program_pods import (
 )
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.meta import pod_ips, service_versions
+from podwire.emulator.kube.client.pod_references import locate_pod
 from podwire.emulator.kube.client.resource import NODES, PODS, SERVICES
 from podwire.emulator.net.aio.stack_http import StackConnector
 from podwire.emulator.testing.advice import advised

@@ -8,12 +8,12 @@ from pathlib import Path
 from typing import Any
 
 from podwire.emulator.base import control_methods as methods
-from podwire.emulator.cluster.multihost.core import messages, reports, roster
+from podwire.emulator.cluster.multihost.core import messages, reports
 from podwire.emulator.cluster.multihost.gateway.core import envelope, services
 from podwire.emulator.cluster.multihost.link import frames
 from podwire.emulator.cluster.multihost.link.protocol import PROTOCOL
 from podwire.emulator.cluster.multihost.member.welcome import FILES
-from podwire.emulator.cluster.spec import request
+from podwire.emulator.cluster.spec import request, roster
 from podwire.emulator.host.control import node_messages, sharing
 from tests.released.write import write_json
 

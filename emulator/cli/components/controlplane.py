@@ -37,8 +37,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     from podwire.emulator.cluster.components.control_plane_process import controlplane_config
+    from podwire.emulator.cluster.launch import write_credentials
     from podwire.emulator.cluster.state.credentials import renewal_note
-    from podwire.emulator.cluster.supervisor.launch import write_credentials
 
     bind = args.bind_address and check_ip("--bind-address", args.bind_address)
     plan = cluster_plan(args)

@@ -98,7 +98,7 @@ def _supervise_here(
 
     The output is then the cluster's status.
     """
-    from podwire.emulator.cluster.supervisor.launch import supervise
+    from podwire.emulator.cluster.launch import supervise
 
     os.setsid()
     streams = [os.dup(number) for number in (STDOUT, STDERR)]
@@ -191,7 +191,7 @@ def _supervisor_process(
         send({"up": True, "nodes": status["nodes"] if plan.spec.system_pods else []})
         terminal.close()
 
-    from podwire.emulator.cluster.supervisor.launch import supervise
+    from podwire.emulator.cluster.launch import supervise
 
     try:
         end = supervise(

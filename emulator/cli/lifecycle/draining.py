@@ -15,7 +15,7 @@ from podwire.emulator.cluster.client.faults import injector_of
 from podwire.emulator.cluster.client.node_volumes import NodeVolume, describe_volume, mark_volumes
 from podwire.emulator.cluster.client.status import check_api_server, supervisor_of
 from podwire.emulator.cluster.faults.planner import host_of
-from podwire.emulator.cluster.supervisor.watched_process import is_suspended
+from podwire.emulator.host.watched_process import is_suspended
 from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.resource import NODES, PODS

@@ -67,7 +67,7 @@ def _stored_fields(path: Path) -> dict[str, Any]:
     spec = record.request.spec()
     nodes = len(spec.nodes)
     if (path / ROSTER).exists():
-        from podwire.emulator.cluster.multihost.plans import read_roster
+        from podwire.emulator.cluster.state.roster_file import read_roster
 
         if roster := read_roster(path):
             nodes = sum(len(member.nodes) for member in roster.members)

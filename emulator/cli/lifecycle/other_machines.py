@@ -27,7 +27,7 @@ class OtherMachines(NamedTuple):
         """Read it from a cluster's directory, which may be damaged or missing."""
         with contextlib.suppress(UsageError, KeyError, OSError):
             if (directory / ROSTER).exists() and (record := read_record(directory)):
-                from podwire.emulator.cluster.multihost.plans import read_roster
+                from podwire.emulator.cluster.state.roster_file import read_roster
 
                 if (roster := read_roster(directory)) is not None:
                     own = roster.by_name[record.request.machine or ""]

@@ -33,7 +33,7 @@ from podwire.emulator.cluster.state.stored import (
 )
 from podwire.emulator.cluster.supervisor.capacity import find_capacity, shortage
 from podwire.emulator.cluster.supervisor.lifetime import Lifetime, parse_ttl
-from podwire.emulator.cluster.supervisor.watched_process import parent_process
+from podwire.emulator.host.watched_process import parent_process
 
 if TYPE_CHECKING:
     import argparse
@@ -135,8 +135,8 @@ def run_cluster(
             # 'podwire start | head -1' has read enough, but wants the cluster.
             with contextlib.suppress(BrokenPipeError):
                 print(said, flush=True)
-        with interrupts_deferred(), importing("podwire.emulator.cluster.supervisor.launch"):
-            from podwire.emulator.cluster.supervisor.launch import prepare
+        with interrupts_deferred(), importing("podwire.emulator.cluster.launch"):
+            from podwire.emulator.cluster.launch import prepare
 
         plan = prepare(spec, directory, request)
         if retention.is_disposable:
@@ -159,7 +159,7 @@ def run_plan(
     started_at: float,
 ) -> int:
     """Run the processes of a prepared directory; to detach, INTERRUPTS must be blocked."""
-    from podwire.emulator.cluster.supervisor.launch import supervise
+    from podwire.emulator.cluster.launch import supervise
 
     progress = Progress()
     if not retention.in_foreground:

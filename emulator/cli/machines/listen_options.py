@@ -10,13 +10,13 @@ from typing import TYPE_CHECKING
 from podwire.emulator.base.commands import in_terminal, suggest
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.multihost.core.admission import check_machine_name
-from podwire.emulator.cluster.multihost.core.roster import DEFAULT_PORT
 from podwire.emulator.cluster.multihost.first.directory import TOKEN_VARIABLE
 from podwire.emulator.cluster.multihost.link.dialer import format_address, parse_address
 from podwire.emulator.cluster.multihost.link.identity import check_token
-from podwire.emulator.cluster.multihost.plans import read_roster
 from podwire.emulator.cluster.spec.plan import loopback_is_routable
+from podwire.emulator.cluster.spec.roster import DEFAULT_PORT
 from podwire.emulator.cluster.state.home import cluster_directory
+from podwire.emulator.cluster.state.roster_file import read_roster
 from podwire.emulator.cluster.state.stored import read_record
 
 if TYPE_CHECKING:

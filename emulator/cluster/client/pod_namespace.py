@@ -129,7 +129,7 @@ def _node_of(cluster: str, namespace: str, pod: str) -> str:
     """Return the node of a pod according to the API server; "" if there is none."""
     import asyncio
 
-    from podwire.emulator.cluster.client.pod_names import node_of
+    from podwire.emulator.kube.client.pod_references import node_of
 
     entry = asyncio.run(node_of(_status(cluster), namespace, pod))
     return "" if entry is None else entry["name"]

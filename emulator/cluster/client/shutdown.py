@@ -9,8 +9,8 @@ import signal
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.emulator.cluster.supervisor.watched_process import WatchedProcess, is_suspended
 from podwire.emulator.host.control.supervisor import SupervisorClient
+from podwire.emulator.host.watched_process import WatchedProcess, is_suspended
 
 if TYPE_CHECKING:
     from podwire.emulator.cluster.state.directory import ClusterDirectory

@@ -24,11 +24,11 @@ from podwire.emulator.cluster.spec.names import LAPTOP, check_cluster_name
 from podwire.emulator.cluster.state.directory import ClusterDirectory
 from podwire.emulator.cluster.state.home import cluster_directory, home
 from podwire.emulator.cluster.state.stored import how_to_go_on
-from podwire.emulator.cluster.supervisor.watched_process import is_suspended
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.host.control.supervisor import SupervisorClient
 from podwire.emulator.host.control.supervisor_messages import machines_of as machines_of
 from podwire.emulator.host.control.transport import UNIX_SOCKETS
+from podwire.emulator.host.watched_process import is_suspended
 
 if TYPE_CHECKING:
     from pathlib import Path

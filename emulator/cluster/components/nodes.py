@@ -76,7 +76,7 @@ def node_after_changes(plan: ClusterPlan, changes: Mapping[str, Any], name: str)
     New nodes can have the real addresses of those that have left: it must not confuse them.
     """
     if "roster" in changes:
-        from podwire.emulator.cluster.multihost.plans import read_roster, with_roster
+        from podwire.emulator.cluster.state.roster_file import read_roster, with_roster
 
         roster = read_roster(plan.directory)
         assert roster is not None
@@ -267,7 +267,7 @@ def node_config(
         port_lists=plan.sockets / PORT_LISTS if plan.member else None,
     )
     if plan.member is not None:
-        from podwire.emulator.cluster.multihost.hub.relays import through_hub
+        from podwire.emulator.cluster.components.hub_relays import through_hub
 
         config = through_hub(plan, config)
     return _with_users(config, plan, credentials) if plan.spec.rbac else config

@@ -278,7 +278,7 @@ class Planner:
     async def _failing_pods(self, name: str, kind: str, namespace: str, *, one: bool) -> Target:
         """Return the pods that a process fault names; raises UsageError."""
         # It imports the Kubernetes client, which a command that names only machines does not need.
-        from podwire.emulator.cluster.client.pod_names import rank
+        from podwire.emulator.kube.client.pod_references import rank
 
         resolver = self._resolver
         target = await resolver.resolve_pods(name, namespace)

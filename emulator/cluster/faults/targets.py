@@ -78,7 +78,7 @@ def readings(name: str, namespace: str) -> list[Target]:
 
 def _kind(name: str) -> str:
     # It imports the Kubernetes client, which a command that names only machines does not need.
-    from podwire.emulator.cluster.client.pod_names import KINDS, kind_called
+    from podwire.emulator.kube.client.pod_references import KINDS, kind_called
 
     resource = kind_called(name)
     return next(word for word, each in KINDS.items() if each is resource)
@@ -140,7 +140,7 @@ class Resolver:
         return [pod for pod in await self._list(POD) if matches(target, pod, lambda _: selector)]
 
     async def _list(self, kind: str) -> Sequence[Mapping[str, Any]]:
-        from podwire.emulator.cluster.client.pod_names import KINDS
+        from podwire.emulator.kube.client.pod_references import KINDS
 
         if kind not in self._listed:
             if kind not in self.remembered:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.emulator.base.control_methods import SupervisorMethod
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.multihost.introductions import Introductions
-from podwire.emulator.cluster.multihost.plans import with_roster, write_roster
+from podwire.emulator.cluster.state.roster_file import with_roster, write_roster
 from podwire.emulator.cluster.supervisor.component_state import ComponentState
 from podwire.emulator.cluster.supervisor.membership import delete_files
 from podwire.emulator.cluster.supervisor.node_changes import SERVERS
@@ -20,8 +20,8 @@ if TYPE_CHECKING:
     import logging
     from collections.abc import AsyncGenerator, Collection, Sequence
 
-    from podwire.emulator.cluster.multihost.core.roster import Roster
     from podwire.emulator.cluster.spec.plan import ClusterPlan, NodePlan
+    from podwire.emulator.cluster.spec.roster import Roster
     from podwire.emulator.cluster.supervisor.daemon import Supervisor
     from podwire.emulator.host.sockets.control import Call, Handler
 

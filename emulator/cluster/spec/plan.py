@@ -25,9 +25,9 @@ from podwire.emulator.net.addr import format_ip, parse_ip
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from podwire.emulator.cluster.multihost.core.roster import Roster
     from podwire.emulator.cluster.spec.cluster_file import ClusterSpec
     from podwire.emulator.cluster.spec.node_spec import NodeSpec
+    from podwire.emulator.cluster.spec.roster import Roster
     from podwire.emulator.net.topology import Topology
 
 ETCD_PORT: Final = 2379

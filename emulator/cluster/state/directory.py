@@ -35,7 +35,7 @@ from podwire.emulator.cluster.state.sockets import (
     remove_socket_directory,
     socket_directory,
 )
-from podwire.emulator.cluster.supervisor.watched_process import identity
+from podwire.emulator.host.watched_process import identity
 
 if TYPE_CHECKING:
     import socket

@@ -39,9 +39,9 @@ from podwire.emulator.cluster.supervisor.process_faults import (
 from podwire.emulator.cluster.supervisor.slowness import slow_down
 from podwire.emulator.cluster.supervisor.startup import Start
 from podwire.emulator.cluster.supervisor.status_document import status_document
-from podwire.emulator.cluster.supervisor.watched_process import has_ended, how_ended
 from podwire.emulator.cluster.supervisor.zygote import MAX_MESSAGE_BYTES
 from podwire.emulator.host.sockets.control import Call, ControlServer
+from podwire.emulator.host.watched_process import has_ended, how_ended
 from podwire.emulator.net.faults import CRASH, HANG, POWEROFF, SLOW, ProcessFault
 from podwire.emulator.net.topology import ActiveFault
 

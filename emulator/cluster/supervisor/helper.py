@@ -45,7 +45,7 @@ class Helper:
         if failure:
             raise UsageError(failure)
         if status:
-            from podwire.emulator.cluster.supervisor.watched_process import how_ended
+            from podwire.emulator.host.watched_process import how_ended
 
             how = how_ended(os.waitstatus_to_exitcode(status))
             raise PodwireError(f"a helper process exited unexpectedly ({how})")

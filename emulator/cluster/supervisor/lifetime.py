@@ -12,7 +12,7 @@ from podwire.emulator.kube.apimachinery.times import human_duration, rfc3339
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from podwire.emulator.cluster.supervisor.watched_process import WatchedProcess
+    from podwire.emulator.host.watched_process import WatchedProcess
 
 # How often the end is checked.  A second late does not matter to people, and costs nothing compared
 # with what an idle cluster does anyway.

@@ -154,7 +154,7 @@ class Start:
             await self._introduce()
             await self._until_ready(begun)
         if self._plan.topology.is_routed:
-            from podwire.emulator.cluster.client.convergence import until_converged
+            from podwire.emulator.cluster.supervisor.convergence import until_converged
 
             self._is_converging = True
             await self._until_done(until_converged(self._plan.topology, self._control))

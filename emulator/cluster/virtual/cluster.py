@@ -99,7 +99,7 @@ class VirtualCluster:
         return cluster
 
     async def _until_converged(self) -> None:
-        from podwire.emulator.cluster.client.convergence import until_converged
+        from podwire.emulator.cluster.supervisor.convergence import until_converged
 
         plan = self.plan
         await until_converged(

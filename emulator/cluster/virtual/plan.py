@@ -5,6 +5,7 @@ from __future__ import annotations
 import datetime
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.cluster.launch import write_credentials
 from podwire.emulator.cluster.spec.plan import (
     API_PORT,
     CARRIER_PORT,
@@ -14,7 +15,6 @@ from podwire.emulator.cluster.spec.plan import (
     NodePlan,
 )
 from podwire.emulator.cluster.state.sockets import RUN
-from podwire.emulator.cluster.supervisor.launch import write_credentials
 from podwire.emulator.net.addr import Prefix, format_ip
 
 if TYPE_CHECKING:

@@ -16,7 +16,7 @@ from typing import Final
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.state.directory import DISPOSABLE, ClusterDirectory
 from podwire.emulator.cluster.state.home import home
-from podwire.emulator.cluster.supervisor.watched_process import has_ended
+from podwire.emulator.host.watched_process import has_ended
 
 # The files of a cluster in virtual time; the process that has them follows.
 FOLDER: Final = "podwire-virtual-"

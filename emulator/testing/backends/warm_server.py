@@ -27,7 +27,7 @@ from podwire.emulator.base.cpython.profile_file import ProfileFile
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.imports import import_aiohttp
 from podwire.emulator.base.tls.buffers import warm_up_handshakes
-from podwire.emulator.cluster.components.table import have_ready
+from podwire.emulator.cluster.component_table import have_ready
 from podwire.emulator.cluster.spec.cluster_file import load_spec
 from podwire.emulator.cluster.state.home import home
 from podwire.emulator.cluster.supervisor.caller import expect_message
@@ -49,7 +49,7 @@ MODULES: Final = (
     "podwire.emulator.cluster.components.etcd",
     "podwire.emulator.cluster.state.kubeconfig",
     "podwire.emulator.cluster.supervisor.daemon",
-    "podwire.emulator.cluster.supervisor.launch",
+    "podwire.emulator.cluster.launch",
     "yaml",
     # Cluster DNS, which every cluster has, and what signs tokens.
     "jwt",
@@ -151,8 +151,8 @@ def _import_all() -> None:
 
 def _prepare_credentials() -> None:
     """Make what all clusters share of them, and fill OpenSSL's tables by a first handshake."""
+    from podwire.emulator.cluster.launch import share_basis
     from podwire.emulator.cluster.state.credentials import Basis, Credentials
-    from podwire.emulator.cluster.supervisor.launch import share_basis
 
     now = datetime.datetime.now(datetime.UTC)
     with tempfile.TemporaryDirectory(prefix="podwire-") as folder:

@@ -14,7 +14,7 @@ import pytest
 
 from podwire import Cluster, SyncCluster
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.cluster.supervisor.watched_process import has_ended
+from podwire.emulator.host.watched_process import has_ended
 from tests.support.paths import ROOT
 
 pytestmark = pytest.mark.e2e

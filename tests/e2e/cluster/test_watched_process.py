@@ -11,11 +11,11 @@ import sys
 import pytest
 
 from podwire.emulator.cluster.supervisor.lifetime import CHECK_INTERVAL_S, Lifetime
-from podwire.emulator.cluster.supervisor.watched_process import WatchedProcess
+from podwire.emulator.host.watched_process import WatchedProcess
 
 pytestmark = pytest.mark.e2e
 PRINT_PARENT = (
-    "from podwire.emulator.cluster.supervisor.watched_process import parent_process as parent; "
+    "from podwire.emulator.host.watched_process import parent_process as parent; "
     "print(parent().pid)"
 )
 

@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.commands import suggest
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cluster.multihost.core.roster import Member, Roster, RosterNode
 from podwire.emulator.cluster.spec.cluster_file import DEFAULT_NODE_COUNT
 from podwire.emulator.cluster.spec.default_networks import FIRST_NODE_OFFSET
 from podwire.emulator.cluster.spec.names import SPANNING_ROLES
@@ -25,6 +24,7 @@ from podwire.emulator.cluster.spec.plan import (
     node_host,
     spare_hosts,
 )
+from podwire.emulator.cluster.spec.roster import Member, Roster, RosterNode
 from podwire.emulator.net.addr import format_ip, parse_ip
 
 if TYPE_CHECKING:

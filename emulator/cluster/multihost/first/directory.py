@@ -10,13 +10,13 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.base.commands import suggest
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.multihost.core.admission import Admission
-from podwire.emulator.cluster.multihost.core.roster import Member
 from podwire.emulator.cluster.multihost.link.identity import Identity, ensure_token
 from podwire.emulator.cluster.multihost.link.protocol import greeting
-from podwire.emulator.cluster.multihost.plans import plan_of, read_roster, write_roster
 from podwire.emulator.cluster.spec.plan import describe_range
 from podwire.emulator.cluster.spec.request import Record
+from podwire.emulator.cluster.spec.roster import Member
 from podwire.emulator.cluster.state.contents import PKI
+from podwire.emulator.cluster.state.roster_file import plan_of, read_roster, write_roster
 from podwire.emulator.cluster.state.stored import read_record, write_record
 from podwire.emulator.cluster.supervisor.helper import Helper
 

@@ -17,13 +17,13 @@ from podwire.emulator.cluster.multihost.core.admission import (
     without_member,
     without_node,
 )
-from podwire.emulator.cluster.multihost.core.roster import Member
 from podwire.emulator.cluster.multihost.first.presence import Presence
 from podwire.emulator.cluster.multihost.link.dialer import format_address
 from podwire.emulator.cluster.multihost.link.protocol import version_in
-from podwire.emulator.cluster.multihost.plans import shared_request, supervisor_socket
 from podwire.emulator.cluster.spec.names import LAPTOP
 from podwire.emulator.cluster.spec.plan import spare_hosts
+from podwire.emulator.cluster.spec.roster import Member
+from podwire.emulator.cluster.state.roster_file import shared_request, supervisor_socket
 from podwire.emulator.cluster.state.stored import read_record
 from podwire.emulator.cluster.supervisor.membership import release_node
 from podwire.emulator.host.control.supervisor import SupervisorClient
@@ -33,8 +33,8 @@ if TYPE_CHECKING:
     from collections.abc import Coroutine, Mapping
 
     from podwire.emulator.cluster.multihost.core.messages import Application, Welcome
-    from podwire.emulator.cluster.multihost.core.roster import Roster
     from podwire.emulator.cluster.multihost.keeper import RosterKeeper
+    from podwire.emulator.cluster.spec.roster import Roster
     from podwire.emulator.cluster.supervisor.daemon import Supervisor
     from podwire.emulator.host.sockets.control import Call, Handler
 

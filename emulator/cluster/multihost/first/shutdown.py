@@ -7,7 +7,7 @@ import contextlib
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.cluster.multihost.plans import supervisor_socket
+from podwire.emulator.cluster.state.roster_file import supervisor_socket
 from podwire.emulator.host.control.supervisor import SupervisorClient
 
 if TYPE_CHECKING:

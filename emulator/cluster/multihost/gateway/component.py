@@ -11,7 +11,6 @@ from podwire.emulator.base.control_methods import GatewayMethod
 from podwire.emulator.base.cpython.memory import use_default_tls_buffers
 from podwire.emulator.base.errors import PeerError, UsageError
 from podwire.emulator.base.open_files import raise_limit
-from podwire.emulator.cluster.multihost.core.roster import Roster
 from podwire.emulator.cluster.multihost.gateway import stand_ins
 from podwire.emulator.cluster.multihost.gateway.core.directory import Directory
 from podwire.emulator.cluster.multihost.gateway.core.services import MACHINES
@@ -23,6 +22,7 @@ from podwire.emulator.cluster.multihost.gateway.shared_ports import SHARED_ABOVE
 from podwire.emulator.cluster.multihost.gateway.streams import Streams
 from podwire.emulator.cluster.multihost.link.identity import Identity, read_token
 from podwire.emulator.cluster.multihost.link.listener import listen
+from podwire.emulator.cluster.spec.roster import Roster
 from podwire.emulator.cluster.state.sockets import PORT_LISTS
 from podwire.emulator.host.control.supervisor import SupervisorClient
 from podwire.emulator.host.sockets.control import ControlServer

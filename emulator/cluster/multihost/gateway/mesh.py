@@ -23,9 +23,9 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine
 
     from podwire.emulator.cluster.multihost.core.messages import LinkStatus
-    from podwire.emulator.cluster.multihost.core.roster import Member, Roster
     from podwire.emulator.cluster.multihost.link.identity import Identity
     from podwire.emulator.cluster.multihost.link.link import Link
+    from podwire.emulator.cluster.spec.roster import Member, Roster
     from podwire.emulator.host.role import RoleEnv
 
 # The back-off between attempts to dial the first machine, and another one.

@@ -12,12 +12,12 @@ import ssl
 from typing import TYPE_CHECKING, Final, cast
 
 from podwire.emulator.base.errors import UsageError, WireError
-from podwire.emulator.cluster.multihost.core.roster import DEFAULT_PORT
 from podwire.emulator.cluster.multihost.link.channel import ENROLL_S, HANDSHAKE_S, Channel, Rejected
 from podwire.emulator.cluster.multihost.link.frames import MAX_NOTE_BYTES, Kind, encode_goodbye
 from podwire.emulator.cluster.multihost.link.identity import NONCE_BYTES, new_context, prove
 from podwire.emulator.cluster.multihost.link.link import Link
 from podwire.emulator.cluster.multihost.link.protocol import greeting
+from podwire.emulator.cluster.spec.roster import DEFAULT_PORT
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable

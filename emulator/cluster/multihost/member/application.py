@@ -15,14 +15,14 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from podwire.emulator.base.backoff import Backoff, BackoffPolicy
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.replace_file import replace_file
-from podwire.emulator.cluster.multihost.core.roster import DEFAULT_PORT
 from podwire.emulator.cluster.multihost.link.dialer import enroll, format_address, parse_address
 from podwire.emulator.cluster.multihost.link.identity import check_clock
 from podwire.emulator.cluster.multihost.link.protocol import greeting
 from podwire.emulator.cluster.multihost.member.welcome import FILES, MACHINE_CA, read_welcome
-from podwire.emulator.cluster.multihost.plans import plan_of, read_roster, write_roster
 from podwire.emulator.cluster.spec.request import Record
+from podwire.emulator.cluster.spec.roster import DEFAULT_PORT
 from podwire.emulator.cluster.state.contents import PKI, own_entries
+from podwire.emulator.cluster.state.roster_file import plan_of, read_roster, write_roster
 from podwire.emulator.cluster.state.stored import (
     has_state,
     holds_user_data,
@@ -37,10 +37,10 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from podwire.emulator.cluster.multihost.core.messages import Application
-    from podwire.emulator.cluster.multihost.core.roster import Roster
     from podwire.emulator.cluster.multihost.member.welcome import Offer
     from podwire.emulator.cluster.spec.plan import ClusterPlan
     from podwire.emulator.cluster.spec.request import Request
+    from podwire.emulator.cluster.spec.roster import Roster
     from podwire.emulator.cluster.state.directory import ClusterDirectory
 
 RETRY: Final = BackoffPolicy(0.1, 2.0)

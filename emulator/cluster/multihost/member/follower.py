@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.control_methods import SupervisorMethod
 from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.emulator.cluster.multihost.core.roster import Roster
 from podwire.emulator.cluster.multihost.member.welcome import check_roster
-from podwire.emulator.cluster.multihost.plans import supervisor_socket
+from podwire.emulator.cluster.spec.roster import Roster
+from podwire.emulator.cluster.state.roster_file import supervisor_socket
 from podwire.emulator.host.control.sharing import SharingClient
 from podwire.emulator.host.control.supervisor import SupervisorClient
 from podwire.emulator.host.sockets.control import ControlError

@@ -11,12 +11,12 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.multihost.core.admission import check_machine_name
-from podwire.emulator.cluster.multihost.core.roster import Roster
 from podwire.emulator.cluster.spec.image_settings import BUILT_IN
 from podwire.emulator.cluster.spec.names import check_cluster_name
 from podwire.emulator.cluster.spec.node_spec import check_node_name
 from podwire.emulator.cluster.spec.plan import FIRST_RANGE, LAST_RANGE
 from podwire.emulator.cluster.spec.request import Record
+from podwire.emulator.cluster.spec.roster import Roster
 from podwire.emulator.net.addr import format_ip, parse_address, parse_ip
 from podwire.emulator.net.topology import Address
 from podwire.etcd.core.access import NO_ACCESS

@@ -18,8 +18,8 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
 
     from podwire.emulator.cluster.multihost.core.messages import LinkStatus
-    from podwire.emulator.cluster.multihost.core.roster import Roster
     from podwire.emulator.cluster.spec.plan import ClusterPlan
+    from podwire.emulator.cluster.spec.roster import Roster
     from podwire.emulator.host.sockets.control import Call
 
 RETRY_S: Final = 0.1

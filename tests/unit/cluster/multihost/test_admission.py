@@ -17,17 +17,17 @@ from podwire.emulator.cluster.multihost.core.admission import (
     without_member,
     without_node,
 )
-from podwire.emulator.cluster.multihost.core.roster import MACHINE_LABEL, Member, Roster
-from podwire.emulator.cluster.multihost.plans import (
+from podwire.emulator.cluster.spec.plan import MAX_ADDED, ClusterPlan, kubelet_hosts
+from podwire.emulator.cluster.spec.request import Record, Request
+from podwire.emulator.cluster.spec.roster import MACHINE_LABEL, Member, Roster
+from podwire.emulator.cluster.state.retention import differences
+from podwire.emulator.cluster.state.roster_file import (
     member_request,
     plan_of,
     read_roster,
     shared_request,
     write_roster,
 )
-from podwire.emulator.cluster.spec.plan import MAX_ADDED, ClusterPlan, kubelet_hosts
-from podwire.emulator.cluster.spec.request import Record, Request
-from podwire.emulator.cluster.state.retention import differences
 
 RANGE = 77
 

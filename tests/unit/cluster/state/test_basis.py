@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING
 import pytest
 from cryptography import x509
 
+from podwire.emulator.cluster import launch
+from podwire.emulator.cluster.launch import write_credentials
 from podwire.emulator.cluster.spec.cluster_file import load_spec
 from podwire.emulator.cluster.spec.plan import make_plan
 from podwire.emulator.cluster.state.credentials import ADMIN, Basis, Credentials
-from podwire.emulator.cluster.supervisor import launch
-from podwire.emulator.cluster.supervisor.launch import write_credentials
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -7,13 +7,13 @@ from typing import TYPE_CHECKING
 from podwire.emulator.cluster.multihost.gateway.core.services import host_services
 
 if TYPE_CHECKING:
-    from podwire.emulator.cluster.multihost.core.roster import Roster
     from podwire.emulator.cluster.multihost.gateway.core.services import (
         HostPorts,
         Layout,
         Offer,
         Service,
     )
+    from podwire.emulator.cluster.spec.roster import Roster
 
 
 class Directory:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping, Sequence
 
-    from podwire.emulator.cluster.multihost.core.roster import Member, RosterNode
+    from podwire.emulator.cluster.spec.roster import Member, RosterNode
 
     # The ports that nodes have opened for programs on the host, such as NodePorts, by the node's
     # address.  Each is its protocol, its number, and whether other users are rejected.

@@ -18,7 +18,7 @@ from podwire.agents.apiserver.protocol.dates import dated
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.notices import API_SERVER, reason_of
 from podwire.emulator.cluster.components.control_plane_process import kubeconfig
-from podwire.emulator.cluster.multihost.hub.addresses import api_address, api_socket
+from podwire.emulator.cluster.components.hub_addresses import api_address, api_socket
 from podwire.emulator.cluster.multihost.hub.api.listeners import Listeners
 from podwire.emulator.cluster.multihost.hub.api.requests import Requests
 from podwire.emulator.cluster.multihost.hub.api.upstream import Upstream

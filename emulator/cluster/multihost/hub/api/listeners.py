@@ -14,7 +14,7 @@ import logging
 import socket
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.cluster.multihost.hub.addresses import ALPN
+from podwire.emulator.cluster.components.hub_addresses import ALPN
 from podwire.emulator.host.sockets.listener import UNIX_BACKLOG, UnixListener, listen_tcp
 from podwire.emulator.host.sockets.peer_uid import FOR_ALL
 from podwire.emulator.net.aio.relay import Relays

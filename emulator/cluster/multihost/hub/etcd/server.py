@@ -16,7 +16,7 @@ from podwire.emulator.base.backoff import BackoffPolicy
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.notices import ETCD
 from podwire.emulator.base.single_error import single_error
-from podwire.emulator.cluster.multihost.hub.addresses import etcd_address
+from podwire.emulator.cluster.components.hub_addresses import etcd_address
 from podwire.emulator.cluster.multihost.hub.etcd.connection import READ_BYTES, Connection
 from podwire.emulator.cluster.multihost.hub.etcd.dispatcher import Forwarder
 from podwire.emulator.host.sockets.peer_uid import PeerUidCheck

@@ -15,7 +15,6 @@ import pytest
 from podwire.agents.node.gateway.port_list import PORTS, PortList
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.components.nodes import node_configs
-from podwire.emulator.cluster.multihost.core.roster import Member, Roster, RosterNode
 from podwire.emulator.cluster.multihost.gateway import component, host_ports, stand_ins
 from podwire.emulator.cluster.multihost.gateway.component import Gateway
 from podwire.emulator.cluster.multihost.gateway.core.envelope import UNDERLAY, Envelope
@@ -25,6 +24,7 @@ from podwire.emulator.cluster.multihost.link.dialer import Rejected, dial
 from podwire.emulator.cluster.multihost.link.identity import Identity
 from podwire.emulator.cluster.spec.cluster_file import load_spec
 from podwire.emulator.cluster.spec.plan import Membership, make_plan
+from podwire.emulator.cluster.spec.roster import Member, Roster, RosterNode
 from podwire.emulator.cluster.state.credentials import Credentials
 from podwire.emulator.host.control.gateway import GatewayClient
 from podwire.emulator.host.role import RoleEnv

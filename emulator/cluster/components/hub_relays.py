@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from podwire.agents.node.config import Relay
-from podwire.emulator.cluster.multihost.hub.addresses import (
+from podwire.emulator.cluster.components.hub_addresses import (
     ALPN,
     api_address,
     api_socket,

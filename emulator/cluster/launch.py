@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from podwire.emulator.base.commands import suggesting_for
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.open_files import AcceptFailures, raise_limit
-from podwire.emulator.cluster.components.table import ComponentTable
+from podwire.emulator.cluster.component_table import ComponentTable
 from podwire.emulator.cluster.spec.plan import kubelet_hosts, make_plan
 from podwire.emulator.cluster.spec.request import Record
 from podwire.emulator.cluster.state.admin_kubeconfig import update_kubeconfig

@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, Any
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.replace_file import replace_file
-from podwire.emulator.cluster.multihost.core.roster import MACHINE_LABEL, Roster
 from podwire.emulator.cluster.multihost.gateway.core.services import supervisor_of
 from podwire.emulator.cluster.spec.node_spec import NodeSpec
 from podwire.emulator.cluster.spec.plan import (
@@ -20,6 +19,7 @@ from podwire.emulator.cluster.spec.plan import (
     make_plan,
 )
 from podwire.emulator.cluster.spec.request import Record, Request
+from podwire.emulator.cluster.spec.roster import MACHINE_LABEL, Roster
 from podwire.emulator.cluster.spec.zones import ZONE_LABEL
 from podwire.emulator.cluster.state.contents import ROSTER
 from podwire.emulator.net.addr import Prefix, parse_address, parse_ip
@@ -30,9 +30,9 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
     from pathlib import Path
 
-    from podwire.emulator.cluster.multihost.core.roster import RosterNode
     from podwire.emulator.cluster.spec.cluster_file import ClusterSpec
     from podwire.emulator.cluster.spec.plan import ClusterPlan
+    from podwire.emulator.cluster.spec.roster import RosterNode
 
 
 def plan_of(
