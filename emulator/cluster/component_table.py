@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine
     from typing import Any
 
+    from podwire.emulator.cluster.components.control_plane_process import Dashboard
     from podwire.emulator.cluster.spec.plan import ClusterPlan
     from podwire.emulator.cluster.supervisor.zygote import Child, Preparations
     from podwire.emulator.host.role import RoleEnv
@@ -52,10 +53,13 @@ def have_ready(network: str) -> None:
 class ComponentTable:
     """What each component of a plan runs."""
 
-    def __init__(self, plan: ClusterPlan, listener: socket.socket | None = None) -> None:
+    def __init__(
+        self, plan: ClusterPlan, listener: socket.socket | None, dashboard: Dashboard | None
+    ) -> None:
         """``listener`` is the API server's, if it listens already."""
         self._plan = plan
         self._listener = listener
+        self._dashboard = dashboard
         self._profile_file: ProfileFile | None = None
         self._nodes: dict[str, Component] = {}
 
@@ -154,4 +158,6 @@ class ComponentTable:
             return functools.partial(etcd.run, self._plan)
         from podwire.emulator.cluster.components import control_plane_process
 
-        return functools.partial(control_plane_process.run, self._plan, self._listener)
+        return functools.partial(
+            control_plane_process.run, self._plan, self._listener, self._dashboard
+        )

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import datetime
 import functools
 import logging
 import os
@@ -17,10 +16,10 @@ from podwire.emulator.base.commands import suggesting_for
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.open_files import AcceptFailures, raise_limit
 from podwire.emulator.cluster.component_table import ComponentTable
-from podwire.emulator.cluster.spec.plan import kubelet_hosts, make_plan
+from podwire.emulator.cluster.spec.plan import make_plan
 from podwire.emulator.cluster.spec.request import Record
-from podwire.emulator.cluster.state.admin_kubeconfig import update_kubeconfig
-from podwire.emulator.cluster.state.credentials import ADMIN, Credentials, api_server_names
+from podwire.emulator.cluster.state.directory import report_unwritable
+from podwire.emulator.cluster.state.issuance import write_credentials
 from podwire.emulator.cluster.state.retention import End
 from podwire.emulator.cluster.state.stored import (
     how_to_go_on,
@@ -33,18 +32,15 @@ from podwire.emulator.cluster.supervisor.process import set_up_log
 from podwire.emulator.cluster.supervisor.zygote import start_zygote
 from podwire.emulator.host.sockets.listener import listen_tcp
 from podwire.emulator.host.sockets.peer_uid import FOR_ALL
-from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
-    import random
     import socket
     from collections.abc import Awaitable, Callable, Iterator
-    from pathlib import Path
 
+    from podwire.emulator.cluster.components.control_plane_process import Dashboard
     from podwire.emulator.cluster.spec.cluster_file import ClusterSpec
     from podwire.emulator.cluster.spec.plan import ClusterPlan
     from podwire.emulator.cluster.spec.request import Request
-    from podwire.emulator.cluster.state.credentials import Basis
     from podwire.emulator.cluster.state.directory import ClusterDirectory
     from podwire.emulator.cluster.state.retention import RetentionPolicy
     from podwire.emulator.cluster.supervisor.lifetime import Lifetime
@@ -71,7 +67,7 @@ def prepare(spec: ClusterSpec, directory: ClusterDirectory, request: Request) ->
     The caller has locked ``directory`` and made or reopened it.  ``request`` is kept there.  Raises
     UsageError.
     """
-    with _report_unwritable(directory.path):
+    with report_unwritable(directory.path):
         if request.listen is not None and request.first is None:
             from podwire.emulator.cluster.multihost.first.directory import prepare_first
 
@@ -87,14 +83,6 @@ def prepare(spec: ClusterSpec, directory: ClusterDirectory, request: Request) ->
 
 
 @contextlib.contextmanager
-def _report_unwritable(directory: Path) -> Iterator[None]:
-    try:
-        yield
-    except OSError as error:
-        raise UsageError(f"{directory}: cannot be written ({error.strerror})") from None
-
-
-@contextlib.contextmanager
 def in_a_child(work: Callable[[], object]) -> Iterator[None]:
     """Run ``work`` in a forked process, and the ``with`` block at the same time in this one.
 
@@ -107,56 +95,6 @@ def in_a_child(work: Callable[[], object]) -> Iterator[None]:
         helper.finish()
 
 
-_basis: Basis | None = None
-
-
-def share_basis(basis: Basis) -> None:
-    """Let the clusters that live as long as this process have the same authorities."""
-    global _basis
-    _basis = basis
-
-
-def _basis_for(plan: ClusterPlan) -> Basis | None:
-    is_shared = _basis is not None and plan.is_disposable and plan.directory.parent == _basis.home
-    return _basis if is_shared else None
-
-
-def write_credentials(
-    plan: ClusterPlan, now: datetime.datetime | None = None, rng: random.Random | None = None
-) -> Credentials:
-    """Create or renew the cluster's credentials as needed, and write the user's kubeconfig.
-
-    ``now`` decides which certificates are renewed; it has a time zone (default: the current time).
-    For ``rng`` see ``Credentials.make``.  Raises UsageError if the directory cannot be written.
-    """
-    spec = plan.spec
-    addresses = (spec.service_cidrs[0].host(1), spec.control_plane_ip, spec.control_plane_ip6)
-    emulated = [format_ip(ip) for ip in addresses if ip]
-    # A port of the node that has the API server's address may lead there from other machines.
-    published = {port.host for node in spec.nodes for port in node.published} - {"127.0.0.1"}
-    with _report_unwritable(plan.directory):
-        last = Credentials(plan.pki, {}).kubeconfig(ADMIN)
-        previous = last.read_bytes() if last.exists() else b""
-        if plan.runs_servers:
-            credentials = Credentials.make(
-                plan.pki,
-                cluster=spec.name,
-                server=plan.server,
-                api_names=api_server_names(
-                    addresses=(plan.api_host, *emulated, *sorted(published))
-                ),
-                kubelet_hosts=kubelet_hosts(plan),
-                now=now or datetime.datetime.now(datetime.UTC),
-                basis=_basis_for(plan),
-                rng=rng,
-            )
-        else:
-            credentials = Credentials.read(plan.pki)  # as the first machine issued them
-            credentials.write_kubeconfigs(spec.name, plan.server)
-        update_kubeconfig(plan.kubeconfig, credentials.kubeconfig(ADMIN).read_bytes(), previous)
-    return credentials
-
-
 def supervise(
     plan: ClusterPlan,
     directory: ClusterDirectory,
@@ -166,6 +104,7 @@ def supervise(
     lifetime: Lifetime,
     on_down: Callable[[], None] = lambda: None,
     retention: RetentionPolicy,
+    dashboard: Dashboard | None = None,
     private_descriptors: tuple[int, ...] = (),
     abort_descriptor: int | None = None,
 ) -> Ended:
@@ -205,7 +144,7 @@ def supervise(
         if plan.runs_servers:
             with contextlib.suppress(OSError):  # the API server tries again and reports the error
                 listener = listen_tcp(plan.api_host, plan.api_port, guard=FOR_ALL)
-        components = ComponentTable(plan, listener)
+        components = ComponentTable(plan, listener, dashboard)
         inherited = directory.lock_for_processes()
         try:
             channel, zygote = start_zygote(components.run_child, close, components.preparations())
@@ -290,6 +229,10 @@ async def _supervise(
         credentials,
         listener=listener,
     )
+    if plan.member is not None:
+        from podwire.emulator.cluster.multihost.machines import Machines
+
+        supervisor.machines = Machines(supervisor, log)
     loop = asyncio.get_running_loop()
     raise_limit()
     loop.set_exception_handler(AcceptFailures(log))

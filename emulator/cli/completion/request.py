@@ -11,10 +11,9 @@ import argcomplete
 from podwire.agents import networks
 from podwire.emulator.base.commands import selected_cluster
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cluster.spec.names import ROLES, SPANNING_ROLES
+from podwire.emulator.cluster.spec.names import CONTROL_SUFFIX, ROLES, RUN, SPANNING_ROLES
 from podwire.emulator.cluster.state.home import cluster_directory
 from podwire.emulator.cluster.state.inventory import cluster_names
-from podwire.emulator.cluster.state.sockets import CONTROL_SUFFIX, RUN
 
 if TYPE_CHECKING:
     import argparse

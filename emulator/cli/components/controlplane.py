@@ -37,15 +37,16 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     from podwire.emulator.cluster.components.control_plane_process import controlplane_config
-    from podwire.emulator.cluster.launch import write_credentials
     from podwire.emulator.cluster.state.credentials import renewal_note
+    from podwire.emulator.cluster.state.issuance import write_credentials
+    from podwire.emulator.map.feeds import with_feeds
 
     bind = args.bind_address and check_ip("--bind-address", args.bind_address)
     plan = cluster_plan(args)
     hosts = (bind or plan.api_host, plan.api_host)
     with join_cluster(plan, "controlplane", *hosts) as (plan, directory):
         credentials = write_credentials(plan)
-        config = controlplane_config(plan, credentials)
+        config = controlplane_config(plan, credentials, with_feeds)
         if bind:
             apiserver = dataclasses.replace(config.apiserver, listen_host=bind)
             config = dataclasses.replace(config, apiserver=apiserver)

@@ -99,6 +99,7 @@ def _supervise_here(
     The output is then the cluster's status.
     """
     from podwire.emulator.cluster.launch import supervise
+    from podwire.emulator.map.feeds import with_feeds
 
     os.setsid()
     streams = [os.dup(number) for number in (STDOUT, STDERR)]
@@ -116,6 +117,7 @@ def _supervise_here(
             on_up=on_up,
             lifetime=lifetime,
             retention=retention,
+            dashboard=with_feeds,
             private_descriptors=(caller.answers, *streams, *lifetime.descriptors()),
         )
     finally:
@@ -192,6 +194,7 @@ def _supervisor_process(
         terminal.close()
 
     from podwire.emulator.cluster.launch import supervise
+    from podwire.emulator.map.feeds import with_feeds
 
     try:
         end = supervise(
@@ -201,6 +204,7 @@ def _supervisor_process(
             on_up=on_up,
             lifetime=lifetime,
             retention=retention,
+            dashboard=with_feeds,
             private_descriptors=(terminal.fileno(), *lifetime.descriptors()),
             abort_descriptor=terminal.fileno(),
         )

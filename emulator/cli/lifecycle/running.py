@@ -160,6 +160,7 @@ def run_plan(
 ) -> int:
     """Run the processes of a prepared directory; to detach, INTERRUPTS must be blocked."""
     from podwire.emulator.cluster.launch import supervise
+    from podwire.emulator.map.feeds import with_feeds
 
     progress = Progress()
     if not retention.in_foreground:
@@ -187,6 +188,7 @@ def run_plan(
             on_down=going_down.set,
             lifetime=lifetime,
             retention=retention,
+            dashboard=with_feeds,
             private_descriptors=lifetime.descriptors(),
         )
     finally:

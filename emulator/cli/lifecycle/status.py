@@ -21,9 +21,10 @@ from podwire.emulator.cli.lifecycle.health import check_etcd_writes, check_healt
 from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async
 from podwire.emulator.cluster.client.status import LOSS_REPORT_S, lost_machines, machines_of
 from podwire.emulator.cluster.client.topology import active_faults, events_of
+from podwire.emulator.cluster.spec.names import CONTROL_SUFFIX
 from podwire.emulator.cluster.state.contents import ROSTER
 from podwire.emulator.cluster.state.directory import ClusterDirectory
-from podwire.emulator.cluster.state.sockets import CONTROL_SUFFIX, ETCD_SOCKET
+from podwire.emulator.cluster.state.sockets import ETCD_SOCKET
 from podwire.emulator.host.control.gateway import GatewayClient, lost_text
 from podwire.emulator.kube.apimachinery.times import human_duration
 from podwire.emulator.net import events

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, cast
 from podwire.emulator.base.commands import suggest
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.open_files import allow_connections
-from podwire.emulator.cluster.state.sockets import CONTROL_SUFFIX
+from podwire.emulator.cluster.spec.names import CONTROL_SUFFIX
 from podwire.emulator.cluster.state.stored import has_state, how_to_go_on
 from podwire.emulator.cluster.state.switches import (
     ask,

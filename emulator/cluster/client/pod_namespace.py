@@ -18,9 +18,10 @@ from podwire.emulator.base.commands import suggest
 from podwire.emulator.base.control_frames import frame, request_frame
 from podwire.emulator.base.control_methods import NodeUpgrade
 from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.cluster.spec.names import CONTROL_SUFFIX, RUN
 from podwire.emulator.cluster.state.contents import ROSTER
 from podwire.emulator.cluster.state.home import cluster_directory
-from podwire.emulator.cluster.state.sockets import CONTROL_SUFFIX, RUN, socket_directory
+from podwire.emulator.cluster.state.sockets import socket_directory
 from podwire.emulator.host.linux.program import Joined
 
 if TYPE_CHECKING:
@@ -129,7 +130,7 @@ def _node_of(cluster: str, namespace: str, pod: str) -> str:
     """Return the node of a pod according to the API server; "" if there is none."""
     import asyncio
 
-    from podwire.emulator.kube.client.pod_references import node_of
+    from podwire.emulator.cluster.client.pod_node import node_of
 
     entry = asyncio.run(node_of(_status(cluster), namespace, pod))
     return "" if entry is None else entry["name"]

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from podwire.emulator.base.commands import how_to_restart
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.client.pod_namespace import Connection, join_pod, joined_by
-from podwire.emulator.cluster.state.sockets import CONTROL_SUFFIX
+from podwire.emulator.cluster.spec.names import CONTROL_SUFFIX
 from podwire.emulator.host.linux import calls, freezer
 from podwire.emulator.host.linux.program import (
     FORWARDED,

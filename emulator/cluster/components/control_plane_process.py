@@ -27,14 +27,16 @@ from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
     import socket
-    from collections.abc import AsyncGenerator
+    from collections.abc import Callable
 
+    from podwire.agents.apiserver.config import ApiServerConfig
     from podwire.agents.node.system_pods.manifests import SystemPod
     from podwire.emulator.cluster.components.controlplane import ControlPlaneConfig
     from podwire.emulator.cluster.spec.plan import ClusterPlan
     from podwire.emulator.host.role import RoleEnv
-    from podwire.emulator.map.source import MapSource
-    from podwire.emulator.net.events import Event
+
+    # Adds the dashboard's data sources for a named cluster; they are in a higher layer.
+    Dashboard = Callable[[ApiServerConfig, str], ApiServerConfig]
 
 # New objects after which the collector looks at them.  Requests leave few cycles, and with Python's
 # 700 the search would be a tenth of their time.
@@ -43,7 +45,9 @@ COLLECT_AFTER: Final = 10_000
 PRIVATE: Final = 0o600
 
 
-async def run(plan: ClusterPlan, listener: socket.socket | None, env: RoleEnv) -> None:
+async def run(
+    plan: ClusterPlan, listener: socket.socket | None, dashboard: Dashboard | None, env: RoleEnv
+) -> None:
     """Run the control plane of this cluster until cancelled.
 
     ``listener`` is the supervisor's socket at the API server's address.
@@ -65,7 +69,7 @@ async def run(plan: ClusterPlan, listener: socket.socket | None, env: RoleEnv) -
     gc.freeze()
     gc.set_threshold(COLLECT_AFTER)
     gc.enable()
-    config = controlplane_config(plan, Credentials.read(plan.pki))
+    config = controlplane_config(plan, Credentials.read(plan.pki), dashboard)
     await controlplane.run_controlplane(config, env, listener, local)
 
 
@@ -90,27 +94,15 @@ def import_code() -> None:
         table.load(name)
 
 
-def _topology_events(cluster: str) -> AsyncGenerator[Event]:
-    # Only the dashboard needs the client's code.
-    from podwire.emulator.cluster.client.topology import events_of
-
-    return events_of(cluster)
-
-
-@functools.cache
-def _map_source(cluster: str) -> MapSource:
-    from podwire.emulator.map.source import MapSource
-
-    return MapSource(cluster)
-
-
 def kubeconfig(plan: ClusterPlan, credentials: Credentials, user: str) -> KubeConfig:
     """The access to the API server of a component that is the user ``user``."""
     ca_pem = credentials.ca.read_text()
     return KubeConfig(plan.server, ca_pem=ca_pem, token=credentials.token(user))
 
 
-def controlplane_config(plan: ClusterPlan, credentials: Credentials) -> ControlPlaneConfig:
+def controlplane_config(
+    plan: ClusterPlan, credentials: Credentials, dashboard: Dashboard | None = None
+) -> ControlPlaneConfig:
     from podwire.agents.apiserver.config import ApiServerConfig, FrontProxy, UserInfo
     from podwire.agents.controllers.notemulated.core import findings
     from podwire.emulator.cluster.components.control_plane_lock import holder_of
@@ -156,13 +148,11 @@ def controlplane_config(plan: ClusterPlan, credentials: Credentials) -> ControlP
         behavior=plan.spec.era.api_server,
         evict_after_s=plan.spec.timings.evict_after_s,
         rbac=plan.spec.rbac,
-        topology_events=functools.partial(_topology_events, plan.spec.name),
-        map_frames=lambda query: _map_source(plan.spec.name).frames(query),
         component_key=credentials.token(NODE),
         accounts={name: rules for name, rules in accounts.items() if rules},
     )
     return ControlPlaneConfig(
-        apiserver,
+        apiserver if dashboard is None else dashboard(apiserver, plan.spec.name),
         kubeconfig(plan, credentials, CONTROLLERS),
         kubeconfig(plan, credentials, SCHEDULER),
         network,

@@ -10,8 +10,9 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.files.replace_file import replace_file
+from podwire.emulator.cluster.spec.names import CONTROL_SUFFIX, RUN
 from podwire.emulator.cluster.state.contents import CUTS
-from podwire.emulator.cluster.state.sockets import CONTROL_SUFFIX, RUN, socket_directory
+from podwire.emulator.cluster.state.sockets import socket_directory
 from podwire.emulator.host.control.transport import UNIX_SOCKETS
 from podwire.emulator.net.faults import from_json, to_json
 

@@ -31,20 +31,24 @@ class Machines:
         self._supervisor = supervisor
         self._log = log
         self._keeper = keeper = RosterKeeper(supervisor, log)
+        self.sharing = Sharing(supervisor, log)
+        self.view = self.sharing.view
         # Each has ``handlers`` and ``run``.
         self._parts: list[RosterEditor | Follower] = []
         self._follower: Follower | None = None
         if supervisor.plan.runs_servers:
-            self._parts.append(RosterEditor(supervisor, keeper, log))
+            self._parts.append(RosterEditor(supervisor, keeper, self.sharing.peers, log))
         else:
             self._follower = Follower(supervisor, keeper, log)
             self._parts.append(self._follower)
-        self.sharing = Sharing(supervisor, log)
         self._is_ready = asyncio.Event()
         self._tasks: list[asyncio.Task[None]] = []
-        self.handlers: dict[str, Handler] = {**keeper.handlers}
-        for part in self._parts:
-            self.handlers |= part.handlers
+
+    def extend(self, handlers: dict[str, Handler]) -> dict[str, Handler]:
+        """Return a supervisor's handlers, made to answer for the whole cluster."""
+        for part in (self._keeper, *self._parts):
+            handlers = handlers | part.handlers
+        return self.sharing.extend(handlers)
 
     def start(self) -> None:
         jobs = {type(part).__name__: part.run() for part in self._parts}

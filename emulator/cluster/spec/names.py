@@ -1,4 +1,4 @@
-"""The names of clusters and of their components.
+"""The names of clusters, of their components and of their sockets.
 
 Short subcommands need only these, so this module must not import the cluster file's model.
 """
@@ -18,6 +18,9 @@ ROLES: Final = ("supervisor", "etcd", "controlplane")
 # The processes that each machine of a cluster with ``--listen`` has in addition to ROLES.
 SPANNING_ROLES: Final = ("gateway", "hub")
 LAPTOP: Final = "laptop"
+# The socket directory within a cluster's directory.  A process's control socket is NAME.sock.
+RUN: Final = "run"
+CONTROL_SUFFIX: Final = ".sock"
 
 
 def check_cluster_name(name: str) -> None:

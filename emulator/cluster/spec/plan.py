@@ -17,8 +17,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.spec.default_topology import default_topology
-from podwire.emulator.cluster.spec.names import SPANNING_ROLES
-from podwire.emulator.cluster.state.sockets import CONTROL_SUFFIX, RUN
+from podwire.emulator.cluster.spec.names import CONTROL_SUFFIX, RUN, SPANNING_ROLES
 from podwire.emulator.host.control.node_messages import NodeAddress
 from podwire.emulator.net.addr import format_ip, parse_ip
 

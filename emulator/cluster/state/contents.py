@@ -9,7 +9,7 @@ import shutil
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cluster.state.sockets import RUN
+from podwire.emulator.cluster.spec.names import RUN
 from podwire.emulator.host.oci.node_images import NODE_IMAGES
 
 if TYPE_CHECKING:

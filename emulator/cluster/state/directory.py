@@ -14,7 +14,7 @@ import time
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cluster.spec.names import ROLES
+from podwire.emulator.cluster.spec.names import CONTROL_SUFFIX, ROLES, RUN
 from podwire.emulator.cluster.state.contents import (
     CUTS,
     DISPOSABLE,
@@ -29,8 +29,6 @@ from podwire.emulator.cluster.state.contents import (
 )
 from podwire.emulator.cluster.state.home import cluster_directory, home
 from podwire.emulator.cluster.state.sockets import (
-    CONTROL_SUFFIX,
-    RUN,
     create_socket_directory,
     remove_socket_directory,
     socket_directory,
@@ -64,6 +62,15 @@ def _locked(lock: int, mode: int, tries: int = LOCK_TRIES) -> bool:
         else:
             return True
     return False
+
+
+@contextlib.contextmanager
+def report_unwritable(directory: Path) -> Iterator[None]:
+    """Turn an OSError of the block into a UsageError that names the directory."""
+    try:
+        yield
+    except OSError as error:
+        raise UsageError(f"{directory}: cannot be written ({error.strerror})") from None
 
 
 class ClusterDirectory:
@@ -141,7 +148,7 @@ class ClusterDirectory:
 
     def make(self, names: Iterable[str] = ROLES) -> None:
         """Recreate the locked directory, without the files of an earlier cluster."""
-        with self._report_unwritable():
+        with report_unwritable(self.path):
             if os.path.lexists(self.path):
                 self._remove_sockets()
                 remove_contents(self.path, keep_directory=self.path.exists())
@@ -152,7 +159,7 @@ class ClusterDirectory:
 
         Links that were cut are whole again.
         """
-        with self._report_unwritable():
+        with report_unwritable(self.path):
             self._remove_run()
             (self.path / CUTS).unlink(missing_ok=True)
             self.keep()
@@ -165,7 +172,7 @@ class ClusterDirectory:
 
     def move_to(self, name: str) -> None:
         """Give the stored cluster in the locked directory another name."""
-        with self._report_unwritable():
+        with report_unwritable(self.path):
             self._remove_run()
             self.path.rename(cluster_directory(name))
 
@@ -190,17 +197,10 @@ class ClusterDirectory:
             f"cluster {self.name!r} is already running (started by 'podwire up'); give this one "
             "another name with --cluster",
         )
-        with self._report_unwritable():
+        with report_unwritable(self.path):
             self._make_folders(names)
             # A killed supervisor may have left its socket.  None can run while we hold the lock.
             self.supervisor_socket.unlink(missing_ok=True)
-
-    @contextlib.contextmanager
-    def _report_unwritable(self) -> Iterator[None]:
-        try:
-            yield
-        except OSError as error:
-            raise UsageError(f"{self.path}: cannot be written ({error.strerror})") from None
 
     def _reject_other_files(self) -> None:
         """Raise UsageError if the directory is not a cluster's, which may be removed.

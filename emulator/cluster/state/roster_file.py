@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, Any
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.replace_file import replace_file
-from podwire.emulator.cluster.multihost.gateway.core.services import supervisor_of
 from podwire.emulator.cluster.spec.node_spec import NodeSpec
 from podwire.emulator.cluster.spec.plan import (
     CARRIER_PORT,
@@ -22,6 +21,7 @@ from podwire.emulator.cluster.spec.request import Record, Request
 from podwire.emulator.cluster.spec.roster import MACHINE_LABEL, Roster
 from podwire.emulator.cluster.spec.zones import ZONE_LABEL
 from podwire.emulator.cluster.state.contents import ROSTER
+from podwire.emulator.cluster.state.sockets import machine_socket
 from podwire.emulator.net.addr import Prefix, parse_address, parse_ip
 from podwire.emulator.net.topology import Address
 from podwire.etcd.core.access import NO_ACCESS
@@ -62,7 +62,7 @@ def supervisor_socket(plan: ClusterPlan, machine: str) -> Path:
     assert plan.member is not None
     if machine == plan.member.name:
         return plan.socket("supervisor")
-    return plan.sockets / supervisor_of(machine).address
+    return machine_socket(plan.sockets, machine)
 
 
 def with_roster(plan: ClusterPlan, roster: Roster) -> ClusterPlan:

@@ -19,12 +19,9 @@ from podwire.emulator.base.errors import UsageError
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-# The directory's name in a cluster's directory, and the prefix of directories in ``$TMPDIR``.
-RUN: Final = "run"
+# The prefix of socket directories in ``$TMPDIR``.
 PREFIX: Final = "podwire-"
-# The control socket of a process is called NAME.sock.  Pod networks can have other sockets with
-# suffixes up to the length of Calico's ``.bird.ctl``.
-CONTROL_SUFFIX: Final = ".sock"
+# Pod networks can have sockets with suffixes up to the length of Calico's ``.bird.ctl``.
 LONGEST_SUFFIX: Final = len(".bird.ctl")
 # The control socket of a cluster's etcd; with the usual suffix it would be taken for a node's.
 ETCD_SOCKET: Final = "etcd.ctl"

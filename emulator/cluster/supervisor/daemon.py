@@ -50,9 +50,9 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Collection
     from pathlib import Path
 
-    from podwire.emulator.cluster.multihost.sharing.service import Sharing
     from podwire.emulator.cluster.spec.plan import ClusterPlan, NodePlan
     from podwire.emulator.cluster.state.retention import RetentionPolicy
+    from podwire.emulator.cluster.supervisor.other_machines import OtherMachines, OthersView
     from podwire.emulator.cluster.supervisor.startup import Step
     from podwire.emulator.host.control.node_messages import PodReport
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
@@ -127,7 +127,8 @@ class Supervisor:
         self._orphaned = False
         self._tasks: set[asyncio.Task[None]] = set()
         self.laptop: NodePlan | None = None
-        self.sharing: Sharing | None = None
+        # Set before ``run``, in a cluster on many machines.
+        self.machines: OtherMachines | None = None
         self.topology = LiveTopology(self._observe)
 
     async def run(
@@ -144,12 +145,7 @@ class Supervisor:
         loop = asyncio.get_running_loop()
         self._channel.setblocking(False)
         loop.add_reader(self._channel, self._read)
-        machines = None
-        if self.plan.member is not None:
-            from podwire.emulator.cluster.multihost.machines import Machines
-
-            machines = Machines(self, self._log)
-            self.sharing = machines.sharing
+        machines = self.machines
         handlers: dict[str, Handler] = {
             SupervisorMethod.STATUS: self._serve_status,
             SupervisorMethod.DOWN: self._serve_down,
@@ -161,11 +157,8 @@ class Supervisor:
             SupervisorMethod.SET_FAULTS: self._set_faults,
             SupervisorMethod.SET_FLOATING: self.topology.set_floating,
             **NodeChanges(self, self._log).handlers,
-            **({} if machines is None else machines.handlers),
         }
-        server = ControlServer(
-            self.sharing.extend(handlers) if self.sharing else handlers, self._log
-        )
+        server = ControlServer(machines.extend(handlers) if machines else handlers, self._log)
         try:
             await server.listen(str(self.plan.socket("supervisor")))
             if machines is not None:
@@ -503,9 +496,13 @@ class Supervisor:
             state.injected, state.backoff_s = None, RESTART.initial_s
             self.spawn(state)
 
+    @property
+    def _others(self) -> OthersView | None:
+        return None if self.machines is None else self.machines.view
+
     def _lacks_server(self, needed: Collection[str]) -> bool:
         """Whether one of these is at fault, so that no node can become ready."""
-        if self.sharing is not None and self.sharing.view.has_failed(needed):
+        if self._others is not None and self._others.has_failed(needed):
             return True
         return any(name in self.components and self.components[name].fault for name in needed)
 
@@ -525,7 +522,7 @@ class Supervisor:
 
     def _with_laptop(self) -> ClusterPlan:
         plan = self.plan
-        laptop = self.laptop or (self.sharing.view.laptop(plan) if self.sharing else None)
+        laptop = self.laptop or (self._others.laptop(plan) if self._others else None)
         return plan if laptop is None else replace(plan, nodes=(*plan.nodes, laptop))
 
     def state_of(self, component: ComponentState) -> State:
@@ -537,7 +534,7 @@ class Supervisor:
         return "crashed" if component.component in self._restarts else "starting"
 
     def _observe(self) -> Topology:
-        states, remote = self.sharing.view.states() if self.sharing else ({}, [])
+        states, remote = self._others.states() if self._others else ({}, [])
         faults = [*self.faults.active, *remote]
         for name, component in self.components.items():
             states[name] = self.state_of(component)
@@ -548,7 +545,7 @@ class Supervisor:
     def status(self) -> ClusterStatus:
         """The document that ``podwire status -o json`` prints."""
         plan, topology = self._with_laptop(), self.topology.current()
-        view = None if self.sharing is None else self.sharing.view
+        view = self._others
         components = self.components if view is None else view.components() | self.components
         status = status_document(plan, components, topology, self._lifetime, is_up=self._up)
         return status if view is None else view.add_machines(status, self.components)

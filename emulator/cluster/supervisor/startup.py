@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.phrases import abridged
@@ -21,6 +21,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.cluster.spec.plan import ClusterPlan
     from podwire.emulator.cluster.supervisor.component_state import ComponentState
+    from podwire.emulator.cluster.supervisor.other_machines import OtherMachines
 
 # A start fails if it gets no further for so long.
 START_TIMEOUT_S: Final = 120.0
@@ -40,16 +41,6 @@ NOTIFY_CONCURRENCY: Final = 64
 NOTIFY_CONCURRENCY_PER_CPU: Final = 4
 # A machine holds its barrier for other starting machines as long as its own nodes took, up to this.
 MAX_WAIT_FOR_MACHINES_S: Final = 60.0
-
-
-class OtherMachines(Protocol):
-    """The rest of a cluster on many machines."""
-
-    async def until_joined(self) -> None:
-        """Return when this machine's nodes may start."""
-
-    async def until_nodes_started(self) -> None:
-        """Return when no other machine has a node that is starting."""
 
 
 class Step(NamedTuple):

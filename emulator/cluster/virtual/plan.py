@@ -5,7 +5,7 @@ from __future__ import annotations
 import datetime
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.cluster.launch import write_credentials
+from podwire.emulator.cluster.spec.names import RUN
 from podwire.emulator.cluster.spec.plan import (
     API_PORT,
     CARRIER_PORT,
@@ -14,7 +14,7 @@ from podwire.emulator.cluster.spec.plan import (
     ClusterPlan,
     NodePlan,
 )
-from podwire.emulator.cluster.state.sockets import RUN
+from podwire.emulator.cluster.state.issuance import write_credentials
 from podwire.emulator.net.addr import Prefix, format_ip
 
 if TYPE_CHECKING:

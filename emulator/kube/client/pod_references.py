@@ -5,9 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cluster.client.status import check_api_server
 from podwire.emulator.kube.apimachinery.labels import format_label_selector, format_labels, parse
-from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.resource import (
     DAEMONSETS,
@@ -19,13 +17,12 @@ from podwire.emulator.kube.client.resource import (
     SERVICES,
     STATEFULSETS,
 )
-from podwire.emulator.kube.client.rest import RestClient
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from podwire.emulator.host.control.supervisor_messages import ClusterStatus, ComponentStatus
     from podwire.emulator.kube.client.resource import Resource
+    from podwire.emulator.kube.client.rest import RestClient
 
 # By the singular and the short name; plurals and groups are understood, too.
 KINDS: Final[dict[str, Resource]] = {
@@ -99,19 +96,6 @@ async def find_pod(client: RestClient, name: str, namespace: str) -> str:
     if not pods:
         raise UsageError(f"{name!r} has no pods")
     return str(min(pods, key=rank)["metadata"]["name"])
-
-
-async def node_of(status: ClusterStatus, namespace: str, pod: str) -> ComponentStatus | None:
-    """Return the node of a pod; None if the pod does not exist or has no node yet."""
-    check_api_server(status)
-    async with RestClient(KubeConfig.from_file(status["kubeconfig"])) as client:
-        try:
-            name = (await client.get(PODS, namespace, pod))["spec"].get("nodeName")
-        except ApiError as error:
-            if error.status != 404:
-                raise
-            return None
-    return next((node for node in status["nodes"] if node.get("node_name") == name), None)
 
 
 def rank(pod: Mapping[str, Any]) -> tuple[bool, bool, bool, str]:

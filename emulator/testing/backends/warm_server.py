@@ -151,8 +151,8 @@ def _import_all() -> None:
 
 def _prepare_credentials() -> None:
     """Make what all clusters share of them, and fill OpenSSL's tables by a first handshake."""
-    from podwire.emulator.cluster.launch import share_basis
     from podwire.emulator.cluster.state.credentials import Basis, Credentials
+    from podwire.emulator.cluster.state.issuance import share_basis
 
     now = datetime.datetime.now(datetime.UTC)
     with tempfile.TemporaryDirectory(prefix="podwire-") as folder:

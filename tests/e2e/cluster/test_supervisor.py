@@ -13,9 +13,9 @@ import pytest
 
 from podwire.emulator.base.backoff import BackoffPolicy
 from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.emulator.cluster.launch import write_credentials
 from podwire.emulator.cluster.spec.cluster_file import load_spec
 from podwire.emulator.cluster.spec.plan import make_plan
+from podwire.emulator.cluster.state.issuance import write_credentials
 from podwire.emulator.cluster.supervisor import daemon as supervisor_module
 from podwire.emulator.cluster.supervisor.daemon import Supervisor
 from podwire.emulator.cluster.supervisor.process import run_component

@@ -34,6 +34,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.cluster.multihost.core.messages import Application, Welcome
     from podwire.emulator.cluster.multihost.keeper import RosterKeeper
+    from podwire.emulator.cluster.multihost.sharing.peers import Peers
     from podwire.emulator.cluster.spec.roster import Roster
     from podwire.emulator.cluster.supervisor.daemon import Supervisor
     from podwire.emulator.host.sockets.control import Call, Handler
@@ -59,12 +60,15 @@ _APPLICATION: Final[Mapping[str, Any]] = {
 class RosterEditor:
     """Admits and removes machines and nodes, one change at a time."""
 
-    def __init__(self, supervisor: Supervisor, keeper: RosterKeeper, log: logging.Logger) -> None:
+    def __init__(
+        self, supervisor: Supervisor, keeper: RosterKeeper, peers: Peers, log: logging.Logger
+    ) -> None:
         plan = supervisor.plan
         record = read_record(plan.directory)
         assert record is not None
         self._supervisor = supervisor
         self._keeper = keeper
+        self._peers = peers
         self._log = log
         self._admission = Admission(plan.spec, plan.loopback_range)
         self._shared = shared_request(record.request, plan.loopback_range)
@@ -161,8 +165,7 @@ class RosterEditor:
         following = [(str(name), "") for name in call.param("following", list, [])]
         if not self._supervisor.was_up:
             raise UsageError(f"cluster {self._supervisor.plan.spec.name!r} is still starting")
-        assert self._supervisor.sharing is not None
-        await self._supervisor.sharing.peers.check_responsive(machine)
+        await self._peers.check_responsive(machine)
         name = await self._change(self._add(machine, [wanted, *following]))
         async with self._supervisor_of(machine) as owner:
             await owner.await_node(name)

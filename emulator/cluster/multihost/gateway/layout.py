@@ -6,10 +6,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from podwire.emulator.cluster.multihost.gateway.core.services import Layout, Offer, Service
-from podwire.emulator.cluster.spec.names import LAPTOP
+from podwire.emulator.cluster.spec.names import CONTROL_SUFFIX, LAPTOP
 from podwire.emulator.cluster.spec.plan import CARRIER_PORT, KUBELET_PORT
 from podwire.emulator.cluster.spec.roster import RosterNode
-from podwire.emulator.cluster.state.sockets import CONTROL_SUFFIX, ETCD_SOCKET
+from podwire.emulator.cluster.state.sockets import ETCD_SOCKET
 from podwire.emulator.cluster.supervisor.laptop import HOST_OFFSET
 
 if TYPE_CHECKING:

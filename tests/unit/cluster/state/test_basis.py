@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING
 import pytest
 from cryptography import x509
 
-from podwire.emulator.cluster import launch
-from podwire.emulator.cluster.launch import write_credentials
 from podwire.emulator.cluster.spec.cluster_file import load_spec
 from podwire.emulator.cluster.spec.plan import make_plan
+from podwire.emulator.cluster.state import issuance
 from podwire.emulator.cluster.state.credentials import ADMIN, Basis, Credentials
+from podwire.emulator.cluster.state.issuance import write_credentials
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -37,7 +37,7 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     Credentials.make(
         folder, cluster="first", server="https://h", api_names=["h"], kubelet_hosts=[], now=NOW
     )
-    monkeypatch.setattr(launch, "_basis", Basis.of(folder, home, NOW))
+    monkeypatch.setattr(issuance, "_basis", Basis.of(folder, home, NOW))
     return home
 
 

@@ -8,9 +8,9 @@ import pytest
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.tls.certificates import make_key
 from podwire.emulator.cli.components.node import kubelet_certificate
-from podwire.emulator.cluster.launch import write_credentials
 from podwire.emulator.cluster.spec.cluster_file import load_spec
 from podwire.emulator.cluster.spec.plan import make_plan
+from podwire.emulator.cluster.state.issuance import write_credentials
 
 LOG = logging.getLogger(__name__)
 

@@ -1,0 +1,67 @@
+"""Issues the credentials that a plan needs, and writes the user's kubeconfig."""
+
+from __future__ import annotations
+
+import datetime
+from typing import TYPE_CHECKING
+
+from podwire.emulator.cluster.spec.plan import kubelet_hosts
+from podwire.emulator.cluster.state.admin_kubeconfig import update_kubeconfig
+from podwire.emulator.cluster.state.credentials import ADMIN, Credentials, api_server_names
+from podwire.emulator.cluster.state.directory import report_unwritable
+from podwire.emulator.net.addr import format_ip
+
+if TYPE_CHECKING:
+    import random
+
+    from podwire.emulator.cluster.spec.plan import ClusterPlan
+    from podwire.emulator.cluster.state.credentials import Basis
+
+_basis: Basis | None = None
+
+
+def share_basis(basis: Basis) -> None:
+    """Let the clusters that live as long as this process have the same authorities."""
+    global _basis
+    _basis = basis
+
+
+def _basis_for(plan: ClusterPlan) -> Basis | None:
+    is_shared = _basis is not None and plan.is_disposable and plan.directory.parent == _basis.home
+    return _basis if is_shared else None
+
+
+def write_credentials(
+    plan: ClusterPlan, now: datetime.datetime | None = None, rng: random.Random | None = None
+) -> Credentials:
+    """Create or renew the cluster's credentials as needed, and write the user's kubeconfig.
+
+    ``now`` decides which certificates are renewed; it has a time zone (default: the current time).
+    For ``rng`` see ``Credentials.make``.  Raises UsageError if the directory cannot be written.
+    """
+    spec = plan.spec
+    addresses = (spec.service_cidrs[0].host(1), spec.control_plane_ip, spec.control_plane_ip6)
+    emulated = [format_ip(ip) for ip in addresses if ip]
+    # A port of the node that has the API server's address may lead there from other machines.
+    published = {port.host for node in spec.nodes for port in node.published} - {"127.0.0.1"}
+    with report_unwritable(plan.directory):
+        last = Credentials(plan.pki, {}).kubeconfig(ADMIN)
+        previous = last.read_bytes() if last.exists() else b""
+        if plan.runs_servers:
+            credentials = Credentials.make(
+                plan.pki,
+                cluster=spec.name,
+                server=plan.server,
+                api_names=api_server_names(
+                    addresses=(plan.api_host, *emulated, *sorted(published))
+                ),
+                kubelet_hosts=kubelet_hosts(plan),
+                now=now or datetime.datetime.now(datetime.UTC),
+                basis=_basis_for(plan),
+                rng=rng,
+            )
+        else:
+            credentials = Credentials.read(plan.pki)  # as the first machine issued them
+            credentials.write_kubeconfigs(spec.name, plan.server)
+        update_kubeconfig(plan.kubeconfig, credentials.kubeconfig(ADMIN).read_bytes(), previous)
+    return credentials
