@@ -12,11 +12,10 @@ import socket
 import subprocess
 import sys
 from collections import deque
-from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-import podwire
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.base.installation import IMPORT_ROOT
 from podwire.emulator.host.linux import calls
 from podwire.emulator.host.linux.root_ids import outer_namespace
 from podwire.emulator.host.linux.runner import MAX_DESCRIPTORS, MAX_MESSAGE
@@ -27,8 +26,7 @@ if TYPE_CHECKING:
     # Fields, and the descriptors that came with them.
     Response = tuple[dict[str, Any], list[int]]
 
-# Where the package is found: the runner has no site-packages, which it does not need.
-PLACE: Final = str(Path(podwire.__file__).parent.parent)
+# The runner has no site-packages, which it does not need, so it is told where Podwire is.
 PROGRAM: Final = (
     "import sys; sys.path.append(sys.argv[1]); "
     "from podwire.emulator.host.linux.runner import main; main(int(sys.argv[2]))"
@@ -57,7 +55,7 @@ def _spawn(descriptor: int) -> subprocess.Popen[bytes]:
     libraries = {} if copy is None else {"LD_LIBRARY_PATH": f"{sys.base_prefix}/lib"}
     try:
         return subprocess.Popen(
-            [sys.executable, "-I", "-S", *cache, "-c", PROGRAM, PLACE, str(descriptor)],
+            [sys.executable, "-I", "-S", *cache, "-c", PROGRAM, IMPORT_ROOT, str(descriptor)],
             executable=sys.executable if copy is None else f"/proc/self/fd/{copy}",
             pass_fds=(descriptor,) if copy is None else (descriptor, copy),
             stdin=subprocess.DEVNULL,

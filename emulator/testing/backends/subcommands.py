@@ -8,8 +8,8 @@ import subprocess
 import sys
 from typing import Final
 
-import podwire
 from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.base.installation import IMPORT_ROOT
 from podwire.emulator.testing.backends.warm import Running, WarmProcess
 
 # Exit code of podwire for a mistake of the caller.
@@ -119,6 +119,5 @@ def _result(code: int, out: bytes, err: bytes) -> str:
 
 def _environment() -> dict[str, str]:
     """That of this process, with its Podwire first."""
-    ours = os.path.dirname(os.path.dirname(podwire.__file__))
-    path = os.pathsep.join(filter(None, (ours, os.environ.get("PYTHONPATH"))))
+    path = os.pathsep.join(filter(None, (IMPORT_ROOT, os.environ.get("PYTHONPATH"))))
     return {**os.environ, "PYTHONPATH": path}

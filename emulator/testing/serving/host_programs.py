@@ -8,11 +8,10 @@ import json
 import os
 import shutil
 import sys
-from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-import podwire
 from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.base.installation import IMPORT_ROOT
 from podwire.emulator.cluster.client.program_keeper import CLIENT_VARIABLES
 from podwire.emulator.cluster.client.program_pods import service_for
 from podwire.emulator.cluster.state.home import home
@@ -38,7 +37,7 @@ KEEPER: Final = (
     "-c",
     "import sys; sys.path.insert(0, sys.argv.pop(1)); "
     "from podwire.emulator.cluster.client.program_keeper import main; sys.exit(main())",
-    str(Path(podwire.__file__).parent.parent),
+    IMPORT_ROOT,
 )
 
 

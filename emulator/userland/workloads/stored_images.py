@@ -7,11 +7,10 @@ import json
 import os
 import sys
 from dataclasses import dataclass
-from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-import podwire
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.installation import IMPORT_ROOT
 from podwire.emulator.host.oci.core.references import Reference
 from podwire.emulator.host.oci.engines import engines
 from podwire.emulator.userland.workloads.image import Image, PulledImage
@@ -28,7 +27,6 @@ if TYPE_CHECKING:
     from podwire.emulator.host.oci.store import ImageStore
 
 
-PLACE: Final = str(Path(podwire.__file__).parent.parent)
 PROGRAM: Final = (
     "import sys; sys.path.append(sys.argv[1]); "
     "from podwire.emulator.host.oci.pulling import main; main(*sys.argv[2:])"
@@ -78,7 +76,7 @@ class RegistryWithStore(ImageRegistry):
         """Pull in a separate process, which exits with this task."""
         folder = self._store.folder
         sources = "registry" if self._uses_registries else "local"
-        words = (PLACE, os.fspath(folder), name, os.fspath(folder.parent), sources)
+        words = (IMPORT_ROOT, os.fspath(folder), name, os.fspath(folder.parent), sources)
         process = await asyncio.create_subprocess_exec(
             *(sys.executable, "-c", PROGRAM, *words),
             stdin=asyncio.subprocess.PIPE,
