@@ -4,17 +4,20 @@ from __future__ import annotations
 
 import contextlib
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any, Literal
 
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.client.topology import follow
+from podwire.emulator.cluster.spec.options import ClusterOptions
 from podwire.emulator.host.control.supervisor import SupervisorClient
 from podwire.emulator.net.topology import Topology
+from podwire.emulator.testing.blocks import check_switches
 from podwire.emulator.testing.cluster_host_programs import ClusterHostPrograms
 from podwire.emulator.testing.search.cluster_chaos import ClusterChaos
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator
+    import os
+    from collections.abc import AsyncGenerator, Mapping, Sequence
 
     from podwire.emulator.net.events import Event
 
@@ -57,6 +60,43 @@ class Cluster(ClusterHostPrograms, ClusterChaos):
     cluster fails to start.  Methods raise ``ApiError`` when the API server rejects a request.  A
     ``namespace`` argument always defaults to ``"default"``.
     """
+
+    def __init__(
+        self,
+        file: str | os.PathLike[str] | None = None,
+        *,
+        nodes: int | None = None,
+        network: str | None = None,
+        name: str | None = None,
+        era: str | None = None,
+        ip_family: Literal["ipv4", "dual", "ipv6"] | None = None,
+        dns: bool = True,
+        rbac: bool = False,
+        clients: int | None = None,
+        zones: int | Mapping[str, Any] | None = None,
+        racks: int | Sequence[str | Mapping[str, Any]] | None = None,
+        system_pods: bool = False,
+        timings: Mapping[str, Any] | None = None,
+        images: Mapping[str, Any] | None = None,
+        time: Literal["real", "virtual"] = "real",
+    ) -> None:
+        check_switches(dns=dns, rbac=rbac, system_pods=system_pods)
+        options = ClusterOptions(
+            nodes=nodes,
+            network=network,
+            name=name,
+            era=era,
+            ip_family=ip_family,
+            dns=None if dns else False,
+            rbac=bool(rbac),
+            clients=clients,
+            zones=zones,
+            racks=racks,
+            system_pods=bool(system_pods),
+            timings=timings,
+            images=images,
+        )
+        super().__init__(file, options, time)
 
     async def topology(self) -> Topology:
         """Return the machines, their interfaces and states, the links and the active faults."""

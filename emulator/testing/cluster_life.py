@@ -3,53 +3,24 @@
 from __future__ import annotations
 
 import asyncio
-import json
 import os
 import secrets
-from typing import TYPE_CHECKING, Any, Literal, Self
+from typing import TYPE_CHECKING, Self
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.textfile import read_text_file
-from podwire.emulator.cluster.spec.fabric.reading import read_layout
-from podwire.emulator.cluster.spec.fields import TOP, Fields
-from podwire.emulator.cluster.spec.image_settings import read_image_settings
-from podwire.emulator.cluster.spec.timings import read_timings
-from podwire.emulator.cluster.spec.zones import NO_ZONES, read_zones
+from podwire.emulator.cluster.spec.options import ClusterOptions, to_flags
 from podwire.emulator.testing.backends.processes import Processes
-from podwire.emulator.testing.blocks import check_switches, reject_plain_with
+from podwire.emulator.testing.blocks import reject_plain_with
 from podwire.emulator.testing.connection import Connection
 from podwire.emulator.testing.journal import Journal
 from podwire.emulator.testing.search.plan import ChaosPlan
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
     from pathlib import Path
 
     from podwire.emulator.testing.backends.machines import Machines
     from podwire.emulator.testing.objects import Objects
-
-
-def _racks_option(racks: object) -> str:
-    """Return the option of ``podwire up`` for a value of ``racks``; raises UsageError."""
-    read_layout(Fields({}, TOP), racks, NO_ZONES)
-    return f"--racks={json.dumps(racks)}"
-
-
-def _zones_option(zones: int | Mapping[str, Any]) -> str:
-    """Return the option of ``podwire up`` for a value of ``zones``; raises UsageError."""
-    found = read_zones(Fields({}, TOP), zones)
-    delay = "" if isinstance(zones, int) else f":{found.delay_s:.9f}s"
-    return f"--zones={len(found.names)}{delay}"
-
-
-def _mapping_option(
-    name: str, value: Mapping[str, Any] | None, read: Callable[[Fields], object]
-) -> list[str]:
-    """Return the option of ``podwire up`` that overrides a mapping; raises UsageError."""
-    if value is None:
-        return []
-    read(Fields({}, TOP).overridden(name, value))
-    return [f"--{name}={json.dumps(dict(value), default=str)}"]
 
 
 def _disables_dns(file: str | os.PathLike[str]) -> bool:
@@ -67,67 +38,25 @@ class ClusterLife:
     """The life cycle of a cluster."""
 
     def __init__(
-        self,
-        file: str | os.PathLike[str] | None = None,
-        *,
-        nodes: int | None = None,
-        network: str | None = None,
-        name: str | None = None,
-        era: str | None = None,
-        ip_family: Literal["ipv4", "dual", "ipv6"] | None = None,
-        dns: bool = True,
-        rbac: bool = False,
-        clients: int | None = None,
-        zones: int | Mapping[str, Any] | None = None,
-        racks: int | Sequence[str | Mapping[str, Any]] | None = None,
-        system_pods: bool = False,
-        timings: Mapping[str, Any] | None = None,
-        images: Mapping[str, Any] | None = None,
-        time: Literal["real", "virtual"] = "real",
+        self, file: str | os.PathLike[str] | None, options: ClusterOptions, time: str
     ) -> None:
-        check_switches(dns=dns, rbac=rbac, system_pods=system_pods)
-        self.name = name or f"test-{secrets.token_hex(4)}"
+        self.name = options.name or f"test-{secrets.token_hex(4)}"
+        paths = [] if file is None else [os.fspath(file)]
+        if file is None:
+            # Over the emulated network, requests to the API server take half of a node's start.
+            options = options._replace(control_traffic="host")
         self._machines: Machines
         if time == "virtual":
-            from podwire.emulator.cluster.spec.cluster_file import load_spec
+            from podwire.emulator.cluster.spec.cluster_file import read_spec
             from podwire.emulator.testing.backends.virtual import Simulated
 
-            # The same overrides as the options of ``podwire up`` below.
-            spec = load_spec(
-                None if file is None else read_text_file(os.fspath(file)),
-                name=name,
-                nodes=nodes,
-                network=network,
-                era=era,
-                ip_family=ip_family,
-                clients=clients,
-                zones=zones,
-                racks=racks,
-                dns=None if dns else False,
-                rbac=rbac,
-                system_pods=system_pods,
-                timings=timings,
-                images=images,
-                control_traffic="host" if file is None else None,
-            )
-            self._machines = Simulated(spec)
+            text = read_text_file(paths[0]) if paths else None
+            self._machines = Simulated(read_spec(options._replace(text=text)))
         elif time == "real":
-            options = {"nodes": nodes, "network": network, "era": era, "clients": clients}
-            words = [f"--{key}={value}" for key, value in options.items() if value is not None]
-            words += [] if ip_family is None else [f"--ip-family={ip_family}"]
-            words += [] if zones is None else [_zones_option(zones)]
-            words += [] if racks is None else [_racks_option(racks)]
-            words += [] if dns else ["--no-dns"]
-            words += ["--rbac"] if rbac else []
-            words += ["--system-pods"] if system_pods else []
-            words += _mapping_option("timings", timings, read_timings)
-            words += _mapping_option("images", images, read_image_settings)
-            # As the host's traffic, requests to the API server take half of a node's start.
-            words += ["--control-traffic=host"] if file is None else [os.fspath(file)]
-            self._machines = Processes(self.name, words)
+            self._machines = Processes(self.name, [*to_flags(options), *paths])
         else:
             raise UsageError(f"time: expected 'real' or 'virtual', got {time!r}")
-        self.has_dns = dns and (file is None or not _disables_dns(file))
+        self.has_dns = options.dns is not False and (file is None or not _disables_dns(file))
         # Whether programs can resolve names.
         self._dns_answers = False
         self._chaos = ChaosPlan()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import enum
+from inspect import get_annotations
 from pathlib import Path
 from typing import Any
 
@@ -43,7 +44,8 @@ def _fields(kind: Any) -> list[str]:
         return sorted(str(v.value) if type(v.value) is str else f"{v.name}={v.value}" for v in kind)
     if dataclasses.is_dataclass(kind):
         return [f"{each.name}: {each.type}" for each in dataclasses.fields(kind)]
-    return [f"{name}: {_source(each)}" for name, each in kind.__annotations__.items()]
+    fields = {name: each for base in kind.__mro__ for name, each in get_annotations(base).items()}
+    return [f"{name}: {_source(each)}" for name, each in fields.items()]
 
 
 def _source(annotation: Any) -> str:

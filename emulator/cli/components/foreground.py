@@ -13,21 +13,20 @@ import dataclasses
 import sys
 from typing import TYPE_CHECKING, Final
 
-from podwire.agents import networks
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cli.components.etcd_access import add_etcd_access_options, etcd_access
 from podwire.emulator.cli.components.fault_switch import FaultSwitch
 from podwire.emulator.cli.lifecycle.up import (
-    add_ip_family_option,
-    add_open_option,
+    NAME_HELP,
+    add_file_argument,
+    add_flag,
     name_file_in_errors,
     name_override,
     read_file,
 )
-from podwire.emulator.cli.selection import DEFAULTS
-from podwire.emulator.cluster.spec.cluster_file import load_spec
 from podwire.emulator.cluster.spec.conflicts import pool_overlap
 from podwire.emulator.cluster.spec.plan import make_plan, preferred_range
+from podwire.emulator.cluster.spec.request import Request
 from podwire.emulator.cluster.state.directory import ClusterDirectory
 from podwire.emulator.cluster.state.home import cluster_directory
 from podwire.emulator.cluster.state.switches import switch_of
@@ -49,24 +48,10 @@ DEFAULT_ETCD: Final = "http://127.0.0.1:2379"
 
 def add_cluster_options(parser: argparse.ArgumentParser) -> None:
     """Add the cluster file and the real addresses of etcd and the API server."""
-    parser.add_argument(
-        "file",
-        nargs="?",
-        metavar="cluster.yaml",
-        help="the cluster file; options override its fields (default: none)",
-    )
-    parser.add_argument(
-        "--cluster",
-        metavar="NAME",
-        help=f"name of the cluster (default: the cluster file's, {DEFAULTS})",
-    )
-    parser.add_argument(
-        "--network",
-        metavar="NAME",
-        help=f"pod network: {', '.join(networks.NAMES)} (default: the cluster file's, or "
-        f"{networks.DEFAULT})",
-    )
-    add_ip_family_option(parser)
+    add_file_argument(parser)
+    parser.add_argument("--cluster", metavar="NAME", help=NAME_HELP)
+    add_flag(parser, "network")
+    add_flag(parser, "ip_family")
     parser.add_argument(
         "--etcd-endpoints",
         metavar="URLS",
@@ -74,7 +59,7 @@ def add_cluster_options(parser: argparse.ArgumentParser) -> None:
         help=f"comma-separated URLs of etcd (default: {DEFAULT_ETCD})",
     )
     add_etcd_access_options(parser)
-    add_open_option(parser)
+    add_flag(parser, "is_open")
     parser.add_argument(
         "--server",
         metavar="HOST[:PORT]",
@@ -88,16 +73,17 @@ def cluster_plan(args: argparse.Namespace) -> ClusterPlan:
     # A component restarts by executing its command again, and then needs the password.
     endpoints, access = _endpoints(args.etcd_endpoints), etcd_access(args, keeps_variable=True)
     name = name_override(args.cluster, args.file, text)
+    request = Request(
+        text,
+        name,
+        network=args.network,
+        etcd_endpoints=endpoints,
+        etcd_access=access,
+        is_open=args.is_open,
+        ip_family=args.ip_family,
+    )
     with name_file_in_errors(args.file):
-        spec = load_spec(
-            text,
-            name=name,
-            network=args.network,
-            etcd_endpoints=endpoints,
-            etcd_access=access,
-            is_open=args.open,
-            ip_family=args.ip_family,
-        )
+        spec = request.spec()
     if overlap := pool_overlap(spec):
         print(f"podwire: warning: {overlap}", file=sys.stderr, flush=True)
     plan = make_plan(spec, cluster_directory(spec.name), preferred_range(spec.name))

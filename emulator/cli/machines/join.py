@@ -65,7 +65,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def _images(text: str) -> dict[str, Any]:
-    from podwire.emulator.cli.lifecycle.up import parse_fields
+    from podwire.emulator.cluster.spec.options import parse_fields
 
     return parse_fields(text) if "=" in text or text.startswith("{") else {"source": text}
 

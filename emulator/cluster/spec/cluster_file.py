@@ -1,25 +1,22 @@
 """Reads and validates the cluster file; docs/cluster-file.md lists its fields.
 
-Every field has a default, and unknown fields are errors.  To add a field, read it through
-``Fields`` and describe it in ``field_descriptions.py``; ``make generate`` then adds it to the
-JSON Schema and the reference.
+Every field has a default, and unknown fields are errors.  To add a field, give ``ClusterSpec``
+an attribute, read it through ``Fields`` and describe it in ``field_descriptions.py``; ``make
+generate`` then adds it to the JSON Schema and the reference.  Its flag goes into ``options.py``.
 """
 
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents import networks
 from podwire.emulator.base.eras import ERAS, MODERN, find_era
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.spec.addons import DEFAULT_ADDONS, Addons, read_addons
-from podwire.emulator.cluster.spec.balancer_pool import read_pool
-from podwire.emulator.cluster.spec.clients import client_addresses, read_client_count
-from podwire.emulator.cluster.spec.conflicts import address_ranges, check_conflicts
+from podwire.emulator.cluster.spec.conflicts import check_conflicts
 from podwire.emulator.cluster.spec.default_networks import (
-    FIRST_NODE_OFFSET,
     SPANNING_NODES,
     default_node_network,
     default_pod_cidr6,
@@ -37,6 +34,7 @@ from podwire.emulator.cluster.spec.ip_families import (
     read_families,
     read_ranges,
 )
+from podwire.emulator.cluster.spec.machines import with_machines
 from podwire.emulator.cluster.spec.names import (
     CLUSTER_NAME,
     MAX_NAME,
@@ -44,14 +42,8 @@ from podwire.emulator.cluster.spec.names import (
     SPANNING_ROLES,
     check_cluster_name,
 )
-from podwire.emulator.cluster.spec.node_spec import (
-    MAX_NODES,
-    NODE_NAME,
-    NodeSpec,
-    client_spec,
-    read_node,
-    read_nodes,
-)
+from podwire.emulator.cluster.spec.node_spec import MAX_NODES, NODE_NAME, NodeSpec
+from podwire.emulator.cluster.spec.options import CONTROL_TRAFFIC, ClusterOptions
 from podwire.emulator.cluster.spec.proxy_mode import read_mode
 from podwire.emulator.cluster.spec.timings import DEFAULT_TIMINGS, Timings, read_timings
 from podwire.emulator.cluster.spec.zones import NO_ZONES, Zones, read_zones
@@ -60,8 +52,6 @@ from podwire.emulator.net.topology import Address
 from podwire.etcd.core.access import NO_ACCESS, EtcdAccess
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-
     from podwire.agents.kubeproxy.core.model import Mode
     from podwire.agents.pod_network import Network
     from podwire.emulator.base.eras import Era
@@ -73,11 +63,15 @@ DEFAULT_NODE_COUNT: Final = 3
 # Up to so many nodes, control traffic is emulated by default.  It takes a tenth of a second of
 # CPU time per node, so that a cluster of 5 starts 0.2 s later, and one of 100 would 4 s.
 MAX_EMULATED_CONTROL: Final = 5
-CONTROL_TRAFFIC: Final = ("auto", "emulated", "host")
 _ETCD_ENDPOINT: Final = re.compile(r"(https?://)?[^\s/,]+:[0-9]{1,5}/?")
 
 # What Kubernetes calls a node: its host name, or its address as CoreOS' scripts have it.
 NODE_NAMES: Final = ("hostname", "address")
+
+
+def _fixed(path: str) -> dict[str, str]:
+    """Mark an attribute in which a resumed cluster cannot differ; messages call it ``path``."""
+    return {"fixed": path}
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,28 +79,28 @@ class ClusterSpec:
     """A validated cluster file; addresses are integers, ``node_ports`` is inclusive."""
 
     name: str
-    network: Network
-    service_cidr: Prefix
-    node_ports: tuple[int, int]
-    node_network: Prefix
-    gateway: int
-    control_plane_ip: int
-    etcd_ip: int
-    etcd_endpoints: tuple[str, ...]
-    nodes: tuple[NodeSpec, ...]
-    docker_bridge: Address | None = None
+    network: Network = field(metadata=_fixed("network"))
+    service_cidr: Prefix = field(metadata=_fixed("serviceCIDR"))
+    node_ports: tuple[int, int] = field(metadata=_fixed("nodePortRange"))
+    node_network: Prefix = field(metadata=_fixed("nodeNetwork.cidr"))
+    gateway: int = field(metadata=_fixed("nodeNetwork.gateway"))
+    control_plane_ip: int = field(metadata=_fixed("controlPlane.ip"))
+    etcd_ip: int = field(metadata=_fixed("etcd.ip"))
+    etcd_endpoints: tuple[str, ...] = field(metadata=_fixed("etcd.endpoints"))
+    nodes: tuple[NodeSpec, ...] = field(metadata=_fixed("nodes"))
+    docker_bridge: Address | None = field(default=None, metadata=_fixed("dockerBridge"))
     etcd_access: EtcdAccess = NO_ACCESS
     # Requests to the API server and etcd and BGP sessions take the emulated network.
-    emulates_control: bool = True
+    emulates_control: bool = field(default=True, metadata=_fixed("controlTraffic"))
     # Other users of the host can use servers without credentials, such as etcd.
     is_open: bool = False
     # Cluster DNS is installed; names outside the cluster are resolved by the host.
     dns: bool = True
     external_dns: bool | tuple[str, int] = False
-    era: Era = MODERN
+    era: Era = field(default=MODERN, metadata=_fixed("era"))
     # What Kubernetes calls its nodes, one of NODE_NAMES.
-    node_names: str = "hostname"
-    timings: Timings = DEFAULT_TIMINGS
+    node_names: str = field(default="hostname", metadata=_fixed("nodeNames"))
+    timings: Timings = field(default=DEFAULT_TIMINGS, metadata=_fixed("timings"))
     # The API server authorizes requests with RBAC.
     rbac: bool = False
     # What Services of type LoadBalancer get their addresses from.
@@ -118,28 +112,29 @@ class ClusterSpec:
     host_paths: tuple[str, ...] = ()
     # What kube-proxy programs on nodes.
     proxy_mode: Mode = "iptables"
-    addons: Addons = DEFAULT_ADDONS
+    addons: Addons = field(default=DEFAULT_ADDONS, metadata=_fixed("addons"))
+    # Not fixed: the zone of each node is part of ``nodes``, and the delay can change.
     zones: Zones = NO_ZONES
     # Machines outside the cluster, on the nodes' segment.
     clients: tuple[NodeSpec, ...] = ()
     # kube-proxy and the network's daemons run as DaemonSets.
-    system_pods: bool = False
+    system_pods: bool = field(default=False, metadata=_fixed("systemPods"))
     # Containers whose image is unavailable run a stand-in.
     has_stand_ins: bool = False
     # Other machines can join; ``nodes`` are this machine's, and there may be none.
-    spans_machines: bool = False
+    spans_machines: bool = field(default=False, metadata=_fixed("--listen"))
     # None if all machines share one segment.  Otherwise ``node_network`` is the management network,
-    # which has only the gateway and the servers.
+    # which has only the gateway and the servers.  Parts of it are fixed: see state/retention.py.
     fabric: Fabric | None = None
     routers: tuple[NodeSpec, ...] = ()
     # How the addresses of ``balancer_pool`` are announced: "l2" or "bgp".
     balancer_mode: str = "l2"
     # The IP versions of pods and Services, primary first.  Machines always have IPv4, too.  Without
     # 4, ``service_cidr`` is unused; without 6, the following fields are unset.
-    families: tuple[int, ...] = (4,)
-    service_cidr6: Prefix | None = None
-    node_network6: Prefix | None = None
-    gateway6: int = 0
+    families: tuple[int, ...] = field(default=(4,), metadata=_fixed("ipFamily"))
+    service_cidr6: Prefix | None = field(default=None, metadata=_fixed("serviceCIDR"))
+    node_network6: Prefix | None = field(default=None, metadata=_fixed("nodeNetwork.cidr"))
+    gateway6: int = field(default=0, metadata=_fixed("nodeNetwork.gateway"))
     balancer_pool6: Prefix | None = None
 
     @property
@@ -195,181 +190,133 @@ class ClusterSpec:
         return (*roles, *(node.name for node in self.machines))
 
 
-def load_spec(
-    text: str | None,
-    *,
-    name: str | None = None,
-    nodes: int | list[Mapping[str, Any]] | None = None,
-    network: str | None = None,
-    pod_cidr: str | None = None,
-    etcd_endpoints: tuple[str, ...] = (),
-    etcd_access: EtcdAccess = NO_ACCESS,
-    is_open: bool = False,
-    dns: bool | None = None,
-    era: str | None = None,
-    rbac: bool = False,
-    control_traffic: str | None = None,
-    clients: int | None = None,
-    zones: int | Mapping[str, Any] | None = None,
-    racks: int | Sequence[Any] | None = None,
-    system_pods: bool = False,
-    timings: Mapping[str, Any] | None = None,
-    images: Mapping[str, Any] | None = None,
-    changed_nodes: Sequence[Mapping[str, Any]] = (),
-    spans_machines: bool = False,
-    ip_family: str | None = None,
-) -> ClusterSpec:
-    """Parse the text of a cluster file (None: an empty one); the other arguments override fields.
+def load_spec(text: str | None, *, spans_machines: bool = False, **options: Any) -> ClusterSpec:
+    """Call ``read_spec`` for a cluster file's text; ``options`` are those of ``ClusterOptions``."""
+    if spans_machines:
+        options.setdefault("machine", "")
+    return read_spec(ClusterOptions(text, **options))
 
-    ``changed_nodes`` are all nodes after some were added or removed; the networks stay the same.
-    Raises UsageError with the field's path.
-    """
-    document = _document(text) if text else {}
+
+def read_spec(options: ClusterOptions) -> ClusterSpec:
+    """Validate a cluster file with its options; raises UsageError with the field's path."""
+    document = _document(options.text)
     _reject_other_tools(document)
     top = Fields(document, TOP)
+    name = _name(top, options.name)
+    listed = top.get("nodes", DEFAULT_NODE_COUNT)
+    zones = read_zones(top, options.zones)
+    layout = read_layout(top, options.racks, zones)
+    if layout is not None and options.machine is not None:
+        raise UsageError("--listen: racks, routers and links on many machines are not emulated")
+    if layout is not None and "nodes" not in top:
+        listed = layout.node_count(listed)
+    asked = listed if options.nodes is None else options.nodes
+    spec = _addressed_spec(top, options, name, asked, layout)
+    dns_in_file = top.boolean("dns", default=True)
+    dns = dns_in_file if options.dns is None else options.dns
+    spec = replace(spec, zones=zones, dns=dns, external_dns=read_external_dns(top))
+    traffic_in_file = top.choice("controlTraffic", "auto", CONTROL_TRAFFIC)
+    traffic = options.control_traffic or traffic_in_file
+    spec = _with_settings(spec, top, options)
+    spec = with_machines(spec, top, options, asked, layout)
+    is_small = len(spec.nodes) <= MAX_EMULATED_CONTROL
+    spec = replace(
+        spec,
+        emulates_control=traffic == "emulated" or (traffic == "auto" and is_small),
+        addons=read_addons(Fields(top.get("addons", {}), "addons")),
+    )
+    _declare_custom_fields(top)
+    top.refuse_unknown()
+    check_conflicts(spec)
+    return spec
+
+
+def _name(top: Fields, override: str | None) -> str:
+    """Check ``apiVersion`` and ``kind``, and return the cluster's name."""
     if (version := top.text("apiVersion", API_VERSION)) != API_VERSION:
         hint = "; use 'kubectl apply -f' for Kubernetes objects" if "metadata" in top else ""
         raise UsageError(f"apiVersion: {version!r} is not supported (use {API_VERSION}{hint})")
     if (kind := top.text("kind", "Cluster")) != "Cluster":
         raise UsageError(f"kind: {kind!r} is not supported (use Cluster)")
-    name_in_file = top.text("name", "podwire")
-    cluster_name = name or name_in_file
-    check_cluster_name(cluster_name)
-    listed = top.get("nodes", DEFAULT_NODE_COUNT)
-    zone_spec = read_zones(top, zones)
-    layout = read_layout(top, racks, zone_spec)
-    if layout is not None and spans_machines:
-        raise UsageError("--listen: racks, routers and links on many machines are not emulated")
-    if layout is not None and "nodes" not in top:
-        listed = layout.node_count(listed)
-    asked = listed if nodes is None else nodes
+    in_file = top.text("name", "podwire")
+    name = override or in_file
+    check_cluster_name(name)
+    return name
+
+
+def _addressed_spec(
+    top: Fields, options: ClusterOptions, name: str, asked: object, layout: Layout | None
+) -> ClusterSpec:
+    """Return a cluster with its address ranges and servers, but no machines yet."""
+    spans_machines = options.machine is not None
     size = SPANNING_NODES if spans_machines else asked
     network_value = top.get("network", {})
-    families, service_cidr, service_cidr6 = read_families(top, ip_family)
-    network_spec = _network(network_value, network, pod_cidr, size, layout, families)
+    families, service_cidr, service_cidr6 = read_families(top, options.ip_family)
+    network = _network(network_value, options, size, layout, families)
     node_net = Fields(top.get("nodeNetwork", {}), "nodeNetwork")
     segment = NodeSegment.read(node_net, default_node_network(size), has_ipv6=6 in families)
-    node_network, gateway = segment.cidr, segment.gateway
     control_plane = Fields(top.get("controlPlane", {}), "controlPlane")
-    control_plane_ip = control_plane.ip("ip", node_network.network + 101)
+    control_plane_ip = control_plane.ip("ip", segment.cidr.network + 101)
     control_plane.refuse_unknown()
     etcd = Fields(top.get("etcd", {}), "etcd")
-    etcd_ip = etcd.ip("ip", node_network.network + 51)
-    endpoints = _endpoints(etcd.get("endpoints", []), etcd_endpoints)
-    access = _access(etcd, etcd_access, endpoints)
+    etcd_ip = etcd.ip("ip", segment.cidr.network + 51)
+    endpoints = _endpoints(etcd, options.etcd_endpoints)
+    access = _access(etcd, options.etcd_access, endpoints)
     etcd.refuse_unknown()
-    node_ports = top.ports("nodePortRange", "30000-32767")
-    docker_bridge = None
-    if "dockerBridge" in top:
-        docker_bridge = Address(*top.interface("dockerBridge", 0, 16))
-    else:
-        top.get("dockerBridge", None)
-    dns_in_file = top.boolean("dns", default=True)
-    external_dns = read_external_dns(top)
-    traffic_in_file = top.choice("controlTraffic", "auto", CONTROL_TRAFFIC)
-    control_traffic = control_traffic or traffic_in_file
+    return ClusterSpec(
+        name=name,
+        network=network,
+        service_cidr=service_cidr,
+        node_ports=top.ports("nodePortRange", "30000-32767"),
+        node_network=segment.cidr,
+        gateway=segment.gateway,
+        control_plane_ip=control_plane_ip,
+        etcd_ip=etcd_ip,
+        etcd_endpoints=endpoints,
+        nodes=(),
+        docker_bridge=_docker_bridge(top),
+        etcd_access=access,
+        spans_machines=spans_machines,
+        families=families,
+        service_cidr6=service_cidr6,
+        node_network6=segment.cidr6,
+        gateway6=segment.gateway6,
+    )
+
+
+def _with_settings(spec: ClusterSpec, top: Fields, options: ClusterOptions) -> ClusterSpec:
+    """Read the fields that no address depends on.  An overridden field is still validated."""
     era_in_file = top.choice("era", MODERN.name, tuple(ERAS))
-    open_in_file = top.boolean("open", False)
-    node_names = top.choice("nodeNames", "hostname", NODE_NAMES)
-    timers = read_timings(top.overridden("timings", timings))
-    rbac_in_file = top.boolean("rbac", default=False)
-    system_pods_in_file = top.boolean("systemPods", default=False)
-    image_settings = read_image_settings(top.overridden("images", images))
-    behaviors = find_era(era or era_in_file)
-    if 6 in families and not behaviors.has_ipv6:
-        raise UsageError(f"ipFamily: the era {behaviors.name} has no IPv6; use ipv4, or era modern")
-    proxy_mode = read_mode(Fields(top.get("kubeProxy", {}), "kubeProxy"), behaviors)
-    client_count = read_client_count(top, clients)
-    client_specs: tuple[NodeSpec, ...] = ()
-    routers: tuple[NodeSpec, ...] = ()
-    fabric = None
-    if layout is None:
-        has_none = spans_machines and asked in (0, []) and asked is not False
-        asked_specs = () if has_none else read_nodes(asked, segment, zone_spec)
-        node_specs = asked_specs
-        if changed_nodes:
-            node_specs = read_nodes(list(changed_nodes), segment, zone_spec)
-    else:
-        from podwire.emulator.cluster.spec.fabric.machines import Site, routed_machines
-
-        services = in_order(families, service_cidr, service_cidr6)
-        ranges = address_ranges(network_spec, services, segment, docker_bridge)
-        site = Site(segment, zone_spec, client_count, ranges)
-        node_specs, client_specs, routers, fabric = routed_machines(
-            layout, site, asked, changed_nodes
-        )
-    if not (changed_nodes or spans_machines):
-        network_spec.check_nodes({node.name for node in node_specs})
-    machines = [gateway, control_plane_ip, etcd_ip]
-    machines += [segment.gateway6, segment.address6(control_plane_ip)] if 6 in families else []
-    machines += [ip for each in (*node_specs, *client_specs, *routers) for ip in each.addresses]
-    subnets = (node_network, segment.cidr6)
-    if fabric is not None:
-        subnets = (node_specs[0].network, node_specs[0].network6)
-    mode, pool, pool6 = read_pool(
-        top,
-        in_order(families, *subnets),
-        machines,
-        layout,
-        by_default=behaviors.has_default_balancer_pool,
+    spec = replace(
+        spec,
+        is_open=top.boolean("open", default=False) or options.is_open,
+        node_names=top.choice("nodeNames", "hostname", NODE_NAMES),
+        timings=read_timings(top.overridden("timings", options.timings)),
+        rbac=top.boolean("rbac", default=False) or options.rbac,
+        system_pods=top.boolean("systemPods", default=False) or options.system_pods,
     )
-    addons = read_addons(Fields(top.get("addons", {}), "addons"))
-    if client_count and layout is None:
-        # Clients keep their addresses when nodes of the file are removed.
-        every_node = (*node_specs, *asked_specs)
-        taken = {*machines, *(ip for node in every_node for ip in (node.ip, node.gateway))}
-        client_specs = tuple(
-            client_spec(f"client-{at}", ip, segment)
-            for at, ip in enumerate(client_addresses(client_count, node_network, taken, pool))
-        )
-    _declare_custom_fields(top, etcd)
-    top.refuse_unknown()
-    spec = ClusterSpec(
-        cluster_name,
-        network_spec,
-        service_cidr,
-        node_ports,
-        node_network,
-        gateway,
-        control_plane_ip,
-        etcd_ip,
-        endpoints,
-        node_specs,
-        docker_bridge,
-        access,
-        control_traffic == "emulated"
-        or (control_traffic == "auto" and len(node_specs) <= MAX_EMULATED_CONTROL),
-        is_open or open_in_file,
-        dns_in_file if dns is None else dns,
-        external_dns,
-        behaviors,
-        node_names,
-        timers,
-        rbac or rbac_in_file,
-        pool,
-        image_settings.source,
-        image_settings.host_paths,
-        proxy_mode,
-        addons,
-        zone_spec,
-        client_specs,
-        system_pods or system_pods_in_file,
-        image_settings.has_stand_ins,
-        spans_machines,
-        fabric,
-        routers,
-        mode,
-        families,
-        service_cidr6,
-        segment.cidr6,
-        segment.gateway6,
-        pool6,
+    images = read_image_settings(top.overridden("images", options.images))
+    era = find_era(options.era or era_in_file)
+    if 6 in spec.families and not era.has_ipv6:
+        raise UsageError(f"ipFamily: the era {era.name} has no IPv6; use ipv4, or era modern")
+    return replace(
+        spec,
+        image_source=images.source,
+        host_paths=images.host_paths,
+        has_stand_ins=images.has_stand_ins,
+        era=era,
+        proxy_mode=read_mode(Fields(top.get("kubeProxy", {}), "kubeProxy"), era),
     )
-    check_conflicts(spec)
-    return spec
 
 
-def _declare_custom_fields(top: Fields, etcd: Fields) -> None:
+def _docker_bridge(top: Fields) -> Address | None:
+    if "dockerBridge" in top:
+        return Address(*top.interface("dockerBridge", 0, 16))
+    top.get("dockerBridge", None)  # makes the field known
+    return None
+
+
+def _declare_custom_fields(top: Fields) -> None:
     """Declare for the schema what this module checks without the methods of ``Fields``."""
     top.declare("apiVersion", enum=(API_VERSION,))
     top.declare("kind", enum=("Cluster",))
@@ -379,17 +326,17 @@ def _declare_custom_fields(top: Fields, etcd: Fields) -> None:
     top.declare("nodes", minItems=1, maxItems=MAX_NODES)
     # A string in the list is a node's name.
     top.declare("nodes", items={"type": ("string", "object"), "pattern": NODE_NAME.pattern})
-    endpoint = {"type": "string", "pattern": _ETCD_ENDPOINT.pattern}
-    etcd.declare("endpoints", type="array", items=endpoint)
 
 
 def has_name(text: str | None) -> bool:
     """Return whether a cluster file names its cluster; raises UsageError if it is not YAML."""
-    document = _document(text) if text else {}
+    document = _document(text)
     return isinstance(document, dict) and document.get("name") is not None
 
 
-def _document(text: str) -> Any:
+def _document(text: str | None) -> Any:
+    if not text:
+        return {}
     try:
         # Without a cluster file the parser is a tenth of the command's imports.
         from podwire.emulator.base.files.yamltext import load_yaml
@@ -422,50 +369,9 @@ def _reject_other_tools(document: Any) -> None:
     )
 
 
-def with_node(spec: ClusterSpec, name: str, ip: str, rack: str = "") -> ClusterSpec:
-    """The cluster with one more node; empty values are chosen as for a cluster file.
-
-    After ``kube-1`` comes ``kube-2``, in the rack or zone with the fewest nodes.  Raises
-    UsageError if the name or the address is taken.
-    """
-    taken = {node.name for node in spec.machines}
-    addresses = {node.ip for node in spec.machines}
-    index = len(spec.nodes)
-    if len(spec.nodes) >= MAX_NODES:
-        raise UsageError(f"a cluster has at most {MAX_NODES} nodes")
-    numbered = re.fullmatch(r"(.+-)\d+", spec.nodes[-1].name) if spec.nodes else None
-    begin = numbered[1] if numbered else "node-"
-    while (not name and f"{begin}{index}" in taken) or (
-        "." not in ip and spec.node_network.network + FIRST_NODE_OFFSET + index in addresses
-    ):
-        index += 1
-    entry = {"name": name or f"{begin}{index}"} | ({"ip": ip} if ip else {})
-    entry |= {"rack": rack} if rack else {}
-    try:
-        if spec.fabric is None:
-            if zone := spec.zones.emptiest(node.zone for node in spec.nodes):
-                entry["zone"] = zone
-            node = read_node(entry, index, spec.segment, spec.zones)
-        else:
-            from podwire.emulator.cluster.spec.fabric.machines import Site, add_node
-
-            ranges = address_ranges(
-                spec.network, spec.service_cidrs, spec.segment, spec.docker_bridge
-            )
-            site = Site(spec.segment, spec.zones, len(spec.clients), ranges)
-            node = add_node(spec.fabric.layout, site, spec.nodes, entry)
-        wanted = replace(spec, nodes=(*spec.nodes, node))
-        check_conflicts(wanted)
-    except UsageError as error:
-        raise UsageError(str(error).replace(f"nodes[{index}].", "").replace(
-            f"nodes[{len(spec.nodes)}].", "")) from None  # fmt: skip
-    return wanted
-
-
 def _network(
     value: object,
-    type_override: str | None,
-    cidr_override: str | None,
+    options: ClusterOptions,
     nodes: object,
     layout: Layout | None,
     families: tuple[int, ...],
@@ -473,7 +379,7 @@ def _network(
     """Read ``network``, a name or a mapping; options of the command line override its fields."""
     fields = Fields({"type": value} if isinstance(value, str) else value, "network")
     in_file = fields.text("type", networks.DEFAULT)
-    kind = networks.find(type_override or in_file)
+    kind = networks.find(options.network or in_file)
     for version in families:
         if version not in kind.families:
             raise UsageError(
@@ -481,8 +387,8 @@ def _network(
                 f"ipv{kind.families[0]}, or another network"
             )
     given = read_ranges(fields, "podCIDR", kind.default_pod_cidr, families)
-    if cidr_override is not None:
-        given |= parse_pair(cidr_override, "--pod-cidr", families, parse_range)
+    if options.pod_cidr is not None:
+        given |= parse_pair(options.pod_cidr, "--pod-cidr", families, parse_range)
     if 4 in given:
         network = kind.read(fields, given[4])
     else:
@@ -508,8 +414,11 @@ def _access(etcd: Fields, override: EtcdAccess, endpoints: tuple[str, ...]) -> E
     return access
 
 
-def _endpoints(listed: object, override: tuple[str, ...]) -> tuple[str, ...]:
+def _endpoints(etcd: Fields, override: tuple[str, ...]) -> tuple[str, ...]:
     """The URLs of an external etcd; empty for the built-in one."""
+    listed = etcd.get("endpoints", [])
+    endpoint = {"type": "string", "pattern": _ETCD_ENDPOINT.pattern}
+    etcd.declare("endpoints", type="array", items=endpoint)
     if not isinstance(listed, list):
         raise UsageError(f"etcd.endpoints: expected a list of URLs, found {type_name(listed)}")
     where = "--etcd-endpoints" if override else "etcd.endpoints"

@@ -8,85 +8,29 @@ from __future__ import annotations
 import dataclasses
 import json
 import os
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cluster.spec.cluster_file import ClusterSpec, load_spec
-from podwire.etcd.core.access import NO_ACCESS, EtcdAccess
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+from podwire.emulator.cluster.spec.cluster_file import ClusterSpec, read_spec
+from podwire.emulator.cluster.spec.options import DEFAULTS, ClusterOptions
+from podwire.etcd.core.access import EtcdAccess
 
 # The layout of a cluster's directory.  Directories without a record are of the first one, too.
 FORMAT: Final = 1
 
 
-class Request(NamedTuple):
-    """The text of a cluster file (None: there is none) and what overrides its fields."""
+class Request(ClusterOptions):
+    """The cluster that a user asked for."""
 
-    text: str | None = None
-    name: str | None = None
-    nodes: int | None = None
-    network: str | None = None
-    pod_cidr: str | None = None
-    etcd_endpoints: tuple[str, ...] = ()
-    etcd_access: EtcdAccess = NO_ACCESS
-    is_open: bool = False
-    dns: bool | None = None
-    era: str | None = None
-    rbac: bool = False
-    control_traffic: str | None = None
-    clients: int | None = None
-    zones: int | Mapping[str, Any] | None = None
-
-    # All nodes as in a cluster file, after some were added or removed.
-    changed_nodes: tuple[Mapping[str, Any], ...] = ()
-    system_pods: bool = False
-    timings: Mapping[str, Any] | None = None
-    images: Mapping[str, Any] | None = None
-
-    # In a cluster that spans machines: this machine's name, the HOST:PORT at which it accepts
-    # links, and that of the first machine unless it is this one.
-    machine: str | None = None
-    listen: str | None = None
-    first: str | None = None
-
-    racks: int | Sequence[Any] | None = None
-    ip_family: str | None = None
+    __slots__ = ()
 
     def spec(self) -> ClusterSpec:
-        """The cluster that is asked for; raises UsageError."""
-        return load_spec(
-            self.text,
-            name=self.name,
-            nodes=self.nodes,
-            network=self.network,
-            pod_cidr=self.pod_cidr,
-            etcd_endpoints=self.etcd_endpoints,
-            etcd_access=self.etcd_access,
-            is_open=self.is_open,
-            dns=self.dns,
-            era=self.era,
-            rbac=self.rbac,
-            control_traffic=self.control_traffic,
-            clients=self.clients,
-            zones=self.zones,
-            racks=self.racks,
-            ip_family=self.ip_family,
-            system_pods=self.system_pods,
-            timings=self.timings,
-            images=self.images,
-            changed_nodes=self.changed_nodes,
-            spans_machines=self.machine is not None,
-        )
-
-
-# What a record leaves out.
-DEFAULTS: Final = Request()._asdict()
+        """Validate the cluster file with the options; raises UsageError."""
+        return read_spec(self)
 
 
 class Record(NamedTuple):
-    """A request, and the loopback range of loopback addresses that its cluster had."""
+    """A request, and the loopback range that its cluster had."""
 
     request: Request
     loopback_range: int

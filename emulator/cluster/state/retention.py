@@ -7,67 +7,16 @@ from __future__ import annotations
 
 import dataclasses
 from enum import Enum
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cluster.spec.names import MAX_NAME
 from podwire.emulator.net.addr import parse_address
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from podwire.emulator.cluster.spec.cluster_file import ClusterSpec
-
-# Fields of ClusterSpec → those of the cluster file.  Credentials for etcd can change, as can the
-# users who are let in, whether there is DNS, whether RBAC applies, and where images come from;
-# the name is that of the directory.
-FIELDS: Final = {
-    "network": "network",
-    "service_cidr": "serviceCIDR",
-    "node_ports": "nodePortRange",
-    "node_network": "nodeNetwork.cidr",
-    "gateway": "nodeNetwork.gateway",
-    "control_plane_ip": "controlPlane.ip",
-    "etcd_ip": "etcd.ip",
-    "etcd_endpoints": "etcd.endpoints",
-    "nodes": "nodes",
-    "docker_bridge": "dockerBridge",
-    "emulates_control": "controlTraffic",
-    "era": "era",
-    "node_names": "nodeNames",
-    "timings": "timings",
-    "addons": "addons",
-    "system_pods": "systemPods",
-    "spans_machines": "--listen",
-    "families": "ipFamily",
-    "service_cidr6": "serviceCIDR",
-    "node_network6": "nodeNetwork.cidr",
-    "gateway6": "nodeNetwork.gateway",
-}
-IGNORED: Final = frozenset(
-    {
-        "name",
-        "etcd_access",
-        "is_open",
-        "dns",
-        "external_dns",
-        "rbac",
-        "balancer_pool",
-        "balancer_pool6",
-        "image_source",
-        "host_paths",
-        "has_stand_ins",
-        "proxy_mode",
-        "clients",
-        # The zone of each node is part of ``nodes``; the delay can change.
-        "zones",
-        # The interfaces of each node are part of ``nodes``; see also ``_routed_differences``.
-        "fabric",
-        "routers",
-        "balancer_mode",
-    }
-)
-# The longest name of a cluster.
-MAX_NAME: Final = 40
 
 
 class Traces(NamedTuple):
@@ -112,10 +61,10 @@ def differences(stored: ClusterSpec, wanted: ClusterSpec) -> tuple[str, ...]:
     """The fields of the cluster file that differ."""
     if stored.spans_machines != wanted.spans_machines:
         # It changes the defaults of many other fields.
-        return (FIELDS["spans_machines"],)
+        return ("--listen",)
     if stored.families != wanted.families:
         # It changes the addresses of nodes, pods and Services.
-        return ("serviceCIDR" if stored.ip_family == wanted.ip_family else FIELDS["families"],)
+        return ("serviceCIDR" if stored.ip_family == wanted.ip_family else "ipFamily",)
     if stored.spans_machines:
         # The roster has the nodes, with their zones.
         stored = dataclasses.replace(
@@ -127,9 +76,9 @@ def differences(stored: ClusterSpec, wanted: ClusterSpec) -> tuple[str, ...]:
         # They change the nodes' addresses, and the pod network's defaults.
         return found
     changed = (
-        FIELDS[field.name]
+        field.metadata["fixed"]
         for field in dataclasses.fields(wanted)
-        if field.name not in IGNORED and getattr(stored, field.name) != getattr(wanted, field.name)
+        if "fixed" in field.metadata and getattr(stored, field.name) != getattr(wanted, field.name)
     )
     return tuple(dict.fromkeys(changed))
 

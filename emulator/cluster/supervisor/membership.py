@@ -9,7 +9,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cluster.spec.cluster_file import with_node
+from podwire.emulator.cluster.spec.machines import with_node
 from podwire.emulator.cluster.spec.node_spec import node_entry
 from podwire.emulator.cluster.spec.plan import plan_added_node
 from podwire.emulator.cluster.spec.request import Record

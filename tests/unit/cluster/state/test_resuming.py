@@ -14,8 +14,6 @@ from podwire.emulator.cluster.spec.names import check_cluster_name
 from podwire.emulator.cluster.spec.request import FORMAT, Record, Request, with_absolute_files
 from podwire.emulator.cluster.state.directory import ClusterDirectory
 from podwire.emulator.cluster.state.retention import (
-    FIELDS,
-    IGNORED,
     MAX_NAME,
     End,
     RetentionPolicy,
@@ -33,8 +31,13 @@ if TYPE_CHECKING:
 PLAIN = load_spec(None)
 
 
-def test_every_field_is_compared_or_ignored_on_purpose() -> None:
-    assert {field.name for field in dataclasses.fields(ClusterSpec)} == set(FIELDS) | IGNORED
+def test_every_field_is_fixed_or_deliberately_changeable() -> None:
+    changeable = """
+        name etcd_access is_open dns external_dns rbac balancer_pool balancer_pool6 image_source
+        host_paths has_stand_ins proxy_mode clients zones fabric routers balancer_mode
+    """
+    unmarked = {field.name for field in dataclasses.fields(ClusterSpec) if not field.metadata}
+    assert unmarked == set(changeable.split())
 
 
 @pytest.mark.parametrize("fresh", [False, True])

@@ -1,0 +1,123 @@
+"""Gives a cluster its nodes, clients and routers, and the LoadBalancer pool between them."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cluster.spec.balancer_pool import read_pool
+from podwire.emulator.cluster.spec.clients import client_addresses, read_client_count
+from podwire.emulator.cluster.spec.conflicts import address_ranges, check_conflicts
+from podwire.emulator.cluster.spec.default_networks import FIRST_NODE_OFFSET
+from podwire.emulator.cluster.spec.ip_families import in_order
+from podwire.emulator.cluster.spec.node_spec import MAX_NODES, client_spec, read_node, read_nodes
+
+if TYPE_CHECKING:
+    from podwire.emulator.cluster.spec.cluster_file import ClusterSpec
+    from podwire.emulator.cluster.spec.fabric.layout import Layout
+    from podwire.emulator.cluster.spec.fabric.machines import Site
+    from podwire.emulator.cluster.spec.fields import Fields
+    from podwire.emulator.cluster.spec.options import ClusterOptions
+
+
+def with_machines(
+    spec: ClusterSpec, top: Fields, options: ClusterOptions, asked: object, layout: Layout | None
+) -> ClusterSpec:
+    """Add the machines and the pool; ``asked`` is the number or the list of nodes."""
+    client_count = read_client_count(top, options.clients)
+    if layout is not None:
+        from podwire.emulator.cluster.spec.fabric.machines import routed_machines
+
+        nodes, clients, routers, fabric = routed_machines(
+            layout, _site(spec, client_count), asked, options.changed_nodes
+        )
+        spec = replace(spec, nodes=nodes, clients=clients, routers=routers, fabric=fabric)
+        _check_nodes(spec, options)
+        return _with_pool(spec, top, layout)
+    has_none = spec.spans_machines and asked in (0, []) and asked is not False
+    nodes = asked_nodes = () if has_none else read_nodes(asked, spec.segment, spec.zones)
+    if options.changed_nodes:
+        nodes = read_nodes(list(options.changed_nodes), spec.segment, spec.zones)
+    spec = replace(spec, nodes=nodes)
+    _check_nodes(spec, options)
+    spec = _with_pool(spec, top, None)
+    # Clients keep their addresses when nodes of the file are removed.
+    taken = {ip for node in (*nodes, *asked_nodes) for ip in (node.ip, node.gateway)}
+    taken.update(_addresses(spec))
+    free = client_addresses(client_count, spec.node_network, taken, spec.balancer_pool)
+    clients = tuple(client_spec(f"client-{at}", ip, spec.segment) for at, ip in enumerate(free))
+    return replace(spec, clients=clients)
+
+
+def _site(spec: ClusterSpec, client_count: int) -> Site:
+    from podwire.emulator.cluster.spec.fabric.machines import Site
+
+    ranges = address_ranges(spec.network, spec.service_cidrs, spec.segment, spec.docker_bridge)
+    return Site(spec.segment, spec.zones, client_count, ranges)
+
+
+def _check_nodes(spec: ClusterSpec, options: ClusterOptions) -> None:
+    """Check the nodes that the network's settings name, unless nodes can come and go."""
+    if not (options.changed_nodes or spec.spans_machines):
+        spec.network.check_nodes({node.name for node in spec.nodes})
+
+
+def _addresses(spec: ClusterSpec) -> list[int]:
+    """Return the addresses of the gateway, the servers and the machines so far."""
+    found = [spec.gateway, spec.control_plane_ip, spec.etcd_ip]
+    if 6 in spec.families:
+        found += [spec.gateway6, spec.segment.address6(spec.control_plane_ip)]
+    return found + [ip for machine in spec.machines for ip in machine.addresses]
+
+
+def _with_pool(spec: ClusterSpec, top: Fields, layout: Layout | None) -> ClusterSpec:
+    subnets = (spec.node_network, spec.node_network6)
+    if spec.fabric is not None:
+        subnets = (spec.nodes[0].network, spec.nodes[0].network6)
+    mode, pool, pool6 = read_pool(
+        top,
+        in_order(spec.families, *subnets),
+        _addresses(spec),
+        layout,
+        by_default=spec.era.has_default_balancer_pool,
+    )
+    return replace(spec, balancer_mode=mode, balancer_pool=pool, balancer_pool6=pool6)
+
+
+def with_node(spec: ClusterSpec, name: str, ip: str, rack: str = "") -> ClusterSpec:
+    """The cluster with one more node; empty values are chosen as for a cluster file.
+
+    After ``kube-1`` comes ``kube-2``, in the rack or zone with the fewest nodes.  Raises
+    UsageError if the name or the address is taken.
+    """
+    taken = {node.name for node in spec.machines}
+    addresses = {node.ip for node in spec.machines}
+    index = len(spec.nodes)
+    if len(spec.nodes) >= MAX_NODES:
+        raise UsageError(f"a cluster has at most {MAX_NODES} nodes")
+    numbered = re.fullmatch(r"(.+-)\d+", spec.nodes[-1].name) if spec.nodes else None
+    begin = numbered[1] if numbered else "node-"
+    while (not name and f"{begin}{index}" in taken) or (
+        "." not in ip and spec.node_network.network + FIRST_NODE_OFFSET + index in addresses
+    ):
+        index += 1
+    entry = {"name": name or f"{begin}{index}"} | ({"ip": ip} if ip else {})
+    entry |= {"rack": rack} if rack else {}
+    try:
+        if spec.fabric is None:
+            if zone := spec.zones.emptiest(node.zone for node in spec.nodes):
+                entry["zone"] = zone
+            node = read_node(entry, index, spec.segment, spec.zones)
+        else:
+            from podwire.emulator.cluster.spec.fabric.machines import add_node
+
+            site = _site(spec, len(spec.clients))
+            node = add_node(spec.fabric.layout, site, spec.nodes, entry)
+        wanted = replace(spec, nodes=(*spec.nodes, node))
+        check_conflicts(wanted)
+    except UsageError as error:
+        message = str(error).replace(f"nodes[{index}].", "")
+        raise UsageError(message.replace(f"nodes[{len(spec.nodes)}].", "")) from None
+    return wanted
