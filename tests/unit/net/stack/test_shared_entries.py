@@ -48,7 +48,7 @@ class Shop:
 
     def without_cache(self) -> Shop:
         for kernel in self.net.kernels:
-            kernel.capture(kernel.root, "lo", lambda *_: None)
+            kernel.capture(kernel.root, "lo", lambda *_: None, promiscuous=False)
         return self
 
     def request(self, port: int, service_port: int = 80) -> bytes:
