@@ -21,6 +21,7 @@ from podwire.emulator.net.stack.ip.fib import Route
 from podwire.emulator.net.stack.kernel import Kernel
 from podwire.emulator.net.stack.records import NeighState
 from podwire.emulator.net.stack.sock.tcp import Endpoint
+from podwire.emulator.net.stack.sock.tcp_receive import Receiver
 from podwire.emulator.net.stack.sock.tcp_state import State
 from podwire.emulator.net.udp import underlay
 from podwire.emulator.net.udp.sniffers import Sniffers
@@ -350,7 +351,17 @@ async def test_a_packet_on_an_idle_link_is_sent_immediately_and_others_are_batch
         assert [(await sock.receive()).seq for _ in range(3)] == [0, 1, 2]
 
 
-async def test_small_segments_do_not_overtake_whole_ones() -> None:
+async def test_small_segments_do_not_overtake_whole_ones(monkeypatch: pytest.MonkeyPatch) -> None:
+    early: list[int] = []
+    take = Receiver._take_out_of_order
+
+    def record(self: Receiver, seq: int, end: int, payload: bytes) -> None:
+        if seq > self.next:
+            early.append(seq)
+        take(self, seq, end, payload)
+
+    # Retransmissions would prove nothing: on a busy host, a timer causes them too.
+    monkeypatch.setattr(Receiver, "_take_out_of_order", record)
     near = Cluster(offload=True, siblings=True)
     await near.start()
     await near.b.pod.start_server(echo, "0.0.0.0", 7)
@@ -360,7 +371,7 @@ async def test_small_segments_do_not_overtake_whole_ones() -> None:
             writer.write(bytes(size))
             near.a.driver.flush()
         await reader.readexactly(205_620)
-    assert [row.tcp.retransmits for row in near.a.pod.sockets.sockets()] == [0]
+    assert early == []
     writer.close()
     await until(lambda: len(near.b.pod.sockets.sockets()) == 1)
     await near.close()
