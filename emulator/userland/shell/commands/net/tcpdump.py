@@ -264,8 +264,9 @@ class _Output:
             text += f"{format_mac(header.source)} " if len(header.source) == 6 else ""
             if "q" not in flags:
                 text += f"{self._printer.link_type(seen.ethertype)}, length {length}: "
-        addresses = header.source[:6].rjust(12, b"\0")
-        return text + self._printer.payload(addresses + seen.ethertype.to_bytes(2) + seen.packet)
+        source = header.source if len(header.source) == 6 else bytes(6)
+        frame = ethernet.Frame(bytes(6), source, seen.ethertype, seen.packet)
+        return text + self._printer.payload(frame.emit())
 
     def _print(self, record: Record) -> None:
         flags, link, seen = self._flags, self._link, record.seen(self._link)
@@ -277,7 +278,7 @@ class _Output:
             text = self._cooked_line(seen, record.length)
         number = f"{self.count:5}  " if "#" in flags else ""
         self._ctx.out(f"{number}{self._stamp(record.at_ns)}{text}\n")
-        dumped = record.data[0 if self._dumps_header else link.header_len :]
+        dumped = record.data if self._dumps_header else record.data[link.header_len :]
         if "X" in flags or "x" in flags:
             self._ctx.out(f"{packet_text.hex_of(dumped, with_text='X' in flags)}\n")
         elif "A" in flags:
