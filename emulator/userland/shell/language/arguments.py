@@ -27,7 +27,8 @@ async def read(shell: Interpreter, words: list[str]) -> int:
         args = _READ.parse(words)
         seconds, count = args.seconds("t", 0) if "t" in args else None, args.number("n", 0)
     except OptionError as error:
-        raise UsageError(f"read: {error}") from None
+        ctx.complain(f"read: {error}")
+        return 2
     prompt, is_raw = args.value("p", ""), "r" in args
     if "s" in args and (ctx.tty or ctx.send_prompt is not None):
         raise UsageError("read: -s is not emulated on a terminal")

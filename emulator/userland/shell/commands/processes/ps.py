@@ -98,9 +98,11 @@ def _with_dashes(argv: list[str]) -> list[str]:
             words[-1] = f"{words[-1][:-1]}U"
         is_value = re.fullmatch("-[^-opqCU]*[opqCU]|--(format|[uU]ser|sort)", words[-1])
         is_pid = word.isdigit() and not words[-1].startswith("--")
-        words.append(
-            word if is_value else f"-p{word}" if is_pid else f"-{word}" if word.isalpha() else word
-        )
+        if is_value or not (is_pid or word.isalpha()):
+            words.append(word)
+        else:
+            # BSD's f draws a tree, like -H.
+            words.append(f"-p{word}" if is_pid else "-" + re.sub("^([^opqCU]*)f", r"\1H", word))
     return words
 
 
