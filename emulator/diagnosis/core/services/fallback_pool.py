@@ -24,5 +24,8 @@ def uses_fallback_pool(service: Object) -> Finding | None:
         f"it pending: {reason}"
     )
     pools = "kubectl get ipaddresspools -A -o yaml"
-    remedy = f"Make one IPAddressPool serve all of the Service's IP families: {pools}"
+    remedy = (
+        "Give one IPAddressPool free addresses of all the Service's IP families, and let it assign "
+        f"them automatically or name it in the annotation metallb.io/address-pool: {pools}"
+    )
     return about_service("load-balancer-fallback", service, cause, remedy)
