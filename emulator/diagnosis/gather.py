@@ -15,7 +15,7 @@ from podwire.emulator.diagnosis.core.evidence import Evidence
 from podwire.emulator.host.control.node import NodeClient, OutdatedNodeError
 from podwire.emulator.host.control.transport import UNIX_SOCKETS
 from podwire.emulator.kube.client import resource
-from podwire.emulator.kube.client.addon_kinds import is_gateway_kind, is_unenforced_policy
+from podwire.emulator.kube.client.addon_kinds import is_gateway_kind, why_unenforced
 from podwire.emulator.kube.client.discovery import discover
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.net.faults import ProcessFault
@@ -142,7 +142,7 @@ async def _objects(
     custom = networks.find(status["network"]).custom_resources() if status["network"] else ()
     try:
         async with asyncio.timeout(timeout_s):
-            custom = (*custom, *await _addon_resources(api))
+            custom = (*custom, *await _addon_resources(api, status["network"]))
             lists = await asyncio.gather(
                 *(api.list(r, field_selector=FIELD_SELECTORS.get(r, "")) for r in RESOURCES),
                 api.list(resource.CONFIGMAPS, "kube-system"),
@@ -157,12 +157,12 @@ async def _objects(
     return {kind: found.items for kind, found in zip(kinds, lists, strict=True) if found}, ""
 
 
-async def _addon_resources(api: RestClient) -> list[resource.Resource]:
+async def _addon_resources(api: RestClient, network: str) -> list[resource.Resource]:
     """Return the served kinds of Gateway API, and those of policies that are not enforced."""
     return [
         each
         for each, _ in (await discover(api)).served
-        if is_gateway_kind(each.group, each.kind) or is_unenforced_policy(each.group, each.kind)
+        if is_gateway_kind(each.group, each.kind) or why_unenforced(each.group, each.kind, network)
     ]
 
 

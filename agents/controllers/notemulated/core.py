@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from podwire.agents.controllers.shared.core.actions import Emit
 from podwire.emulator.kube.apimachinery.objects import name_of
-from podwire.emulator.kube.client.addon_kinds import NOT_ENFORCED, is_unenforced_policy
+from podwire.emulator.kube.client.addon_kinds import why_unenforced
 from podwire.emulator.kube.client.meta import object_reference, uid_of
 from podwire.emulator.kube.metallb.allocation import PREFIXES, REQUESTS
 from podwire.emulator.kube.metallb.kinds import GROUP as METALLB
@@ -105,15 +105,21 @@ class Features(Protocol):
 
 
 def findings(
-    network: Features, kind: str, obj: Object, *, has_routers: bool = True, has_ipv6: bool = False
+    network: Features,
+    kind: str,
+    obj: Object,
+    *,
+    network_name: str = "",
+    has_routers: bool = True,
+    has_ipv6: bool = False,
 ) -> tuple[str, ...]:
     """Return one line for each part of an object that has no effect.
 
     ``has_routers`` is whether the cluster has machines that could be MetalLB's BGP peers.
     """
     group = str(obj.get("apiVersion")).rpartition("/")[0]
-    if is_unenforced_policy(group, kind):
-        return (f"this {kind} ({group}) has no effect: {NOT_ENFORCED}",)
+    if reason := why_unenforced(group, kind, network_name):
+        return (f"this {kind} ({group}) has no effect: {reason}",)
     if group == METALLB:
         from podwire.emulator.kube.metallb.validation import warnings
 

@@ -143,7 +143,11 @@ def controlplane_config(
         storage_roots=network.storage_roots,
         admissions=network.admissions,
         not_emulated=functools.partial(
-            findings, network, has_routers=has_routers, has_ipv6=6 in plan.spec.families
+            findings,
+            network,
+            network_name=plan.spec.network.name,
+            has_routers=has_routers,
+            has_ipv6=6 in plan.spec.families,
         ),
         behavior=plan.spec.era.api_server,
         evict_after_s=plan.spec.timings.evict_after_s,

@@ -5,13 +5,19 @@ from __future__ import annotations
 from typing import Final
 
 GATEWAY_GROUP: Final = "gateway.networking.k8s.io"
-NOT_ENFORCED: Final = "enforcement of this kind is not emulated on any pod network"
 _POLICY_GROUPS: Final = ("policy.networking.k8s.io", "cilium.io", "crd.antrea.io")
+_CALICO_GROUPS: Final = ("crd.projectcalico.org", "projectcalico.org")
 
 
-def is_unenforced_policy(group: str, kind: str) -> bool:
-    """Return whether a kind is a policy that no emulated pod network enforces."""
-    return group in _POLICY_GROUPS and kind.endswith("Policy")
+def why_unenforced(group: str, kind: str, network: str = "") -> str:
+    """Return why a pod network does not enforce a kind of policy; "" for all other kinds."""
+    if not kind.endswith("Policy"):
+        return ""
+    if group in _CALICO_GROUPS and network != "calico":
+        return "only the pod network calico enforces this kind"
+    if group in _POLICY_GROUPS:
+        return "enforcement of this kind is not emulated on any pod network"
+    return ""
 
 
 def is_gateway_kind(group: str, kind: str) -> bool:

@@ -81,6 +81,15 @@ async def test_policies_of_other_networks(podwire_cluster: Cluster) -> None:
     assert len(await causes(cluster)) == len(policies) - 1
 
 
+@pytest.mark.podwire(time="virtual", nodes=1, network="flannel")
+async def test_calicos_policies_on_another_network(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    policy = await define(cluster, "crd.projectcalico.org", "GlobalNetworkPolicy", namespaced=False)
+    await put(cluster, policy, "deny")
+    for texts in (await warnings(cluster, "NotEmulated"), await causes(cluster)):
+        assert ["only the pod network calico enforces" in text for text in texts] == [True]
+
+
 def conditions(**statuses: str) -> Object:
     rest = {"reason": "Why", "message": "details"}
     return {"conditions": [{"type": k, "status": v, **rest} for k, v in statuses.items()]}

@@ -1,4 +1,4 @@
-"""Reports the policies of add-ons such as Cilium, which no emulated pod network enforces."""
+"""Reports the policies of add-ons such as Cilium, that the pod network does not enforce."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from podwire.emulator.diagnosis.core.finding import Depth, Finding
 from podwire.emulator.diagnosis.core.objects import label, listed, subject
-from podwire.emulator.kube.client.addon_kinds import NOT_ENFORCED, is_unenforced_policy
+from podwire.emulator.kube.client.addon_kinds import why_unenforced
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -18,11 +18,9 @@ def check_addon_policies(evidence: Evidence) -> Iterator[Finding]:
     """Yield one finding for each such kind that has objects."""
     for qualified, policies in evidence.objects.items():
         kind, _, group = qualified.partition(".")
-        if policies and is_unenforced_policy(group, kind):
+        if policies and (reason := why_unenforced(group, kind, evidence.network)):
             verb = "has" if len(policies) == 1 else "have"
             cause = f"{kind} {listed(map(label, policies))} ({group}) {verb} no effect"
             remedy = "Use a NetworkPolicy of networking.k8s.io, or Calico and its own policies."
             about = subject(qualified, policies[0])
-            yield Finding(
-                "policy-unenforced", Depth.SERVICE, f"{cause}: {NOT_ENFORCED}.", remedy, about
-            )
+            yield Finding("policy-unenforced", Depth.SERVICE, f"{cause}: {reason}.", remedy, about)
