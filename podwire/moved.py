@@ -363,4 +363,13 @@ LATER: Final = (
     ("emulator.cluster.supervisor.launch", "emulator.cluster.launch"),
     ("emulator.cluster.components.table", "emulator.cluster.component_table"),
     ("emulator.cluster.client.pod_names", "emulator.kube.client.pod_references"),
+    ("emulator.cluster.spec.fabric.reading", "emulator.cluster.spec.fabric.layout_fields"),
+    ("emulator.cluster.spec.fabric.addressing", "emulator.cluster.spec.fabric.subnets"),
+    ("emulator.cluster.spec.fabric.wiring", "emulator.cluster.spec.fabric.interfaces"),
+    ("emulator.cluster.spec.kind_config.decoding", "emulator.cluster.spec.kind_config.decoder"),
+    ("emulator.cli.lifecycle.running", "emulator.cli.lifecycle.launcher"),
+    ("emulator.cli.lifecycle.detaching", "emulator.cli.lifecycle.background"),
+    ("emulator.cli.lifecycle.draining", "emulator.cli.lifecycle.node_drain"),
+    ("emulator.cli.lifecycle.listing", "emulator.cli.lifecycle.cluster_list"),
+    ("emulator.testing.cluster_life", "emulator.testing.cluster_lifecycle"),
 )

@@ -48,7 +48,7 @@ _MODULES: Final = {
     **{name: f"faults.{name}" for name in ("cut", "impair", "incident", "reset", "heal")},
     **dict.fromkeys(("crash", "poweroff", "hang", "slow"), "faults.fail"),
     **{name: f"components.{name}" for name in ("etcd", "controlplane", "node")},
-    "list": "lifecycle.listing",
+    "list": "lifecycle.cluster_list",
     "machines": "machines.command",
     "completion": "completion.script",
 }

@@ -11,7 +11,7 @@ from podwire.emulator.kube.client.pod_references import locate_pod
 from podwire.emulator.kube.client.resource import NODES, SERVICES
 from podwire.emulator.testing.advice import advised, state_of_pods
 from podwire.emulator.testing.blocks import check_switches, check_text
-from podwire.emulator.testing.cluster_life import ClusterLife
+from podwire.emulator.testing.cluster_lifecycle import ClusterLifecycle
 from podwire.emulator.testing.conditions import (
     UnreachableError,
     describe_state,
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 TIMEOUT_S: Final = 30.0
 
 
-class ClusterObjects(ClusterLife):
+class ClusterObjects(ClusterLifecycle):
     """Objects, and commands in pods and on nodes."""
 
     async def apply(self, manifest: Manifest, *, namespace: str = "default") -> list[Object]:

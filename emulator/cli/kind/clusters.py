@@ -15,9 +15,9 @@ from podwire.emulator.base.files.textfile import read_text_file
 from podwire.emulator.cli.kind import kubeconfig
 from podwire.emulator.cli.kind.images import KIND_IMAGES, can_be_real, release_layers
 from podwire.emulator.cli.kind.ownership import kind_clusters
-from podwire.emulator.cli.lifecycle import running, up
+from podwire.emulator.cli.lifecycle import launcher, up
 from podwire.emulator.cli.lifecycle.down import end_cluster
-from podwire.emulator.cluster.spec.kind_config import decoding
+from podwire.emulator.cluster.spec.kind_config import decoder
 from podwire.emulator.cluster.spec.kind_config.translation import ONE_VERSION, Translation
 from podwire.emulator.cluster.spec.kind_origin import marker
 from podwire.emulator.cluster.spec.request import Request
@@ -49,7 +49,7 @@ def create(args: argparse.Namespace, log: Callable[[str], None]) -> str:
     options = argparse.Namespace(ttl=None, with_parent=False)
     with contextlib.redirect_stdout(io.StringIO()):  # kind prints different messages
         # Not fresh: a cluster that was stored since the check above must not be wiped either.
-        code = running.run_cluster(
+        code = launcher.run_cluster(
             request, spec, options, time.monotonic(), fresh=False, detach=True
         )
     if code:
@@ -75,7 +75,7 @@ def _translate(path: str | None, name: str | None) -> Translation:
                 ) from None
             return int(probe.getsockname()[1])
 
-        config = decoding.decode(decoding.HEADER) if text is None else decoding.parse(text)
+        config = decoder.decode(decoder.HEADER) if text is None else decoder.parse(text)
         translation = Translation({**config, "name": name or config["name"]}, free_port)
         if lines := translation.unsupported:
             raise UsageError("\n  ".join(("this cluster cannot be emulated:", *lines)))

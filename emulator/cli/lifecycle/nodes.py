@@ -143,7 +143,7 @@ def _describe_failed_addition(
 
 
 async def _remove(args: argparse.Namespace) -> int:
-    from podwire.emulator.cli.lifecycle.draining import Removal
+    from podwire.emulator.cli.lifecycle.node_drain import Removal
 
     status = await fetch_status(args)
     known = [node["name"] for node in status["nodes"]]

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from podwire.emulator.base.commands import suggest
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cli.lifecycle.running import add_lifetime_options, run_cluster
+from podwire.emulator.cli.lifecycle.launcher import add_lifetime_options, run_cluster
 from podwire.emulator.cli.running_cluster import add_name_option
 from podwire.emulator.cluster.spec.names import check_cluster_name
 from podwire.emulator.cluster.state.directory import ClusterDirectory

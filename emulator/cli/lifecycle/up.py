@@ -13,7 +13,7 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.textfile import read_text_file
 from podwire.emulator.base.imports import importing
 from podwire.emulator.cli.components.etcd_access import add_etcd_access_options, etcd_access
-from podwire.emulator.cli.lifecycle.running import add_lifetime_options, run_cluster
+from podwire.emulator.cli.lifecycle.launcher import add_lifetime_options, run_cluster
 from podwire.emulator.cli.selection import DEFAULTS, shell_cluster
 from podwire.emulator.cluster.spec.cluster_file import has_name
 from podwire.emulator.cluster.spec.options import FLAGS, ClusterOptions

@@ -73,8 +73,8 @@ def _images(text: str) -> dict[str, Any]:
 def run(args: argparse.Namespace) -> int:
     # The first process of a container ignores the signals that it does not handle.
     signal.signal(signal.SIGTERM, _exit_immediately)
-    from podwire.emulator.cli.lifecycle import running
-    from podwire.emulator.cli.lifecycle.detaching import INTERRUPTS, give_up
+    from podwire.emulator.cli.lifecycle import launcher
+    from podwire.emulator.cli.lifecycle.background import INTERRUPTS, give_up
     from podwire.emulator.cluster.multihost.member import application
     from podwire.emulator.cluster.state.directory import ClusterDirectory
     from podwire.emulator.cluster.state.retention import RetentionPolicy
@@ -83,7 +83,7 @@ def run(args: argparse.Namespace) -> int:
     offer = application.inquire(applicant)
     started_at = time.monotonic()
     _check_offer(args, offer)
-    lifetime = running.begin(args)
+    lifetime = launcher.begin(args)
     directory = ClusterDirectory(offer.cluster)
     retention: RetentionPolicy | None = None
     try:
@@ -96,7 +96,7 @@ def run(args: argparse.Namespace) -> int:
             plan = application.apply(directory, applicant, offer)
         except OSError as error:
             raise UsageError(f"{directory.path}: cannot be written ({error.strerror})") from None
-        running.check_size(plan.spec)
+        launcher.check_size(plan.spec)
         _warn_about_options(args, offer, plan)
         if args.detach:
             signal.pthread_sigmask(signal.SIG_BLOCK, INTERRUPTS)
@@ -106,7 +106,7 @@ def run(args: argparse.Namespace) -> int:
         else:
             give_up(directory, retention)
         raise
-    return running.run_plan(plan, directory, lifetime, retention, started_at)
+    return launcher.run_plan(plan, directory, lifetime, retention, started_at)
 
 
 def _exit_immediately(number: int, frame: object) -> NoReturn:

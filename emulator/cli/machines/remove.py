@@ -28,7 +28,7 @@ def run(args: argparse.Namespace) -> int:
 
 
 async def _remove(args: argparse.Namespace) -> int:
-    from podwire.emulator.cli.lifecycle.draining import Removal
+    from podwire.emulator.cli.lifecycle.node_drain import Removal
 
     status = await fetch_status(args)
     known = [machine["name"] for machine in machines_in(status)]

@@ -23,7 +23,7 @@ from podwire.emulator.cluster.spec.default_networks import (
     with_default_pod_cidr,
 )
 from podwire.emulator.cluster.spec.external_dns import read_external_dns
-from podwire.emulator.cluster.spec.fabric.reading import read_layout
+from podwire.emulator.cluster.spec.fabric.layout_fields import read_layout
 from podwire.emulator.cluster.spec.fields import PREFIX_PATTERN, TOP, Fields, type_name
 from podwire.emulator.cluster.spec.image_settings import read_image_settings
 from podwire.emulator.cluster.spec.ip_families import (

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.agents import networks
 from podwire.emulator.base.eras import ERAS
-from podwire.emulator.cluster.spec.fabric.reading import read_layout
+from podwire.emulator.cluster.spec.fabric.layout_fields import read_layout
 from podwire.emulator.cluster.spec.fields import TOP, Fields
 from podwire.emulator.cluster.spec.image_settings import read_image_settings
 from podwire.emulator.cluster.spec.ip_families import IP_FAMILIES

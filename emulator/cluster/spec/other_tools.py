@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 import yaml
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cluster.spec.kind_config.decoding import HEADER, decode
+from podwire.emulator.cluster.spec.kind_config.decoder import HEADER, decode
 from podwire.emulator.cluster.spec.kind_config.translation import Translation
 from podwire.emulator.cluster.spec.node_spec import MAX_NODES
 

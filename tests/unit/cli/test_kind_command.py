@@ -20,7 +20,7 @@ from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.tls.certificates import new_certificate
 from podwire.emulator.cli import kind
 from podwire.emulator.cli.kind.images import KIND_IMAGES
-from podwire.emulator.cli.lifecycle import running
+from podwire.emulator.cli.lifecycle import launcher
 from podwire.emulator.cluster.spec.kind_origin import LOCAL_IMAGES, marker
 from podwire.emulator.cluster.spec.request import Record, Request
 from podwire.emulator.cluster.state.credentials import ADMIN, Credentials
@@ -384,7 +384,7 @@ def test_up_reports_that_it_takes_a_cluster_from_kind(
     directory, request = ClusterDirectory("a"), Request(wanted)
     directory.lock()
     try:
-        _, said = running.open_for(directory, request, request.spec(), fresh=False)
+        _, said = launcher.open_for(directory, request, request.spec(), fresh=False)
     finally:
         directory.leave()
     assert notice in said if notice else "podwire kind" not in said

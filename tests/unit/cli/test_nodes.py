@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, cast
 import pytest
 
 from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.emulator.cli.lifecycle import draining, health, nodes
+from podwire.emulator.cli.lifecycle import health, node_drain, nodes
 from podwire.emulator.cluster.faults.stores import FileStore
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.net.faults import (
@@ -43,9 +43,9 @@ class Api:
 async def test_a_budget_that_forbids_evictions_is_named_once(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(draining, "POLL_S", 0)
+    monkeypatch.setattr(node_drain, "POLL_S", 0)
     api = Api()
-    await draining._evict(cast("Any", api), POD)
+    await node_drain._evict(cast("Any", api), POD)
     assert api.attempts == 3
     said = capsys.readouterr()
     assert said.out == "evicting pod shop/web-1\n"
@@ -89,8 +89,8 @@ def test_only_a_hung_or_partitioned_node_blocks_a_drain(
 ) -> None:
     FileStore(tmp_path).change(lambda _: (cut,) if cut else ())
     status = status_of(tmp_path, node("a", fault), node("b"))
-    assert bool(draining._why_unreachable(status, "a")) == is_unreachable
-    assert draining._is_dead(status, "a") == (fault in ("crash", "poweroff"))
+    assert bool(node_drain._why_unreachable(status, "a")) == is_unreachable
+    assert node_drain._is_dead(status, "a") == (fault in ("crash", "poweroff"))
 
 
 @pytest.mark.parametrize("action", ["add", "remove"])

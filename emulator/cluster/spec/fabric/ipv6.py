@@ -17,8 +17,8 @@ from podwire.emulator.net.topology import Address
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from podwire.emulator.cluster.spec.fabric.interfaces import Wired
     from podwire.emulator.cluster.spec.fabric.layout import Layout
-    from podwire.emulator.cluster.spec.fabric.wiring import Wired
     from podwire.emulator.cluster.spec.ip_families import NodeSegment
     from podwire.emulator.cluster.spec.node_spec import NodeSpec
 

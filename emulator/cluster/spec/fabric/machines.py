@@ -7,9 +7,9 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cluster.spec.fabric.interfaces import wire
 from podwire.emulator.cluster.spec.fabric.ipv6 import check_layout, with_ipv6
 from podwire.emulator.cluster.spec.fabric.racks import place
-from podwire.emulator.cluster.spec.fabric.wiring import wire
 from podwire.emulator.cluster.spec.ip_families import NodeSegment
 from podwire.emulator.cluster.spec.node_spec import node_entries, node_entry, read_nodes
 from podwire.emulator.net.addr import Prefix, format_ip
@@ -17,8 +17,8 @@ from podwire.emulator.net.addr import Prefix, format_ip
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping, Sequence
 
+    from podwire.emulator.cluster.spec.fabric.interfaces import Wired
     from podwire.emulator.cluster.spec.fabric.layout import Layout
-    from podwire.emulator.cluster.spec.fabric.wiring import Wired
     from podwire.emulator.cluster.spec.node_spec import NodeSpec
     from podwire.emulator.cluster.spec.zones import Zones
 

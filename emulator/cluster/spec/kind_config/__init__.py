@@ -1,5 +1,5 @@
 """kind's cluster configuration (``kind.x-k8s.io/v1alpha4``); all of this is pure.
 
-``decoding`` and ``validation`` accept what kind accepts, ``kubeadm`` reads the patches, and
+``decoder`` and ``validation`` accept what kind accepts, ``kubeadm`` reads the patches, and
 ``translation`` writes the cluster file of an equivalent Podwire cluster.
 """

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.spec.ip_families import IP_FAMILIES
-from podwire.emulator.cluster.spec.kind_config.decoding import default_node
+from podwire.emulator.cluster.spec.kind_config.decoder import default_node
 from podwire.emulator.net.addr import address_or_none, prefix_or_none
 
 if TYPE_CHECKING:

@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.spec.cluster_file import ClusterSpec, load_spec
-from podwire.emulator.cluster.spec.kind_config.decoding import parse
+from podwire.emulator.cluster.spec.kind_config.decoder import parse
 from podwire.emulator.cluster.spec.kind_config.translation import ROLE_LABEL, Translation
 
 HEAD = "kind: Cluster\napiVersion: kind.x-k8s.io/v1alpha4\n"

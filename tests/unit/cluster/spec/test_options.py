@@ -15,7 +15,7 @@ from podwire.emulator.cli.lifecycle import up
 from podwire.emulator.cluster.spec.cluster_file import load_spec
 from podwire.emulator.cluster.spec.options import FLAGS, ClusterOptions, to_flags
 from podwire.emulator.cluster.spec.request import Record, Request
-from podwire.emulator.testing import cluster_life
+from podwire.emulator.testing import cluster_lifecycle
 
 # For each option with a flag, a value other than its default.
 SAMPLES: dict[str, Any] = {
@@ -59,7 +59,7 @@ def test_options_survive_the_command_line_and_the_stored_record(names: set[str])
 
 
 def test_each_argument_of_cluster_reaches_podwire_up(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(cluster_life, "Processes", lambda _name, words: parse(words))
+    monkeypatch.setattr(cluster_lifecycle, "Processes", lambda _name, words: parse(words))
     without_arguments = Cluster()._machines
     for name in inspect.signature(Cluster).parameters.keys() - {"file", "name", "time"}:
         expected = without_arguments | {name: SAMPLES[name]}

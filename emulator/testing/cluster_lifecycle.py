@@ -34,7 +34,7 @@ def _disables_dns(file: str | os.PathLike[str]) -> bool:
     return any(isinstance(each, dict) and each.get("dns") is False for each in documents)
 
 
-class ClusterLife:
+class ClusterLifecycle:
     """The life cycle of a cluster."""
 
     def __init__(

@@ -16,7 +16,7 @@ from podwire.emulator.base.commands import Command, in_terminal
 from podwire.emulator.base.imports import importing
 from podwire.emulator.base.interrupts import interrupts_deferred
 from podwire.emulator.base.open_files import check_limit
-from podwire.emulator.cli.lifecycle.detaching import INTERRUPTS, STDERR, give_up, run_detached
+from podwire.emulator.cli.lifecycle.background import INTERRUPTS, STDERR, give_up, run_detached
 from podwire.emulator.cli.lifecycle.next_steps import next_steps, warn_about_daemons
 from podwire.emulator.cli.lifecycle.progress import Progress
 from podwire.emulator.cluster.spec.kind_origin import takeover_notice

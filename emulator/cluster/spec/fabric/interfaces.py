@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.spec.fabric import racks
-from podwire.emulator.cluster.spec.fabric.addressing import hosts_of, with_addresses, with_subnets
 from podwire.emulator.cluster.spec.fabric.layout import (
     MAX_INTERFACES,
     MAX_LINKS,
@@ -16,6 +15,7 @@ from podwire.emulator.cluster.spec.fabric.layout import (
     RACK_LABEL,
     Fabric,
 )
+from podwire.emulator.cluster.spec.fabric.subnets import hosts_of, with_addresses, with_subnets
 from podwire.emulator.cluster.spec.fields import suggestion
 from podwire.emulator.cluster.spec.names import ROLES
 from podwire.emulator.cluster.spec.node_spec import NodeSpec
