@@ -119,7 +119,7 @@ def _collect_garbage() -> Iterator[None]:
 
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Put what waits for processes before what computes, so that no run ends with waiting."""
+    """Run tests that wait for processes before CPU-bound ones, so a run has no idle tail."""
     computes = tuple(f"tests/{room}/" for room in ONE_PROCESS)
     items.sort(key=lambda item: (item.nodeid.startswith(computes), item.nodeid.partition("::")[0]))
 

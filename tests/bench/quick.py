@@ -1,6 +1,6 @@
-"""The working tree beside a commit, as ratios: ``make bench-quick BASE=COMMIT``.
+"""The working tree compared with a commit, as ratios: ``make bench-quick BASE=COMMIT``.
 
-Both have their turn in each round, since a machine's speed changes.  Rounds go on for two minutes.
+Each round measures both, since a host's speed varies.  Rounds repeat for two minutes.
 """
 
 from __future__ import annotations

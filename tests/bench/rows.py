@@ -1,4 +1,4 @@
-"""Figures as a table in Markdown, printed row by row."""
+"""Results as a Markdown table, printed row by row."""
 
 from __future__ import annotations
 

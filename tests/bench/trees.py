@@ -31,7 +31,7 @@ def benchmarks(source: Path) -> dict[str, str]:
 
 
 class Tree:
-    """It has bytecode and caches of its own, whatever the environment says of ``.pyc`` files."""
+    """A source tree with separate bytecode and caches, regardless of ``.pyc`` settings."""
 
     def __init__(self, name: str, source: Path, folder: Path) -> None:
         self.name = name

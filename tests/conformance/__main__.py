@@ -1,4 +1,4 @@
-"""``python -m tests.conformance [SUITE …]``: upstream's tests judge clusters of this tree.
+"""``python -m tests.conformance [SUITE …]``: runs upstream's tests against clusters of this tree.
 
 The first run builds them, which takes some ten minutes; a full run takes half an hour.
 """
@@ -95,7 +95,7 @@ def main() -> int:
         up = [*PODWIRE, "up", "--name", cluster, f"--nodes={NODES}", "--fresh", "-d"]
         up += [*suite.options, f"--ip-family={suite.ip_family or args.ip_family}"]
         if subprocess.run(up, stdout=subprocess.DEVNULL).returncode:
-            return 2  # it has said why
+            return 2  # it has printed the reason
         try:
             printed = subprocess.check_output(
                 [*PODWIRE, "kubeconfig", "--name", cluster], text=True
@@ -111,7 +111,7 @@ def main() -> int:
 
 
 def _judge(programs: Programs, suite: Suite, kubeconfig: str, details: Path) -> list[Result]:
-    """Run the tests of a suite; what they say is kept below ``details``."""
+    """Run the tests of a suite, keeping their output in ``details``."""
     details.mkdir(parents=True, exist_ok=True)
     report, log = details / "results", details / "log"
     report.write_text("")
@@ -138,7 +138,7 @@ def _judge(programs: Programs, suite: Suite, kubeconfig: str, details: Path) -> 
 
 
 def _follow(process: subprocess.Popen[bytes], file: TextIO) -> Iterator[str]:
-    """The lines that a program and its children add to a file, until it ends."""
+    """Yield the lines that a program and its children append to a file, until it exits."""
     ended, rest = False, ""
     while not ended:
         with contextlib.suppress(subprocess.TimeoutExpired):

@@ -1,4 +1,4 @@
-"""What became of the tests, as a table."""
+"""The test results, as a table."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ class Result(NamedTuple):
     seconds: float
     message: str  # why it failed or was skipped
     where: str  # the line of the test
-    output: str  # what a failed test said
+    output: str  # the output of a failed test
 
     @property
     def line(self) -> str:
@@ -46,7 +46,7 @@ EXCEPTIONS: Final = {
 
 
 def with_exception(result: Result) -> Result:
-    """A result that says why a test is expected to fail, if it has."""
+    """Add the reason to a failed result if the test is expected to fail."""
     for name, reason in EXCEPTIONS.items():
         if result.state == "failed" and name in result.name:
             return result._replace(state="excepted", message=reason)

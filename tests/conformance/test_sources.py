@@ -1,4 +1,4 @@
-"""What is done to upstream's sources before they are built, and how results are told."""
+"""The changes to upstream's sources before they are built, and the report of results."""
 
 from __future__ import annotations
 

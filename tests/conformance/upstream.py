@@ -14,8 +14,8 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 SOURCE: Final = "kubernetes"
-COMPILER: Final = ("golang-1.19-go", "golang-1.19-src")  # newer ones refuse code of 2020
-CLIENT: Final = "kubernetes-client"  # tests read what kubectl of their version says
+COMPILER: Final = ("golang-1.19-go", "golang-1.19-src")  # newer ones reject code from 2020
+CLIENT: Final = "kubernetes-client"  # tests parse the output of this kubectl version
 VERSION: Final = "1.20."  # of the source package that the changes below fit
 GO_FILES: Final = Path(__file__).with_name("go")
 
@@ -69,7 +69,7 @@ CHANGES: Final = (
 
 
 class MissingError(Exception):
-    """Something that the tests cannot be built without; the text says what, and what to do."""
+    """A build prerequisite is missing; the message names it and the remedy."""
 
 
 class Programs(NamedTuple):
@@ -182,7 +182,7 @@ def with_sources(text: str) -> str:
 
 
 def without_clouds(tree: Path) -> None:
-    """Leave out what only tests on a cloud need, and tell results as ``go/results.go`` does."""
+    """Remove cloud-only code, and report results through ``go/results.go``."""
     for name in CLOUDS_ONLY:
         path = tree / name
         if path.is_dir() and not path.is_symlink():

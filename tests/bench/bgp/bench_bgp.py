@@ -1,14 +1,15 @@
-"""Our BGP speaker beside real ones.
+"""Our BGP speaker compared with real ones.
 
 ``python -m tests.bench.bgp.bench_bgp [prefixes] [--rounds N]``
 
 A sender (AS 65001) announces prefixes to the daemon (AS 65000), which selects and re-advertises
 them to a receiver (AS 65002); the time is from the first octet sent to the last prefix received.
-All daemons found are measured in turns, figures are medians and ratios to BIRD 2.  ``packed`` is
-one set of attributes, ``spread`` four prefixes a message with attributes of their own.
+All installed daemons are measured alternately; results are medians and ratios to BIRD 2.
+``packed`` uses one set of attributes, ``spread`` four prefixes per message with distinct
+attributes.
 
-Figures to reach for a million packed prefixes: faster than FRR, aim three times BIRD 2's time; at
-most 450 MB, aim 300.
+Targets for a million packed prefixes: faster than FRR, ideally three times BIRD 2's time; at most
+450 MB, ideally 300.
 """
 
 from __future__ import annotations

@@ -1,10 +1,10 @@
 """A full mesh of speakers in real processes: ``python -m tests.bench.bgp.bench_bgp_mesh [nodes]``.
 
-Every node is a process with Calico's own timers, both sides dial, all start at once; the time is
+Every node is a process with Calico's own timers, both sides dial, all start together; the time is
 from the start of the sessions to the moment every node has every block.  ``--daemon bird2`` and
 ``bird1`` measure the real ones.  Then a new block appears on one node: the time until all have it.
 
-Figures to reach with 30 nodes: 4 s, aim 1 s (BIRD 1.6.8 took 32 s, BIRD 2 took 3.8 s).
+Targets with 30 nodes: 4 s, ideally 1 s (BIRD 1.6.8 took 32 s, BIRD 2 took 3.8 s).
 """
 
 from __future__ import annotations
@@ -88,7 +88,7 @@ asyncio.run(main())
 
 
 async def _ask(nodes: Sequence[asyncio.subprocess.Process], word: str) -> list[float]:
-    """Tell all nodes a word; the moments of their answers."""
+    """Send a command to all nodes and return the times of their replies."""
 
     async def one(node: asyncio.subprocess.Process) -> float:
         assert node.stdout is not None

@@ -1,7 +1,7 @@
-"""The load of the BGP benchmark: one who sends a million prefixes, one who counts what comes.
+"""The load of the BGP benchmark: a sender of a million prefixes, and a receiver that counts them.
 
-Both are plain blocking sockets, and the messages are encoded beforehand, so that a daemon between
-them is what takes the time.
+Both are plain blocking sockets, and the messages are encoded in advance, so that the daemon between
+them dominates the time.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ def packed(keys: Sequence[bytes], asn: int, next_hop: str) -> bytes:
 
 
 def spread(keys: Sequence[bytes], asn: int, next_hop: str) -> bytes:
-    """Four prefixes a message, each message with a path and a community of its own."""
+    """Build messages of four prefixes, each with a distinct path and community."""
     hop = parse_ip(next_hop).to_bytes(4, "big")
     out = []
     for number, at in enumerate(range(0, len(keys), 4)):

@@ -1,9 +1,9 @@
-"""What the control plane takes for many objects, readers and watchers.
+"""The control plane's cost with many objects, readers and watchers.
 
 ``python -m tests.bench.cluster.bench_apiserver [PODS [WATCHERS]]`` (default 10,000 pods, 100
 watchers)
 
-No scheduler takes the pods, so no node has a part in it.
+The pods are never scheduled, so no node is involved.
 """
 
 from __future__ import annotations
@@ -86,7 +86,7 @@ async def changes(api: RestClient, config: ApiAccess, watchers: int) -> list[flo
         taken.append(time.monotonic() - began)
 
     async with contextlib.AsyncExitStack() as stack, asyncio.TaskGroup() as group:
-        # Each has connections of its own, as other programs have.
+        # Each watcher has separate connections, as separate programs would.
         clients = [await stack.enter_async_context(RestClient(config)) for _ in range(watchers)]
         watching = [group.create_task(watch(client)) for client in clients]
         await asyncio.sleep(1)

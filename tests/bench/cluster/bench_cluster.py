@@ -1,10 +1,10 @@
-"""How fast a cluster is up, what a node costs, how long 100 nodes take.
+"""Cluster startup time, the cost of a node, and the startup time of 100 nodes.
 
 ``python -m tests.bench.cluster.bench_cluster``
 
-Bytecode and the order of the nodes' code lie in a directory of their own, written by a first
-cluster that is not counted: what is measured is the second start of an installation, whatever the
-environment says of ``.pyc`` files.
+Bytecode and the code layout profile are in a dedicated directory, written by a first cluster that
+is not counted.  The benchmark thus measures the second start of an installation, regardless of the
+environment's ``.pyc`` settings.
 """
 
 from __future__ import annotations

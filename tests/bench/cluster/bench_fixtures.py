@@ -1,10 +1,10 @@
-"""What clusters cost tests, beside ``podwire up`` and ``down`` of the first release.
+"""The cost of clusters in tests, against ``podwire up`` and ``down`` of the first release.
 
 ``python -m tests.bench.cluster.bench_fixtures [TESTS]``
 
-Both are measured in turns, in seconds and in processor seconds: other work on the machine changes
-the former, and the ratio of the latter hardly.  TESTS (20) is how many tests have a fresh cluster
-in the run of pytest with two workers.
+Both are measured alternately, in wall time and CPU time: other load on the host changes the former,
+but hardly the ratio of the latter.  TESTS (20) is the number of tests that get a fresh cluster in
+the pytest run with two workers.
 """
 
 from __future__ import annotations
@@ -61,7 +61,7 @@ spec:
 
 
 class Cost(NamedTuple):
-    """Seconds on the clock and of processors."""
+    """Wall time and CPU time, in seconds."""
 
     wall_s: float
     processor_s: float

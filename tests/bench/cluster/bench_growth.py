@@ -48,7 +48,7 @@ TEMPLATE = {
 
 
 def processor_s(pid: int) -> float:
-    """Processor time that a process's main thread has used; ticks are too coarse for idle ones."""
+    """Return the CPU time of a process's main thread; ticks are too coarse for idle processes."""
     return int(Path(f"/proc/{pid}/schedstat").read_text().split()[0]) / 1e9
 
 
@@ -61,14 +61,14 @@ class Roles:
         self._before = dict.fromkeys(self._pids, 0.0)
 
     def used(self) -> dict[str, float]:
-        """Seconds of processor time of each role, since ``forget``."""
+        """Return the CPU seconds of each component since ``forget``."""
         return {
             role: sum(map(processor_s, pids)) - self._before[role]
             for role, pids in self._pids.items()
         }
 
     def forget(self) -> None:
-        """Begin anew."""
+        """Reset the counters."""
         for role, used_s in self.used().items():
             self._before[role] += used_s
 
@@ -98,7 +98,7 @@ async def ready_endpoints(api: RestClient, wanted: int, began: float) -> int:
 async def in_all_nodes(nodes: Sequence[ControlClient], version: int, began: float) -> list[float]:
     """Seconds until each node has the rules of a version of Services and EndpointSlices.
 
-    Nodes say when that was, by the clock that all processes share.
+    Nodes report that time, using the clock that all processes share.
     """
 
     async def ask(node: ControlClient) -> float:

@@ -1,4 +1,4 @@
-"""Whether a cluster gives back what deleted pods and Services held.
+"""Whether a cluster releases the memory of deleted pods and Services.
 
 ``python -m tests.bench memory``
 """

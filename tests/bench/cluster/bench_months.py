@@ -1,4 +1,4 @@
-"""What months of changes leave in a cluster's memory and on its disk.
+"""The memory and disk use of a cluster after months of changes.
 
 ``python -m tests.bench.cluster.bench_months [DAYS]`` (default 1; a month takes half an hour)
 """

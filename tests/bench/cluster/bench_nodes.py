@@ -1,4 +1,4 @@
-"""Many nodes: how long until each has every route, and what they cost when nothing happens.
+"""Many nodes: the time until each has every route, and their idle cost.
 
 ``python -m tests.bench.cluster.bench_nodes [NODES …]`` (default 100 and 300)
 """
@@ -40,7 +40,7 @@ def prompt_s(version: Tree, nodes: int) -> float:
 
 
 def rows(ours: Tree, nodes: int, *, idle: bool = False) -> Iterator[Row]:
-    """The time ends with the prompt.  Then etcd is stopped, and each node must have all routes.
+    """Time the start until the prompt returns; then stop etcd and check all nodes' routes.
 
     After the measurements, the cluster must deliver packets between all its nodes.
     """

@@ -1,10 +1,10 @@
-"""What one run of a fault search costs, beside the same test in an earlier release.
+"""The cost of one run of a fault search, compared with the same test in an earlier release.
 
 ``python -m tests.bench.cluster.bench_search [RUNS]``
 
 The test has three nodes, two served applications and 60 virtual seconds.  The earlier release runs
-it with a hand-written schedule.  A run's cost is the processor time that RUNS (30) more runs add to
-a pytest session, so neither side pays for starting pytest and importing Podwire.
+it with a hand-written schedule.  A run's cost is the CPU time that RUNS (30) more runs add to a
+pytest session, so neither side pays for starting pytest and importing Podwire.
 
 The search is measured twice: with ``chaos()``, which also stops and restarts the applications, and
 with the earlier release's schedule, so that both sides have the same faults.
@@ -68,7 +68,7 @@ async def test_it(podwire_cluster, number):
 
 
 def session_s(version: Tree, runs: int, faults: str, *, explores: bool) -> float:
-    """Return the processor time of a pytest session with that many runs."""
+    """Return the CPU time of a pytest session with that many runs."""
     marks = (
         f"@pytest.mark.podwire(time='virtual'{f', explore={runs}' if explores else ''})\n"
         f"@pytest.mark.parametrize('number', range({1 if explores else runs}))"
@@ -87,7 +87,7 @@ def session_s(version: Tree, runs: int, faults: str, *, explores: bool) -> float
 
 
 def run_s(version: Tree, runs: int, faults: str, *, explores: bool) -> float:
-    """Return the processor time of one more run."""
+    """Return the CPU time of one more run."""
     few, many = (session_s(version, n, faults, explores=explores) for n in (FEW, FEW + runs))
     return (many - few) / runs
 

@@ -1,4 +1,4 @@
-"""``podwire up`` beside a real etcd and kube-apiserver alone, which is what envtest starts.
+"""``podwire up`` compared with just a real etcd and kube-apiserver, which envtest starts.
 
 ``python -m tests.bench start``
 """

@@ -1,9 +1,9 @@
-"""Our etcd beside a real one: ``python -m tests.bench.etcd.bench_etcd [seconds] [--rounds N]``.
+"""Our etcd against a real one: ``python -m tests.bench.etcd.bench_etcd [seconds] [--rounds N]``.
 
-Both sync every write, on the same filesystem (PODWIRE_BENCH_DIR chooses it), and are measured in
-turns, so that what else the machine does hits both alike; rates are medians of the rounds.  The
-load generator costs 2 µs a call (``etcd_load``) and is the same for both.  Figures marked "x" are
-ratios to the real etcd.
+Both sync every write, on the same filesystem (PODWIRE_BENCH_DIR chooses it), and are measured
+alternately, so that other load on the host affects both equally; rates are medians of the rounds.
+The load generator costs 2 µs a call (``etcd_load``) and is the same for both.  Results marked "x"
+are ratios to the real etcd.
 """
 
 from __future__ import annotations
@@ -220,7 +220,7 @@ async def real_without_limit(data_dir: Path) -> AsyncIterator[tuple[Process, str
 
 
 async def rates(report: Report, base: Path, starters: Sequence[Starter], arguments: object) -> None:
-    """Puts, ranges and fan-out of servers that run at the same time, measured in turns."""
+    """Measure puts, ranges and fan-out, alternating between the running servers."""
     seconds = getattr(arguments, "seconds", 2.0)
     rounds = getattr(arguments, "rounds", 3)
     puts = [pb.PutRequest(key=b"key%06d" % n, value=VALUE).SerializeToString() for n in range(KEYS)]

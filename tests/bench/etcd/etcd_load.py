@@ -1,8 +1,8 @@
-"""A load generator for etcd that costs next to nothing beside any server.
+"""A load generator for etcd whose cost is negligible compared with any server's.
 
-It speaks as much HTTP/2 as it takes to keep calls in flight: requests are frames made beforehand
-into which the stream id is put, responses are counted by their frame headers.  The header block is
-indexed after the first call, as every real gRPC client's is.
+It implements just enough HTTP/2 to keep calls in flight: requests are prebuilt frames into which
+the stream id is inserted, and responses are counted by their frame headers.  The header block is
+indexed after the first call, as by every real gRPC client.
 """
 
 from __future__ import annotations
@@ -119,7 +119,7 @@ class Load(asyncio.Protocol):
         self._transport.write(more + self._calls(ended))
 
     def close(self) -> None:
-        """Check that every call that ended had an answer, and go."""
+        """Disconnect, and check that every finished call got a response."""
         assert self._transport is not None
         self._transport.abort()
         assert self.answered >= self.done, "calls ended in errors"

@@ -2,8 +2,8 @@
 
 ``python -m tests.bench.machines.bench_machines [NODES [HOSTS]]`` (default 1,000 nodes on 10 hosts)
 
-The time ends when every node has all routes, and a pod on each host has pinged those on all others.
-The single host runs a cluster without ``--listen``, with as many pods.
+The time runs until every node has all routes, and a pod on each host has pinged those on all
+others.  The single host runs a cluster without ``--listen``, with as many pods.
 """
 
 from __future__ import annotations

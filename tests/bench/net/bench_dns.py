@@ -1,9 +1,9 @@
-"""Questions to a DNS pod: ``python -m tests.bench.net.bench_dns [seconds]``.
+"""DNS queries to a DNS pod: ``python -m tests.bench.net.bench_dns [seconds]``.
 
-One process has the server, a client and their kernel, so that most of the time is the client's.
-First as many questions as it takes, then 500 a second beside as many pings.  No build of CoreDNS is
-there to compare with.  Figures to reach: 2,000 questions a second, and a p99 at most 3 ms above a
-ping's.
+One process runs the server, a client and their kernel, so most of the time is the client's.  It
+first measures the maximum rate, then 500 queries a second concurrently with as many pings.  No
+CoreDNS build is available for comparison.  Targets: 2,000 queries a second, and a p99 latency at
+most 3 ms above a ping's.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
 """Overlay forwarding through one kernel: ``python -m tests.bench.net.bench_forwarding [seconds]``.
 
 Batches of VXLAN datagrams as the NIC's driver hands them over (64 at a time where the machine has
-UDP_GRO) go in; out come batches for another node, or packets for a pod's socket.  Figure to reach:
-60,000 packets a second of an established flow, aim 250,000.  The node has kube-proxy's and
-flannel's kind of rules, connection tracking included.
+UDP_GRO) go in; out come batches for another node, or packets for a pod's socket.  Target: 60,000
+packets a second of an established flow, ideally 250,000.  The node has kube-proxy's and flannel's
+kind of rules, connection tracking included.
 """
 
 from __future__ import annotations

@@ -2,8 +2,8 @@
 
 A whole node's loop, sockets included: a sender's VXLAN datagrams arrive on the loopback, are
 forwarded by the emulated kernel (rules and connection tracking on) and leave for a third address,
-where a sink counts them.  Sender and sink share one other process.  Figure to reach: 60,000 packets
-a second, aim 250,000.
+where a sink counts them.  Sender and sink share one other process.  Target: 60,000 packets a
+second, ideally 250,000.
 """
 
 from __future__ import annotations

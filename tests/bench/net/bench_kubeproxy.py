@@ -1,6 +1,6 @@
 """What a change costs kube-proxy in one node, with few and with many Services and endpoints.
 
-``python -m tests.bench.net.bench_kubeproxy``; processor time, without the API server.
+``python -m tests.bench.net.bench_kubeproxy``; CPU time, without the API server.
 """
 
 from __future__ import annotations

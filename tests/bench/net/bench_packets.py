@@ -1,7 +1,7 @@
-"""Pings, requests and a stream of TCP, beside a trivial relay in Python and the kernel's VXLAN.
+"""Pings, requests and a TCP stream, compared with a trivial Python relay and the kernel's VXLAN.
 
-``python -m tests.bench packets``; it uses ``ping``, ``wrk``, ``ab`` and, for the peers, root and
-``nginx``.  What is missing leaves its figures out.
+``python -m tests.bench packets``; it uses ``ping``, ``wrk``, ``ab`` and, for the baselines, root
+and ``nginx``.  Results that need a missing program are omitted.
 """
 
 from __future__ import annotations

@@ -5,7 +5,7 @@
 
 Each process is a node as flannel leaves it (eth0, flannel.1, cni0, one pod); between them real
 VXLAN datagrams cross the loopback.  One pod writes a stream as fast as it can, the other reads.
-Figure to reach: 150 Mbit/s, aim 1 Gbit/s.
+Target: 150 Mbit/s, ideally 1 Gbit/s.
 """
 
 from __future__ import annotations
@@ -132,7 +132,7 @@ class Node:
 
 
 class Sink(asyncio.Protocol):
-    """Counts what arrives until the stream ends."""
+    """Counts the bytes received until EOF."""
 
     def __init__(self) -> None:
         self.received = 0

@@ -1,4 +1,4 @@
-"""What pod networks make of a node's kernel, for benchmarks without their daemons."""
+"""The kernel state that each pod network sets up, for benchmarks without their daemons."""
 
 from __future__ import annotations
 

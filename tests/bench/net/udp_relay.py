@@ -1,6 +1,7 @@
-"""The least that Python can do for a packet: from a tun device to a UDP socket, and back.
+"""A minimal Python packet relay: from a tun device to a UDP socket, and back.
 
-``python udp_relay.py DEVICE OWN_ADDRESS OTHER_ADDRESS``; it says ``ready`` when the device exists.
+``python udp_relay.py DEVICE OWN_ADDRESS OTHER_ADDRESS``; it prints ``ready`` once the device
+exists.
 """
 
 from __future__ import annotations

@@ -4,10 +4,11 @@
 
 From typing ``podwire up`` until every block is a route of every node, and the CPU that took; a new
 block in the routes of some of the nodes and its withdrawal; failover by BFD; ``--reflectors N``: N
-nodes through two route reflectors.  Beside them meshes of 30 BIRDs with Calico's timers.
+nodes through two route reflectors.  Meshes of 30 BIRDs with Calico's timers are the baseline.
 
-Figures to reach: 30 nodes 4 s, aim 1 s; 100 nodes 10 s, aim 2 s; a new block p99 500 ms, aim 50 ms;
-failover with BFD of 3 times 100 ms 600 ms, aim 400 ms; 300 nodes by reflectors 20 s, aim 8 s.
+Targets: 30 nodes 4 s, ideally 1 s; 100 nodes 10 s, ideally 2 s; a new block p99 500 ms, ideally
+50 ms; failover with BFD of 3 times 100 ms 600 ms, ideally 400 ms; 300 nodes by reflectors 20 s,
+ideally 8 s.
 """
 
 from __future__ import annotations
@@ -43,8 +44,8 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Sequence
 
 DEADLINE_S: Final = 300.0
-# New blocks and withdrawals of one run, and the nodes that are watched: each is asked again and
-# again, which is work for the same processors.
+# New blocks and withdrawals per run, and the nodes that are watched: each is polled, which competes
+# for the same CPUs.
 CHANGES: Final = 10
 PAUSE_S: Final = 0.5
 WATCHED: Final = 10
@@ -94,7 +95,7 @@ class Cluster:
         look: Sequence[str] = ("ip", "route"),
         every_s: float = 0.02,
     ) -> list[float]:
-        """When what a node says to a command was first as wanted, for each of some nodes."""
+        """Return, for each node, the time at which a command first gave the expected output."""
 
         async def one(node: dict[str, Any]) -> float:
             async with ControlClient(node["control"]) as client:
@@ -175,7 +176,7 @@ def load() -> str:
 
 
 async def start(nodes: int, bytecode: Path) -> float:
-    """Start a mesh, tell what it took, then what a new block takes."""
+    """Start a mesh, then report its startup time and the propagation time of a new block."""
     before = load()
     async with running(nodes, bytecode) as cluster:
         up_s = time.monotonic() - cluster.started_at

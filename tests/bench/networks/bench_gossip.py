@@ -91,7 +91,7 @@ def news() -> None:
 
 
 def spread(world: GossipWorld, number: int, meta: bytes) -> list[float]:
-    """Seconds until each other member knows what one tells of itself."""
+    """Return the seconds until each other member learns of one member's update."""
     one, since, delays = world.hosts[number], world.now, {}
 
     def look(host: Host) -> None:
@@ -136,7 +136,7 @@ def dead() -> None:
 
 
 def false_alarms(profile: str, seed: int) -> int:
-    """Nodes that run all the time and are taken for failed while four get little processor time."""
+    """Count the healthy nodes that are marked as failed while four others are starved of CPU."""
     world, rng = acquainted(20, seed, profile), random.Random(seed)
     starved = world.hosts[:4]
     names = {host.name for host in starved}
@@ -174,7 +174,7 @@ def cut_links(count: int, tries: int) -> list[float]:
 
 
 async def cut_link(world: World, nodes: list[SimulatedNode], rng: random.Random) -> float:
-    """Let pods of two nodes exchange packets, cut the link, and mend it at the end."""
+    """Let pods of two nodes exchange packets, cut the link, and finally restore it."""
     one, other = rng.sample(nodes, 2)
     here, there = await one.add_pod(), await other.add_pod()
 

@@ -2,7 +2,7 @@
 
 ``python -m tests.bench.networks.bench_gossip_cluster [PART …]``
 
-``start`` starts 100 nodes (or GOSSIP_NODES), then changes what some tell and powers one off;
+``start`` starts 100 nodes (or GOSSIP_NODES), then changes the tags of some and powers one off;
 ``blocks`` compares how soon new blocks are in the routes of all nodes with gossip and with Calico;
 ``page`` starts clusters of three nodes with gossip and with flannel in turn, until the first page
 comes through a NodePort.
@@ -33,7 +33,7 @@ from tests.support.cluster.delivery import check_delivery
 COUNT = int(os.environ.get("GOSSIP_NODES", "100"))
 CHANGES = 20
 PAGES = 5
-# Nodes that are asked for their routes at a time: to ask all at once would be most of the work.
+# Nodes whose routes are queried concurrently: querying all of them would dominate the load.
 ASKED_AT_ONCE = 4
 
 
@@ -67,7 +67,7 @@ def changes(nodes: list[dict[str, Any]]) -> None:
     clients = [watch(node, "member-update") for node in nodes]
     delays = []
     for number in range(CHANGES):
-        # What was told before must not delay it.
+        # Earlier broadcasts must not delay this one.
         time.sleep(1)
         delays += change(clients, number * 5 % len(clients), number)
     print_delays(f"{len(nodes)} processes: a change at all others, {CHANGES} changes", delays)
@@ -89,7 +89,7 @@ def watch(node: dict[str, Any], kind: str) -> socket.socket:
 
 
 def change(clients: list[socket.socket], one: int, number: int) -> list[float]:
-    """Change a tag of a node; seconds until the others tell of it."""
+    """Change a node's tag and return the seconds until the others report it."""
     text = f"v{number}".encode()
     request = ({"Command": "tags", "Seq": 9}, {"Tags": {"x": text.decode()}})
     clients[one].sendall(b"".join(map(msgpack.packb, request)))
@@ -100,7 +100,7 @@ def change(clients: list[socket.socket], one: int, number: int) -> list[float]:
 def hear(
     clients: list[socket.socket], but: int, words: tuple[bytes, ...], within_s: float
 ) -> list[float]:
-    """Seconds until each client but one says some words, for those that do in time."""
+    """Return the seconds until each client but one receives some text, omitting timeouts."""
     since, seen = time.monotonic(), {}
     with selectors.DefaultSelector() as chosen:
         for place, client in enumerate(clients):
@@ -115,7 +115,7 @@ def hear(
 
 
 def power_off(nodes: list[dict[str, Any]]) -> None:
-    """Stop a node for good: when do the others say that it failed?"""
+    """Stop a node permanently and measure when the others report it as failed."""
     clients, victim = [watch(node, "member-failed") for node in nodes], len(nodes) // 2
     time.sleep(1)
     os.kill(nodes[victim]["pid"], signal.SIGSTOP)

@@ -1,9 +1,9 @@
 """Calico's IPAM on our etcd: ``python -m tests.bench.networks.bench_ipam [hosts]``.
 
-All hosts ask for one address at the same moment, again and again; each has its own connection, all
-are in this process, etcd is another and syncs every write.  Figures to reach: p99 of an address
-50 ms, better 20 ms, with 50 hosts at once.  The first round is told apart: every host claims its
-block in it.
+All hosts repeatedly request one address at the same moment.  Each has a separate connection and all
+run in this process; etcd is another process and syncs every write.  Target: a p99 latency of 50 ms
+per address, ideally 20 ms, with 50 concurrent hosts.  The first round, in which every host claims
+its block, is reported separately.
 """
 
 from __future__ import annotations

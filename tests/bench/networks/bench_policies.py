@@ -2,9 +2,9 @@
 
 ``python -m tests.bench.networks.bench_policies [seconds]``
 
-IP-in-IP packets from another node for a pod, and a pod's answers, in batches of 64 as UDP_GRO
-hands them over: without any rules, with felix's rules and conntrack, and with policies that select
-the pod.  An established flow must cost the same in all three: its decision is remembered.
+IP-in-IP packets from another node for a pod, and a pod's replies, in batches of 64 as UDP_GRO hands
+them over: without any rules, with felix's rules and conntrack, and with policies that select the
+pod.  An established flow must cost the same in all three: its decision is cached.
 """
 
 from __future__ import annotations

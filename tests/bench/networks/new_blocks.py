@@ -1,7 +1,7 @@
-"""How long a new block of addresses takes from its node into the routes of all others.
+"""The propagation time of a new address block from its node to the routes of all others.
 
-The nodes' logs tell when, so nothing has to ask them meanwhile.  The time begins with the first
-route, mostly the node's own blackhole: what Calico's nodes ask etcd before that does not count.
+The times come from the nodes' logs, so nothing has to poll the nodes.  Timing starts at the first
+route, usually the node's own blackhole route; earlier etcd requests by Calico's nodes do not count.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ def new_blocks(network: str, nodes: int, bytecode: Path) -> None:
 
 
 def tell(network: str, texts: list[str]) -> None:
-    """Print what the logs of all nodes say."""
+    """Print the delays found in the logs of all nodes."""
     delays = read_delays(texts)
     if not delays:
         sys.exit(f"{network}: no node has logged a new block")

@@ -2,8 +2,8 @@
 
 ``python -m tests.bench.programs.bench_guestbook``
 
-On the cluster of the preset coreos; its processes' time on the processors is what remains the same
-on a busy machine.  Figure to reach: 2 s.
+It uses the coreos preset.  The CPU time of its processes stays the same on a busy host.  Target: 2
+s.
 """
 
 from __future__ import annotations

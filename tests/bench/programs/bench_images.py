@@ -1,9 +1,9 @@
-"""What a pod of each image costs, and when a new Service has a name.
+"""The memory cost of a pod of each image, and the time until a new Service resolves.
 
 ``python -m tests.bench.programs.bench_images``
 
-Each image has a node of its own.  The first pods there copy pages that the node shared with others
-until then; what the next ones add to its private memory is a pod's price.
+Each image has a dedicated node.  The first pods there copy pages that the node shared with others
+until then; a pod's cost is what later pods add to the node's private memory.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""What real programs and images cost beside emulated ones.
+"""The cost of real programs and images compared with emulated ones.
 
 ``python -m tests.bench.programs.bench_real_programs``
 
-The cluster belongs to an ordinary user, as real images want it; busybox is on this machine.
+The cluster belongs to an ordinary user, as real images require; busybox comes from the host.
 """
 
 from __future__ import annotations
@@ -113,7 +113,7 @@ def is_ready(found: dict[str, Any]) -> bool:
 
 
 def memory(podwire: UserPodwire) -> None:
-    """Print what a hundred pods of one image take beside their programs."""
+    """Print the memory overhead of a hundred pods of one image, excluding their programs."""
     node = podwire.status()["nodes"][1]
     runner = children(children(node["pid"])[0])[0]
     before = private_kib(node["pid"]) + private_kib(runner)

@@ -1,4 +1,4 @@
-"""An extension server in a pod, as kubectl, controllers and users of the cluster have it."""
+"""An extension server in a pod, as seen by kubectl, controllers and cluster users."""
 
 from __future__ import annotations
 
@@ -160,7 +160,7 @@ async def check_kubectl(kubectl: Kubectl) -> None:
 
 
 async def check_users(kubectl: Kubectl, wardle: Wardle) -> None:
-    """The API server judges first; then the extension server learns who has asked."""
+    """The API server authorizes first, then passes the user's identity to the extension server."""
     await kubectl("apply", "-f", "-", stdin=RIGHTS)
     _, err = await kubectl.ask("get", "flunders", "--as", "john")
     assert 'User "john" cannot list resource "flunders" in API group' in err
@@ -191,7 +191,7 @@ async def check_controllers(kubectl: Kubectl, wardle: Wardle) -> None:
 
 
 async def check_deaf_server(kubectl: Kubectl) -> None:
-    """Nobody listens where this Service leads, in the same pod."""
+    """This Service points to a closed port in the same pod."""
     await kubectl("apply", "-f", "-", stdin=DEAF)
     refused = "--for=jsonpath={.status.conditions[0].reason}=FailedDiscoveryCheck"
     await kubectl("wait", "apiservice/v1.deaf.example.com", refused, "--timeout=60s")
@@ -201,7 +201,7 @@ async def check_deaf_server(kubectl: Kubectl) -> None:
 
 
 async def check_without_server(kubectl: Kubectl) -> None:
-    """Everything else goes on."""
+    """The rest of the API keeps working."""
     row = (await kubectl("get", "apiservice", NAME)).splitlines()[1].split()
     assert row[:4] == [NAME, "default/wardle", "False", "(ServiceNotFound)"]
     _, err = await kubectl.ask("get", "--raw", f"{BASE}/flunders")

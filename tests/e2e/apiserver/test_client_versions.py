@@ -1,4 +1,4 @@
-"""A day's work with each version of kubectl and helm that is here; ``make clients`` has all."""
+"""A typical workflow with each installed version of kubectl and helm; ``make clients`` runs all."""
 
 from __future__ import annotations
 

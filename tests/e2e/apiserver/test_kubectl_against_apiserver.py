@@ -1,4 +1,4 @@
-"""Stock kubectl against the API server alone: every verb, and bad input's exact words."""
+"""Stock kubectl against the API server alone: every subcommand, and exact error messages."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A day with stock kubectl: workloads come, change, are looked into and go, on real nodes."""
+"""Stock kubectl on real nodes: creating, changing, inspecting and deleting workloads."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ spec:
 
 
 def run(cluster: Podwire, client: str, *argv: str, check: bool = True, stdin: str = "") -> Done:
-    """One kubectl command with the caches of its own client."""
+    """Run one kubectl command with a separate cache for each client."""
     cache = f"{cluster.home}/cache-{CLIENTS.index(client)}"
     return cluster.run([client, "--cache-dir", cache, *argv], check=check, stdin=stdin)
 
@@ -141,7 +141,7 @@ def test_describe_pod_lists_its_events_in_order(box: Podwire, client: str) -> No
     def describe() -> str:
         return run(box, client, "describe", "pod", "box").out
 
-    # Events come a little later than what they tell of.
+    # Events arrive slightly after the changes that they report.
     wait_for("the last event", lambda: re.search(r"^  Normal  Started ", describe(), re.M))
     out = describe()
     for line in (
@@ -343,7 +343,7 @@ def test_jobs_finish_according_to_their_policies(cluster: Podwire) -> None:
     }
     logs = cluster.kubectl("logs", "-l", "job-name=parts").out
     assert sorted(logs.splitlines()) == ["0 parts-0", "1 parts-1", "2 parts-2"]
-    # Nobody counts the pods of a Job that is gone, so they must not wait for it.
+    # No controller counts the pods of a deleted Job, so they must not wait for that.
     cluster.kubectl("delete", "job", "spoilt", "--cascade=orphan")
     cluster.kubectl("delete", "pods", "-l", "job-name=spoilt", "--timeout=20s")
     cluster.kubectl("delete", "jobs", "--all", "--timeout=20s")

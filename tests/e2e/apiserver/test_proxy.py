@@ -50,7 +50,7 @@ class Proxy:
 
 @contextmanager
 def proxy_for(podwire: Podwire) -> Iterator[Proxy]:
-    """A proxy that all the programs ``podwire`` runs are told to use."""
+    """Run a proxy, and configure all programs that ``podwire`` runs to use it."""
     with socket.create_server(("127.0.0.1", 0)) as listener:
         proxy = Proxy(listener)
         thread = threading.Thread(target=proxy.serve)

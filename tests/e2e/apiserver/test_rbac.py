@@ -1,4 +1,4 @@
-"""A cluster with RBAC, as its administrator, a developer, a pod and its own programs have it."""
+"""A cluster with RBAC, as seen by its administrator, a developer, a pod and its components."""
 
 from __future__ import annotations
 

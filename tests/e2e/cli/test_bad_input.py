@@ -1,4 +1,4 @@
-"""Bad input: one clear line, exit code 2, and nothing left running or lying about."""
+"""Bad input: one clear line, exit code 2, and no leftover processes or files."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def nothing(home: Path) -> Iterator[Podwire]:
 
 
 def refused(podwire: Podwire, *argv: str) -> str:
-    """What ``podwire`` says of a command it does not take."""
+    """Return the error message of a command that ``podwire`` rejects."""
     done = podwire.podwire(*argv, check=False)
     assert (done.code, done.out) == (2, ""), done
     assert done.err.startswith("podwire: ")
@@ -174,5 +174,5 @@ def test_a_cluster_that_only_begins_to_start_is_taken_down(nothing: Podwire) -> 
         assert nothing.podwire("down").out == f"cluster {nothing.name!r} is down\n"
         assert up.stderr is not None
         said = f"podwire: cluster {nothing.name!r} failed to start: it was shut down\n"
-        # On a busy machine it may have been up before it was told.
+        # On a busy host, the cluster may have started before the request to stop arrived.
         assert (up.stderr.read(), up.wait(20)) in ((said, 1), ("", 0))

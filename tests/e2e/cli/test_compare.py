@@ -1,4 +1,4 @@
-"""``podwire compare --with processes``: the story on a real cluster."""
+"""``podwire compare --with processes``: the scenario on a real cluster."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.support.harness import processes_of
 if TYPE_CHECKING:
     from pathlib import Path
 
-# Nobody notices so soon that a node has lost power; virtual time shows when they do.
+# No network detects a power loss this quickly; the virtual-time tests cover detection.
 PACE = Pace(change_s=30, death_s=0.5, break_s=1, idle_s=1, look_s=0.05, settle_s=0, watch_s=1)
 
 

@@ -1,4 +1,4 @@
-"""A cluster in the foreground: its terminal tells what happens to every role."""
+"""A cluster in the foreground: its terminal shows the events of every component."""
 
 from __future__ import annotations
 

@@ -48,7 +48,7 @@ spec: {type: NodePort, selector: {app: web}, ports: [{port: 80, nodePort: 30080}
 """
 
 
-# Stands for the local Docker, which has one image.
+# A fake local Docker with one image.
 DOCKER = """#!/bin/sh
 [ "$*" = "image inspect --format {{.Id}} me/app:1" ] && echo sha256:0 && exit
 [ "$*" = "save me/app:1" ] && exec cat FOLDER/app.tar

@@ -340,7 +340,7 @@ def traced(cluster: Podwire, *arguments: str) -> Any:
     return json.loads(cluster.podwire("trace", "client", *arguments, "-o", "json", check=False).out)
 
 
-# -- last, as it ends the server ------------------------------------------------------------------
+# -- last, as it stops the server -----------------------------------------------------------------
 
 
 async def test_a_lost_connection_is_shown(page: Page, ui: Ui) -> None:

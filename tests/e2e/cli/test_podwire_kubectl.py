@@ -240,5 +240,5 @@ def test_the_curl_image_runs_a_command_or_curl(cluster: Podwire) -> None:
     entrypoint = ("exec", "cl", "--", "/entrypoint.sh")
     assert run(*entrypoint, "/bin/echo", "a").out == "a\n"
     assert run(*entrypoint, "-V").out.startswith("curl ")
-    # This URL ends in the name of a command.
+    # The last part of this URL is the name of a command.
     assert "curl: (7)" in run(*entrypoint, "localhost/hostname", check=False).err

@@ -1,4 +1,4 @@
-"""The roles one by one, as a person starts them in separate terminals."""
+"""The components started one by one, in separate terminals."""
 
 from __future__ import annotations
 
@@ -233,7 +233,7 @@ def test_ctrl_c_stops_each_component_and_leaves_no_socket(terminals: Terminals) 
     lost = "API server is not responding, retrying: "
     wait_for("node-0 tells of it", lambda: lost in terminals.screen("node-0").read_text())
     assert podwire.podwire("status", "controlplane", check=False).code == 1
-    # etcd last or not: nobody needs another to leave.
+    # etcd need not stop last: no component needs another one to shut down.
     assert terminals.interrupt("etcd") == 0
     assert terminals.interrupt("node-0") == 0
     assert list(run.iterdir()) == []

@@ -1,4 +1,4 @@
-"""The command line with a standard output that takes nothing."""
+"""The command line with an unwritable standard output."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Verbs answer at once, in one line and without a traceback, whatever state a cluster is in."""
+"""In any cluster state, subcommands respond promptly, in one line and without a traceback."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ ASKING = ("status", "env", "stop", "down", "start", "logs", "kubeconfig")
 
 
 def answer(podwire: Podwire, verb: str, *argv: str) -> Done:
-    """What a verb says, in time."""
+    """Run a subcommand, and check that it responds in time."""
     begun = time.monotonic()
     done = podwire.podwire(verb, *argv, check=False)
     assert time.monotonic() - begun < ANSWER_S, done
@@ -39,7 +39,7 @@ def answer(podwire: Podwire, verb: str, *argv: str) -> Done:
 
 
 def refusal(podwire: Podwire, verb: str, *argv: str) -> str:
-    """The one line with which a verb ends."""
+    """Return the one-line error of a failing subcommand."""
     done = answer(podwire, verb, *argv)
     assert done.code in (1, 2), done
     assert done.out == ""

@@ -1,4 +1,4 @@
-"""The main job, as a newcomer does it: kubectl, curl, ping, etcdctl against real processes."""
+"""The basic workflow of a new user: kubectl, curl, ping and etcdctl against real processes."""
 
 from __future__ import annotations
 

@@ -58,12 +58,12 @@ def test_node_joins_takes_the_pods_and_stays(cluster: Podwire) -> None:
     assert [node["metadata"]["name"] for node in cluster.get("nodes")["items"]] == ["late"]
     assert cluster.podwire("nodes", "remove", "late", check=False).code == 2
 
-    # The cluster goes on with the nodes that it had, also by its first command.
+    # The cluster resumes with the nodes that it had, even with its original command line.
     cluster.podwire("stop")
     cluster.podwire("up", "--nodes", "1", "--detach")
     assert names(cluster) == ["late"]
 
-    # Nobody waits for what cannot be.
+    # Commands do not wait for something that cannot happen.
     cluster.podwire("hang", "controlplane")
     added = cluster.podwire("nodes", "add", "early").out
     assert added == "early has started, and joins when controlplane can be reached\n"

@@ -1,4 +1,4 @@
-"""Clusters that end without being taken down: no process is left, and 'down' removes the rest."""
+"""Clusters that stop without being taken down: no process is left, and 'down' removes the rest."""
 
 from __future__ import annotations
 
@@ -76,7 +76,7 @@ def test_a_foreground_cluster_reports_that_its_directory_was_removed(podwire: Po
         )
         assert up.stderr.read() == said
         assert up.wait(20) == 1
-    # Who looks for it later is told as well.
+    # Later commands report it too.
     kept = podwire.home / f".{podwire.name}.logs"
     assert str(kept) in podwire.podwire("status", check=False).err
     assert f"podwire: {(kept / 'supervisor.log').read_text()}" == said
@@ -119,7 +119,7 @@ def test_a_cluster_stops_when_its_parent_process_exits(podwire: Podwire, way: st
 
 
 def test_nothing_starts_if_the_parent_has_already_exited(podwire: Podwire) -> None:
-    # The shell ends at once; what it leaves behind goes on when it is told.
+    # The shell exits immediately; its background job continues when it gets input.
     command = " ".join([*UP, podwire.name, "--detach", "--with-parent"])
     with subprocess.Popen(
         ["sh", "-c", f"exec 3<&0; {{ read _; exec {command}; }} <&3 2>&1 &"],

@@ -1,4 +1,4 @@
-"""What happens when processes die, sockets get garbage and disks fill up, while clients go on."""
+"""Processes die, sockets get garbage and disks fill up, while clients keep sending requests."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ pytestmark = pytest.mark.e2e
 
 
 class Clients:
-    """Asks URLs in turn until told to stop; ``failures`` is what did not answer."""
+    """Requests URLs in rotation until stopped; ``failures`` lists the failed requests."""
 
     def __init__(self, urls: Sequence[str]) -> None:
         self.answers = 0
@@ -65,7 +65,7 @@ def components_of(cluster: Podwire) -> dict[str, dict[str, Any]]:
 
 
 def alive(pid: int) -> bool:
-    """True unless the process has ended, waited for or not."""
+    """Return True unless the process has exited, whether or not it was reaped."""
     try:
         stat = Path(f"/proc/{pid}/stat").read_text()
     except (FileNotFoundError, ProcessLookupError):
@@ -103,7 +103,7 @@ def urls(nodes: Sequence[dict[str, Any]], port: int) -> list[str]:
 
 @pytest.fixture
 def small(home: Path) -> Iterator[Podwire]:
-    """A cluster of one node of its own, for tests that end it."""
+    """A dedicated one-node cluster, for tests that stop it."""
     podwire = Podwire(home, f"s{os.getpid()}")
     podwire.podwire("up", "--nodes", "1", "--detach")
     yield podwire
@@ -166,7 +166,7 @@ def test_the_data_plane_does_not_notice_the_death_of(
             "kubectl works and nothing acknowledged is lost",
             lambda: cluster.kubectl("get", "configmap", f"before-{role}", check=False).code == 0,
         )
-        # More pods, not fewer: a request on its way to a pod that ends may be lost.
+        # Scale up, not down: a request in flight to a terminating pod may be lost.
         scale_and_see_all_nodes_follow(cluster, replicas)
     assert clients.failures == []
     assert clients.answers > 0
@@ -182,7 +182,7 @@ def test_clients_of_the_api_server_wait_until_it_is_back_unless_it_is_to_fail(
     killed = components_of(cluster)["controlplane"]["pid"]
     zygote = parent_of(killed)
     with concurrent.futures.ThreadPoolExecutor(1) as clients:
-        os.kill(zygote, signal.SIGSTOP)  # so nothing is started again meanwhile
+        os.kill(zygote, signal.SIGSTOP)  # so that nothing is restarted
         try:
             os.kill(killed, signal.SIGKILL)
             wait_for("it has ended", lambda: not alive(killed))
@@ -275,7 +275,8 @@ def test_garbage_datagrams_are_counted_and_change_nothing(cluster: Podwire, port
             for data in datagrams:
                 sender.sendto(data, (node["underlay"], node["vxlan_port"]))
                 sender.sendto(data, (node["underlay"], node["carrier_port"]))
-        # Meanwhile the sockets stay open: nobody can tell whose a closed one was.
+        # The sockets stay open until then, because the owner of a closed socket cannot be looked
+        # up.
         wait_for("all of it is counted", are_counted)
         wait_for("clients go on", lambda: clients.answers > 20)
     assert clients.failures == []
@@ -417,7 +418,7 @@ def on_small_disk(tmp_path: Path) -> Iterator[Podwire]:
         yield podwire
         podwire.podwire("down")
     finally:
-        # The last files of processes that have ended can still be open for a moment.
+        # The last files of exited processes can stay open for a moment.
         umount = ["umount", str(disk)]
         wait_for("umount", lambda: not subprocess.run(umount, capture_output=True).returncode)
 

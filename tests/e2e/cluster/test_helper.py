@@ -1,4 +1,4 @@
-"""Work that is done in a process beside this one."""
+"""Work that runs in a helper process."""
 
 from __future__ import annotations
 

@@ -47,7 +47,7 @@ def test_the_laptop_is_a_client_for_traces_and_faults(cluster: Podwire) -> None:
         cluster.podwire("heal", "laptop")
 
 
-# What changes nothing, or is refused.
+# Commands that change nothing or are rejected.
 SAME_WORDS = (
     "get deployments,services",
     "get pods -o wide",
@@ -190,7 +190,7 @@ def test_streams_of_pods_pass_the_node(cluster: Podwire) -> None:
 
 
 def test_programs_in_pods_have_the_terminal(cluster: Podwire) -> None:
-    """Each prompt comes by itself: nobody must press Enter because a program has ended."""
+    """Each prompt appears without the user pressing Enter after a program exits."""
     argv = ["podwire", "shell", "--name", cluster.name, "laptop"]
     with TypedTerminal(argv, cluster.env) as shell:
         login = shell.prompt

@@ -1,4 +1,4 @@
-"""More nodes than start at a time: they learn of each other before the prompt is back."""
+"""More nodes than start in one batch: they discover each other before the prompt returns."""
 
 from __future__ import annotations
 

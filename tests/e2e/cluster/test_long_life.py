@@ -1,4 +1,4 @@
-"""What a cluster keeps of many changes: nothing that grows with them."""
+"""A cluster's memory and disk use do not grow with the number of changes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A cluster on a machine that several people use: what others reach, and what they do not."""
+"""A cluster on a multi-user host: what other users can and cannot reach."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def start(podwire: Podwire, *options: str) -> None:
 
 
 def ask(address: tuple[str, int]) -> bytes:
-    """Everything that a server says to a request over HTTP."""
+    """Return a server's complete response to an HTTP request."""
     with socket.create_connection(address, timeout=60) as sock:
         sock.sendall(REQUEST)
         answer = b""
@@ -165,12 +165,12 @@ def test_only_our_sockets_pass_for_a_node(shared: Podwire) -> None:
             sock.bind((host, port))
             sock.sendmsg([frame], [(socket.IPPROTO_IP, IP_PKTINFO, info)], 0, to)
 
-    # Whoever binds an address of the cluster, or a port that a node has and claims its address.
+    # Another user binds a cluster address, or binds a node's port and claims the node's address.
     as_nobody(functools.partial(send, peer, 0))
     as_nobody(functools.partial(send, "127.0.0.1", 8472, peer))
     wait_for("both are refused", lambda: refused(shared) == stopped + 2)
     assert received(shared) == before
-    # Nobody else can have the ports that nodes send from.
+    # No other user can bind the nodes' source ports.
     held = {port for host, port in ports_of("0.0.0.0", "udp") if port >= 32768}
     theirs = {port for host, port in ports_of(peer, "udp") if port >= 32768}
     assert len(theirs) == 4
@@ -208,7 +208,7 @@ def test_the_ports_of_networks_are_closed(home: Path, network: str) -> None:
 
 
 def check_ports(podwire: Podwire) -> None:
-    """All ports refuse others, but for the API server's and Services'."""
+    """Check that all ports reject other users, except those of the API server and Services."""
     block = block_of(podwire.status())
     asked = [each for each in ports_of(block, "tcp") if each[1] not in (6443, NODE_PORT)]
     # Those above only send, and one claims the addresses.

@@ -1,4 +1,4 @@
-"""The timer of regular expressions in a process that ends."""
+"""The regular expression timer in a process that is exiting."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Clusters that go on after their end, and those that do not."""
+"""Which stopped clusters resume, and which do not."""
 
 from __future__ import annotations
 
@@ -141,7 +141,7 @@ def test_a_cluster_resumes_after_its_ttl_expired(stored: Stored) -> None:
 
 
 def test_other_options_start_empty_and_leave_the_old_one(stored: Stored) -> None:
-    """Here, too, the stored cluster goes on, but under another name and so at other addresses."""
+    """The stored cluster can still resume, but under another name and so at other addresses."""
     podwire = stored.podwire
     podwire.podwire("stop")
     said = podwire.podwire("up", "--nodes", "1", "--detach").out
@@ -183,7 +183,7 @@ def test_every_network_comes_back_with_its_addresses(
         stored.kill(number)
         stored.podwire.podwire("up", *stored.up)
         stored.works_as_before()
-        # Here nodes can say goodbye to each other.
+        # With a clean stop, nodes can announce that they are leaving.
         stored.podwire.podwire("stop")
         stored.podwire.podwire("start")
         stored.works_as_before()

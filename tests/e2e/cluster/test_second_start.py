@@ -1,4 +1,4 @@
-"""What the first cluster of an installation leaves for the next ones."""
+"""What the first cluster of an installation caches for later ones."""
 
 from __future__ import annotations
 

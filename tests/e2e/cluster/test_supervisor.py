@@ -1,4 +1,4 @@
-"""The supervisor and the zygote with roles that do nothing: start, crash, restart, take down."""
+"""The supervisor and the zygote with idle components: start, crash, restart, shutdown."""
 
 from __future__ import annotations
 
@@ -243,7 +243,7 @@ def test_a_component_that_was_stable_restarts_immediately(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(supervisor_module, "STABLE_AFTER_S", 0.0)
-    # Longer than the story waits.
+    # Longer than the scenario waits.
     monkeypatch.setattr(supervisor_module, "RESTART", BackoffPolicy(60.0, 60.0))
 
     async def story(supervisor: Supervisor) -> None:

@@ -1,4 +1,4 @@
-"""A cluster that ends with the process that started it."""
+"""A cluster that stops with the process that started it."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def test_the_lifetime_expires_when_the_watched_process_is_killed() -> None:
         assert lifetime.next_check_s() == CHECK_INTERVAL_S
         assert lifetime.status() == {"ends_at": None, "ends_with_pid": process.pid}
         process.send_signal(signal.SIGKILL)
-        # Nobody has waited for it yet: it is a zombie.
+        # It has not been reaped yet, so it is a zombie.
         os.waitid(os.P_PID, process.pid, os.WEXITED | os.WNOWAIT)
         assert lifetime.end_reason() == f"its parent process {process.pid} has exited"
     # Nor does another process of that number bring it back.
@@ -43,7 +43,7 @@ def test_the_parent_is_who_started_this_process() -> None:
 
 
 def test_a_parent_that_has_already_exited_is_detected() -> None:
-    # The shell ends at once; what it leaves behind goes on when it is told.
+    # The shell exits immediately; its background job continues when it gets input.
     orphan = f"exec 3<&0; {{ read _; exec {sys.executable} -c '{PRINT_PARENT}'; }} <&3 2>&1 &"
     with subprocess.Popen(
         ["sh", "-c", orphan], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True

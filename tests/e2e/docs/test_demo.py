@@ -1,4 +1,4 @@
-"""podwire demo: a story in which every step must hold."""
+"""podwire demo: a scenario in which every step must succeed."""
 
 from __future__ import annotations
 

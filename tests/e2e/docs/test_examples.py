@@ -79,7 +79,7 @@ CLIENT: Final = {
 
 
 def objects() -> Iterator[dict[str, Any]]:
-    """All manifests, each in a namespace of its own unless it has some."""
+    """Yield all manifests, each in a separate namespace unless it defines namespaces."""
     yield CLIENT
     for path in sorted(MANIFESTS.glob("*.yaml")):
         yield {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": path.stem}}
@@ -90,7 +90,7 @@ def objects() -> Iterator[dict[str, Any]]:
 
 
 def not_ready(podwire: Podwire) -> dict[str, str]:
-    """Pods that are not Ready, with what they say."""
+    """Return the pods that are not Ready, with their status."""
     return {
         f"{pod['metadata']['namespace']}/{pod['metadata']['name']}": str(pod["status"])
         for pod in podwire.get("pods", "-A")["items"]
@@ -102,7 +102,7 @@ def not_ready(podwire: Podwire) -> dict[str, str]:
 
 
 def not_serving(podwire: Podwire, names: Iterable[str]) -> dict[str, str]:
-    """Those of the examples that answer otherwise, with their answers: all are asked at once."""
+    """Query all examples in one script, and return the unexpected responses."""
     script = "".join(f"HERE={each}; echo '=== {each}'; {CHECKS[each][0]}; echo\n" for each in names)
     said = podwire.kubectl("exec", "client", "--", "sh", "-c", script, check=False).out
     answers = re.split(r"(?m)^=== (.*)\n", said)[1:]
@@ -133,7 +133,7 @@ def test_examples_run_and_serve(home: Path) -> None:
         podwire.kubectl("apply", "-f", "-", stdin=yaml.safe_dump_all(objects()))
         until_empty(lambda _: not_ready(podwire), {})
         until_empty(lambda missing: not_serving(podwire, missing), dict.fromkeys(CHECKS, ""))
-        # Names outside the cluster are refused at once, mistyped Services do not exist.
+        # External names get REFUSED immediately; mistyped Services get NXDOMAIN.
         for name, answer in (("example.com", "REFUSED"), ("frontend.nowhere-else", "NXDOMAIN")):
             said = podwire.kubectl("exec", "client", "--", "dig", name).out
             assert f"status: {answer}" in said

@@ -44,7 +44,7 @@ def recipe(cluster: Podwire, name: str, folder: Path, router: str) -> Path:
 
 
 def publish(cluster: Podwire, router: str) -> None:
-    """Say where the router is, as the recipe does."""
+    """Publish the router's address, as the recipe does."""
     if shutil.which("etcdctl") is None:
         pytest.skip("etcdctl is not installed")
     entry = json.loads((RECIPE / "underlay.json").read_text()) | {"underlay": router}

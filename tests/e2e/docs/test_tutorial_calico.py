@@ -1,7 +1,7 @@
 """The first half of the Calico tutorial of 2018, typed on the preset's two machines.
 
-"Routing Traffic with Calico" and "Routing and Load Balancing with Services"; what differs from the
-tutorial's text is what must: pod names, times, and addresses that are drawn.
+"Routing Traffic with Calico" and "Routing and Load Balancing with Services"; only pod names, times
+and random addresses differ from the tutorial's text.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
 NODES = ("kube-0", "kube-1")
-# The two tables as the tutorial prints them; it lost the blanks at the ends of some lines.
+# The two tables as the tutorial prints them; it lost the trailing spaces of some lines.
 ROUTES_OF_KUBE_0 = (
     "default via 10.10.64.1 dev eth0 ",
     "10.10.64.0/20 dev eth0  proto kernel  scope link  src 10.10.68.222 ",
@@ -143,7 +143,7 @@ def test_routing_traffic_and_services_step_by_step(cluster: Podwire) -> None:
     pods: list[dict[str, Any]] = cluster.get("pods")["items"]
     name, address = pods[0]["metadata"]["name"], pods[0]["status"]["podIP"]
     describe = ("describe", "pods", name)
-    # Events come a little later than what they tell of.
+    # Events arrive slightly after the changes that they report.
     wait_for("its events", lambda: re.search(r"Normal\s+Started", cluster.kubectl(*describe).out))
     described = cluster.kubectl(*describe).out
     for line in (

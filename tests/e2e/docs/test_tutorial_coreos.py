@@ -34,7 +34,7 @@ CLUSTER_IPS: Final = {
 }
 LAST_BEFORE: Final = "10.2.59.12"
 LAST_RESERVED: Final = "var/lib/cni/networks/podnet/last_reserved_ip.0"
-# What every run draws or measures anew.  Blanks behind a name fill its column.
+# Values that are random or measured in each run.  Spaces after a name pad its column.
 DRAWN: Final = (
     (r"(frontend|redis-master|redis-slave)-\d+-[a-z0-9]{5} *", r"\1-HASH-POD "),
     (r"(pod-template-hash=|ReplicaSet/frontend-)\d+", r"\1HASH"),
@@ -151,7 +151,7 @@ def prepare(coreos: Podwire, laptop: TypedTerminal) -> None:
 
 
 def answer(terminal: TypedTerminal, command: str) -> str:
-    """What a command prints; ping is ended as its author did."""
+    """Return a command's output; ping is interrupted as in the tutorial."""
     if not command.startswith("ping"):
         return terminal.type(command)
     if "10.2." in command:

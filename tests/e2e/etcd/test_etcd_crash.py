@@ -1,4 +1,4 @@
-"""SIGKILL at random moments: nothing acknowledged, read or told by a watch is taken back.
+"""SIGKILL at random times: nothing that was acknowledged, read or watched is rolled back.
 
 ``PODWIRE_CRASH_KILLS=400 pytest tests/e2e/etcd/test_etcd_crash.py --timeout 600`` is the long form;
 PODWIRE_SEED repeats the moments of a run (not what the machine does in between).
@@ -34,11 +34,11 @@ HISTORY = 300
 
 
 class History:
-    """What the server said to anybody."""
+    """Everything that the server reported to any client."""
 
     def __init__(self, rng: random.Random) -> None:
         self.rng = rng
-        # Acknowledged writes: what the event of (revision, key) must say.
+        # Acknowledged writes: the expected event for each (revision, key).
         self.acknowledged: dict[tuple[int, bytes], bytes] = {}
         # The newest version of each key any read showed.
         self.read: dict[bytes, tuple[int, bytes]] = {}
@@ -88,7 +88,7 @@ async def _write_pairs(client: EtcdClient, history: History) -> None:
 
 
 async def _lease(client: EtcdClient, history: History) -> None:
-    """Grant, attach, revoke half of them; an unanswered call says nothing about its lease."""
+    """Grant leases, attach keys, revoke half; after a failed call, a lease's state is unknown."""
     while True:
         with contextlib.suppress(EtcdError):
             lease = (await client.lease_grant(LEASE_TTL_S)).id
@@ -145,7 +145,7 @@ async def _follow(client: EtcdClient, history: History) -> None:
 
 
 async def _reread(client: EtcdClient, history: History) -> None:
-    """Watches from the past, each compared with what the first watch was told."""
+    """Start watches at past revisions, and compare each with the events of the first watch."""
     while True:
         await asyncio.sleep(0.01)
         start = history.rng.randint(max(2, history.compacted), max(2, history.told))
@@ -165,7 +165,7 @@ async def _reread(client: EtcdClient, history: History) -> None:
             continue
         want = {rev: history.events[rev] for rev in range(start, upto + 1)}
         got = {rev: events for rev, events in got.items() if rev <= upto}
-        # Of the revision compacted at, only what survives is told.
+        # At the compaction revision, only surviving keys are reported.
         for revision in [rev for rev in want if rev <= history.compacted]:
             del want[revision]
             got.pop(revision, None)

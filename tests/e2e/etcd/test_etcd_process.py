@@ -1,4 +1,4 @@
-"""The embedded etcd as a process of its own: killed, or refused disk space by the kernel."""
+"""The embedded etcd as a separate process: killed, or denied disk space by the kernel."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ asyncio.run(run_etcd(EtcdConfig(data_dir=sys.argv[1], listen_port=0), env))
 async def test_a_limit_of_the_kernels_raises_the_alarm_and_keeps_reads_alive(
     tmp_path: Path,
 ) -> None:
-    """A real write that the kernel refuses (EFBIG), of a real process, with fsync."""
+    """The kernel rejects a real write (EFBIG) of a real process, with fsync."""
     process = await asyncio.create_subprocess_exec(
         *(sys.executable, "-c", LIMITED, str(tmp_path), "3000000"),
         stdout=asyncio.subprocess.PIPE,

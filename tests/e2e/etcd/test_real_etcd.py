@@ -100,7 +100,7 @@ def test_the_cluster_keeps_working_after_etcd_is_killed(cluster: Podwire, etcd: 
     )
     cluster.kubectl("rollout", "status", "deployment/web", "--timeout=60s")
     wait_for("both node ports answer", lambda: answers(cluster))
-    # Nobody had to be started again.
+    # No component had to restart.
     roles = [cluster.status()["controlplane"], *cluster.status()["nodes"]]
     assert [role["restarts"] for role in roles] == [0, 0, 0]
 

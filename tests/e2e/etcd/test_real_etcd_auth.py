@@ -1,4 +1,4 @@
-"""A cluster on a real etcd that speaks TLS and lets nobody in without a certificate and a user."""
+"""A cluster on a real etcd that uses TLS and requires a client certificate and a user."""
 
 from __future__ import annotations
 

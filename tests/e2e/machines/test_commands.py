@@ -63,7 +63,7 @@ def machines() -> Iterator[Cluster]:
 @contextlib.contextmanager
 def following(host: Host, *argv: str) -> Iterator[Callable[[str], str]]:
     """Run a command; the function returns the next line of its output that matches a pattern."""
-    # The limit ends a read for a line that never comes.
+    # The timeout aborts a read of a line that never comes.
     command = ["timeout", "90", *argv]
     process = host.spawn(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
     output = process.stdout
@@ -80,7 +80,7 @@ def following(host: Host, *argv: str) -> Iterator[Callable[[str], str]]:
     try:
         yield until
     finally:
-        # The command itself ends with its host.
+        # The command itself exits with its host.
         process.kill()
         process.wait()
         output.close()

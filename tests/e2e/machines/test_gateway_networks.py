@@ -126,7 +126,7 @@ def test_calico_with_ip_in_ip_bfd_and_a_password(two: tuple[Host, Host]) -> None
             "spec": {"nodeMeshPassword": password},
         },
     )
-    # The two ends of the connection between b's node and its gateway.
+    # Both sockets of the connection between b's node and its gateway.
     signed = ["ss", "-tniH", "state", "established", "( sport = 1790 or dport = 1790 )"]
     wait_for("signed connections", lambda: b.run(signed).out.count("md5keys") == 2)
     wait_for("the session is back", lambda: count("Established", "protocols") == 1)

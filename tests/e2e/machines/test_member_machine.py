@@ -1,4 +1,4 @@
-"""A joining machine: rejections, its return after a failure, and its ends.
+"""A joining machine: rejections, its return after a failure, and its shutdown.
 
 The tests share one cluster, and the last ones take it apart.
 """
@@ -58,7 +58,7 @@ runpy.run_module("podwire", run_name="__main__")
 
 
 class Foreground(NamedTuple):
-    """A command that runs until it is ended, and the file with its output."""
+    """A command that runs until it is stopped, and the file with its output."""
 
     process: subprocess.Popen[str]
     output: Path

@@ -1,7 +1,7 @@
 """Links and nodes that podwire breaks and heals, on one Calico cluster.
 
-node-2 is cut off from everything when the tests begin, so that Kubernetes has noticed when the last
-one asks.
+node-2 is cut off from everything when the tests begin, so that Kubernetes has noticed by the time
+of the last test.
 """
 
 from __future__ import annotations
@@ -96,7 +96,7 @@ def test_a_cut_link_loses_packets_until_it_is_healed(cluster: Podwire) -> None:
     assert cuts == [(["node-2"], []), (["node-0"], ["node-1"])]
     trace = cluster.podwire("trace", "node-0", "node-1", check=False)
     assert re.search(r"^Cause: .*node-0.*node-1 is cut.*\nRemedy: .*podwire heal", trace.out, re.M)
-    # Nobody answers ARP either.
+    # ARP fails too.
     cluster.node("node-0", "ip", "neigh", "del", other, "dev", "eth0")
     said = cluster.node("node-0", "ping", "-c1", "-W5", other, check=False).out
     assert "Destination Host Unreachable" in said
@@ -201,7 +201,7 @@ def test_a_hung_node_resumes_and_a_powered_off_node_restarts(cluster: Podwire) -
     assert healed == "healed: node-1 ↔ all others is cut\nhealed: node-1\n"
     assert node(cluster, "node-1")["pid"] != before["pid"]
     wait_for("node-1 answers", lambda: pings(cluster, "node-0", before["ip"]))
-    # Nobody waits for what cannot be.
+    # Commands do not wait for something that cannot happen.
     cluster.podwire("hang", "controlplane")
     why = f"controlplane hangs (podwire hang); '{heal(cluster)} controlplane' restores it"
     assert cluster.podwire("cut", "far", "node-1", check=False).err == f"podwire: {why}\n"

@@ -1,4 +1,4 @@
-"""Captures and traces tell what really happened to a packet, at each place it passed."""
+"""Captures and traces show what really happened to a packet at each hop."""
 
 from __future__ import annotations
 
@@ -339,7 +339,7 @@ def test_a_node_s_command_reads_what_it_is_given(cluster: Podwire) -> None:
         done = cluster.run([*command, *argv], stdin=stdin, check=False)
         return done.code, done.out
 
-    # Without -i nothing comes, and nobody waits for it.
+    # Without -i there is no input, and the command does not wait for any.
     assert run(CLIENT, "--", "cat", stdin="lost\n") == (0, "")
     text = "".join(f"line {number}\n" for number in range(100_000))
     assert run("-i", CLIENT, "--", "wc", "-c", stdin=text) == (0, f"{len(text)}\n")
@@ -412,7 +412,7 @@ def test_ctrl_c_interrupts_the_command_but_not_the_shell(cluster: Podwire) -> No
         os.write(ours, b"\x03")
         until("packets transmitted")
         until(f"root@{CLIENT}:/# ")
-        # What is typed goes to the command that reads, which Ctrl-C ends, too.
+        # Typed input goes to the command that reads it, and Ctrl-C interrupts that command.
         os.write(ours, b"grep -n e\n")
         until("grep -n e\r\n")
         os.write(ours, b"typed\n")

@@ -1,4 +1,4 @@
-"""kube-proxy's rules by the traffic they let through: who answers, and whom the server saw."""
+"""kube-proxy's rules, tested by traffic: which pod responds, and which source it sees."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A host with one loopback address: nodes share it and are told apart by their ports."""
+"""A host with one loopback address: nodes share it and are distinguished by port."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Stories of Kubernetes' own network tests, told with its test image."""
+"""Scenarios from Kubernetes' own network tests, run with its test image."""
 
 from __future__ import annotations
 
@@ -91,7 +91,7 @@ def resolves(cluster: Podwire) -> bool:
 def dial(
     cluster: Podwire, host: str, port: int, request: str, *, protocol: str = "http", tries: int = 1
 ) -> set[str]:
-    """Who answers the pod ``client``, as its /dial tells."""
+    """Return the pods that respond to the pod ``client``, according to its /dial."""
     query = urlencode(
         {"host": host, "port": port, "request": request, "protocol": protocol, "tries": tries}
     )
@@ -113,14 +113,14 @@ def test_a_service_serves_a_basic_endpoint_from_pods(cluster: Podwire) -> None:
     def remove(name: str) -> None:
         gone = cluster.get("pod", name)["status"]["podIP"]
         cluster.kubectl("delete", "pod", name, "--now")
-        # Until then some of the client's connections go where nobody is any more.
+        # Until then, some of the client's connections go to the deleted pod.
         wait_for(
             f"no rule leads to {name}",
             lambda: f"{gone}:80" not in cluster.node("node-0", "iptables-save", "-t", "nat").out,
         )
 
     def served_by(*names: str, host: str = "endpoint") -> None:
-        # Refusals are few: as in Linux, a node sends one a second.
+        # Rejections are rate-limited: as in Linux, a node sends one per second.
         tries = 10 * len(names) or 1
         wait_for(
             f"{host} is served by {names or 'nobody'}",

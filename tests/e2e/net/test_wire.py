@@ -1,4 +1,4 @@
-"""What passes between node processes, as a stranger sees it: tcpdump on the host's loopback."""
+"""Traffic between node processes, as seen by tcpdump on the host's loopback."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ def test_tcpdump_on_loopback_decodes_what_nodes_send_each_other(
         pod = web["node-0"]["metadata"]["name"]
         cluster.kubectl("exec", pod, "--", "ping", "-c", "1", there)
         cluster.kubectl("exec", pod, "--", "curl", "-s", f"http://{there}/")
-        # FIN, FIN and the last ACK pass after curl has ended.
+        # FIN, FIN and the last ACK pass after curl has exited.
         wait_for(
             "the whole conversation is captured",
             lambda: decoded(cluster, outside, "-T", "vxlan").count("Flags [F") >= 2,

@@ -1,4 +1,4 @@
-"""Calico's addresses in a running cluster: pools, wishes of pods, small pools, leaks."""
+"""Calico's addresses in a running cluster: pools, pod annotations, small pools, leaks."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def cluster(home: Path) -> Iterator[Calico]:
 
 
 def events_of(cluster: Calico, name: str) -> str:
-    """What a pod's events say about its sandbox."""
+    """Return the messages of a pod's events about its sandbox."""
     return cluster.kubectl(
         *("get", "events", "--field-selector", f"involvedObject.name={name}"),
         *("-o", "jsonpath={range .items[*]}{.reason}: {.message}{'\\n'}{end}"),
@@ -100,13 +100,13 @@ def test_pools_choose_nodes_and_pods_choose_pools_and_addresses(cluster: Calico)
     assert made["exact"] == "192.168.200.7"
     for name in ("on-a", "on-b", "wished", "exact"):
         wait_for(f"{name} is reached", lambda name=name: cluster.gets("asks", made[name]))
-    # The same address cannot be had twice, and the pod says so.
+    # The same address cannot be assigned twice, and the pod's events report this.
     cluster.apply(pod("again", "a", annotations=exactly))
     until_event(cluster, "again", "FailedCreatePodSandBox")
     until_event(cluster, "again", "192.168.200.7")
     cluster.kubectl("delete", "pod", "exact", "again", "--now")
     made |= cluster.pods(pod("exact", "a", annotations=exactly))
-    # One address of another node's block, or of none: a route of its own, as narrow as it is.
+    # An address from another node's block, or from no block, gets a separate host route.
     wait_for("it is reached where it is now", lambda: cluster.gets("asks", made["exact"]))
     delete_all(cluster)
     until_clean(cluster)
@@ -126,7 +126,7 @@ def test_an_exhausted_pool_lends_between_nodes_until_nothing_is_left(cluster: Ca
                        else "172.22.0.0/30")  # fmt: skip
     assert ip_address(address) in owner, "c borrows of b's block"
     wait_for("the borrower is reached", lambda: cluster.gets("asks", address))
-    # The lender itself must not take the address for one of its own that nobody has.
+    # The lending node must not treat the address as an unassigned one in its block.
     cluster.until_routed("b", f"{address} via 10.10.80.13 dev tunl0 proto bird onlink")
     assert cluster.node_gets("b", address)
     shown = cluster.calicoctl("ipam", "show", "--show-borrowed").out
@@ -199,7 +199,7 @@ def test_no_address_is_lost_or_had_twice_when_processes_and_nodes_die(cluster: C
     ]
     assert len({item["status"]["podIP"] for item in found}) == len(found) == 20
     until_clean(cluster)
-    # A node that is deleted gives everything back, and has its own again once it starts anew.
+    # A deleted node releases everything, and claims a block again when it restarts.
     cluster.kubectl("delete", "node", "c")
     wait_for("Calico has deleted it", lambda: "\nc " not in cluster.calicoctl("get", "nodes").out)
     os.kill(cluster.pid("c"), signal.SIGKILL)

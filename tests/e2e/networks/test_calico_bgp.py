@@ -66,7 +66,7 @@ def pods(cluster: Calico) -> dict[str, str]:
 
 
 def sessions(cluster: Calico, node: str) -> dict[str, str]:
-    """Names of BGP sessions and what they say."""
+    """Return the name and status text of each BGP session."""
     return {name: info for name, (_, _, info) in cluster.protocols(node).items()}
 
 
@@ -232,7 +232,7 @@ def test_a_router_learns_services_and_what_filters_and_pools_let_out(
         {**service, "metadata": {"name": "local"}, "spec": local},
         {**service, "metadata": {"name": "anywhere"}, "spec": {**ports, "type": "NodePort"}},
     )
-    # With a mesh every node would tell the router what it heard from the others.
+    # With a mesh, every node would advertise the other nodes' routes to the router.
     configure(cluster, nodeToNodeMeshEnabled=False, serviceClusterIPs=[{"cidr": "10.96.0.0/12"}])
     block = cluster.block("d")
     with router.process():

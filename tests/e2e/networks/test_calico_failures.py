@@ -1,4 +1,4 @@
-"""A Calico cluster whose processes die, whose datastore is locked, and that is told nonsense."""
+"""A Calico cluster whose processes die, whose datastore is locked, and that gets invalid input."""
 
 from __future__ import annotations
 
@@ -123,7 +123,7 @@ def test_a_killed_node_returns_with_its_block_without_affecting_other_sessions(
         talk.forget()
         with Watch(cluster, "a", line) as watch:
             os.kill(cluster.pid("c"), signal.SIGKILL)
-            # It may be back before anybody has looked: its age tells.
+            # The session may be back before the first check, so look at its age.
             wait_for(
                 "a has lost the session",
                 lambda: cluster.protocols("a")["Mesh_10_10_80_13"] != lost,
@@ -133,9 +133,9 @@ def test_a_killed_node_returns_with_its_block_without_affecting_other_sessions(
             wait_for(
                 "c has its block", lambda: f"blackhole {block} proto bird" in cluster.routes("c")
             )
-        # c's new life does not say that it kept forwarding: RFC 4724 has a drop its routes from c's
-        # OPEN to its UPDATE: a few turns of the loop of a node that is just starting.  c was
-        # away for most of the time.
+        # The restarted c does not advertise that it kept forwarding, so by RFC 4724, a drops its
+        # routes between c's OPEN and its UPDATE: a few event loop iterations of a starting node. c
+        # was down for most of the time.
         assert watch.looks > 30
         assert watch.missed < watch.looks / 5, "a keeps c's routes for its graceful restart"
         talk.until_answered("after")
@@ -160,7 +160,8 @@ def test_pods_talk_on_while_etcd_and_the_control_plane_are_dead(
         for each in (talk, other):
             each.until_answered("before")
             each.forget()
-        # The API server carries what kubectl exec says, so it dies after those are measured.
+        # The output of kubectl exec passes through the API server, so it is killed after those
+        # checks.
         os.kill(cluster.pid("etcd"), signal.SIGKILL)
         wait_for("etcd is back", lambda: cluster.status()["etcd"]["restarts"] == 1)
         for each in (talk, other):

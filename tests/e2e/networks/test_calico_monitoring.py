@@ -1,4 +1,4 @@
-"""A Calico cluster that is watched: BFD between nodes, BMP to a collector, MRT of all messages."""
+"""A Calico cluster with monitoring: BFD between nodes, BMP to a collector, MRT of all messages."""
 
 from __future__ import annotations
 

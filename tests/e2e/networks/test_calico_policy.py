@@ -107,7 +107,7 @@ def test_default_deny_closes_and_each_allowance_opens_one_door(
     for address in servers:
         until(cluster, "friend", address, True)
         assert cluster.refused("foe", address)
-    # Port 80 only: the very same pod is refused what it was not given.
+    # Port 80 only: other traffic from the same pod is denied.
     ping = ("exec", "friend", "--", "ping", "-c", "1", "-W", "1", pods["web-a"])
     assert "100% packet loss" in cluster.kubectl(*ping, check=False).out
     assert cluster.refused("admin", pods["web-c"], namespace="ops")
@@ -218,7 +218,7 @@ def test_a_global_policy_of_calicoctl_decides_by_order_before_kubernetes_policie
     # What calicoctl calls no-foes is stored as a policy of the tier default, which kubectl shows.
     shown = cluster.get("globalnetworkpolicies.crd.projectcalico.org", "default.no-foes")
     assert rule.items() <= shown["spec"]["ingress"][0].items()
-    # The other way round: allowed by kubectl's change before anybody denies.
+    # The reverse order: the change by kubectl allows the traffic before any policy denies it.
     first = crd(
         "GlobalNetworkPolicy",
         "default.first",
@@ -306,7 +306,7 @@ def test_network_sets_match_addresses_within_their_namespace_scope(
         v3("NetworkSet", "known", {"nets": nets}, namespace="ops", labels=labels),
         v3("NetworkPolicy", "known", web, namespace="default"),
     )
-    # A set of another namespace is nobody to a policy of this one.
+    # A set in another namespace matches nothing in a policy of this one.
     until(cluster, "friend", pods["web-c"], False)
     assert cluster.refused("foe", pods["web-a"])
     resources(v3("GlobalNetworkSet", "known", {"nets": nets}, labels=labels))
@@ -375,7 +375,8 @@ def test_a_pod_s_way_to_itself_is_asked_only_where_it_leaves_the_pod(
     for way in ways:
         until(cluster, "alone", way, True)
     cluster.apply(policy("alone", podSelector={"matchLabels": {"run": "alone"}}))
-    # Through its service it comes back as anybody from outside, without one it never leaves.
+    # Through its Service, the traffic returns like external traffic; otherwise it never leaves the
+    # pod.
     for way in ways:
         until(cluster, "alone", way, False)
     assert cluster.gets("alone", alone)

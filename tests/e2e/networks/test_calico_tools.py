@@ -1,4 +1,4 @@
-"""A Calico cluster through the tools of its people: birdc on a node's socket, calicoctl."""
+"""A Calico cluster through its usual tools: birdc on a node's socket, and calicoctl."""
 
 from __future__ import annotations
 
@@ -109,7 +109,7 @@ def test_a_disabled_session_takes_the_route_along_and_bird_comes_back(calico: Po
         return calico.node(node, "ip", "route").out
 
     def sessions() -> list[str]:
-        """What kube-0 told of its session, in order: up, down, up, …"""
+        """Return the session states that kube-0 logged, in order: up, down, up, …"""
         return re.findall(r"BGP session (\w+): kube-1 ", calico.podwire("logs", "kube-0").out)
 
     assert birdc(calico, 1, "disable", '"Mesh*"') == ["Mesh_10_10_68_222: disabled"]

@@ -75,7 +75,7 @@ def test_nodes_keep_their_routes_without_etcd_and_report_failed_members(podwire:
     wait_for("node-2 is back", lambda: "10.244.2.0/24" in routes_of("node-1"))
     wait_for("nothing is wrong", lambda: fault not in podwire.podwire("status").out)
 
-    # A member with a name before node-1's says that it has the subnet of node-1.
+    # A member whose name sorts before node-1 claims node-1's subnet.
     host, old = outside(status, 8), pods["node-1"]["status"]["podIP"]
     tags = ("addr=172.17.4.250", "podcidr=10.244.1.0/24", "ports=8472,8473")
     claims = [f"-tag={tag}" for tag in tags]
@@ -237,7 +237,7 @@ def test_a_real_serf_agent_joins_and_all_see_each_other(podwire: Podwire) -> Non
                 lambda: serf.members()["node-1"][1] == "failed",
                 within_s=60,
             )
-        # Whoever has missed its answer asks a failed member itself, but only every 30 s.
+        # A member that missed its response probes a failed member itself, but only every 30 s.
         wait_for("node-1 is back", lambda: serf.members()["node-1"][1] == "alive", within_s=75)
         assert {row[1] for row in serf.members().values()} == {"alive"}
 

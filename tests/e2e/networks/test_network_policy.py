@@ -1,4 +1,4 @@
-"""A NetworkPolicy typed with kubectl decides on the packets of real processes."""
+"""A NetworkPolicy applied with kubectl filters the packets of real processes."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ def test_a_policy_lets_in_whom_it_names_and_the_trace_names_it(cluster: Podwire)
     cluster.kubectl("apply", "-f", "-", stdin=POLICY)
     wait_for("the policy is in force", lambda: not asks(cluster, "foe", address))
     assert asks(cluster, "friend", address)
-    # A node reaches its own pods whatever policies say: the kubelet must.
+    # A node reaches its local pods regardless of policies, because the kubelet must.
     assert cluster.node(node, "curl", "-s", "-o", "/dev/null", f"http://{address}/").code == 0
     trace = cluster.podwire("trace", "foe", f"{address}:80", check=False)
     assert "default/knp.default.only-friends" in trace.out

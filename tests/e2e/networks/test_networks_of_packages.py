@@ -1,4 +1,4 @@
-"""Pod networks that other packages bring, with real processes and pods."""
+"""Pod networks from other packages, with real processes and pods."""
 
 from __future__ import annotations
 
@@ -97,7 +97,7 @@ def test_nodes_that_find_each_other_need_no_etcd(home: Path, tmp_path: Path) -> 
         ping = ("exec", pods["node-1"][0], "--", "ping", "-c1", pods["node-2"][1])
         with stopped(status["etcd"]["pid"]):
             assert " 0% packet loss" in podwire.kubectl(*ping).out
-            # A node that starts meanwhile is told by the others where everybody is.
+            # A node that starts during the outage learns all addresses from its peers.
             os.kill(status["nodes"][0]["pid"], signal.SIGKILL)
             wait_for(
                 "node-0 is back and has its routes",
@@ -110,7 +110,7 @@ def test_nodes_that_find_each_other_need_no_etcd(home: Path, tmp_path: Path) -> 
         assert status["nodes"][1]["network_status"] == {"knows": ALL.split()}
         assert status["nodes"][1]["faults"] == []
 
-        # What nodes tell each other passes the firewall like everything else.
+        # Messages between nodes pass through the firewall like all other traffic.
         rule = ("INPUT", "-p", "udp", "-s", status["nodes"][2]["ip"], "-j", "DROP")
         podwire.node("node-1", "iptables", "-A", *rule)
         fault = "node-1: nothing heard from node-2"
@@ -121,7 +121,7 @@ def test_nodes_that_find_each_other_need_no_etcd(home: Path, tmp_path: Path) -> 
 
 @contextlib.contextmanager
 def stopped(pid: int) -> Iterator[None]:
-    """A process that does nothing meanwhile."""
+    """Suspend a process for the duration of the block."""
     os.kill(pid, signal.SIGSTOP)
     try:
         yield

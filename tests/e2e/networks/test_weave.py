@@ -1,4 +1,4 @@
-"""Weave's network with real processes: addresses, packets, commands, and life without a master."""
+"""Weave with real processes: addresses, packets, commands, and running without a control plane."""
 
 from __future__ import annotations
 
@@ -149,7 +149,7 @@ def test_a_node_that_is_lost_or_removed_gives_its_addresses_back(podwire: Podwir
     podwire.kubectl("delete", "node", "node-1")
     wait_for("others have its addresses", lambda: owners(podwire) == {"node-0", "node-2"})
     podwire.podwire("heal", "node-1")
-    # Its old address can be anybody's now.
+    # Any node may own its old address now.
     wait_for("it has others", lambda: owners(podwire) == {"node-0", "node-1", "node-2"})
     webui = PODS["webui"][1]
     ping = ("ping", "-c1", "-W1", webui)
@@ -159,5 +159,5 @@ def test_a_node_that_is_lost_or_removed_gives_its_addresses_back(podwire: Podwir
     )
     podwire.podwire("nodes", "remove", "node-1", "--force")
     assert owners(podwire) == {"node-0", "node-2"}
-    # The others tell each other that their connections to it have ended.
+    # The other peers gossip that their connections to it have closed.
     wait_for("nobody speaks of it", lambda: "node-1" not in podwire.podwire("status").out)

@@ -45,7 +45,7 @@ async def test_real_peers_and_nodes_find_each_other(home: Path) -> None:
             # It knows one node, and connects to the other because that one names it.
             await until(lambda: "(go)" in connections("node-1"), "the peer finds the second node")
             assert "pending" in connections("node-0")
-            # A node connects to a peer on this host when it is told to.
+            # A node connects to a peer on this host on request.
             podwire.node("node-1", "weave", "connect", f"{BLOCK}.2")
             await until(
                 lambda: f"-> {BLOCK}.2:6783" in connections("node-1"), "the node finds the peer"

@@ -1,4 +1,4 @@
-"""compose.yaml without an engine: its services on machines of their own, joined by short frames.
+"""compose.yaml without an engine: its services on separate machines, on a network with a low MTU.
 
 tests/compose does the same with a real engine.
 """

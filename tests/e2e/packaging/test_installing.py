@@ -1,4 +1,4 @@
-"""What an installation brings: one import name, also beside folders called as ours were."""
+"""An installation has one import name, and coexists with directories that have our old names."""
 
 from __future__ import annotations
 
@@ -75,7 +75,7 @@ def install(wheel: Path, directory: Path) -> Path:
 
 @pytest.fixture
 def project(tmp_path: Path) -> Iterator[Path]:
-    """A folder of somebody's with an ``agents`` and an ``etcd`` of their own."""
+    """A user's project with an unrelated ``agents`` and ``etcd``."""
     (tmp_path / "agents").mkdir()
     (tmp_path / "agents/mine.py").write_text("")
     (tmp_path / "etcd.py").write_text("")

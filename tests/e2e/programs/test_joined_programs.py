@@ -1,4 +1,4 @@
-"""Programs of this machine in the network of pods and nodes: curl, Python's web server, shells."""
+"""Host programs in the network of pods and nodes: curl, Python's web server, shells."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ def objects() -> list[dict[str, object]]:
 
 @pytest.fixture(
     scope="module",
-    # That an ordinary user can join is also seen beside real images.
+    # The tests of real images also show that an ordinary user can join.
     params=[None, *users()[1:]],
     ids=lambda user: "own" if user is None else "nobody",
 )
@@ -142,7 +142,7 @@ def test_a_program_has_the_network_of_the_pod(cluster: UserPodwire) -> None:
     name, user, folder, *hosts = said.out.splitlines()
     assert (name, int(user), folder) == ("client", cluster.user or os.getuid(), cluster.folder)
     assert f"{address(cluster, 'pod', 'client')}\tclient" in hosts
-    # The built-in program beside it has the same localhost.
+    # The built-in program in the same pod shares its localhost.
     assert cluster.join("web", *GET, "http://127.0.0.1").out == "200"
 
 
@@ -172,7 +172,7 @@ def test_errors_and_exit_codes_are_those_of_a_shell(cluster: UserPodwire) -> Non
 
 
 def captured(cluster: UserPodwire, pod: str, do: Callable[[], object]) -> bytes:
-    """What passes at a pod's interface meanwhile, as a file."""
+    """Capture a pod's interface to a file for the duration of the block."""
     node = cluster.kubectl("get", "pod", pod, "-o", "jsonpath={.spec.nodeName}").out
     file = cluster.home / "captured.pcapng"
     words = cluster.words("capture", node, "eth0", "--pod", pod, "-w", str(file))
@@ -254,11 +254,11 @@ def test_a_command_is_a_pod_as_long_as_it_runs(cluster: UserPodwire) -> None:
         ready = ("wait", "--for=condition=Ready", "pod/shop", "--timeout=60s")
         wait_for("the pod", lambda: cluster.kubectl(*ready, check=False).code == 0)
         assert cluster.join("client", *GET, f"http://shop:{PORT}").out == "200"
-        # Nobody can clean up after a SIGKILL but the node.
+        # Only the node can clean up after a SIGKILL.
         process.kill()
         cluster.kubectl("wait", "--for=delete", "pod/shop", "service/shop", "--timeout=10s")
         process.communicate(timeout=60)
-    # It is started again until a signal ends it.
+    # It is restarted until a signal terminates it.
     runs = cluster.home / "runs"
     script = f"echo up >> {runs}; [ $(grep -c up {runs}) = 1 ] && exit 3; kill $$"
     again = [*words[:-1], "--restart", "--"]

@@ -45,13 +45,13 @@ pytestmark = pytest.mark.e2e
 
 SERVER = {"Entrypoint": ["httpd", "-f", "-p", "80", "-h", "/srv"], "User": "web"}
 CLUSTER = "nodes: 2\nimages: {source: registry, hostPaths: [FOLDER]}\n"
-# Stands for the program of an engine that has one image.
+# A fake container engine with one image.
 DOCKER = """#!/bin/sh
 [ "$*" = "image inspect --format {{.Id}} built:1" ] && echo sha256:0 && exit
 [ "$*" = "save built:1" ] && exec cat FOLDER/built.tar
 echo "Error: No such image" >&2; exit 1
 """
-# Says when it is told to end, and ends with a code of its own.
+# Prints a line on SIGTERM, and exits with a distinctive code.
 POLITE = "trap 'echo bye; exit 7' TERM; echo ready; while :; do sleep 0.1; done"
 
 
@@ -181,7 +181,7 @@ def apply(cluster: UserPodwire, *items: dict[str, Any]) -> None:
 
 
 def output(cluster: UserPodwire, name: str) -> str:
-    """What a pod says until it ends."""
+    """Wait for a pod to terminate, and return its output."""
     wait_for(
         f"the end of {name}",
         lambda: cluster.get("pod", name)["status"]["phase"] in ("Succeeded", "Failed"),
@@ -366,7 +366,7 @@ def test_an_image_comes_from_the_local_docker(cluster: UserPodwire) -> None:
 
 
 def test_security_settings_stop_signal_and_sidecar_hold(cluster: UserPodwire) -> None:
-    """It ends by the image's SIGUSR1, so quickly; a sidecar and attach see the same pod."""
+    """The image's SIGUSR1 stops it quickly; a sidecar and attach see the same pod."""
     script = "trap 'echo usr; exit 0' USR1; id; touch /x; touch /scratch/sub/y && echo wrote; "
     script += "while :; do sleep 0.1; echo tick; done"
     mounts = [{"name": "scratch", "mountPath": "/scratch/sub", "subPath": "a/b"}]
@@ -541,7 +541,7 @@ def test_a_killed_node_takes_its_containers_along(cluster: UserPodwire) -> None:
 
 
 def test_a_killed_cluster_is_removed_whole(cluster: UserPodwire) -> None:
-    """Nobody unmounts what its containers have mounted."""
+    """The mounts of its containers are never unmounted."""
     status = cluster.status()
     supervisor = status["supervisor"]["pid"]
     os.kill(supervisor, signal.SIGSTOP)  # it would start the nodes again

@@ -73,7 +73,7 @@ class Images:
         self.podwire.kubectl("apply", "-f", "-", stdin=json.dumps(made))
 
     def said(self, name: str) -> str:
-        """The output of a pod that ends."""
+        """Wait for a pod to terminate, and return its output."""
         phase = ("get", "pod", name, "-o", "jsonpath={.status.phase}")
         wait_for(
             f"the end of {name}",

@@ -1,4 +1,4 @@
-"""One seed gives one world, whatever order Python's sets have in a process."""
+"""One seed gives one simulation, regardless of a process's set ordering."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ pytestmark = pytest.mark.e2e
 
 
 def digest_of_a_process(script: Path, hash_seed: str, seed: int, folder: Path) -> str:
-    """What a world of virtual time says of everything that happened in it."""
+    """Return the digest of all events of a simulation, run in a new process."""
     done = subprocess.run(
         [sys.executable, str(script), str(seed), str(folder / f"{hash_seed}-{seed}")],
         env={**os.environ, "PYTHONHASHSEED": hash_seed, "PYTHONPATH": str(ROOT)},
@@ -31,7 +31,7 @@ def digest_of_a_process(script: Path, hash_seed: str, seed: int, folder: Path) -
 
 @pytest.mark.parametrize(
     ("world", "others"),
-    # One other seed tells that a digest depends on what happens.
+    # One other seed shows that the digest depends on the events.
     [("test_flannel_leases.py", []), ("test_flannel_network.py", [("1", 8)])],
 )
 def test_one_seed_gives_one_digest_under_any_hash_seed(

@@ -1,4 +1,4 @@
-"""The plugin of pytest in runs of its own: with the usual frameworks, and when a test fails."""
+"""The pytest plugin in separate pytest runs: with the usual frameworks, and when a test fails."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Containers of the runner: programs with mounts and processes of their own in one network."""
+"""The runner's containers: programs with separate mounts and processes in one network."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ class Containers:
         self.exit_of(pid).set_result(code)
 
     async def start(self, operation: str, *argv: str, **fields: Any) -> tuple[int, int]:
-        """Start a program; returns its pid and a descriptor with all it says."""
+        """Start a program; return its pid and a descriptor for its output."""
         readable, writable = os.pipe()
         nothing = os.open(os.devnull, os.O_RDONLY)
         streams = (nothing, writable, writable)
@@ -75,7 +75,7 @@ class Containers:
         return answer["pid"], more[0] if more else readable
 
     async def output(self, operation: str, *argv: str, **fields: Any) -> tuple[str, int]:
-        """What a program says until it ends, and its exit code."""
+        """Run a program to completion; return its output and exit code."""
         pid, said = await self.start(operation, *argv, **fields)
         async with asyncio.timeout(60):
             code = await self.exit_of(pid)
@@ -154,7 +154,7 @@ async def test_all_end_with_the_runner(containers: Containers) -> None:
     containers.runner.close()
     assert containers.has_ended.is_set()
     async with asyncio.timeout(60):
-        # The pipe ends with the last process that has it.
+        # The pipe closes when the last process that holds it exits.
         assert await asyncio.to_thread(os.read, said, 1) == b""
     os.close(said)
     with pytest.raises(RunnerError, match="has exited"):
@@ -182,7 +182,7 @@ async def test_requests_wait_while_the_runner_is_busy(containers: Containers) ->
 async def test_a_program_is_stopped_if_its_start_is_cancelled(
     containers: Containers, *, is_answered: bool
 ) -> None:
-    """Its pipe ends with it, and no exit is told that nobody knows of."""
+    """Its pipe closes with it, and no exit is reported for an unknown process."""
     first, said = await containers.start("run", "sleep", "1000", sandbox="pod")
     readable, writable = os.pipe()
     asking = asyncio.create_task(
@@ -191,7 +191,7 @@ async def test_a_program_is_stopped_if_its_start_is_cancelled(
     await asyncio.sleep(0)
     os.close(writable)
     if is_answered:
-        # The answer has arrived, and the task that waits for it is about to go on.
+        # The response has arrived, and the waiting task is about to resume.
         (answer,) = containers.runner._waiting.values()
         while not answer.done():
             await asyncio.sleep(0)

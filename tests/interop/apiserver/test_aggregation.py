@@ -1,4 +1,4 @@
-"""An extension server on this machine, behind the API server: an ExternalName leads there."""
+"""An extension server on the host, reached from the API server through an ExternalName."""
 
 from __future__ import annotations
 
@@ -240,7 +240,7 @@ async def test_a_deleted_service_gives_its_group_back(place: Place) -> None:
     definitions = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
     code, made = await place.ask("POST", definitions, json=definition)
     assert code == 201, made
-    # What this server has itself stays here, whoever says that he serves it.
+    # Built-in groups stay local, even if an APIService claims them.
     await place.condition("Local")
     asked = len(place.wardle.asked)
     media = {"Content-Type": "application/merge-patch+json"}

@@ -64,7 +64,7 @@ async def api(tmp_path: Path) -> AsyncIterator[Api]:
 
 async def test_a_definition_cannot_take_a_built_in_kinds_place(api: Api) -> None:
     ingresses = definition("ingresses", "networking.k8s.io", "Ingress")
-    # Else Kubernetes refuses groups of its own.
+    # Without this, Kubernetes rejects its reserved groups.
     ingresses["metadata"]["annotations"] = {"api-approved.kubernetes.io": "unapproved"}
     code, said = await api("POST", CRDS, ingresses)
     assert code == 201, said

@@ -1,4 +1,4 @@
-"""What the API server answers when two clients, or a client and etcd, are at work at once."""
+"""The API server's responses when two clients, or a client and etcd, act concurrently."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ EVERY_MAP = Selection(MAPS, "", labels.parse(""), FieldSelector(()))
 
 
 class RacingStore(MemoryStore):
-    """A store in which somebody else writes just before the next removal."""
+    """A store in which another client writes just before the next removal."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -230,7 +230,7 @@ async def test_a_watch_that_falls_behind_gets_an_expired_error_and_closes(setup:
 async def test_a_client_that_leaves_is_soon_forgotten(
     setup: Setup, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Nothing happens that could show that nobody reads any more."""
+    """No event occurs that could reveal that the client has stopped reading."""
     monkeypatch.setattr(watch_stream, "WATCH_LIVENESS_S", 0.01)
     bucket = setup.cache.bucket(MAPS.directory)
 

@@ -1,4 +1,4 @@
-"""An API server with RBAC, asked by real kubectls and by users of all kinds."""
+"""An API server with RBAC, called by real kubectls and by users of all kinds."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ async def test_kubectl_creates_bindings_checks_access_and_is_denied(world: World
     manifest["roleRef"]["name"] = "writer"
     changed = json.dumps(manifest)
     assert "cannot change roleRef" in await world.fails("replace", "-f", "-", stdin=changed)
-    # ... but `kubectl auth reconcile` makes it anew.
+    # ... but `kubectl auth reconcile` recreates it.
     said = await world.ok("auth", "reconcile", "-f", "-", stdin=changed)
     assert "reconciled" in said
     error = await world.fails("get", "configmaps", "--as", "jane")
@@ -90,7 +90,7 @@ async def test_impersonation_without_permission_is_forbidden(world: World) -> No
         "subjects": [{"kind": "ServiceAccount", "name": "bot", "namespace": "default"}],
     }
     assert (await ask(world, "POST", f"/apis/{GROUP}/v1/clusterrolebindings", body))[0] == 201
-    # What was granted counts at once.
+    # The grant applies immediately.
     assert (await ask(world, "GET", "/api/v1/nodes", **bot, Impersonate_User="jane"))[0] == 403
     assert (await ask(world, "GET", "/api/v1/nodes", **bot))[0] == 200
 

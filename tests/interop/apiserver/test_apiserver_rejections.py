@@ -1,4 +1,4 @@
-"""What the real API server refuses, and must not be let in here either."""
+"""Requests that the real API server rejects are rejected here too."""
 
 from __future__ import annotations
 
@@ -115,7 +115,7 @@ async def test_an_absurd_quantity_costs_nothing(
 async def test_anonymous_requests_are_forbidden_with_the_user_name_in_the_error(
     world: World,
 ) -> None:
-    """--anonymous-auth is on: who shows nothing is system:anonymous, who shows rubbish nobody."""
+    """With --anonymous-auth, no credentials mean system:anonymous, and invalid ones get 401."""
     async with aiohttp.ClientSession(
         world.url, connector=aiohttp.TCPConnector(ssl=False)
     ) as stranger:

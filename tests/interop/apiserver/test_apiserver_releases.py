@@ -1,4 +1,4 @@
-"""API servers of 2017 and 2018: what manifests and clients of that time find there."""
+"""API servers of 2017 and 2018, as seen by the manifests and clients of that time."""
 
 from __future__ import annotations
 

@@ -98,7 +98,7 @@ class World:
             await self.client.create(LEASES, lease)
 
     async def post(self, name: str, **status: Any) -> None:
-        """What a kubelet says of its node."""
+        """Post a node's status, as its kubelet does."""
         await self.client.patch(NODES, "", name, {"status": status}, subresource="status")
 
     async def beat(self, *names: str) -> None:
@@ -108,9 +108,10 @@ class World:
             await self.client.patch(LEASES, "kube-node-lease", name, renew)
 
     async def lose(self, lost: str) -> None:
-        """Let the grace of all nodes pass, of which all but one are heard of again at once.
+        """Let the grace period of all nodes expire; all but one then send a heartbeat immediately.
 
-        Each node is looked at when its grace ends by the real clock; a change brings that forward.
+        Each node is checked when its grace period expires on the real clock; a change triggers the
+        check earlier.
         """
         self.kubelet.silent[lost] = None
         self.skipped_s += NodeTimings().monitor_grace_s + 1

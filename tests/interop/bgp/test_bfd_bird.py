@@ -1,4 +1,4 @@
-"""BFD beside Debian's BIRD 2 on loopback addresses: up, what is shown, failover of the session."""
+"""BFD with Debian's BIRD 2 on loopback addresses: session setup, status output and failover."""
 
 from __future__ import annotations
 

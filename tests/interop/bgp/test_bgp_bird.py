@@ -1,4 +1,4 @@
-"""Our speaker beside Debian's BIRD 2 and BIRD 1.6 over real TCP on loopback addresses."""
+"""Our speaker peering with Debian's BIRD 2 and BIRD 1.6 over real TCP on loopback addresses."""
 
 from __future__ import annotations
 
@@ -71,7 +71,7 @@ async def running(
     recover: bool = False,
     on_event: Callable[[Event], None] | None = None,
 ) -> AsyncIterator[BirdDaemon]:
-    """Our daemon, until the block ends."""
+    """Run our daemon for the duration of the block."""
     loop = asyncio.get_running_loop()
     speaker = Speaker(settings, random.Random(7), now=loop.time(), recover=recover)
     daemon = BirdDaemon(

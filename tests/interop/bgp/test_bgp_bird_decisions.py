@@ -1,7 +1,7 @@
-"""What our speaker makes of an UPDATE, and of many for one network, is what BIRD 2 makes of them.
+"""Our speaker handles an UPDATE, and selects among routes for one network, as BIRD 2 does.
 
-Left out of the malformed ones is where the two differ on purpose (test_bgp_update_errors.py): AS 0,
-next hops that are no hosts', cut prefixes, unknown well-known attributes.
+Malformed UPDATEs on which the two differ on purpose (test_update_errors.py) are omitted: AS 0, next
+hops that are not host addresses, truncated prefixes, unknown well-known attributes.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ INSIDE, OUTSIDE = 64512, 65001
 NEXT_HOP = 3
 # MP_REACH_NLRI, MP_UNREACH_NLRI.
 NETWORKS = (14, 15)
-# The last octet of networks announced when all was said.
+# The last octet of the networks that are announced after all others, as a marker.
 MARK = 200
 
 
@@ -74,7 +74,7 @@ def good(asn: int, med: int) -> list[Attribute]:
 
 
 def more(case: int) -> list[Attribute]:
-    """Attributes that a route may have beside."""
+    """Return the additional attributes that a route may have."""
     six = bytes.fromhex("fd000064000000000000000000000009")
     net = bytes((64, 0x20, 1, 0x0D, 0xB8, 0, case, 0, 0))
     return [
@@ -256,7 +256,7 @@ class Talker:
         self.writer.write(message(kind, body))
 
     async def listen(self) -> None:
-        """Read until BIRD ends the session, if it does."""
+        """Read until BIRD closes the session, if it does."""
         while data := await self._reader.read(65536):
             self._framer.feed(data)
             while messages := self._framer.take():

@@ -1,4 +1,4 @@
-"""What our speaker and Debian's BIRD 2 seldom say to each other, on real TCP."""
+"""Rarely used BGP features between our speaker and Debian's BIRD 2, on real TCP."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ def theirs(options: str = "", *, marks: str = "", asn: int = 64512, port: int = 
 
 @contextlib.asynccontextmanager
 async def running(*peers: BgpConfig) -> AsyncIterator[BirdDaemon]:
-    """Our daemon, until the block ends."""
+    """Run our daemon for the duration of the block."""
     config = speaker_config(OUR_ID, peers, [MINE], listen_port=PORT)
     speaker = Speaker(config, random.Random(7), now=asyncio.get_running_loop().time())
     daemon = BirdDaemon(speaker, logging.getLogger("bird"), listen=(OURS, PORT))
@@ -131,7 +131,7 @@ async def test_a_route_about_to_go_is_the_last_choice(bird: Bird) -> None:
 
 
 async def test_the_routes_of_a_dead_bird_live_on_as_a_last_resort(bird: Bird) -> None:
-    """RFC 9494: its restart time is over, its long-lived stale time begins and ends."""
+    """RFC 9494: its restart time expires, then its long-lived stale time starts and expires."""
     start(
         bird,
         theirs(

@@ -1,4 +1,4 @@
-"""Our speaker beside ExaBGP, whose JSON says what it read in our messages."""
+"""Our speaker peering with ExaBGP, whose JSON shows how it parsed our messages."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ neighbor {ours} {{
 }}
 """
 
-# Copies lines of a FIFO to ExaBGP and what ExaBGP tells to a file.
+# Copies lines from a FIFO to ExaBGP, and ExaBGP's output to a file.
 SCRIPT = """
 import os, threading
 os.chdir(os.path.dirname(__file__))

@@ -1,4 +1,4 @@
-"""Our speaker beside FRR's bgpd, which resets a session for what others treat as withdrawn."""
+"""Our speaker peering with FRR's bgpd, which resets a session where others treat as withdrawn."""
 
 from __future__ import annotations
 
@@ -88,9 +88,9 @@ class World:
         self.peer = speaker.peers["frr"]
 
     def ask(self, *commands: str) -> str:
-        """Commands, one after the other in one session, as vtysh gives them to bgpd.
+        """Send commands to bgpd one by one in one session, as vtysh does.
 
-        A command ends with NUL, its answer with three and a status.
+        A command is terminated by NUL, and its response by three NULs and a status.
         """
         said = ""
         with socket.socket(socket.AF_UNIX) as vty:
@@ -276,7 +276,7 @@ async def test_bgpd_reflects_one_speakers_routes_to_another(tmp_path: Path) -> N
                 assert best.attrs.originator_id == parse_ip("10.10.64.1")
                 assert best.attrs.cluster_list == parse_address("244.0.0.1")
                 assert format_address(best.attrs.next_hop) == "10.10.64.1"
-                # What comes back to its originator is refused there.
+                # A route that is reflected back to its originator is rejected there.
                 own = speakers["10.10.64.1"].tables[Afi.IPV4].paths(key)
                 assert [path.channel.name for path in own] == ["static1"]
         finally:

@@ -1,4 +1,4 @@
-"""Our speaker beside GoBGP: the strict judge of NEXT_HOP, with a password."""
+"""Our speaker peering with GoBGP, which validates NEXT_HOP strictly, with a password."""
 
 from __future__ import annotations
 
@@ -145,7 +145,8 @@ async def test_a_killed_gobgp_keeps_its_routes_until_it_is_back(tmp_path: Path) 
             assert {repeated, lost} <= table.routes.keys()
         with process(DAEMON, [*arguments, "-r"], tmp_path / "second.log"):
             await until(lambda: ours.session is not None, "GoBGP is back")
-            # It kept no forwarding and has nothing to repeat until it is told anew.
+            # It kept no forwarding state, and has nothing to advertise until routes are added
+            # again.
             await until(lambda: lost not in table.routes, "what it forgot is gone")
             ask("global", "rib", "add", "10.244.77.0/26", "nexthop", THEIR_ID)
             await until(lambda: repeated in table.routes, "what it says again is there")

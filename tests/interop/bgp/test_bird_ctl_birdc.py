@@ -31,7 +31,7 @@ CONFIG = speaker_config(
 
 
 async def run(program: Program, *arguments: str, typed: str | None = None) -> tuple[int, str]:
-    """Exit code and output; our loop goes on meanwhile."""
+    """Return the exit code and output, without blocking the event loop."""
 
     def wait() -> subprocess.CompletedProcess[str]:
         return subprocess.run(
@@ -57,7 +57,7 @@ async def test_the_real_client_displays_our_responses(
     if program is None:
         pytest.skip(bgp_peers.NO_BIRD1 if "1.6" in name else bgp_peers.NO_BIRD2)
     path = str(tmp_path / "bird.ctl")
-    # The older client's exit code says nothing.
+    # The older client's exit code is always 0.
     failed = 0 if "1.6" in name else 1
     async with controlled(CONFIG, tmp_path, dialect=dialect):
         code, out = await run(program, "-s", path, "sho", "prot")

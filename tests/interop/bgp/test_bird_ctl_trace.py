@@ -1,4 +1,4 @@
-"""``debug`` beside real BIRDs: one story, told by a hub of ours to both, and the lines of each."""
+"""``debug`` output compared with real BIRDs: our hub runs one scenario against both."""
 
 from __future__ import annotations
 
@@ -131,7 +131,7 @@ class Side:
     updates: set[str] = field(default_factory=set)
 
     async def lines(self) -> list[str]:
-        """What was told since the last time, comparable."""
+        """Return the normalized lines since the last call."""
         await self.client.ask("eval 1")
         told, self.client.echoed = self.client.echoed, []
         found = []
@@ -145,7 +145,7 @@ class Side:
 
 @dataclass
 class World:
-    """The hub and the two it tells the same."""
+    """The hub and the two peers to which it sends the same routes."""
 
     hub: BirdDaemon
     sides: tuple[Side, Side]
@@ -155,7 +155,7 @@ class World:
             await side.client.ask(command)
 
     async def told(self, *last: str) -> list[list[str]]:
-        """What each said until it said all of these; sorted where BIRD's hash decides."""
+        """Return each side's lines until all of these appear; sorted where BIRD's hash decides."""
         told: list[list[str]] = []
         for side in self.sides:
             lines: list[str] = []
@@ -164,7 +164,7 @@ class World:
                 assert time.monotonic() < deadline, f"{side.name} did not say {last}: {lines}"
                 lines += await side.lines()
                 await asyncio.sleep(0.02)
-            # How many messages routes are told in is a matter of moments.
+            # The number of messages that carry the routes depends on timing.
             side.updates |= {line for line in lines if line.endswith(" UPDATE")}
             told.append(sorted(line for line in lines if not line.endswith(" UPDATE")))
         return told
@@ -193,7 +193,7 @@ async def world(dialect: Dialect, directory: Path) -> AsyncIterator[World]:
         real.stop()
 
 
-# What happens, and what both have said when it is over.
+# Each step, and the lines that both have printed when it is complete.
 STORY = (
     ("enable Mesh", (), ("Sending END-OF-RIB", "Got END-OF-RIB")),
     ("", ("10.60.0.0/16", "10.50.0.0/16"), ("> added [best] 10.60", "> added 10.50")),
@@ -228,7 +228,7 @@ async def test_debug_output_matches_real_bird(dialect: Dialect, tmp_path: Path) 
             assert ours == real, command or nets
         for side in w.sides:
             assert side.updates == {"Mesh: Got UPDATE", "Mesh: Sending UPDATE"}
-        # A configuration says what is told; these say nothing.
+        # A configuration sets the debug options; these set none.
         await w.both("configure")
         await w.both("enable Mesh")
         for side in w.sides:

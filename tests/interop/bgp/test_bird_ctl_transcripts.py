@@ -1,6 +1,6 @@
-"""The control socket beside real BIRDs of the same configuration: the same commands, equal replies.
+"""The control socket compared with real BIRDs of the same configuration: equal replies.
 
-A hub of ours tells both the same routes.
+Our hub advertises the same routes to both.
 """
 
 from __future__ import annotations
@@ -158,7 +158,7 @@ protocol bgp Global from mesh {{ neighbor 127.0.94.7 as 64513; disabled; {plain}
 
 
 def hub_config() -> SpeakerConfig:
-    """Tells both the same, with every kind of attribute."""
+    """Return a configuration that advertises the same routes to both, with every attribute."""
     tag = Filter(
         (
             Set(Attr.MED, 5),
@@ -403,7 +403,7 @@ async def test_replies_are_those_of_a_real_bird(dialect: Dialect, tmp_path: Path
         ),
     ):
         config_file = {str(directories[0] / "bird.conf"): "bird.conf"}
-        # BIRD is a process of its own: starting it may not hold our speakers up.
+        # BIRD is a separate process; starting it must not block our speakers.
         real = contextlib.ExitStack()
         with real:
             await asyncio.to_thread(real.enter_context, real_bird(program, directories[0], dialect))

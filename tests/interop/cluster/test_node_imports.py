@@ -1,4 +1,4 @@
-"""What the process imports that all nodes are forked from, and must not: they would pay for it."""
+"""The process from which nodes are forked avoids imports that every node would pay for."""
 
 from __future__ import annotations
 

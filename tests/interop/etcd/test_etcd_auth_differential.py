@@ -1,4 +1,4 @@
-"""Random users, roles and requests: ours and a real etcd allow and refuse the same.
+"""Random users, roles and requests: ours and a real etcd make the same authorization decisions.
 
 A failure names its seed; PODWIRE_TEST_SEED repeats it.
 """

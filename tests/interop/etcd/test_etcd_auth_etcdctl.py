@@ -1,7 +1,7 @@
 """Debian's etcdctl administers users and roles of ours; a real etcd's output is the expected one.
 
-Left out is where releases differ: ours has the rules of those that closed the holes named in
-``podwire.etcd.core.auth_check``, and the real one at hand may be older.
+Behavior that differs between releases is omitted: ours follows the releases that closed the holes
+named in ``podwire.etcd.core.auth_check``, and the installed one may be older.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The same random operations against a real etcd and ours must give the same answers.
+"""The same random operations against a real etcd and ours must give the same responses.
 
 A failure prints its seed; PODWIRE_SEED replays one, PODWIRE_DIFF_OPS changes the number of
 operations.  A real etcd's clock cannot be scaled, so leases of the random run live longer than it,
@@ -122,7 +122,7 @@ async def _call(
 
 
 class Watches:
-    """One watch stream of a server, with whatever it has said."""
+    """One watch stream of a server, with all its responses so far."""
 
     def __init__(self, client: EtcdClient) -> None:
         self._client = client
@@ -223,7 +223,7 @@ class WatchPair:
             await side.until(lambda side: side.created == self._requests, f"{request}\n{what}")
 
     async def compare(self, both: Both, what: str) -> None:
-        """Let each watcher that can see it see a last event, then compare all they said."""
+        """Send a final event to each watcher that can see it, then compare all responses."""
         for client in (both.theirs, both.ours):
             await client.put(LAST, b"x")
             await client.delete(LAST)
@@ -320,13 +320,13 @@ async def test_watches_that_need_compacted_revisions_are_cancelled_alike(both: B
 
 
 async def test_leases_expire_alike(both: Both) -> None:
-    """Three lifetimes, the one in the middle kept; real seconds, for both at once."""
+    """Three TTLs, the middle one kept alive; in real seconds, on both servers concurrently."""
     for number, ttl in ((1, 2), (2, 2), (3, 3)):
         for client in (both.theirs, both.ours):
             assert (await client.lease_grant(ttl, number)).ttl_s == ttl
             for key in (b"z", b"a"):
                 await client.put(b"%s%d" % (key, number), b"x", lease=number)
-    # Detached before its lease ends: it stays.
+    # A key that is detached before its lease expires is kept.
     for client in (both.theirs, both.ours):
         await client.put(b"a1", b"free")
 

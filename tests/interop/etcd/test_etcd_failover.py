@@ -1,7 +1,7 @@
 """The agents' client while members die, hang and come back.
 
-One suite, two worlds: a real etcd of three members of which one is killed or the leader is stopped,
-and our own server, killed and started again on its directory.
+One suite runs in two setups: a real etcd of three members of which one is killed or the leader is
+stopped, and our own server, killed and started again on its directory.
 """
 
 from __future__ import annotations
@@ -72,7 +72,7 @@ class Traffic:
                     self.written[key] = (await client.put(key, b"%d" % number)).revision
 
     async def _claim(self) -> None:
-        """As flannel takes a subnet: only if nobody has it; a doubtful claim is looked up."""
+        """Claim keys as flannel claims a subnet: only if absent; look up uncertain claims."""
         async with self._client() as client:
             number = 0
             while True:
@@ -139,14 +139,14 @@ class Traffic:
         )
 
     async def check(self) -> None:
-        """Everything acknowledged is there; the watch told each change once, in order."""
+        """Check that all acknowledged writes exist, and were watched once and in order."""
         async with self._client() as client:
             found = await client.get(b"t/", prefix=True)
             stored = {kv.key: kv.mod_revision for kv in found.kvs}
             assert self.written.items() <= stored.items()
             assert self.claimed <= stored.keys()
             last = self.seen[-1][0]
-            # No key is written twice, so the store holds what a perfect watch would have told.
+            # No key is written twice, so the store holds what a perfect watch would have reported.
             told = sorted((rev, key) for key, rev in stored.items() if rev <= last)
             assert self.seen == told
         await self.check_lease()
@@ -221,8 +221,8 @@ async def without_the_leader(
     leader = await cluster.leader()
     cluster.pause(leader)
     await during()
-    # A leader of before etcd 16822 that comes back revokes, in the new leader's name, what its
-    # own clock has let expire meanwhile (etcd 15247): it may only meet a lease it does not know.
+    # Before etcd 16822, a returning leader revokes, on behalf of the new leader, the leases that
+    # expired on its own clock (etcd 15247).  So only a lease that it does not know may be in use.
     await traffic.another_lease()
     cluster.resume(leader)
 
@@ -287,7 +287,7 @@ async def test_a_cluster_without_a_majority_is_waited_for(tmp_path: Path) -> Non
 
 async def test_clients_recover_after_our_server_is_killed(tmp_path: Path) -> None:
     port = free_port()
-    # A second endpoint at which nobody is: it must only be passed over.
+    # A second endpoint with no server, which the client must skip.
     endpoints = [f"127.0.0.1:{port}", f"127.0.0.1:{free_port()}"]
     traffic = Traffic(endpoints)
     async with asyncio.timeout(TEST_TIMEOUT_S), contextlib.AsyncExitStack() as stack:

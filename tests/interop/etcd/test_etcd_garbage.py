@@ -1,4 +1,4 @@
-"""Any bytes on etcd's port: they end their own connection at most, and nobody else notices.
+"""Arbitrary bytes on etcd's port close at most their connection, and affect no other client.
 
 A failure prints its seed; PODWIRE_SEED replays one, PODWIRE_FUZZ_SESSIONS makes it longer.
 """
@@ -93,7 +93,7 @@ def mutated(rng: random.Random, data: bytes) -> bytes:
             case 4:
                 del buffer[at:]
             case _:
-                # A frame header with fields at their ends.
+                # A frame header with boundary values in its fields.
                 frame = rng.choice((0, 1, 9, 2**14, 2**24 - 1)).to_bytes(3, "big")
                 frame += bytes([rng.randrange(12), rng.randrange(256)])
                 buffer[at:at] = frame + rng.choice((0, 1, 2, 2**31 - 1)).to_bytes(4, "big")

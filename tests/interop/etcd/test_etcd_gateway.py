@@ -1,4 +1,4 @@
-"""The JSON gateway, answer by answer beside the real etcd's."""
+"""The JSON gateway compared with the real etcd's, response by response."""
 
 from __future__ import annotations
 

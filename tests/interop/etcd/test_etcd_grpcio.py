@@ -1,4 +1,4 @@
-"""grpcio and curl, which know nothing of us, against the server."""
+"""grpcio and curl, as independent clients of the server."""
 
 from __future__ import annotations
 
@@ -198,7 +198,7 @@ async def test_curl_speaks_http2_to_the_same_port() -> None:
 @pytest.mark.skipif(CURL is None, reason="curl is not installed")
 @pytest.mark.parametrize("path", ["/health", "/version", "/v3/kv/range", "/nothing"])
 async def test_http2_requests_that_are_not_grpc_get_status_415(path: str) -> None:
-    """A real etcd resets such a stream; this says 415, as gRPC has it."""
+    """A real etcd resets such a stream; ours returns 415, as gRPC specifies."""
     assert CURL is not None
     async with memory_etcd() as server:
         process = await asyncio.create_subprocess_exec(

@@ -110,7 +110,7 @@ async def test_a_command_runs_when_a_killed_holders_lease_has_run_out() -> None:
         command = ("lock", "m", "printenv", "ETCD_LOCK_KEY")
         async with _etcdctl(server.endpoint, *command) as waiter:
             await _until_count(client, b"m/", 2)
-            # Killed, not ended: its lease must run out.
+            # Killed, not stopped cleanly, so its lease must expire.
             holder.kill()
             key = await _line(waiter)
             assert key.startswith("m/")

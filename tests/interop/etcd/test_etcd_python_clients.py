@@ -1,7 +1,7 @@
 """aetcd (gRPC) and etcd3gw (the JSON gateway) do the same on ours as on a real etcd.
 
-Each story runs on a server and returns what the client saw; both servers must have shown it the
-same.
+Each scenario runs on a server and returns what the client saw, which must be the same for both
+servers.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ Seen = list[Any]
 
 
 async def same(story: Callable[[str], Awaitable[Seen]], tmp_path: Path) -> Seen:
-    """Run a story on both servers; return what was seen."""
+    """Run a scenario on both servers, and return what the client saw."""
     async with asyncio.timeout(2 * TIMEOUT_S), real_etcd(tmp_path) as endpoint:
         theirs = await story(endpoint)
         async with memory_etcd() as server:
@@ -57,7 +57,7 @@ AETCD_STORIES = (
 
 
 async def _told(endpoint: str) -> dict[str, Seen]:
-    """Run all of aetcd's stories in a process of their own."""
+    """Run all aetcd scenarios in a separate process."""
     process = await asyncio.create_subprocess_exec(
         *(sys.executable, "-m", "tests.support.etcd.aetcd_scenarios", endpoint),
         stdout=asyncio.subprocess.PIPE,

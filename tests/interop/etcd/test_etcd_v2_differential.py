@@ -1,4 +1,4 @@
-"""The same random v2 requests against a real etcd and ours must give the same answers.
+"""The same random v2 requests against a real etcd and ours must give the same responses.
 
 A failure prints its seed; PODWIRE_SEED replays one, PODWIRE_V2_OPS changes the number of requests.
 """
@@ -29,7 +29,7 @@ KEYS = ("/a", "/b", "/d/a", "/d/b", "/d/e/f", "/_h", "/d/_h/x", "/d", "/d/e", ""
 VALUES = ("", "x", "yy", 'é<&>"\\\n\u2028', "7")
 FORM = {"Content-Type": "application/x-www-form-urlencoded"}
 TIMEOUT_S = 60.0
-# An event of the past is there at once, one of the future never comes here.
+# A past event is returned immediately, and a future one never occurs here.
 WAIT_S = 0.5
 
 

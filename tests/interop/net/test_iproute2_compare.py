@@ -1,4 +1,4 @@
-"""The emulated namespace beside a real one: the same commands, the same output."""
+"""The emulated namespace compared with a real one: the same commands give the same output."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ pytestmark = [pytest.mark.root, pytest.mark.parametrize("version", VERSIONS)]
 
 
 def in_new_netns(script: str) -> subprocess.CompletedProcess[str]:
-    """Run a shell script in a network namespace of its own."""
+    """Run a shell script in a new network namespace."""
     return subprocess.run(
         ["unshare", "-n", "sh", "-c", script],
         capture_output=True,

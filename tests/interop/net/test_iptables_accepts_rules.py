@@ -33,7 +33,7 @@ NETWORK, SUBNET = Prefix.parse("10.2.0.0/16"), Prefix.parse("10.2.59.0/24")
 
 
 def in_namespace(script: str, text: str) -> str:
-    """Run a shell script with ``text`` as its input in a network namespace of its own."""
+    """Run a shell script in a new network namespace, with ``text`` as its input."""
     done = subprocess.run(
         ["unshare", "--net", "sh", "-e", "-c", script],
         input=text, capture_output=True, text=True, check=False, timeout=60,

@@ -1,5 +1,5 @@
 # ruff: noqa: E501 - rule texts are one line each
-"""The same words to Debian's iptables and ip6tables 1.8.9 and to ours: the same output."""
+"""The same commands give the same output from Debian's iptables and ip6tables 1.8.9 and ours."""
 
 from __future__ import annotations
 
@@ -357,7 +357,7 @@ def undated(text: str) -> str:
 
 
 class Real:
-    """Runs many commands in one network namespace of its own."""
+    """Runs many commands in one dedicated network namespace."""
 
     def __init__(self, version: int) -> None:
         self._program = PROGRAMS[version]

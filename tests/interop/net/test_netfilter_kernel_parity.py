@@ -1,8 +1,8 @@
 # ruff: noqa: E501 - the program inside the namespace is one text
 """The same packets through Linux's netfilter and through ours.
 
-A router with two devices stands in a network namespace; packets are put on one wire and taken from
-the other.  What leaves must be equal byte for byte, and so must every counter and every tracked
+A router with two devices runs in a network namespace; packets are injected on one link and captured
+on the other.  The output must be equal byte for byte, and so must every counter and every tracked
 connection afterwards.  The scenarios are written for IPv4, and translated for IPv6.
 """
 
@@ -278,7 +278,7 @@ def scenario(packets: Packets) -> Iterable[tuple[str, bytes]]:
     # Through the NodePort.
     yield "b", tcp(CLIENT, 40001, NODE, 30080, SYN)
     yield "a", tcp(POD, 8080, "10.2.59.1", 40001, SYNACK)
-    # A pod elsewhere keeps its address; the endpoint refuses it; it tries again.
+    # A remote pod keeps its address; the endpoint resets the connection; the pod retries.
     yield "b", tcp(REMOTE, 50000, WEB, 80, SYN)
     yield "b", tcp(REMOTE, 50000, WEB, 80, SYN)
     yield "a", tcp(POD, 8080, REMOTE, 50000, RST | ACK)
@@ -423,10 +423,10 @@ FLAGS = (2, 2, 2, 0x12, 0x12, 0x10, 0x10, 0x10, 0x11, 4, 0x14, 0x18, 0, 1, 0x29,
 
 
 def storm(router: Router, rng: random.Random, count: int) -> Iterable[tuple[str, bytes]]:
-    """Segments of any flags both ways on four connections, UDP, echoes and errors between them.
+    """Send random segments both ways on four connections, mixed with UDP, echoes and errors.
 
-    An endpoint starts no connection of its own here: the two would clash, and a clash is settled
-    by a random port.  Sequence numbers stand still, so that no window is ever left.
+    Endpoints open no connections here: the two would clash, and a clash is resolved with a random
+    port.  Sequence numbers stay constant, so that segments never leave the window.
     """
     packets = Packets(router.version)
     tcp, udp, icmp = packets.tcp, packets.udp, packets.icmp

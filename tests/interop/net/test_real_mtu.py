@@ -19,7 +19,7 @@ MTU = 1450
 
 
 def send_batches() -> None:
-    """Send batches of datagrams below and above the MTU; run in a namespace of its own."""
+    """Send batches of datagrams below and above the MTU; runs in a new namespace."""
     subprocess.run(["ip", "link", "set", "lo", "mtu", str(MTU), "up"], check=True)
     assert real_mtu("127.0.0.1") == MTU
     assert real_mtu("192.0.2.1") is None

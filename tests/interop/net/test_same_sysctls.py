@@ -2,7 +2,7 @@
 
 Each line of ``sysctl_scripts.txt`` has a setting below ``net`` and a script.  On a node the script
 must give another result with the setting than without it, and with it the same result as on Linux.
-``DEVICE`` stands for ``e0``; below ``conf`` also for ``all``, and for ``default`` before ``e0`` is
+``DEVICE`` means ``e0``; below ``conf`` also for ``all``, and for ``default`` before ``e0`` is
 created.  A script that begins with ``unprivileged:`` runs without capabilities.
 """
 

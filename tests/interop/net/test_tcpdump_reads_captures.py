@@ -1,4 +1,4 @@
-"""tcpdump reads what is captured, and says the same as our own one-line printer."""
+"""tcpdump reads our captures, and prints the same as our one-line printer."""
 
 from __future__ import annotations
 

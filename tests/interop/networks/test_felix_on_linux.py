@@ -1,5 +1,5 @@
 # ruff: noqa: E501 - the program inside the namespace is one text
-"""felix's sets and rules on a real kernel: taken, printed and obeyed as on ours."""
+"""felix's sets and rules are accepted, printed and enforced by a real kernel as by ours."""
 
 from __future__ import annotations
 

@@ -106,7 +106,7 @@ class Agent:
 
 @contextlib.asynccontextmanager
 async def running(*agents: Agent) -> AsyncIterator[list[asyncio.Task[None]]]:
-    """Run agents until the block ends; it begins when all of them are ready."""
+    """Run agents for the duration of the block, which starts when all of them are ready."""
     async with asyncio.timeout(60), asyncio.TaskGroup() as group:
         tasks = [group.create_task(agent.run(), name=agent.ip) for agent in agents]
         for agent in agents:

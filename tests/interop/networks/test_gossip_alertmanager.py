@@ -71,6 +71,6 @@ async def test_alertmanager_and_plain_members_see_each_other(tmp_path: Path) -> 
             before = one.daemon.heard
             await until(lambda: one.daemon.heard >= before + 8, "pings and answers")
             assert {m.state for m in two.member.members()} == {MemberState.ALIVE}
-        # It says goodbye.
+        # It leaves gracefully.
         await until(lambda: MemberState.LEFT in {m.state for m in two.member.members()}, "two left")
         assert not [event for event in one.events if isinstance(event, MessageRejected)]

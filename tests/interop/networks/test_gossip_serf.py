@@ -72,7 +72,7 @@ async def test_serf_and_a_member_see_each_other(key: bytes | None, tmp_path: Pat
             await asyncio.to_thread(serf.run, "tags", "-set", "role=db")
             await until(lambda: b"db" in tags_of_serf(), "serf has new tags")
             await in_serf(serf, lambda rows: rows["podwire"][2] == {"role=new"}, "our new tags")
-            # Pings and their answers arrive, and nobody is suspected.
+            # Pings and their acks arrive, and no member is suspected.
             before = here.daemon.heard
             await until(lambda: here.daemon.heard >= before + 8, "more pings and answers")
             states = {e.member.state for e in here.events if isinstance(e, MemberChanged)}
@@ -139,7 +139,7 @@ async def compare_clients(serf: SerfAgent, host: str, events: list[Any]) -> None
         status = await SERF.run(shell, ["serf", verb, address, *rest])
         ours = out.text + err.text
         assert status in (0, 1)
-        # Times and counters go on meanwhile, and answers come in any order.
+        # Times and counters keep advancing, and responses arrive in any order.
         masked = [re.sub(r"_time = \d+|\d+\.\d+ (ms|sec)", "#", text) for text in (theirs, ours)]
         assert sorted(masked[0].split("\n")) == sorted(masked[1].split("\n"))
         return theirs

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 BLOCK = block_of("weave mesh")
 OURS, THEIRS, FAR = f"{BLOCK}.1", f"{BLOCK}.2", f"{BLOCK}.3"
 OUR_NAME, THEIR_NAME, FAR_NAME = "02:00:00:00:00:01", "02:00:00:00:00:02", "02:00:00:00:00:03"
-# How a connection ends that the other end has closed before this one.
+# The close reasons when the remote side closes first.
 ENDED = ("closed by the peer", "Connection reset by peer")
 BOTH = pytest.mark.parametrize("password", [None, "secret"], ids=["plain", "encrypted"])
 

@@ -1,4 +1,4 @@
-"""The image httpd beside an installed Apache: the same configuration, files and requests."""
+"""The httpd image compared with an installed Apache: the same configuration, files and requests."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from tests.support.programs.image_pods import ImagePods
 
 APACHE = find("apache2", "usr/sbin/apache2")
-# Debian has what it says in the program: these are no modules there.
+# Debian compiles these into the binary, so they are not modules there.
 BUILT_IN = ("unixd", "log_config", "version")
 PORT = 18085
 MTIME = 1_525_874_322
@@ -184,7 +184,7 @@ def messages() -> list[str]:
 
 
 def masked(answer: bytes, root: str) -> str:
-    """An answer without its date; Debian's server says whose it is."""
+    """Mask the date and Debian's vendor string in a response."""
     text = answer.decode("latin-1").replace(root, "ROOT").replace("(Debian)", "(Unix)")
     text = re.sub(r"(?m)^Date: .*\r$", "Date", text)
     # The order of the methods is another at each start.

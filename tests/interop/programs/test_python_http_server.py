@@ -1,4 +1,4 @@
-"""The image python beside this Python's own ``http.server``: the same requests and files."""
+"""The python image compared with this Python's ``http.server``: the same requests and files."""
 
 from __future__ import annotations
 

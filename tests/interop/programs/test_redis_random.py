@@ -1,4 +1,4 @@
-"""Random commands and malformed requests get the same answers from Debian's Redis."""
+"""Random commands and malformed requests get the same replies from Debian's Redis."""
 
 from __future__ import annotations
 

@@ -38,7 +38,7 @@ def filled(template: str, *parts: Strings) -> Strings:
 
 VALUES = joined(st.sampled_from([*"abz0-]![^*?: \\", "ab", "  "]), 5, least=0)
 SET_ITEMS = choice(r"a b z 0 9 - - ] [ ! ^ * a-z z-a \] \- '-' '!' [:alpha:] [:digit:] $e $y")
-# A range that ends in a character class is undefined.
+# A range whose upper bound is a character class is undefined.
 SETS = filled("[%s]", joined(SET_ITEMS, 4, least=0)).filter(lambda text: "-[:" not in text)
 LITERALS = choice(r"""a b z 0 - : ! ^ [ ] * * ? \* \[ \\ '' "" '*' "?" '\' "\a" "\\" "'" """)
 PARAMETERS = choice('$x $y $e $u "$x" "$y" "$e" $@ "$@" $* "$*" $1 $# ${#x}')

@@ -1,4 +1,4 @@
-"""The recorded answers of real shells are those of the installed ones."""
+"""The recorded output of real shells matches that of the installed ones."""
 
 from __future__ import annotations
 

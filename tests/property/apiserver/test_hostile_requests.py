@@ -1,4 +1,4 @@
-"""Any DNS message, Corefile or request to etcd is answered or refused in words."""
+"""Any DNS message, Corefile or etcd request is handled, or rejected with an error message."""
 
 from __future__ import annotations
 

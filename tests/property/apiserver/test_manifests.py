@@ -1,4 +1,4 @@
-"""Any manifest is stored and shown, or refused in words; what is stored upsets no reader."""
+"""Any manifest is stored and shown, or rejected with a message; stored objects break no reader."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ ANYTHING: Final = st.recursive(
     max_leaves=4,
 )
 SCALARS: Final = {"i": NUMBER, "I": NUMBER, "b": st.booleans(), "n": NUMBER, "o": NUMBER | TEXT}
-# What reads stored objects, beside tables.
+# The readers of stored objects, other than tables.
 READERS: Final[dict[str, Callable[[Any], object]]] = {
     "Pod": PodSpec.parse,
     "Service": read_service,
@@ -81,7 +81,7 @@ def objects(type_name: str, depth: int) -> st.SearchStrategy[Any]:
 
 
 def store(kind: ResourceType, data: bytes, media: str) -> Any:
-    """What the API server stores of a request's body; StatusError if it refuses it."""
+    """Return what the API server stores for a request body, or raise StatusError."""
     obj, _ = body.check_object(
         body.decode(data, media, kind.schema, kind.kind),
         kind=kind.kind,

@@ -1,4 +1,4 @@
-"""A null in a list or a map is what Go's decoder makes of it, and upsets nothing."""
+"""A null in a list or map is decoded as in Go, and breaks nothing."""
 
 from __future__ import annotations
 
