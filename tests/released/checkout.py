@@ -40,7 +40,7 @@ class Checkout:
         self.env = {
             **{name: value for name, value in os.environ.items() if not name.startswith("ETCD")},
             "HOME": str(room),  # kubectl's caches must not outlive the cluster they describe
-            # What clusters learn of their own code is the same for all homes.
+            # The cached code layout profile is the same for all homes.
             "XDG_CACHE_HOME": str(CACHE),
             "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
             "PODWIRE_HOME": str(self.home),
@@ -135,7 +135,7 @@ def wait_until(what: str, condition: Callable[[], object]) -> None:
     while not condition():
         now = time.monotonic()
         assert now < deadline, f"not within {DEADLINE_S:g} s: {what}"
-        # Commands take as much of the processor as what they wait for.
+        # Polling commands compete for CPU time with the work that they wait for.
         time.sleep(max(0.05, now - began))
         began = time.monotonic()
 

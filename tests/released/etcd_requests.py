@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 ROOT = ("root", "root's own")
 READER = ("reader", "let me in")
 HIDDEN = "/_hidden"
-# Keys of the v2 API expire also while the data is stored here; leases begin anew with the server.
+# Keys of the v2 API also expire while the data is stored here; leases restart with the server.
 LEASE_S = 1_000_000
 V2_TTL_S = 3_000_000_000
 VERSIONS = 40

@@ -1,6 +1,6 @@
 """Reads a list of Python names and prints those that are missing or take other arguments.
 
-Runs as a process of its own, so that no module has been imported before:
+Runs as a separate process, so that no module has been imported before:
 ``python find_names.py < interface-1/python-names.txt``.
 """
 

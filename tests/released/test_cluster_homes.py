@@ -1,4 +1,4 @@
-"""Clusters of released versions continue with this one, their roles started one by one."""
+"""Clusters of released versions resume with this one, their components started one by one."""
 
 from __future__ import annotations
 

@@ -30,7 +30,7 @@ SESSIONS = [
     for each in sorted(HERE.glob("interface-*"))
     if (each / f"commands-{network}.txt").exists()
 ]
-# Runs the lines of a file, "CODE COMMAND", and prints those that ended with another exit code.
+# Runs the lines of a file, "CODE COMMAND", and prints those that exit with another code.
 SESSION = r"""
 while read -r expected line <&3; do
   case $expected in "#"*) continue;; esac
@@ -107,6 +107,6 @@ def test_the_api_server_offers_every_resource(running: Running) -> None:
 def test_control_sockets_know_every_method(running: Running) -> None:
     known = json.loads((HERE / "interface-1" / "control-sockets.json").read_text())
     supervisor = str(Path(running.status["directory"]) / "run" / "supervisor.sock")
-    # "down" is what ends this cluster.
+    # "down" would stop this cluster.
     assert not unknown(supervisor, [each for each in known["supervisor"] if each != "down"])
     assert not unknown(running.status["nodes"][0]["control"], known["node"])

@@ -79,7 +79,7 @@ def test_etcd_has_every_route(product: Checkout) -> None:
     missing = []
     with serving(product, product.room / "data", "--enable-v2") as address:
         for route in listed(HERE / "interface-1" / "etcd-routes.txt"):
-            # Methods take a POST; a GET tells whether they are there and does nothing.
+            # Methods take a POST; a GET shows whether they exist, and has no effect.
             connection = http.client.HTTPConnection(address, timeout=60)
             connection.request("GET", route)
             if connection.getresponse().status == 404:

@@ -206,7 +206,7 @@ def pack_home(checkout: Checkout, home: Path, archive: Path) -> None:
 
 
 def cluster_state(etcd: EtcdReader, revision: int) -> dict[str, Any]:
-    """A cluster's etcd at a revision, without leases so short that they end meanwhile."""
+    """Return a cluster's etcd at a revision, without leases that expire during the run."""
     return {
         "revision": revision,
         "keys": etcd.keys(revision),

@@ -23,8 +23,8 @@ if TYPE_CHECKING:
 CHROMIUM: Final = next(
     filter(None, map(shutil.which, ("chromium", "chromium-browser", "google-chrome"))), ""
 )
-# Chromium renders parts of its own window as web pages, even when headless, and starts processes
-# for pages that may come.  That doubles the CPU time of its start.
+# Chromium renders parts of its own window as web pages, even when headless, and starts spare
+# renderer processes.  That doubles the CPU time of its start.
 UNUSED_FEATURES: Final = (
     "InitialWebUI",
     "PreloadTopChromeWebUI",
@@ -114,7 +114,7 @@ class Page:
         return found["result"]
 
     async def read(self) -> None:
-        """Take messages of the browser until it ends."""
+        """Receive the browser's messages until it exits."""
         async for message in self._socket:
             found = json.loads(message.data)
             if "id" in found:

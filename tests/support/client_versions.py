@@ -16,10 +16,10 @@ from typing import Final
 
 CACHE: Final = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
 FOLDER: Final = CACHE / "podwire-test-peers/clients"
-# A program's package, and how many numbers of a version tell its releases apart.
+# A program's package, and how many version components distinguish its releases.
 PACKAGES: Final = {"kubectl": ("kubernetes-client", 2), "helm": ("kubernetes-helm", 1)}
 USUAL: Final = {"kubectl": ("1.34",), "helm": ("4",)}
-# Older ones lack options that every tutorial uses; helm 2 needs a server of its own.
+# Older ones lack options that every tutorial uses; helm 2 needs a separate server.
 OLDEST: Final = {"kubectl": (1, 20), "helm": (3,)}
 # Set to have tests use all that were fetched.
 ALL: Final = "PODWIRE_TEST_ALL_CLIENTS"

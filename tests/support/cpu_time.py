@@ -1,4 +1,4 @@
-"""Processor time of a program with all that it started, also what detached itself or has ended."""
+"""CPU time of a program and all its descendants, including detached and exited ones."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def processor_s() -> float:
         try:
             fields = (entry / "stat").read_text().rpartition(")")[2].split()
         except OSError:
-            continue  # it has ended just now
+            continue  # it has just exited
         pid = int(entry.name)
         parents[pid] = int(fields[1])
         # Its own, and that of children it has waited for.

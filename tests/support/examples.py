@@ -1,4 +1,4 @@
-"""Examples in docstrings, to be run as they stand there."""
+"""Examples in docstrings, to be run verbatim."""
 
 from __future__ import annotations
 

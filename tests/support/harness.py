@@ -37,7 +37,7 @@ class Done:
 
 
 class Podwire:
-    """The command line with a home of its own."""
+    """The command line with a separate home directory."""
 
     def __init__(self, home: Path, name: str) -> None:
         self.dns = False
@@ -51,7 +51,7 @@ class Podwire:
             **os.environ,
             "PODWIRE_HOME": str(home),
             "HOME": str(home),  # kubectl's caches must not outlive the cluster they describe
-            # What clusters learn of their own code is the same for all homes.
+            # The cached code layout profile is the same for all homes.
             "XDG_CACHE_HOME": os.environ.get("XDG_CACHE_HOME") or str(Path.home() / ".cache"),
             "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
         }
@@ -106,7 +106,7 @@ class Podwire:
         return path
 
     def status(self) -> dict[str, Any]:
-        """What ``podwire status -o json`` says."""
+        """Return the output of ``podwire status -o json``."""
         status: dict[str, Any] = json.loads(self.podwire("status", "-o", "json").out)
         return status
 
@@ -126,8 +126,8 @@ def wait_for(
 ) -> Any:
     """Return the condition's first true value; fail with ``what`` after the deadline.
 
-    What the condition waits for needs the processor as well: one that takes long is asked only half
-    of the time at first, and less and less often, down to a fifth.
+    The awaited work needs CPU time too, so a slow condition is polled for only half of the time at
+    first, decreasing to a fifth.
     """
     first = began = time.monotonic()
     deadline = first + within_s

@@ -1,4 +1,4 @@
-"""Loopback addresses for the tests of one file, beside other files and other runs."""
+"""Loopback addresses for the tests of one file, distinct from those of other files and runs."""
 
 from __future__ import annotations
 

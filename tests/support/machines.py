@@ -8,7 +8,7 @@ Each host has its own network, mounts, host name, processes, monotonic clock and
         b.env["PODWIRE_TOKEN"] = a.podwire("machines", "token").out.strip()
         b.podwire("machines", "join", a.ip, "--nodes", "2", "--detach")
 
-All hosts end with the process that created them, even if it is killed.
+All hosts exit with the process that created them, even if it is killed.
 
 By hand, ``python -m tests.support.machines a b:mtu=1450 c:nat -- bash script.sh`` runs a command
 that can use ``on HOST COMMAND...`` and the addresses in ``$IP_a``, ``$IP_b`` and so on.
@@ -161,7 +161,7 @@ class Host(Podwire):
         return super().run(self.command(argv), check=check, stdin=stdin, timeout_s=timeout_s)
 
     def spawn(self, argv: Sequence[str], **options: Any) -> subprocess.Popen[str]:
-        """Start a command in the background; it ends with the host at the latest."""
+        """Start a command in the background; it exits with the host at the latest."""
         return subprocess.Popen(self.command(argv), env=self.env, text=True, **options)
 
     def podwire(self, verb: str, *argv: str, check: bool = True, stdin: str | None = None) -> Done:
@@ -189,7 +189,7 @@ class Host(Podwire):
 
 
 def _hold(argv: list[str]) -> tuple[subprocess.Popen[str], int]:
-    """Start a process that prints its ID when it is ready and ends with its standard input."""
+    """Start a process that prints its ID when ready, and exits when its stdin closes."""
     process = subprocess.Popen(
         argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, start_new_session=True
     )

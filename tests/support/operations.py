@@ -1,4 +1,4 @@
-"""Counts what a piece of work does, so that tests need no clock to tell how its cost grows."""
+"""Counts operations, so that tests can check how a cost grows without using a clock."""
 
 from __future__ import annotations
 

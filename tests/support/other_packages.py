@@ -1,4 +1,4 @@
-"""Packages that bring something to Podwire, found without being installed."""
+"""Packages that extend Podwire, found without being installed."""
 
 from __future__ import annotations
 

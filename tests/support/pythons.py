@@ -1,4 +1,4 @@
-"""Other Pythons of this machine."""
+"""Other Python installations on the host."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """A copy of this checkout and its packages for a user who cannot read them, as below root's home.
 
-It is made once a run, of hard links where that is possible, and removed when the last of the run's
-processes ends.
+It is created once per run, with hard links where possible, and removed when the last process of the
+run exits.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ PARTS = ("emulator", "agents", "etcd", "podwire")
 NAME = re.compile(r"[A-Za-z0-9._-]+")
 
 
-# Parts of Python that are large and that nobody needs here.
+# Large parts of Python that are not needed here.
 LEFT_OUT = {"test", "site-packages", "idlelib", "tkinter", "lib2to3", "ensurepip", "turtledemo"}
 
 
@@ -47,11 +47,11 @@ def readable_copy() -> Copy:
     """The copy of this run."""
     run = os.environ.get("PYTEST_XDIST_TESTRUNUID") or str(os.getpid())
     folder = Path(tempfile.gettempdir(), f"pw-copy-{run}")
-    # Open until this process ends.
+    # Open until this process exits.
     lock = os.open(f"{folder}.lock", os.O_CREAT | os.O_RDWR | os.O_CLOEXEC)
     fcntl.flock(lock, fcntl.LOCK_SH)
     while not folder.exists():
-        # Nobody else has it, for who does holds the lock.
+        # No other process uses it, because any user of it holds the lock.
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not folder.exists():
             _make(folder)
@@ -60,7 +60,7 @@ def readable_copy() -> Copy:
     env = {
         "PYTHONPATH": f"{folder}:{folder}/packages",
         "PATH": f"{folder}/bin:{os.environ['PATH']}",
-        # Compiled modules are beside the others, whatever this user has chosen.
+        # Compiled modules are next to their sources, regardless of this user's setting.
         "PYTHONPYCACHEPREFIX": "",
     }
     name = f"python{sys.version_info.major}.{sys.version_info.minor}"
@@ -98,7 +98,7 @@ def _make(folder: Path) -> None:
     if not all(each.stat().st_mode & 0o001 for each in (python, *python.parents)):
         name = f"python{sys.version_info.major}.{sys.version_info.minor}"
         _copy(python / "bin" / name, part / "python" / "bin" / name)
-        # conda's has all its libraries beside it.
+        # conda's Python has all its libraries in its own prefix.
         libraries = "lib/*.so*" if (python / "conda-meta").exists() else "lib/libpython*.so*"
         for each in (*python.glob(libraries), *(python / "lib" / name).iterdir()):
             if each.name not in LEFT_OUT:

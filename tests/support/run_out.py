@@ -1,4 +1,4 @@
-"""Long work of a core, done at once."""
+"""Runs a core's incremental work to completion."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Roles in terminals of their own."""
+"""Components in separate terminals."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ class Terminals:
         self.running: dict[str, Process] = {}
 
     def open(self, name: str, *argv: str) -> None:
-        """Type a command in a terminal of its own."""
+        """Run a command in a new terminal."""
         with self.screen(name).open("wb") as screen:
             self.running[name] = subprocess.Popen(
                 list(argv),

@@ -24,7 +24,7 @@ PROMPT = r"[$#%] "
 
 
 class TypedTerminal:
-    """A program on a terminal of its own, as a context manager that hangs up at its end.
+    """A program on a dedicated terminal, as a context manager that hangs up on exit.
 
     ``type`` waits for the next prompt, the text ``PROMPT`` at the end of the last line.
     """
@@ -72,7 +72,7 @@ class TypedTerminal:
                 pytest.fail(f"no {wanted.pattern!r} within {ANSWER_S:.0f} s after:\n{text}")
             try:
                 data += os.read(self._screen, 65536)
-            except OSError:  # the program has ended
+            except OSError:  # the program has exited
                 pytest.fail(f"the program ended before {wanted.pattern!r}:\n{text}")
             text = data.decode("utf-8", "replace").replace("\r\n", "\n")
         if wanted is self._prompt:

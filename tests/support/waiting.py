@@ -1,4 +1,4 @@
-"""Waiting for what other tasks or the network bring about, for as long as a busy machine needs."""
+"""Waits for the effects of other tasks or the network, with enough time for a busy host."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
 """Runs ``podwire`` in a fork of a process that has already imported it.
 
-Most of a short command's processor time are imports, and the tests run thousands of commands.  The
-forks are processes of their own with their own arguments, environment, folder and standard streams,
-so they do what a new process does.  What the start itself does is tested by new processes.
+Imports take most of a short command's CPU time, and the tests run thousands of commands.  The forks
+are separate processes with their own arguments, environment, directory and standard streams, so
+they behave like a new process.  Startup itself is tested with new processes.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from podwire.emulator.host.linux import calls
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-# Exit code of a command that a signal ended before it could say its own.
+# The exit code of a command that a signal killed before it could report one.
 KILLED: Final = -signal.SIGKILL
 _NEWTIME: Final = 0x80
 _READ_SIZE: Final = 1 << 16
@@ -37,7 +37,7 @@ _REQUEST_S: Final = 60.0
 
 
 class WarmPodwire:
-    """The process with the imports; started by the first command, ends with the tests' process."""
+    """The process with the imports; the first command starts it, and it exits with the tests."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -102,7 +102,7 @@ class WarmPodwire:
             if self._requests is None:
                 self._requests, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
                 with theirs:
-                    # It ends when our side of the socket is closed, at the latest by our own end.
+                    # It exits when our side of the socket closes, at the latest when we exit.
                     self._process = subprocess.Popen(
                         [sys.executable, "-m", __name__, str(theirs.fileno())],
                         pass_fds=[theirs.fileno()],
@@ -127,7 +127,7 @@ class Running:
         self.pid = pid
         self._words = words
         self._connection = connection
-        # Its number may soon be another's, since nobody has to wait for it.
+        # Its PID may soon be reused, since it is reaped automatically.
         try:
             self._process: int | None = calls.pidfd_open(pid)
         except ProcessLookupError:
@@ -135,7 +135,7 @@ class Running:
         self._code: int | None = None
 
     def send_signal(self, number: int) -> None:
-        """Do nothing if it has ended."""
+        """Do nothing if it has exited."""
         if self._process is not None:
             with contextlib.suppress(ProcessLookupError):
                 calls.pidfd_send_signal(self._process, number)
@@ -144,7 +144,7 @@ class Running:
         self.send_signal(signal.SIGKILL)
 
     def wait(self, timeout_s: float) -> int:
-        """Return the exit code when the process has ended: until then it can have files open."""
+        """Return the exit code once the process has exited; until then it can have files open."""
         if self._code is None:
             if not select.select([self._connection], [], [], timeout_s)[0]:
                 raise subprocess.TimeoutExpired(["podwire", *self._words], timeout_s)
@@ -165,7 +165,7 @@ def _received(connection: socket.socket) -> list[int]:
 def _communicate(
     our_in: int, our_out: int, our_err: int, stdin: bytes, deadline: float
 ) -> tuple[bytes, bytes] | None:
-    """Write the input and read both outputs to their ends; None if that takes too long."""
+    """Write the input and read both outputs to EOF; return None on timeout."""
     output = {our_out: bytearray(), our_err: bytearray()}
     unwritten = memoryview(stdin)
     with selectors.DefaultSelector() as selector, contextlib.ExitStack() as opened:
@@ -199,7 +199,7 @@ def _close(selector: selectors.BaseSelector, number: int) -> None:
 
 def _serve(requests: socket.socket) -> None:
     """Fork a process for each connection that arrives."""
-    signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # nobody waits for the forks
+    signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the forks are reaped automatically
     while True:
         data, received, _, _ = socket.recv_fds(requests, 1, 1)
         if not data:

@@ -1,5 +1,5 @@
-"""Storms: small clusters of real processes under faults drawn from a seed, and busy clients.
+"""Randomized fault tests ("storms"): small clusters of real processes with busy clients.
 
-``make torture`` runs new seeds for hours.  ``faults``, ``histories`` and ``agreement`` decide and
-are pure; ``storm`` runs one storm.
+The faults are drawn from a seed; ``make torture`` runs new seeds for hours.  ``faults``,
+``histories`` and ``agreement`` hold the pure decision logic; ``storm`` runs one test.
 """

@@ -1,4 +1,4 @@
-"""Compares what the API server says with what each node has."""
+"""Compares the API server's objects with the state of each node."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 
 class NodeState(NamedTuple):
-    """What a node has: addresses of its pods' namespaces, and what rules, routes and sets say.
+    """A node's state: the addresses of its pods' namespaces, and its rules, routes and sets.
 
     ``endpoints`` are DNAT targets by Service, ``peers`` the members of each set of a policy.
     """
@@ -35,7 +35,7 @@ def disagreements(
     nodes: Mapping[str, NodeState],
     peers: Iterable[str] = (),
 ) -> list[str]:
-    """Say what differs; nothing in a healthy cluster that has come to rest.
+    """Describe the differences; a healthy cluster that has converged has none.
 
     ``peers`` are the addresses that the only network policy allows.
     """

@@ -1,8 +1,8 @@
 """``python -m tests.torture.bad_machine`` is ``podwire`` on a machine with a bad disk and clock.
 
-All processes of a cluster are forks of the one that starts it.  Two files beside PODWIRE_HOME say
-what is wrong now: ``HOME.sync`` how many seconds each sync takes, and ``HOME.clock`` how many
-seconds the time of day is off, for all that look at it from then on.
+All processes of a cluster are forks of the one that starts it.  Two files next to PODWIRE_HOME
+define the current faults: ``HOME.sync`` how many seconds each sync takes, and ``HOME.clock`` how
+many seconds the wall clock is off, for all later readings.
 """
 
 from __future__ import annotations

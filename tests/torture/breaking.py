@@ -1,4 +1,4 @@
-"""Lets the faults of a storm happen, to the processes of its own cluster only."""
+"""Injects the faults of a storm, only into the processes of that storm's cluster."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from tests.support.harness import Done, Podwire
     from tests.torture.faults import Fault
 
-# A process that has a loop of its own answers in milliseconds.
+# A process with a running event loop responds within milliseconds.
 ANSWER_S: Final = 10.0
 # A role starts in a second, and in much more on a busy machine while other faults hit it.
 START_S: Final = 180.0
@@ -33,16 +33,16 @@ SYNCS: Final = 20
 
 
 class Breaker:
-    """Breaks and mends one cluster."""
+    """Injects and repairs faults in one cluster."""
 
     def __init__(self, podwire: Podwire, note: Callable[[str], None], *, small_disk: bool) -> None:
-        """``small_disk``: the cluster's home is a file system of its own, which may fill up."""
+        """``small_disk``: the cluster's home is a dedicated file system, which may fill up."""
         self._podwire = podwire
         self._note = note
         self._small_disk = small_disk
 
     async def verb(self, name: str, *argv: str) -> str:
-        """What a verb of podwire says; a failure is noted."""
+        """Return the output of a podwire subcommand; a failure is logged."""
         run = self._begin if name in ("up", "start") else self._podwire.podwire
         try:
             done = await asyncio.to_thread(run, name, *argv, check=False)
@@ -60,16 +60,16 @@ class Breaker:
         return self._podwire.run([*program, name, *options, *argv], check=check)
 
     def _break_machine(self, what: str, value: float) -> None:
-        """See ``bad_machine``; 0 mends it."""
+        """See ``bad_machine``; 0 removes the fault."""
         Path(f"{self._podwire.home}{what}").write_text(str(value))
 
     def forget_machine(self) -> None:
-        """Remove what says how the machine is broken."""
+        """Remove the files that define the machine's faults."""
         for what in (SYNC, CLOCK):
             Path(f"{self._podwire.home}{what}").unlink(missing_ok=True)
 
     async def status(self) -> dict[str, Any]:
-        """What the supervisor says."""
+        """Return the supervisor's status."""
         path = self._podwire.home / self._podwire.name / "run" / "supervisor.sock"
         async with asyncio.timeout(ANSWER_S), ControlClient(str(path)) as client:
             status: dict[str, Any] = await client.call("status")

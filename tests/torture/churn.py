@@ -57,7 +57,7 @@ async def read_map(url: str) -> None:
     headers = {"Authorization": f"Bearer {parts.query.removeprefix('token=')}"}
     timeout = aiohttp.ClientTimeout(total=None)
     async with aiohttp.ClientSession(headers=headers, timeout=timeout) as http:
-        while True:  # the server ends a stream after a while
+        while True:  # the server closes a stream after a while
             address = f"http://{parts.netloc}{MAP_PATH}"
             async with http.get(address, raise_for_status=True) as response:
                 async for _ in response.content.iter_any():

@@ -1,4 +1,4 @@
-"""The clients of a storm: they write objects, ask Services, and note all answers."""
+"""The clients of a storm: they write objects, call Services, and record all responses."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ class Writer:
                 await pause
 
     async def change(self) -> None:
-        """Write one object anew, or end it."""
+        """Rewrite or delete one object."""
         history = self._rng.choice(self.histories)
         seen = await self.read(history)
         if seen is None:
@@ -66,14 +66,14 @@ class Writer:
         self._written += 1
         ends = seen.value is not None and self._rng.random() < 0.3
         value = None if ends else f"v{self._written}"
-        answer = Answer.UNKNOWN  # unless it is told, also if this task is cancelled
+        answer = Answer.UNKNOWN  # unless a response arrives, even if this task is cancelled
         try:
             answer = await self._store.write(history.name, value, seen)
         finally:
             history.wrote(self._now(), value, answer)
 
     async def read(self, history: History) -> Seen | None:
-        """What an object is now, also for its history; None if nobody answers."""
+        """Read an object and record it in its history; return None without a response."""
         try:
             seen = await self._store.read(history.name)
         except OSError:
@@ -97,7 +97,7 @@ class Asker:
     """Requests a page from each URL again and again."""
 
     def __init__(self, urls: Mapping[str, str], expected: str, since: float) -> None:
-        """``urls`` by what they stand for; ``expected`` is what each answer begins with."""
+        """``urls`` are keyed by their meaning; ``expected`` is the prefix of each response."""
         self._urls = urls
         self._expected = expected
         self._since = since

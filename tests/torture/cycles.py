@@ -27,7 +27,7 @@ def draw(rng: random.Random) -> tuple[str, str]:
 
 
 def break_(podwire: Podwire, fault: str, role: str) -> None:
-    """Let one process of a running cluster fail; nobody heals it."""
+    """Make one process of a running cluster fail, without healing it."""
     if not fault.startswith("SIG"):
         podwire.podwire(fault, role)
         return

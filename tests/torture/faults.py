@@ -56,7 +56,7 @@ KINDS: Final = {
     "kill all": Kind(1, "c", lasts=False),  # then 'podwire start'
     "stop and start": Kind(1, "c", lasts=False),
 }
-# These hit a machine that all roles share, which goes on.
+# These hit the machine that all components share, which keeps running.
 DISK: Final = ("full disk", "slow disk")
 # These end and start all processes.
 RESTARTS: Final = ("kill all", "stop and start")
@@ -103,10 +103,10 @@ def _target(rng: random.Random, kind: Kind, nodes: Sequence[str]) -> str:
 
 
 def troubled(faults: Iterable[Fault], settle_s: float = SETTLE_S) -> list[tuple[float, float]]:
-    """The times in which requests through Services may fail, in order.
+    """Return the periods in which requests through Services may fail, in order.
 
-    Packets need no etcd and no control plane, so their faults alone excuse nothing.  But a node
-    that returns needs them to tell the others about its pods.
+    Packets need no etcd and no control plane, so their faults alone excuse nothing.  But a
+    returning node needs them to announce its pods to the others.
     """
     spans: list[tuple[float, float]] = []
     for fault in sorted(faults):

@@ -1,7 +1,7 @@
-"""What clients wrote and were answered, and which final states that allows.
+"""The clients' writes and their responses, and the final states that these allow.
 
 Each object has one writer, which has one request at a time, and its writes are conditional: a
-request without an answer can still take effect, but not after a later write was acknowledged.
+request without a response can still take effect, but not after a later write was acknowledged.
 """
 
 from __future__ import annotations

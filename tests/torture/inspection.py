@@ -1,4 +1,4 @@
-"""Reads what each node of a running cluster has, over its control socket."""
+"""Reads the state of each node of a running cluster, over its control socket."""
 
 from __future__ import annotations
 
@@ -71,7 +71,7 @@ async def state_of(socket: Path) -> NodeState:
 
 
 async def compare(api: ApiServer, sockets: dict[str, Path]) -> list[str]:
-    """What the API server says and some node does not have, or the other way round."""
+    """Return the differences between the API server's objects and the nodes' state."""
     pods = await api.items("/api/v1/pods")
     services = await api.items("/api/v1/services")
     endpoints = await api.items("/api/v1/endpoints")

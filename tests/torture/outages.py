@@ -1,4 +1,4 @@
-"""``python -m tests.torture.outages``: how long Services are away after single faults."""
+"""``python -m tests.torture.outages``: how long Services are unavailable after single faults."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def outage(requests: Iterable[Request], fault: Fault) -> float:
 
 
 async def tell(story: Story, network: str) -> bool:
-    """Play a story and print what it cost; False if that is too much."""
+    """Run a scenario and print its outage; return False if that is too long."""
     storm = Storm([story.fault], network, story.seconds, writes=False, ask_every_s=ASK_EVERY_S)
     problems = await storm.run()
     own = [each for each in storm.requests if each.asked == story.fault.target]

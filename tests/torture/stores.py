@@ -52,8 +52,8 @@ class ApiServer:
             headers={"Authorization": f"Bearer {config['users'][0]['user']['token']}"},
             timeout=TIMEOUT,
         )
-        # When a connection ends, aiohttp would send PUT and DELETE again by itself.  If the first
-        # took effect, the second gets a conflict.  This is how aiohttp's own tests turn it off.
+        # When a connection closes, aiohttp would retry PUT and DELETE.  If the first took effect,
+        # the second gets a conflict.  This is how aiohttp's own tests turn it off.
         self._session._retry_connection = False
 
     async def aclose(self) -> None:
@@ -80,13 +80,13 @@ class Objects:
     """Objects of one kind at the API server; an annotation holds their value."""
 
     def __init__(self, api: ApiServer, path: str, manifest: dict[str, Any]) -> None:
-        """``manifest`` is what all of them have beside name and value."""
+        """``manifest`` has the fields that all objects share, other than name and value."""
         self._api = api
         self._path = path
         self._manifest = manifest
 
     async def create(self, name: str) -> Any:
-        """Create an object without a value, which nobody changes; the answer."""
+        """Create an object without a value, which is never changed, and return the response."""
         document = {**self._manifest, "metadata": {"name": name}}
         status, answer = await self._api.ask("POST", self._path, document)
         if status != 201:
@@ -100,7 +100,7 @@ class Objects:
         if status != 200:
             raise OSError(f"{name}: {document}")
         metadata = document["metadata"]
-        if "deletionTimestamp" in metadata:  # who deletes a pod is answered before it has ended
+        if "deletionTimestamp" in metadata:  # a DELETE returns before the pod has terminated
             return Seen(None)
         return Seen(metadata["annotations"][VALUE], document)
 

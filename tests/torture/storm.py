@@ -40,8 +40,8 @@ DEPLOYMENTS: Final = "/apis/apps/v1/namespaces/default/deployments"
 SERVICES: Final = "/api/v1/namespaces/default/services"
 POLICIES: Final = "/apis/networking.k8s.io/v1/namespaces/default/networkpolicies"
 AGNHOST: Final = "registry.k8s.io/e2e-test-images/agnhost"
-# Busy clients have more connections, and keep them for a minute.  The control plane has both ends
-# of its own: controllers and scheduler make up to 32 each.
+# Busy clients have more connections, and keep them for a minute.  The control plane holds both
+# sockets of its internal ones: controllers and scheduler open up to 32 each.
 MORE_FILES: Final = {"controlplane": 128}
 MORE_FILES_OF_OTHERS: Final = 16
 # What no fault excuses in a log.
@@ -61,7 +61,7 @@ POLICY: Final = {
 
 
 def deployment(app: str, replicas: int) -> dict[str, Any]:
-    """Servers that say their pod's name."""
+    """Return servers that respond with their pod's name."""
     return {
         "spec": {
             "replicas": replicas,
@@ -112,7 +112,7 @@ class Storm:
         return time.monotonic() - self._since
 
     async def run(self) -> list[str]:
-        """Play the whole story."""
+        """Run the whole scenario."""
         mount = ("mount", "-t", "tmpfs", *DISK, str(self._home))
         small = os.geteuid() == 0 and await _succeeds(*mount)
         breaker = Breaker(self._podwire, self._note, small_disk=small)
@@ -196,7 +196,7 @@ class Storm:
         ]
 
     async def _storm(self, breaker: Breaker, asker: Asker, writers: list[Writer]) -> None:
-        """Let everybody work while the faults come and go."""
+        """Keep all clients busy while the faults are injected and repaired."""
         async with asyncio.TaskGroup() as clients:
             busy = [clients.create_task(asker.run(self._ask_every_s))]
             busy += [clients.create_task(writer.run(WRITE_EVERY_S)) for writer in writers]
@@ -233,7 +233,7 @@ class Storm:
 
 
 def unexcused(requests: Iterable[Request], faults: Iterable[Fault]) -> list[str]:
-    """The requests that failed though no fault stood in their way."""
+    """Return the failed requests that no fault explains."""
     spans = troubled(faults)
     return [
         f"{request}, without a reason"

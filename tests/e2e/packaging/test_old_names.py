@@ -120,7 +120,7 @@ def test_a_user_package_takes_precedence_over_an_old_package_name(
 
 
 def test_the_installed_hook_finds_old_names_last(tmp_path: Path) -> None:
-    """As in site-packages: ``podwire`` alone is there, beside the file that every start reads."""
+    """As in site-packages: only ``podwire`` is there, with the file that startup reads."""
     (tmp_path / "podwire").symlink_to(ROOT / "podwire")
     hook = (ROOT / "podwire/old_names.pth").read_text()
     program = f"""

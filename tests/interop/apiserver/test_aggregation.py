@@ -256,7 +256,7 @@ async def test_a_deleted_service_gives_its_group_back(place: Place) -> None:
 
 
 async def test_owners_outlive_the_absence_of_their_server(place: Place) -> None:
-    """The garbage collector follows the group, and judges nobody while it is not there."""
+    """The garbage collector follows the group, and deletes nothing while it is unavailable."""
     maps = "/api/v1/namespaces/default/configmaps"
 
     async def owned(name: str, owner: str, uid: str) -> None:

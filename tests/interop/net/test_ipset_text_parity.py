@@ -1,4 +1,4 @@
-"""The same words to Debian's ipset 7.17 on a real kernel and to ours: the same answers."""
+"""The same commands give the same output from ours and Debian's ipset 7.17 on a real kernel."""
 
 from __future__ import annotations
 

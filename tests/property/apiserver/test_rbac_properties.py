@@ -1,4 +1,4 @@
-"""Roles and bindings in any combination: the index finds what a look at all of them would."""
+"""Roles and bindings in any combination: the index agrees with a scan of all of them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""BFD in virtual time: sessions over a wire that loses and dies, and any octets as packets."""
+"""BFD in virtual time: sessions over a lossy or failed link, and arbitrary bytes as packets."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ PACKETS = st.builds(
 
 @dataclass
 class Pair:
-    """Two sessions and the wire between them; ``loses`` says whether a packet is lost."""
+    """Two sessions and the link between them; ``loses`` decides whether a packet is lost."""
 
     ours: BfdSession
     theirs: BfdSession
@@ -212,7 +212,7 @@ def test_any_bytes_parse_as_a_packet_or_are_rejected(data: bytes) -> None:
 
 
 def test_the_octets_of_a_first_packet() -> None:
-    # The first packet of a session of 100 ms and 3: Down, nobody known yet.
+    # The first packet of a session with 100 ms and multiplier 3: Down, no remote discriminator yet.
     data = bytes.fromhex("20400318 5a0c1f6b 00000000 000f4240 000186a0 00000000".replace(" ", ""))
     packet = BfdPacket.parse(data)
     assert packet.state is BfdState.DOWN

@@ -1,4 +1,4 @@
-"""Whatever happens to speakers and their connections, in the end everybody knows everything."""
+"""After any faults of speakers and their connections, all speakers converge on all routes."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ class Cluster:
         make = calico_bgp if self.graceful else bgp
         found = []
         for other in NAMES:
-            # With a reflector only the first speaks with everybody.
+            # With a reflector, only the first speaker peers with all others.
             if other == name or (self.reflector and NAMES[0] not in (name, other)):
                 continue
             if (name, other) in self.unwanted:

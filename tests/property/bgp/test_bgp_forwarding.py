@@ -1,4 +1,4 @@
-"""Whatever happened, no packet goes in circles: every route leads to who announces the network."""
+"""No history causes a forwarding loop: every route leads to the origin of its network."""
 
 from __future__ import annotations
 

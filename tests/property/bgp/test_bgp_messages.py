@@ -1,4 +1,4 @@
-"""Any octets get an answer, never an exception; whatever we encode we can read."""
+"""No input causes an unexpected exception, and every encoded message can be parsed."""
 
 from __future__ import annotations
 

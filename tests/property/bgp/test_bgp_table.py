@@ -1,4 +1,4 @@
-"""The table's counts beside a walk of the table, after any changes."""
+"""The table's counters agree with a walk of the table, after any changes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""bird.ctl's parser: any line is understood or refused, never an exception of another kind."""
+"""bird.ctl's parser: any line is parsed or rejected, and raises no other kind of exception."""
 
 from __future__ import annotations
 

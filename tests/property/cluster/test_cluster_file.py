@@ -1,4 +1,4 @@
-"""Any text is a cluster or refused in words: the user's file, other tools' files, our records."""
+"""Any text loads as a cluster or is rejected: the user's file, other tools' files, our records."""
 
 from __future__ import annotations
 

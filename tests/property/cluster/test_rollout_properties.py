@@ -1,4 +1,4 @@
-"""Rollouts stay within their bounds and end, whatever happens to the pods."""
+"""Rollouts stay within their bounds and finish, whatever happens to the pods."""
 
 from __future__ import annotations
 

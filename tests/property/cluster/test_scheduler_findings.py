@@ -1,4 +1,4 @@
-"""What equal pods found on a node is what each would find itself, whatever happens meanwhile."""
+"""Scheduling results cached for equal pods match fresh ones, whatever changes in between."""
 
 from __future__ import annotations
 
@@ -108,7 +108,7 @@ def test_a_remembered_answer_is_the_computed_one(seed: int) -> None:
                 for one in twins.both:
                     one.remove_pod(uid)
             case 5 | 6 if placed:
-                # Bound, and perhaps changed meanwhile.
+                # Bound, and possibly changed in between.
                 wanted, where = placed[rng.choice([*placed])]
                 bound = {**wanted, "spec": {**wanted["spec"], "nodeName": where}}
                 if rng.random() < 0.3:

@@ -1,4 +1,4 @@
-"""The gateway's JSON: any message goes through it, any bytes end in Go's words."""
+"""The gateway's JSON: any message round-trips, and any bytes parse or give Go's error message."""
 
 from __future__ import annotations
 

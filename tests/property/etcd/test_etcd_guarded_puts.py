@@ -1,4 +1,4 @@
-"""The short ways of the usual write: its request, and the engine's answer."""
+"""The fast paths of the usual write: its request, and the engine's response."""
 
 from __future__ import annotations
 

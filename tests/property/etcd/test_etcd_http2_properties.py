@@ -1,4 +1,4 @@
-"""HTTP/2 and HPACK: what one end sends the other receives; garbage is only a protocol error."""
+"""HTTP/2 and HPACK: what one side sends the other receives; garbage is only a protocol error."""
 
 from __future__ import annotations
 

@@ -210,7 +210,7 @@ def test_one_change_is_recorded_like_many(
 
 
 class Collector:
-    """A sink that is writable when told."""
+    """A sink whose writability the test controls."""
 
     def __init__(self) -> None:
         self.open = True

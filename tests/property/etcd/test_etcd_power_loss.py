@@ -1,7 +1,7 @@
-"""The power fails at any write: what was acknowledged is found again, and nothing refuses to start.
+"""Power fails at any write: acknowledged data is recovered, and the server always starts.
 
-A disk that keeps only what was synced, and of the rest whatever it likes: each write whole, in part
-or not at all, names in the order they were given up to some point.
+The simulated disk keeps all synced data and an arbitrary part of the rest: each write entirely,
+partly or not at all, and directory changes in their order up to some point.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ class File:
     def after_crash(self, rng: random.Random) -> bytes:
         data = bytearray(self.durable)
         for at, piece in self.pending:
-            # A sector is written or not; which ones nobody knows.
+            # Each sector is written or not, unpredictably.
             fate = rng.choice(("lost", "whole", "torn"))
             for start in range(0, len(piece), SECTOR):
                 if fate == "lost" or (fate == "torn" and rng.random() < 0.5):
@@ -56,7 +56,7 @@ class File:
 
 
 class Disk:
-    """Stands in for ``os`` in the storage module; writes through to a real directory."""
+    """Replaces ``os`` in the storage module; writes through to a real directory."""
 
     def __init__(self, budget: int) -> None:
         self._budget = budget

@@ -64,7 +64,7 @@ def test_log_and_snapshot_give_the_same_store(
     restored = Engine(1, 2)
     restored.restore(list(engine.snapshot(7)), "snapshot")
     assert picture(restored.enable_v2().store) == picture(engine.enable_v2().store)
-    # They also go on alike.
+    # They also behave the same from here on.
     assert apply_all(engine, more) == apply_all(restored, more)
     assert picture(restored.enable_v2().store) == picture(engine.enable_v2().store)
 
@@ -115,7 +115,7 @@ def test_any_request_is_parsed_or_rejected(method: str, path: bytes, fields: lis
 
 
 def test_record_kinds_of_the_store_come_last() -> None:
-    """Snapshots tell the v2 store's records from the rest by their numbers."""
+    """Snapshots distinguish the v2 store's records from the rest by their numbers."""
     assert {kind.name for kind in wal.Kind if kind >= wal.Kind.V2_OPERATION} == {
         "V2_OPERATION", "V2_HEAD", "V2_NODES", "V2_EVENTS"
     }  # fmt: skip

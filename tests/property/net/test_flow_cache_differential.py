@@ -145,7 +145,7 @@ def flows(draw, version: int) -> list[bytes]:
     size = draw(st.sampled_from([0, 1, 37, 64, 1400 if version == 4 else 1380]))
     count = draw(st.integers(1, 6))
     ttl = draw(st.sampled_from([64, 62, 2, 1]))
-    # TCP for the pod's own socket is joined, which is another test's story.
+    # TCP for the pod's own socket is coalesced, which another test covers.
     proto = draw(st.sampled_from([1, 17] if dst == address("10.2.1.2", version) else [1, 6, 17]))
     sport = draw(st.sampled_from([5000, 5001]))
     flags = draw(st.sampled_from([tcp.SYN, tcp.ACK, tcp.ACK, tcp.ACK | tcp.PSH, tcp.FIN | tcp.ACK]))

@@ -1,4 +1,4 @@
-"""TCP's super-segments that pass whole between nodes change nothing but speed."""
+"""Passing GSO packets between nodes without segmenting them changes nothing but speed."""
 
 from __future__ import annotations
 

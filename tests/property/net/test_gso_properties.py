@@ -1,4 +1,4 @@
-"""Cutting and joining TCP segments: every piece is a valid packet, together they are the whole."""
+"""Segmenting and coalescing TCP: every segment is valid, and together they equal the original."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Whatever arrives, the kernel answers, drops and counts; it never raises."""
+"""Whatever arrives, the kernel replies, drops and counts; it never raises."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A changed table is the same as one made anew: what it accepts, its texts, where packets go."""
+"""An incrementally changed table equals a rebuilt one: accepted rules, text and verdicts."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ commands = st.one_of(
 
 
 class Steps:
-    """A trace that keeps what it is told."""
+    """A trace that records its steps."""
 
     def __init__(self) -> None:
         self.seen: list[str] = []

@@ -1,4 +1,4 @@
-"""Frames between emulated and real Linux: what one side leaves to the other is done."""
+"""Frames between emulated and real Linux: offloaded checksums and segmentation are completed."""
 
 from __future__ import annotations
 

@@ -64,7 +64,7 @@ class World:
 
     def __post_init__(self) -> None:
         self.rng = random.Random(self.seed)
-        iss_a, iss_b = self.rng.getrandbits(32), 0xFFFFFF00  # the second wraps at once
+        iss_a, iss_b = self.rng.getrandbits(32), 0xFFFFFF00  # the second wraps immediately
         self.a = TcpConnection(A, B, iss=iss_a, mss=self.mss)
         self.b = TcpConnection(B, A, iss=iss_b, mss=self.mss)
         self.wire: list[tuple[float, int, str, Segment]] = []
@@ -133,10 +133,10 @@ class World:
         return self.a.state is State.ESTABLISHED and self.b.state is State.ESTABLISHED
 
     def shake_hands(self) -> bool:
-        """Wait for the end of the handshake; False if an end gave up.
+        """Wait for the handshake to finish; return False if either side gave up.
 
-        A server does so if no ACK arrives within a minute.  As on Linux it says nothing then, and
-        the client may think that it is connected.
+        A server gives up if no ACK arrives within a minute.  As on Linux, it sends nothing then,
+        and the client may consider itself connected.
         """
         self.until(
             lambda: (
@@ -203,7 +203,7 @@ def test_a_server_that_gives_up_a_handshake_resets_the_clients_first_write() -> 
     world = World(link, seed=884152, mss=100, sack=False)
     assert not world.shake_hands()
     assert world.b.error == errno.ETIMEDOUT
-    # Nobody tells the client, however long it waits: it has no timer.
+    # The client is never notified, however long it waits: it has no timer.
     assert world.a.state is State.ESTABLISHED
     assert not world.step()
     world.a.send(b"x")

@@ -1,4 +1,4 @@
-"""Whatever somebody writes into the datastore costs only itself: felix and confd go on."""
+"""An invalid resource in the datastore affects only itself: felix and confd keep working."""
 
 from __future__ import annotations
 

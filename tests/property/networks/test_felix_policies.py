@@ -1,7 +1,7 @@
-"""Policies as packets meet them, against a plain reading of the policy language.
+"""Policies applied to packets, compared with a direct reading of the policy language.
 
-Random policies are written as the datastore holds them, read, computed and put into an emulated
-kernel; random packets then cross it.  The judge knows neither chains nor sets nor marks: it reads
+Random policies are written in their datastore form, read, computed and installed in an emulated
+kernel; random packets then cross it.  The oracle knows nothing of chains, sets or marks: it reads
 the resources themselves.
 """
 
@@ -40,9 +40,9 @@ def world() -> World:
     return WORLD[0]
 
 
-# The judge -----------------------------------------------------------------------------------
+# The oracle ----------------------------------------------------------------------------------
 
-# A selector's text and what it means, said twice.
+# Each selector's text, and an independent implementation of its meaning.
 SELECTORS: dict[str, Callable[[dict[str, str]], bool]] = {
     "all()": lambda labels: True,
     "app == 'web'": lambda labels: labels.get("app") == "web",
@@ -126,7 +126,7 @@ def fits(rule: Object, src: str, dst: str, proto: str, number: int, namespace: s
 def side_allows(
     policies: list[Object], end: str, direction: str, flow: tuple[str, str, str, int]
 ) -> bool:
-    """What one end's policies of one direction say."""
+    """Return the verdict of one endpoint's policies for one direction."""
     home = PODS[end][0]
     chosen = []
     for policy in policies:
@@ -202,7 +202,7 @@ def rules(draw) -> Object:
     if proto == "ICMP" and draw(st.booleans()):
         rule["icmp"] = {"type": draw(st.sampled_from([8, 0]))}
     if draw(st.booleans()):
-        # Lists at both ends, which one iptables rule cannot hold.
+        # Lists for both source and destination, which do not fit into one iptables rule.
         rule["source"] = {"nets": draw(lists_of_nets)}
         rule["destination"] = {"nets": draw(lists_of_nets)}
         if proto in ("TCP", "UDP"):

@@ -1,4 +1,4 @@
-"""gob comes back as it was; any other octets raise the one error."""
+"""gob values round-trip; any other bytes raise only the decoder's error."""
 
 from __future__ import annotations
 

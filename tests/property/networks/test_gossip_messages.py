@@ -1,4 +1,4 @@
-"""memberlist's messages come back as they were; any other octets raise the one error."""
+"""memberlist's messages round-trip; any other bytes raise only the parser's error."""
 
 from __future__ import annotations
 

@@ -101,7 +101,7 @@ def test_the_directory_is_what_the_real_plugin_keeps(tmp_path: Path) -> None:
 
 
 def blocked_on(inode: int) -> bool:
-    """True if somebody waits for a lock of this file (proc_locks(5): ``->`` marks a waiter)."""
+    """Return True if a lock of this file has a waiter (marked ``->``; see proc_locks(5))."""
     lines = Path("/proc/locks").read_text().splitlines()
     return any(" -> " in line and f":{inode} " in line for line in lines)
 

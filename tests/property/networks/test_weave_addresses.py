@@ -1,4 +1,4 @@
-"""No address is given twice, whatever happens to messages, links and nodes; all rings end equal."""
+"""No address is assigned twice under any faults of messages, links and nodes; rings converge."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ def test_no_address_is_given_twice_and_rings_become_equal(seed: int, votes: bool
     mesh.part([])
     mesh.run()
     nodes = [node.allocator for node in mesh.nodes.values()]
-    # Somebody wants an address, so there will be a ring.
+    # An address is requested, so a ring will be created.
     for _ in range(8):
         nodes[0].retry()
         mesh.nodes[1].allocate("last")

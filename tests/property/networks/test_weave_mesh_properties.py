@@ -1,4 +1,4 @@
-"""Topologies end the same in whatever order records arrive; any other octets raise one error."""
+"""Topologies converge in any order of records; any other bytes raise only the parser's error."""
 
 from __future__ import annotations
 

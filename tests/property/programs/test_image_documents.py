@@ -1,4 +1,4 @@
-"""Whatever stands in the documents of images and registries: they are read or refused."""
+"""Image and registry documents with any content are parsed or rejected."""
 
 from __future__ import annotations
 

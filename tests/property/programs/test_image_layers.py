@@ -1,4 +1,4 @@
-"""Layers with any names and links are unpacked into their folder, or refused."""
+"""Layers with any names and links are unpacked inside their directory, or rejected."""
 
 from __future__ import annotations
 

@@ -101,7 +101,7 @@ spec: {podSelector: {matchLabels: {app: web}}, ingress: [{ports: [{port: 80}]}]}
 
 @pytest.fixture
 def refused(monkeypatch: pytest.MonkeyPatch) -> list[str]:
-    """What users were refused."""
+    """Collect the requests that were denied."""
     found: list[str] = []
     make = gate.forbidden_error
 

@@ -30,7 +30,7 @@ FIREWALL = (
 
 
 class Node:
-    """A speaker on a kernel of its own; node 1 waits for node 2, which connects."""
+    """A speaker on a dedicated kernel; node 1 listens and node 2 connects."""
 
     def __init__(
         self, world: World, segment: Segment, number: int, starts_after_s: float = 0.0

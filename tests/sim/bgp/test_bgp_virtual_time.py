@@ -1,4 +1,4 @@
-"""The whole daemon, shell and all, on simulated machines: crashes, partitions, a day of peace."""
+"""The whole daemon, including I/O, on simulated machines: crashes, partitions, an idle day."""
 
 from __future__ import annotations
 

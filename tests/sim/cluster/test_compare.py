@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 PACE = Pace(change_s=20, death_s=250, break_s=70, idle_s=20, look_s=0.05, watch_s=20)
 
 
-# The same story on processes is played by tests/e2e.
+# tests/e2e runs the same scenario on processes.
 
 
 def play(name: str) -> Values:
@@ -46,7 +46,7 @@ def test_gossip_notices_a_dead_node_before_weave_and_weave_before_bgp(
     silent = {name: max(found["poweroff"]) for name, found in values.items()}
     assert silent["gossip"] < 12 < silent["weave"] < 65 < silent["calico"] < 245
     assert silent["flannel"] == math.inf
-    # A mesh of connections notices at once that they are reset.
+    # A mesh of connections detects their reset immediately.
     crashed = {name: max(found["crash"]) for name, found in values.items()}
     assert crashed["weave"] < crashed["gossip"] < crashed["calico"]
 

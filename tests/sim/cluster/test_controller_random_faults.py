@@ -1,4 +1,4 @@
-"""Random changes, evictions and crashes: what controllers must never do, and what must be left."""
+"""Random changes, evictions and crashes: the controllers' invariants and the final state."""
 
 from __future__ import annotations
 

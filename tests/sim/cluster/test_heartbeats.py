@@ -1,4 +1,4 @@
-"""Heartbeats on a connection of their own are judged and stored as any other patch."""
+"""Heartbeats on a dedicated connection are authorized and stored like any other patch."""
 
 from __future__ import annotations
 
@@ -87,7 +87,7 @@ def test_an_idle_node_makes_no_request_and_its_lease_stays_fresh(
             times.add((await spec_of(admin, own))["renewTime"])
         assert len(times) == 6
         assert not patched
-        # Its connection ends, and it makes the Lease anew.
+        # Its connection closes, and it recreates the Lease.
         await admin.delete(LEASES, NAMESPACE, own)
         await asyncio.sleep(11)
         assert (await spec_of(admin, own))["holderIdentity"] == own

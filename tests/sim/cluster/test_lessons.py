@@ -24,7 +24,7 @@ FAULT_MINUTES = (max(policy.RESYNC_S, tunnel.RESYNC_S) + 30) / 60
 # No resync sets a router's interface up or edits a DaemonSet, and these clusters cost more to run.
 SHORT_MINUTES = {"uplink": 0.25, "interface": 0.25, "ipv6": 0.25}
 
-# What both ``trace`` and ``diagnose`` must say of each lesson's fault.
+# What both ``trace`` and ``diagnose`` must report for each lesson's fault.
 CAUSES = {
     "overlay": "firewall drops flannel's VXLAN",
     "services": "Service web",

@@ -1,4 +1,4 @@
-"""A start goes on while nodes still come, and says what it waits for."""
+"""Startup continues while nodes still become ready, and reports what it waits for."""
 
 from __future__ import annotations
 

@@ -33,7 +33,7 @@ def in_virtual_time(program: Callable[[], Awaitable[list[str]]]) -> list[str]:
 
 
 class Recorder(asyncio.Protocol):
-    """Writes down what a protocol is told, chunks of data joined."""
+    """Records the callbacks of a protocol, joining consecutive chunks of data."""
 
     def __init__(self, name: str, seen: dict[str, list[str]]) -> None:
         self.seen = seen.setdefault(name, [])

@@ -1,4 +1,4 @@
-"""A node that crashed gives its pods their addresses again, and others reach them at once."""
+"""A crashed node gives its pods their old addresses, and they are reachable immediately."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The virtual-time loop and its network behave as asyncio on Linux does, only at once."""
+"""The virtual-time loop and its network behave like asyncio on Linux, but without waiting."""
 
 from __future__ import annotations
 

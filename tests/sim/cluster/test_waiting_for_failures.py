@@ -1,4 +1,4 @@
-"""``Cluster.wait`` ends as soon as its condition is out of reach."""
+"""``Cluster.wait`` fails as soon as its condition can no longer be met."""
 
 from __future__ import annotations
 

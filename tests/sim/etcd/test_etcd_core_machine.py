@@ -1,4 +1,4 @@
-"""Random lives of the whole etcd core on a clock of its own; hypothesis shrinks what fails.
+"""Random histories of the whole etcd core on a simulated clock; Hypothesis shrinks failures.
 
 No loop, no sockets: engine, leases and watch hub as the server drives them, against a model that
 remembers every event.  Days pass in no time; readers stop reading and come back; compactions race
@@ -219,7 +219,8 @@ class EtcdLife(RuleBasedStateMachine):
             assert said[-1].compact_revision > last
             assert told == due[: len(told)]
         elif wanted.start <= self.compacted:
-            # Of what was compacted before it was read, only what survived is told.
+            # Of the events that were compacted before they were read, only surviving ones are
+            # delivered.
             assert [e for e in told if e.revision > self.compacted] == [
                 e for e in due if e.revision > self.compacted
             ][: sum(e.revision > self.compacted for e in told)]

@@ -1,4 +1,4 @@
-"""etcd's server and client in virtual time: days of leases, partitions and crashes at once."""
+"""etcd's server and client in virtual time: days of leases, partitions and crashes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the map says of faults that are partial, half repaired, or temporarily out of sight."""
+"""How the map shows faults that are partial, half repaired, or temporarily unobservable."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Writes of a kubelet that go together are answered as if each had come alone."""
+"""A kubelet's batched writes get the same responses as separate requests."""
 
 from __future__ import annotations
 

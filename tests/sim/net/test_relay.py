@@ -1,4 +1,4 @@
-"""A relay lasts as long as both ends are there."""
+"""A relay lasts as long as both sides exist."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ class RelayedPods(BridgedPods):
         return client, server
 
     async def ask(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-        """Both ends of the answer, when the server has a whole question."""
+        """Send a complete request, and return both sides of the response stream."""
         (answer, question), (heard, reply) = await self.join()
         question.write(b"question")
         question.write_eof()

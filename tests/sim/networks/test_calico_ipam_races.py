@@ -1,6 +1,6 @@
-"""IPAM under races in virtual time: hosts that claim, release, die and return at once.
+"""IPAM under races in virtual time: hosts claim, release, die and return concurrently.
 
-Every datastore operation of a host takes a random moment, so others come in between everywhere.
+Every datastore operation takes a random time, so other hosts can interleave anywhere.
 """
 
 from __future__ import annotations
@@ -78,7 +78,7 @@ def put_resource(store: MemoryDatastore, resource: dict[str, Any]) -> None:
 
 
 async def assert_consistent(store: Datastore) -> list[AllocationBlock]:
-    """Claims, blocks and handles tell one story; return the blocks."""
+    """Check that claims, blocks and handles are consistent, and return the blocks."""
     found = (await store.read(Query(IPAM_PREFIX, prefix=True))).results[0]
     blocks = {
         cidr: AllocationBlock.from_value(kvp.value)
@@ -130,7 +130,7 @@ def test_many_hosts_claim_one_pool(seed: int) -> None:
                 group.create_task(take(host))
         assert len(got) == len(set(got)) == 64
         blocks = await assert_consistent(store)
-        # As many blocks as hosts: everybody has exactly one.
+        # As many blocks as hosts: each host has exactly one.
         assert sorted(block.host for block in blocks) == sorted(hosts)
 
     simulate(main, seed=seed)
@@ -272,7 +272,7 @@ def test_two_hosts_that_reclaim_one_empty_block_do_not_share_it(seed: int) -> No
 
 
 class Kubernetes:
-    """What Kubernetes says of nodes; its pods are those with an endpoint."""
+    """A fake of Kubernetes' view of nodes; its pods are those with an endpoint."""
 
     def __init__(self, nodes: list[str]) -> None:
         self.names = set(nodes)

@@ -1,4 +1,4 @@
-"""Any sequence of faults: in the end every node has a subnet of its own and all routes."""
+"""After any sequence of faults, every node eventually has a distinct subnet and all routes."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ faults = st.lists(
 
 
 class Node:
-    """A machine whose supervisor starts flannel again a second after it ended."""
+    """A machine whose supervisor restarts flannel one second after it exits."""
 
     def __init__(self, world: World, folder: Path, number: int) -> None:
         self.world = world

@@ -55,7 +55,7 @@ class Cluster:
         self.etcd.spawn(run_etcd(config, env), name="server")
 
     async def ask(self, question: Callable[[EtcdClient], Awaitable[Any]]) -> Any:
-        """Ask etcd from a machine of its own."""
+        """Call etcd from a separate machine."""
 
         async def client() -> Any:
             async with EtcdClient([f"{ETCD}:2379"], rng=self.world.rng("admin")) as etcd:
@@ -129,7 +129,7 @@ class Node:
 
 
 async def cluster_of(world: World, folder: Path, nodes: int, **options: Any) -> Cluster:
-    """A running cluster in which everybody knows everybody."""
+    """Start a cluster and wait until all nodes know each other."""
     cluster = Cluster(world, folder)
     cluster.start_etcd()
     await cluster.write_config()
@@ -331,7 +331,7 @@ def test_a_partitioned_node_whose_lease_expired_learns_it_and_starts_over(
         await asyncio.sleep(1.2 * DAY_S)
         assert subnet not in await cluster.leases()
         assert lost.ready
-        # Somebody else takes the subnet meanwhile; the lost node must not take it back.
+        # Another node takes the subnet during the outage; the lost node must not take it back.
         taken = b'{"PublicIP":"172.17.4.99","BackendType":"vxlan"}'
         await cluster.ask(lambda etcd: etcd.put(SUBNETS + subnet.encode(), taken))
         world.fabric.heal()
@@ -401,7 +401,7 @@ def test_a_lease_turned_into_a_reservation_is_kept_without_renewals(tmp_path: Pa
 
 
 async def eventful(world: World, folder: Path) -> str:
-    """A world with everything in it: its digest tells if two runs are the same."""
+    """Run a scenario with every kind of event; its digest shows whether two runs are equal."""
     world.fabric.default = LinkQuality(latency_s=0.001, jitter_s=0.002)
     cluster = await cluster_of(world, folder, 3)
     await cluster.nodes["w2"].host.crash()

@@ -1,4 +1,4 @@
-"""A hundred members on a host that has little processor time for them."""
+"""A hundred members on a host that has little CPU time for them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""SWIM membership in virtual time: joining, silence, cut cables, loss, goodbyes and returns."""
+"""SWIM membership in virtual time: joins, silence, link faults, loss, leaves and returns."""
 
 from __future__ import annotations
 
@@ -264,7 +264,7 @@ def test_two_halves_of_a_cluster_find_together_again() -> None:
     world.cut(ones, others)
     world.run(200)
     assert {r.state for r in ones[0].member.members()} == {ALIVE, DEAD}
-    # Long enough for each half to have stopped telling the other anything.
+    # Long enough for each half to have stopped gossiping to the other.
     world.heal()
     world.until(world.agree, 90)
 
@@ -309,7 +309,7 @@ def test_the_new_metadata_of_a_restarted_member_is_accepted(away_s: float) -> No
 
 @pytest.mark.parametrize("accuser", ["node-1", "node-2"])
 def test_a_member_falsely_reported_as_gone_recovers_quickly(accuser: str) -> None:
-    """An agent may remember an earlier life of the cluster, and tell it when it joins again."""
+    """An agent may remember an earlier run of the cluster, and gossip it when it rejoins."""
     world = joined(5)
     world.run(5)
     for host in (world.hosts[0], *world.hosts[2:]):
@@ -364,7 +364,7 @@ def test_an_invalid_message_is_reported_and_changes_nothing() -> None:
     assert exchange.is_done
     assert isinstance(event := member.next_event(), MessageRejected)
     assert "closed in the middle" in event.reason
-    # Nobody could refute what is said with the last number there is.
+    # A claim with the highest possible incarnation number could never be refuted.
     last = emit_message(Suspect((1 << 32) - 1, "node-0", "node-1"))
     member.receive_datagram(last, 0x0A000002, PORT, now=world.now)
     assert member.next_event() is None
@@ -489,5 +489,5 @@ def test_many_members_starting_concurrently_send_a_bounded_number_of_updates() -
     world = GossipWorld(40)
     world.until(world.agree, 2)
     world.run(6)
-    # Told as often as news of a few members it would be 46,000.
+    # With the retransmission count of a small cluster, it would be 46,000.
     assert sum(host.octets for host in world.hosts) / 40 < 30_000

@@ -1,4 +1,4 @@
-"""The gossip network in virtual time: routes follow from what nodes say about themselves."""
+"""The gossip network in virtual time: routes follow from what nodes advertise."""
 
 from __future__ import annotations
 
@@ -281,7 +281,7 @@ def test_a_collision_that_cannot_be_settled_is_named_once(tmp_path: Path) -> Non
 
 def test_a_node_keeps_its_routes_when_it_leaves_its_first_subnet(tmp_path: Path) -> None:
     async def story(world: World) -> None:
-        # Nobody can tell node-0 that node-1 has this one.
+        # node-0 cannot learn that node-1 has this subnet.
         remember(tmp_path, "node-0", "10.244.1.0/24")
         world.fabric.default = LinkQuality(loss=1.0)
         nodes = await start_nodes(world, NETWORK, tmp_path, count=3)

@@ -1,6 +1,6 @@
-"""Clusters that are cut apart and meet again: no two pods keep one address.
+"""Clusters that are partitioned and merge again: no two pods keep the same address.
 
-``--hypothesis-profile long`` tells thousands of these stories.
+``--hypothesis-profile long`` runs thousands of these scenarios.
 """
 
 from __future__ import annotations

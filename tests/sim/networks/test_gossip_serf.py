@@ -1,4 +1,4 @@
-"""serf's part of membership in virtual time: events, queries, goodbyes, coordinates."""
+"""serf's part of membership in virtual time: events, queries, leaves, coordinates."""
 
 from __future__ import annotations
 
@@ -87,7 +87,7 @@ def test_a_failed_member_that_is_given_up_has_left() -> None:
     world.hosts[0].member.receive_datagram(message, OUTSIDE, 7946, now=world.now)
     world.hosts[0].member.handle_timer(now=world.now)
     world.until(lambda: world.agree(MemberState.LEFT, host), 3)
-    # Who is given up although it lives says so.
+    # A live member that is reported as leaving refutes it.
     message = emit_message(User(emit_serf(Leave(200, "node-1"))))
     world.hosts[1].member.receive_datagram(message, OUTSIDE, 7946, now=world.now)
     world.run(60)

@@ -1,4 +1,4 @@
-"""A pod network without etcd in virtual time: nodes find each other, and say what is wrong."""
+"""A pod network without etcd in virtual time: nodes find each other and report problems."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Address allocation over the mesh in virtual time: a parted cluster goes on, and heals."""
+"""Address allocation over the mesh in virtual time: a partitioned cluster works, and heals."""
 
 from __future__ import annotations
 
@@ -86,7 +86,7 @@ def test_both_halves_of_a_partitioned_cluster_keep_working_and_heal(seed: int) -
     halves = world.machines[:2], world.machines[2:]
     world.cut(*halves)
     before = [sum(map(cluster.count, half)) for half in halves]
-    # At first the connections are still there, then each half is a mesh of its own.
+    # At first the connections still exist; later each half is a separate mesh.
     cluster.live(90)
     after = [sum(map(cluster.count, half)) for half in halves]
     assert all(now > then for now, then in zip(after, before, strict=True))
@@ -96,7 +96,7 @@ def test_both_halves_of_a_partitioned_cluster_keep_working_and_heal(seed: int) -
     for _ in range(8):
         cluster.retry()
         cluster.check()
-    # Gossip of every 30 s has told everybody how much is free.
+    # The gossip every 30 s has spread the free counts to all peers.
     world.run(60)
     rings = [allocator.ring.entries for allocator in cluster.allocators.values()]
     assert rings == rings[:1] * 5

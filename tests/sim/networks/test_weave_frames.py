@@ -49,7 +49,7 @@ class Node:
         root.link_set("weave", up=True)
         root.addr_add("weave", parse_ip(self.pod_ip), PODS.length)
         self.network = StackNetwork(root, world.loop)
-        # Real addresses as peers tell them, which nothing here can reach.
+        # The real addresses that peers advertise, which are unreachable here.
         nodes = [(f"127.9.0.{each}", self.address(each)) for each in range(1, 10)]
         addresses = NodeAddresses(f"127.9.0.{number}", nodes)
         self.mesh = Mesh(

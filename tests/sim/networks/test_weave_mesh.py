@@ -1,4 +1,4 @@
-"""Peers of a mesh in virtual time: they find each other, relay, part and meet again."""
+"""Peers of a mesh in virtual time: discovery, relaying, partitions and merges."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from podwire.agents.weave.core.channel import ChannelSender
     from tests.support.networks.weave_peers import Machine
 
-# Nobody connects to anybody who was not configured.
+# Peers connect only to configured addresses.
 LONELY = MeshSettings(discovery=False)
 FRAME = b"\xff" * 6 + bytes.fromhex("0200000001010806") + b"who has"
 
@@ -186,7 +186,7 @@ def test_a_parted_mesh_heals(seed: int) -> None:
     left, right = world.machines[:2], world.machines[2:]
     world.cut(left, right)
     world.until(lambda: world.is_complete(left) and world.is_complete(right), 125)
-    # A peer that leaves meanwhile, and one that comes back as another.
+    # One peer leaves during the partition, and one returns with a new identity.
     world.power_off(right[0])
     world.restart(right[1])
     world.join(right[1], right[2])
@@ -216,7 +216,7 @@ def test_frames_go_round_a_broken_link() -> None:
 
 
 def test_a_peer_that_comes_back_supersedes_what_is_remembered_of_it() -> None:
-    # It connects at once, before the others forget it.
+    # It connects immediately, before the others forget it.
     world = full_mesh(4, is_orderly=False)
     back = world.machines[3]
     world.run(40)

@@ -1,4 +1,4 @@
-"""Nodes that are deleted: others get their addresses, and they get along when they return."""
+"""Deleted nodes: others take over their addresses, and their return causes no conflict."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ def test_a_deleted_node_comes_back(tmp_path: Path, returns_early: bool) -> None:
             assert f"{lost.ip}/12" in await addresses([one])
         three.start()
         await world.until(lambda: three.is_ready, within_s=20)
-        # The pods that it had have ended.
+        # Its former pods have terminated.
         await three.network.plugin.collect([])
         here, there = await three.add_pod(), await one.add_pod()
         await asyncio.sleep(60)

@@ -66,8 +66,8 @@ async def test_workers_help_until_rng_is_busy(podwire_cluster: podwire.Cluster) 
             first, last = found
             return (int(last["hashes"]) - int(first["hashes"])) / (last["now"] - first["now"])
 
-        # A worker that found no Service waits for 10 s.  A single one tells of three or four hashes
-        # at once.
+        # A worker that found no Service waits for 10 s.  A single worker reports three or four
+        # hashes at a time.
         assert 2.7 < await speed(11, measured_s=40) < 3.5
         await cluster.apply(workload("Deployment", "worker", "replicas: 10"))
         assert 9 < await speed(3) < 11, "one rng serves ten in a second"

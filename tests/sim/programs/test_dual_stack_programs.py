@@ -104,7 +104,7 @@ async def test_servers_clients_and_names(podwire_cluster: Cluster) -> None:
         await run("go", f"/agnhost connect [{vip6}]:80 && /agnhost connect [{ipv6}]:1") == "REFUSED"
     )
 
-    # nginx listens only where its configuration says.
+    # nginx listens only on the configured addresses.
     config = PROXY.replace("IPV6", ipv6)
     await run("glibc", f"echo '{config}' > /proxy.conf; nginx -c /proxy.conf > /dev/null 2>&1")
     proxy4, proxy6 = (await run("glibc", "hostname -I")).split()

@@ -113,7 +113,7 @@ async def test_an_ingress_leads_to_services(
         await cluster.apply(ingress("b", ("/", "Prefix", "shop"), tls="b"))
         path = ("/v1(/|$)(.*)", "ImplementationSpecific", "api")
         await cluster.apply(ingress("c", path, rewrite_target="/$2"))
-        # nginx refuses this one: there is no such variable.
+        # nginx rejects this one: there is no such variable.
         await cluster.apply(ingress("d", path, rewrite_target="/$nothing"))
         await cluster.apply(ingress("e", ("/", "Prefix", "missing")))
         for name in "abc":
@@ -142,7 +142,7 @@ async def test_an_ingress_leads_to_services(
         await certified(cluster, ip, "f.test", "ingress.local")
         assert await ask(http, "f", f"{secure}/x") == (200, "api /x https f.test")
 
-        # The API server is away when it is to be told where the next one is served.
+        # The API server is unreachable when the next Ingress's status is to be updated.
         update, failures = RestClient.update, [ApiUnreachableError("away", sent=False)]
 
         async def fail_once(client: RestClient, resource: Any, *args: Any, **options: Any) -> Any:

@@ -1,4 +1,4 @@
-"""Clients of an API server that others judge, and webhooks that do."""
+"""Clients of an API server with admission control, and admission webhooks."""
 
 from __future__ import annotations
 

@@ -213,7 +213,7 @@ def make_pki(folder: Path) -> Pki:
 
 
 def _kubectls() -> dict[str, str]:
-    """Stock kubectls on this machine: the one on PATH and those of other versions beside it."""
+    """Find the host's stock kubectls: the one on PATH, and other installed versions."""
     found: dict[str, str] = {}
     bundled = Path(sys.executable).parent / "kubectl"
     if bundled.exists():
@@ -279,7 +279,7 @@ class World:
         }
 
     async def spawn(self, *args: str) -> asyncio.subprocess.Process:
-        """Start kubectl with a home of its own."""
+        """Start kubectl with a separate home directory."""
         environment = {
             "HOME": str(self.folder),
             "PATH": os.environ["PATH"],
@@ -317,7 +317,7 @@ class World:
 
 
 def free_port() -> int:
-    """A port nobody listens on just now."""
+    """Return a port that is currently unused."""
     with socket.socket() as probe:
         probe.bind(("127.0.0.1", 0))
         return int(probe.getsockname()[1])
@@ -392,7 +392,7 @@ async def api_server(
     ip_family: str = "ipv4",
     **settings: Any,
 ) -> AsyncIterator[World]:
-    """Run an API server until the block ends; ``settings`` are further fields of its config."""
+    """Run an API server during the block; ``settings`` are further fields of its config."""
     pki = make_pki(folder)
     store = store or MemoryStore()
     port = free_port()

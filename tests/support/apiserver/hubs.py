@@ -38,7 +38,7 @@ def registry() -> Registry:
 async def api_hub(
     server: KubeConfig, socket: Path, cert: str, key: str, port: int = 0
 ) -> AsyncIterator[ApiHubConfig]:
-    """Run a hub on 127.0.0.1 until the block ends."""
+    """Run a hub on 127.0.0.1 for the duration of the block."""
     address = ("127.0.0.1", port or free_port())
     config = ApiHubConfig(server, address, str(socket), cert, key, registry())
     ready = asyncio.Event()

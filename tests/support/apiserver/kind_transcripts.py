@@ -1,6 +1,6 @@
-"""Transcripts: what the API server makes of objects of each kind.
+"""Transcripts: how the API server handles objects of each kind.
 
-A transcript is a text file.  A line that begins with ``$`` is a request, below it is its answer::
+A transcript is a text file.  A line that begins with ``$`` is a request, followed by its response::
 
     $ create apps/v1 replicasets
     > metadata: {name: web}
@@ -19,11 +19,11 @@ A transcript is a text file.  A line that begins with ``$`` is a request, below 
 ``create`` sends the manifest below it, and the others are about that object: ``with`` would create
 one that differs, ``change`` would replace it (both are dry runs), ``status`` replaces its status,
 ``get`` shows its table, ``delete`` deletes it.  A value is YAML; without one (``spec.replicas=``)
-the field is left out.  Answers tell what the server added (``+``), removed (``-``) and changed
-(``~``) of what it was sent, or what it refused (``!``); those of ``with`` tell how the new object
+the field is left out.  Responses show what the server added (``+``), removed (``-``) and changed
+(``~``) in the request, or why it rejected it (``!``); those of ``with`` show how the new object
 differs from the first.  ``discover GROUP/VERSION`` lists kinds.
 
-``python -m tests.support.apiserver.kind_transcripts FILE…`` writes the answers anew.
+``python -m tests.support.apiserver.kind_transcripts FILE…`` regenerates the responses.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ if TYPE_CHECKING:
 Obj = dict[str, Any]
 EPOCH_S: Final = 1_700_000_000.0
 TABLE: Final = "application/json;as=Table;v=v1;g=meta.k8s.io,application/json"
-# What differs from one object to the next, or says nothing.
+# Fields that differ between objects, or carry no information.
 _IDENTITY: Final = (
     "uid", "resourceVersion", "creationTimestamp", "managedFields", "name", "namespace",
 )  # fmt: skip

@@ -1,8 +1,8 @@
-"""An in-memory API server for tests of agents: real HTTP on loopback, no rules of its own.
+"""An in-memory API server for tests of agents: real HTTP on loopback, without admission rules.
 
-It stores what it is told, counts revisions, serves lists, watches, status, bindings and deletion
-with grace; it validates and defaults nothing.  Faults are verbs: ``cut_watches``, ``compact``,
-``fail_next``, ``stop`` and ``start`` on the same port.
+It stores what it receives, counts revisions, and serves lists, watches, status, bindings and
+graceful deletion; it validates and defaults nothing.  Faults are methods: ``cut_watches``,
+``compact``, ``fail_next``, ``stop`` and ``start`` on the same port.
 """
 
 from __future__ import annotations
@@ -64,11 +64,11 @@ class FakeApi:
         self._revision = 100
         self._compacted = 0
         self._failures: list[web.Response] = []
-        # collection -> how many creations more are refused, and how
+        # collection -> the number of creations still to reject, and the response
         self._refusals: dict[str, tuple[int, web.Response]] = {}
         # The collection of each watch, and what wakes it.
         self._watchers: dict[int, tuple[str, asyncio.Event]] = {}
-        # The last revision that watches of a collection are told of.
+        # The last revision that is sent to the watches of a collection.
         self._held: dict[str, int] = {}
         self._cut: dict[int, web.Request] = {}
         self._runner: web.AppRunner | None = None
@@ -113,7 +113,7 @@ class FakeApi:
                 request.transport.abort()
 
     def hold_watches(self, resource: Resource) -> None:
-        """Tell no watch of a kind what changes from now on."""
+        """Withhold further changes of a kind from its watches."""
         self._held[_collection(resource)] = self._revision
 
     def compact(self) -> None:
@@ -141,7 +141,7 @@ class FakeApi:
         return self._store(target, copy.deepcopy(obj))
 
     def remove(self, resource: Resource, namespace: str, name: str) -> None:
-        """Remove an object at once."""
+        """Remove an object immediately."""
         self._drop(_Target(_collection(resource), namespace, name, ""))
 
     # The store
@@ -336,7 +336,7 @@ class FakeApi:
 
 
 class FakeKubelet:
-    """Marks every bound pod Running and Ready with an address, and ends those being deleted."""
+    """Marks every bound pod Running and Ready with an address, and removes terminating ones."""
 
     def __init__(self, client: RestClient, clock: Clock | None = None) -> None:
         self._client = client

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 
 class Collection:
-    """The test tells it of each change."""
+    """The test supplies each change."""
 
     def __init__(self) -> None:
         self.lister = Store()

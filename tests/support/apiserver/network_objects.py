@@ -20,7 +20,7 @@ def pick(usual: list[Any], odd: list[Any]) -> Values:
 
 
 def struct(usual: dict[str, Values] | None = None, **rare: Values) -> Values:
-    """An object that seldom lacks a usual field, and has each other one now and then."""
+    """Draw an object that rarely lacks a usual field, and sometimes has each other field."""
     fields = [(key, value, 0.97) for key, value in (usual or {}).items()]
     fields += [(key, value, min(0.5, 2.5 / len(rare))) for key, value in rare.items()]
     chance = st.sampled_from(range(100))

@@ -1,4 +1,4 @@
-"""Our own BGP daemon beside the real ones of ``bgp_peers``."""
+"""Our BGP daemon, as a peer of the real ones in ``bgp_peers``."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 @contextlib.asynccontextmanager
 async def alive(daemon: BirdDaemon) -> AsyncIterator[BirdDaemon]:
-    """A daemon that runs until the block ends; what ended it earlier is raised there."""
+    """Run a daemon during the block; an error that stopped it earlier is raised on exit."""
     task = asyncio.create_task(daemon.run(), name="bird")
     try:
         yield daemon

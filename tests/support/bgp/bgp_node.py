@@ -1,4 +1,4 @@
-"""A speaker on a node's kernel, and a neighbour that tells it routes."""
+"""A speaker on a node's kernel, and a neighbour that advertises routes to it."""
 
 from __future__ import annotations
 

@@ -55,7 +55,7 @@ class Program:
         return done.stdout + done.stderr
 
     def works(self) -> bool:
-        """False if it cannot even say its version here (a missing library)."""
+        """Return False if it cannot even print its version here (a missing library)."""
         with contextlib.suppress(OSError, subprocess.SubprocessError):
             done = subprocess.run(
                 [self.path, "--version"], env=self.env, capture_output=True, timeout=WAIT_S
@@ -142,7 +142,7 @@ def exabgp() -> Program | None:
 
 
 def exabgp_settings(address: str) -> dict[str, str]:
-    """ExaBGP's environment: as whoever runs it, listening at one address, without pipes of its own.
+    """Return ExaBGP's environment: the current user, one listening address, and no pipes.
 
     ``exabgp.log.enable=false`` crashes 4.2.21.
     """
@@ -249,7 +249,7 @@ class Bird:
 
 
 async def until(condition: Callable[[], object], what: str, within_s: float = WAIT_S) -> None:
-    """Wait for a condition with a deadline; AssertionError says what did not come."""
+    """Wait for a condition; at the deadline, raise an AssertionError that names it."""
     deadline = time.monotonic() + within_s
     while not condition():
         if time.monotonic() > deadline:

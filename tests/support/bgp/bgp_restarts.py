@@ -1,4 +1,4 @@
-"""Peers with routes, for sessions that end and come back."""
+"""Peers with routes, for sessions that close and come back."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Speakers joined by imaginary wires in virtual time, and a bare peer to play by hand."""
+"""Speakers joined by simulated links in virtual time, and a bare peer that tests script."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ def bgp(name: str, neighbor: str, **changes: object) -> BgpConfig:
 def speaker_config(
     router_id: str, peers: Iterable[BgpConfig] = (), routes: Iterable[str] = (), **changes: object
 ) -> SpeakerConfig:
-    """A speaker with blackhole routes of its own."""
+    """Return the configuration of a speaker that originates blackhole routes."""
     static = StaticConfig(tuple(StaticRoute(Net.parse(text)) for text in routes))
     settings: dict[str, object] = {"static": (static,), **changes}
     return SpeakerConfig(parse_ip(router_id), tuple(peers), **settings)  # type: ignore[arg-type]
@@ -239,13 +239,13 @@ class World:
             self._deliver(end.other, reason, name)
 
     def crash(self, name: str) -> None:
-        """The process dies: its sockets are reset, nothing is said."""
+        """Kill the process: its sockets are reset, and no NOTIFICATION is sent."""
         del self.speakers[name]
         for speaker, number in [key for key in self._ends if key[0] == name]:
             self._close(speaker, number, "Connection reset by peer")
 
     def reset(self, a: str, b: str) -> None:
-        """Reset the connections between two speakers, at both ends."""
+        """Reset the connections between two speakers, on both sides."""
         for (name, number), end in list(self._ends.items()):
             if name == a and end.other is not None and end.other.speaker == b:
                 self._close(name, number, "Connection reset by peer")

@@ -1,7 +1,7 @@
 """mrtparse, the independent reader of MRT files.
 
-Importing it gives SIGPIPE its deadly default back, which would end the whole test run at the first
-write to a closed socket; here the import leaves the signal as it was.
+Importing it restores SIGPIPE's default action, which would kill the whole test run at the first
+write to a closed socket; this module leaves the signal unchanged.
 """
 
 from __future__ import annotations

@@ -32,7 +32,7 @@ PODS_A_DAY: Final = 1000
 REVISIONS_A_DAY: Final = 33_333
 # Pods that are made and deleted at the same time.
 WORKERS: Final = 32
-# One of so many pods has a Service of its own, and one of so many is made by a Deployment.
+# Every nth pod has a dedicated Service, and every nth pod is created by a Deployment.
 PODS_PER_SERVICE: Final = 5
 PODS_PER_DEPLOYMENT: Final = 10
 # Keys that are written again and again, as heartbeats and controllers do.
@@ -42,7 +42,7 @@ PODS_AN_HOUR: Final = PODS_A_DAY // 24
 MAX_TXN_OPS: Final = 128
 WRITERS: Final = 16
 USUAL_TEXT_BYTES: Final = 2000
-# For one pod; a replay runs for an hour beside other work.
+# For one pod; a replay runs for an hour, possibly on a busy host.
 WITHIN_S: Final = 300.0
 EVENTS: Final = b"/registry/events/"
 # Without a new Event for so long, there are none left.
@@ -94,9 +94,9 @@ def _phase(pod: Mapping[str, Any]) -> str:
 
 
 class Months:
-    """The life of one cluster; ``live`` goes on with it.
+    """The history of one cluster; ``live`` continues it.
 
-    Objects that are written again and again have texts of ``text_bytes``.
+    Objects that are rewritten repeatedly contain strings of ``text_bytes``.
     """
 
     def __init__(self, podwire: Podwire, text_bytes: int = USUAL_TEXT_BYTES) -> None:

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 # Queries take CPU time from the cluster, so only a few nodes are polled at a time.
 POLLED_NODES: Final = 4
 POLL_S: Final = 0.2
-# Ends by itself if its parent is killed.
+# Exits if its parent is killed.
 SPIN: Final = "import os, sys\nwhile os.getppid() == int(sys.argv[1]): sum(range(100_000))"
 
 
@@ -26,7 +26,7 @@ SPIN: Final = "import os, sys\nwhile os.getppid() == int(sys.argv[1]): sum(range
 def half_of_the_cpus_taken() -> Iterator[None]:
     """Keep half of the CPUs busy, and confine the processes started in the block to the others.
 
-    Unpinned busy loops would get almost nothing beside a hundred runnable processes.
+    Unpinned busy loops would get almost no CPU time against a hundred runnable processes.
     """
     cpus = sorted(os.sched_getaffinity(0))
     half = max(1, len(cpus) // 2)

@@ -1,4 +1,4 @@
-"""The scene in which the tests of ``trace`` and ``diagnose`` make their faults."""
+"""The cluster in which the tests of ``trace`` and ``diagnose`` inject their faults."""
 
 from __future__ import annotations
 

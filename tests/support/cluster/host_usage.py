@@ -1,4 +1,4 @@
-"""What the processes of hosts in namespaces use, by role."""
+"""The resource use of the processes of hosts in namespaces, by component."""
 
 from __future__ import annotations
 

@@ -92,7 +92,7 @@ class UserPodwire(Podwire):
 
     @contextlib.contextmanager
     def joined(self, target: str, *argv: str) -> Iterator[subprocess.Popen[str]]:
-        """A program that runs meanwhile; it is ended like a user ends it."""
+        """Run a program during the block, then stop it as a user would."""
         with self.start(self.words("join", target, "--", *argv)) as process:
             try:
                 yield process

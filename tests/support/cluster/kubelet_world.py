@@ -46,7 +46,7 @@ class FakeApi:
         self.version = 1
         self.events: list[dict[str, Any]] = []
         self.patches: list[str] = []
-        # The container states told, one after the other.
+        # The reported container states, in order.
         self.states: list[str] = []
         self.changed = asyncio.Event()
         self.watchers: list[tuple[str, asyncio.Queue[dict[str, Any] | None]]] = []
@@ -118,7 +118,7 @@ class FakeApi:
             return web.json_response({"status": "Success"})
         uid = body.get("metadata", {}).get("uid")
         if "/pods/" in path and uid != self.objects[path]["metadata"]["uid"]:
-            # A kubelet says which pod it means: another of the name may have followed.
+            # A kubelet sends the pod's UID, since another pod may have taken its name.
             status = {"kind": "Status", "code": 409, "reason": "Conflict", "message": "other uid"}
             return web.json_response(status, status=409)
         self.patches.append(request.path)

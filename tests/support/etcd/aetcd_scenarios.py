@@ -1,6 +1,6 @@
 """What aetcd sees of a server, as JSON: ``python -m tests.support.etcd.aetcd_scenarios host:port``.
 
-Runs as a process of its own: aetcd registers etcd's protobuf messages under the same names as
+Runs as a separate process: aetcd registers etcd's protobuf messages under the same names as
 Podwire, which a process can do only once.
 """
 
@@ -18,7 +18,7 @@ Seen = list[Any]
 
 
 def _kv(result: Any) -> tuple[Any, ...] | None:
-    # None: no such key; aetcd also builds nested transactions that say nothing.
+    # None: no such key; aetcd also builds nested transactions without results.
     return result and (
         result.key,
         result.value,

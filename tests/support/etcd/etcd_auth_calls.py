@@ -74,7 +74,7 @@ async def populate(endpoint: str, ssl: ssl_module.SSLContext | None = None) -> N
 
 
 async def refused(status: Status, pending: Coroutine[Any, Any, object]) -> None:
-    """Assert that a call is refused with exactly this code and text."""
+    """Assert that a call fails with exactly this code and message."""
     with pytest.raises(EtcdError) as caught:
         await pending
     assert (caught.value.code, caught.value.message) == status

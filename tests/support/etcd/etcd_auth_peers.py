@@ -108,7 +108,7 @@ class Real:
         async with EtcdClient(
             [self.endpoint], access=self._access, timeout_s=START_TIMEOUT_S
         ) as probe:
-            # Any answer will do, also a refusal.
+            # Any response will do, including an error.
             with contextlib.suppress(Exception):
                 await probe.leases()
 

@@ -1,4 +1,4 @@
-"""Random etcd requests, and the part of the answers in which two servers must agree."""
+"""Random etcd requests, and the part of the responses in which two servers must agree."""
 
 from __future__ import annotations
 

@@ -53,8 +53,9 @@ asyncio.run(run_etcd(config, env))
 """
 
 
-# A process that imports everything once and, for each line with a port, waits for the last server's
-# death and forks the next; it answers with the pid at once.  Its argv: data_dir, snapshot_bytes.
+# A process that imports everything once.  For each input line with a port, it waits for the last
+# server to exit, forks the next, and immediately prints its pid.  Its argv: data_dir,
+# snapshot_bytes.
 FORK = """
 import asyncio, gc, os, random, sys
 from podwire.emulator.base.clock import real_clock

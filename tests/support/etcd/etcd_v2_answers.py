@@ -1,4 +1,4 @@
-"""Answers of the v2 keys API, comparable between servers."""
+"""Responses of the v2 keys API, normalized for comparison between servers."""
 
 from __future__ import annotations
 

@@ -77,7 +77,7 @@ P = TypeVar("P", bound=BridgedPods)
 
 
 def play(pods: Callable[[], P], story: Callable[[P], Coroutine[Any, Any, None]]) -> None:
-    """Run a story with pods; seconds of it take no time."""
+    """Run a scenario with pods in virtual time."""
     loop = SimLoop()
 
     async def run() -> None:

@@ -1,4 +1,4 @@
-"""A DNS server in one process: a Corefile, some objects, and questions."""
+"""A DNS server in one process: a Corefile, some objects, and queries."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """Several kernels joined in memory: batches that leave one NIC arrive at another.
 
-Time is virtual: it moves when a test says so.
+Time is virtual: only the test advances it.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""A name server on the host's loopback, in the place of the one that the host's network has."""
+"""A name server on the host's loopback that replaces the one of the host's network."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Run in a network namespace of its own: a real Linux joins a Podwire cluster as a flannel node.
+"""A real Linux joins a Podwire cluster as a flannel node; run it in a new network namespace.
 
 etcd, control plane and one Podwire node run here; the real node is a second namespace behind a
 veth, with the kernel's own vxlan device, set up by hand as flannel would.  It registers like every
@@ -136,7 +136,7 @@ def bad_checksums(snmp: str) -> dict[str, int]:
 
 
 def namespace_of(process: subprocess.Popen[bytes]) -> int:
-    """The process's id as soon as it has a network namespace of its own."""
+    """Return the process's id once it has a separate network namespace."""
     theirs, ours = (os.readlink(f"/proc/{pid}/ns/net") for pid in (process.pid, "self"))
     return 0 if theirs == ours else process.pid
 

@@ -1,4 +1,4 @@
-"""Run in a network namespace of its own: a real kernel's vxlan device as the other node.
+"""A real kernel's vxlan device as the other node; run it in a new network namespace.
 
 The emulated node's NIC is joined to it by a real UDP socket; what crosses is checked by Linux.
 VXLAN over IPv6 crosses a packet socket instead, with the headers and checksums that the node wrote.
@@ -30,7 +30,7 @@ OURS, REAL = ("172.31.0.1", 8472), ("172.31.0.2", 8472)
 OUR_NIC, REAL_NIC = "02:00:00:00:00:01", "02:00:00:00:00:02"
 TOTAL = 300_000
 
-# The real node is a second namespace behind a veth: Linux sends no VXLAN to an address of its own.
+# The real node is a second namespace behind a veth: Linux sends no VXLAN to a local address.
 NEAR = f"""
 set -e
 ip link set lo up

@@ -11,7 +11,7 @@ MTU: Final = 1450
 
 
 class Segment:
-    """A bridge in a namespace of its own, which stands for the host, and machines on it."""
+    """A bridge in a dedicated namespace that represents the host, and the machines on it."""
 
     def __init__(self, gateway: str) -> None:
         """``gateway`` is the host's address with its prefix length.
@@ -56,6 +56,6 @@ class Segment:
         return ["ip", "netns", "exec", namespace, *named]
 
     def close(self) -> None:
-        """Remove all; processes in them must have ended."""
+        """Remove all namespaces; their processes must have exited."""
         for namespace in self._made:
             subprocess.run(["ip", "netns", "delete", namespace], check=False)

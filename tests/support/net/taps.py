@@ -30,7 +30,7 @@ END_WITHIN_S = 10.0
 
 @contextlib.contextmanager
 def running(podwire: Podwire, argv: list[str], ready: str) -> Iterator[None]:
-    """Run a capture from the moment it says ``ready`` on stderr; end it as Ctrl-C does."""
+    """Start a capture, wait for ``ready`` on stderr, and stop it afterwards as Ctrl-C does."""
     process = subprocess.Popen(
         argv,
         env=podwire.env,
@@ -88,7 +88,7 @@ def capture_command(podwire: Podwire, *argv: str) -> list[str]:
 def captures(
     podwire: Podwire, places: dict[str, tuple[str, ...]], directory: Path
 ) -> Iterator[None]:
-    """Capture at several places at once; each into ``<name>.pcapng``."""
+    """Capture at several places concurrently, each into ``<name>.pcapng``."""
     with contextlib.ExitStack() as stack:
         screens = {}
         for name, place in places.items():

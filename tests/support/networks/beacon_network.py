@@ -1,8 +1,8 @@
 """A pod network whose nodes find each other: it uses what a network without etcd needs of Podwire.
 
-Each node tells the others it knows, several times a second, whom it knows and where they really
-are.  All begin with the first node of the cluster file.  Beacons travel the emulated network, so
-firewalls and cut cables stop them.
+Several times a second, each node sends its known peers and their real addresses to those peers.
+All start from the first node of the cluster file.  Beacons cross the emulated network, so firewalls
+and link faults stop them.
 """
 
 from __future__ import annotations

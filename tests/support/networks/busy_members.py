@@ -1,4 +1,4 @@
-"""Gossip members whose processes share the processors of one host, in virtual time."""
+"""Gossip members whose processes share the CPUs of one host, in virtual time."""
 
 from __future__ import annotations
 
@@ -23,9 +23,9 @@ STREAM_S: Final = 0.002
 
 
 class BusyWorld(GossipWorld):
-    """``work_s`` is what each process has to compute at its start, beside what members do.
+    """``work_s`` is each process's CPU time at startup, in addition to the member's work.
 
-    It computes for ``slice_s`` before another one gets its turn, chosen by chance.
+    A process runs for ``slice_s``, then a random other one is scheduled.
     """
 
     def __init__(

@@ -35,7 +35,7 @@ EPOCH_S = 1767225600.0
 
 
 class Cluster:
-    """IPAM of a cluster whose clock stands until ``now_s`` is moved."""
+    """IPAM of a cluster whose clock advances only when ``now_s`` is changed."""
 
     def __init__(self, store: Datastore) -> None:
         self.store = store

@@ -1,4 +1,4 @@
-"""Calico clusters for tests: how they are started and asked, and long conversations."""
+"""Calico clusters for tests: starting and querying them, and long-lived connections."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ ADDRESS = {name: text.partition("/")[0] for name, text in NODES.items()}
 
 
 def cluster_file(nodes: str, **network: object) -> str:
-    """A cluster of the nodes named by letters; ``network`` says more about the pod network."""
+    """Return a cluster file with nodes named by letters; ``network`` adds network settings."""
     document = {
         "apiVersion": "podwire.dev/v1alpha1",
         "kind": "Cluster",
@@ -49,7 +49,7 @@ def cluster_file(nodes: str, **network: object) -> str:
 
 
 def pod(name: str, node: str, image: str = "nginx", **more: Any) -> dict[str, Any]:
-    """A pod on a node; images but nginx only sleep.  ``labels`` and ``annotations`` are told."""
+    """Return a pod on a node, with ``labels`` and ``annotations``; all but nginx only sleep."""
     container: dict[str, Any] = {"name": "c", "image": image}
     if image != "nginx":
         container["command"] = ["sleep", "3600"]
@@ -72,7 +72,7 @@ def crd(kind: str, name: str, spec: dict[str, Any], **metadata: Any) -> dict[str
 
 
 def ask_bird(path: str, command: str) -> list[str]:
-    """Say one thing to a control socket of BIRD; the lines it answers."""
+    """Send one command to BIRD's control socket, and return the lines of its reply."""
     with socket.socket(socket.AF_UNIX) as talk:
         talk.settimeout(5)
         talk.connect(path)
@@ -145,7 +145,7 @@ class Calico(Podwire):
         }
 
     def routes(self, node: str) -> list[str]:
-        """``ip route`` without the blanks at the ends of lines."""
+        """Return the lines of ``ip route`` without trailing spaces."""
         return [line.rstrip() for line in self.node(node, "ip", "route").out.splitlines()]
 
     def block(self, node: str) -> str:
@@ -176,7 +176,7 @@ class Calico(Podwire):
             if printed is not None:
                 self._shells[namespace, who] = shell
                 return printed
-            # It ended with an earlier life of the pod or of the API server.
+            # It closed when the pod or the API server restarted.
             shell.close()
         return ""
 
@@ -234,7 +234,7 @@ class PodShell:
         )
 
     def run(self, command: str) -> str | None:
-        """What a command prints; None if the shell has ended or does not answer."""
+        """Return a command's output, or None if the shell has exited or does not respond."""
         assert self._process.stdin is not None
         assert self._process.stdout is not None
         try:
@@ -315,7 +315,7 @@ class Conversation:
         wait_for(f"answers {what}", lambda: self.answers >= before, within_s)
 
     def forget(self) -> None:
-        """Measure the longest silence anew."""
+        """Reset the longest measured gap."""
         self.longest_s = 0.0
 
     def close(self) -> None:

@@ -1,4 +1,4 @@
-"""A datastore in memory with etcd's meanings, for tests that need no etcd."""
+"""An in-memory datastore with etcd's semantics, for tests that need no etcd."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ class MemoryDatastore:
         return self._data[key][0]
 
     def put(self, key: str, value: Any) -> None:
-        """Write unconditionally, as somebody with etcdctl does; bytes go as they are."""
+        """Write unconditionally, as etcdctl does; bytes are stored unchanged."""
         self.revision += 1
         self._put(key, value if isinstance(value, bytes) else encode(value))
         self._wake()

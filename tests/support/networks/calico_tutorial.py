@@ -1,4 +1,4 @@
-"""The files of the Calico tutorial, letter by letter."""
+"""The files of the Calico tutorial, verbatim."""
 
 CLUSTER_YAML = """\
 apiVersion: v1

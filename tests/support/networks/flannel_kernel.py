@@ -1,4 +1,4 @@
-"""A kernel without a packet path, for tests of what flannel tells it."""
+"""A kernel without a packet path, for tests of how flannel configures it."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 class RememberingKernel:
-    """A kernel that only remembers what it was told; its root namespace is itself."""
+    """A kernel that only records its configuration; it is its own root namespace."""
 
     def __init__(self, ip: str, seed: int) -> None:
         self.root = self
@@ -49,7 +49,7 @@ class RememberingKernel:
 
     @property
     def on_next_change(self) -> list[Any]:
-        """It is not known when something changes, so whoever asks is told at once."""
+        """Notify the caller immediately, since changes are not tracked."""
         told: list[Any] = []
         asyncio.get_running_loop().call_soon(lambda: told.pop()())
         return told

@@ -72,7 +72,7 @@ class CountingDaemon(GossipDaemon):
 
 @dataclass
 class RunningMember:
-    """A member and what it has told."""
+    """A member and the events that it has reported."""
 
     member: Any
     daemon: CountingDaemon

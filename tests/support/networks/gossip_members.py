@@ -31,7 +31,7 @@ NODE = "node-"
 
 @dataclass
 class Host:
-    """One machine and the member on it; ``events`` are all it has told, with their times."""
+    """One machine and its member; ``events`` are all reported events, with their times."""
 
     number: int
     member: SerfMember
@@ -61,10 +61,10 @@ class Host:
 
 
 class GossipWorld:
-    """Runs hosts on one wire; the seed fixes everything.
+    """Runs hosts on one network; the seed determines everything.
 
-    ``on_event`` is called after a host had events; ``keys`` encrypt what members say.  With
-    ``planned`` hosts expect each other from the start, each at the address that it returns.
+    ``on_event`` is called after a host had events; ``keys`` encrypt the members' messages.  With
+    ``planned``, hosts expect each other from the start, each at the address that it returns.
     """
 
     def __init__(
@@ -115,7 +115,7 @@ class GossipWorld:
     # -- what tests do -----------------------------------------------------------------------------
 
     def join(self, name: str) -> Host:
-        """Add a host with a member of any name, as a serf agent is that nobody expects."""
+        """Add a host with a member of any name, like an unexpected serf agent."""
         number = len(self.hosts)
         rng = random.Random(self._rng.random())
         member = SerfMember(name, FIRST_IP + number, rng=rng, now=self.now, seeds=self._seeds)
@@ -146,7 +146,7 @@ class GossipWorld:
         return self.now - since
 
     def power_off(self, host: Host) -> None:
-        """Silence at once."""
+        """Stop the host immediately, without a message."""
         host.is_up = False
 
     def restart(self, host: Host, meta: bytes = b"") -> None:
@@ -156,7 +156,7 @@ class GossipWorld:
         self.settle(host)
 
     def stop(self, host: Host) -> None:
-        """Give the process no processor; what arrives waits in its sockets."""
+        """Suspend the process; incoming data waits in its sockets."""
         host.unread = []
 
     def resume(self, host: Host) -> None:
@@ -173,7 +173,7 @@ class GossipWorld:
         self._cuts |= {frozenset((one.number, other.number)) for one, other in pairs}
 
     def heal(self) -> None:
-        """Mend all cables."""
+        """Restore all links."""
         self._cuts.clear()
 
     def agree(self, state: MemberState = MemberState.ALIVE, about: Host | None = None) -> bool:
@@ -187,7 +187,7 @@ class GossipWorld:
         )
 
     def changes(self, to: MemberState) -> list[tuple[float, str]]:
-        """When anybody found that a member had come to a state."""
+        """Return the times at which any host saw a member enter a state."""
         return sorted(
             (at, event.member.name)
             for host in self.hosts

@@ -1,4 +1,4 @@
-"""Peers that share out addresses over an imaginary mesh, whose messages can be lost and late."""
+"""Peers that allocate addresses over a simulated mesh, which can lose and delay messages."""
 
 from __future__ import annotations
 

@@ -47,7 +47,7 @@ def build_peer(directory: Path) -> Path:
 
 
 class GoPeer:
-    """A running peer; ``lines`` are what it has said."""
+    """A running peer; ``lines`` is its output so far."""
 
     def __init__(self, process: asyncio.subprocess.Process) -> None:
         self._process = process
@@ -65,7 +65,7 @@ class GoPeer:
         self._process.stdin.write(f"{command}\n".encode())
 
     async def said(self, line: str) -> None:
-        """Wait until it has said a line."""
+        """Wait until it has printed a line."""
         await until(lambda: line in self.lines, f"the peer says {line!r}, not {self.lines[-5:]}")
 
     async def status(self) -> dict[str, Any]:

@@ -69,7 +69,7 @@ class MeshWorld:
         settings: MeshSettings | None = None,
         is_orderly: bool = True,
     ) -> None:
-        """Without ``is_orderly`` two peers may open connections to each other at once."""
+        """Without ``is_orderly``, two peers may connect to each other simultaneously."""
         self.now = 0.0
         self.loss = loss
         self.settings = settings or MeshSettings()
@@ -100,7 +100,7 @@ class MeshWorld:
     # -- what tests do -----------------------------------------------------------------------------
 
     def join(self, machine: Machine, *others: Machine) -> None:
-        """Tell a peer to connect to others."""
+        """Make a peer connect to others."""
         machine.mesh.connect([other.ip for other in others], now=self.now)
         self.settle(machine)
 
@@ -116,7 +116,7 @@ class MeshWorld:
         return self.now - since
 
     def power_off(self, machine: Machine) -> None:
-        """Silence at once."""
+        """Stop the machine immediately, without a message."""
         machine.is_up = False
 
     def restart(self, machine: Machine) -> None:
@@ -133,7 +133,7 @@ class MeshWorld:
         self._cuts |= {frozenset((one.number, other.number)) for one, other in pairs}
 
     def heal(self) -> None:
-        """Mend all cables."""
+        """Restore all links."""
         self._cuts.clear()
 
     def capture(self, machine: Machine, frame: bytes) -> None:
@@ -239,7 +239,7 @@ class MeshWorld:
         self._later(2 * LATENCY_S, arrive)
 
     def _carry(self, cable: Cable, data: bytes) -> None:
-        """TCP: what does not arrive now does when the cable is mended."""
+        """Carry TCP data; what cannot arrive now is delivered when the link is restored."""
         far = cable.far
         assert far is not None
         cable.machine.octets += len(data)

@@ -1,4 +1,4 @@
-"""Debian's docker-registry on a port of this machine, as a real peer; else a stub of our own."""
+"""Debian's docker-registry on a port of the host, as a real peer; otherwise our stub."""
 
 from __future__ import annotations
 
@@ -104,7 +104,7 @@ def installed_registry() -> str | None:
 
 @contextlib.contextmanager
 def serve_docker_registry(login: str = "") -> Iterator[DockerRegistry]:
-    """Run the real one meanwhile; with ``login``, ``USER:PASSWORD``, only for who knows it."""
+    """Run the real registry during the block; ``login`` (``USER:PASSWORD``) enables auth."""
     program = installed_registry()
     assert program is not None, NO_REGISTRY
     with tempfile.TemporaryDirectory(prefix="pw-registry-") as name:

@@ -50,8 +50,8 @@ class ImagePod:
 class ImagePods(BridgedPods):
     """A bridge with pods.
 
-    ``services`` has the addresses of each name, which take turns; ``mounted`` are the files that
-    containers find beside those of their image, with their times.
+    ``services`` has the addresses of each name, used round-robin; ``mounted`` has the files that
+    containers get in addition to those of their image, with their times.
     """
 
     def __init__(self) -> None:
@@ -117,5 +117,5 @@ class ImagePods(BridgedPods):
 
 
 def in_virtual_time(story: Callable[[ImagePods], Coroutine[Any, Any, None]]) -> None:
-    """Run a story; seconds of it take no time."""
+    """Run a scenario in virtual time."""
     play(ImagePods, story)

@@ -1,4 +1,4 @@
-"""A registry on this machine that speaks the distribution protocol, with tokens if wanted."""
+"""A registry on the host that implements the distribution protocol, optionally with tokens."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from tests.support.programs.image_archives import Made
 
 TOKEN = "let-me-in"
-# This image is not answered for until the registry ends.
+# Requests for this image get no response until the registry stops.
 SLOW = "slow"
 
 
@@ -59,7 +59,7 @@ class Registry:
 def serve_images(
     login: str = "", certificate: tuple[Path, Path] | None = None
 ) -> Iterator[Registry]:
-    """Serve a registry meanwhile; ``certificate`` is its file and that of its key, for HTTPS."""
+    """Serve a registry during the block; for HTTPS, ``certificate`` names its file and key."""
     registry = Registry(login)
 
     class Handler(BaseHTTPRequestHandler):

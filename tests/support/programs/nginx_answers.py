@@ -1,7 +1,7 @@
-"""Configurations of nginx with requests and the answers of a real server, and how both compare.
+"""Configurations of nginx with requests and a real server's responses, and their comparison.
 
 A file has a configuration between ``config`` and a line ``.``, then requests, each with its
-answer::
+response::
 
     config
       server { listen 18080; location / { return 200 hello; } }
@@ -10,11 +10,11 @@ answer::
       HTTP/1.1 200 OK
       …
 
-A request has the port, the method, the target, headers in ``[Name: value]``, and the body behind
-``<``.  The whole configuration is what stands in the ``http`` block; ``main`` in the place of
-``config`` begins one that is complete.  One that nginx refuses has what nginx says as its answer.
+A request has the port, the method, the target, headers in ``[Name: value]``, and the body after
+``<``.  The configuration is the content of the ``http`` block; ``main`` instead of ``config``
+begins a complete one.  If nginx rejects a configuration, its error message is the response.
 
-``python -m tests.support.programs.nginx_answers`` asks the real server and writes the answers anew.
+``python -m tests.support.programs.nginx_answers`` regenerates the responses from the real server.
 """
 
 from __future__ import annotations
@@ -113,7 +113,7 @@ def shown(data: bytes) -> str:
 
 
 class Server:
-    """Answers requests; ``start`` returns what nginx says of a configuration that it refuses."""
+    """Serves requests; ``start`` returns nginx's error message for a rejected configuration."""
 
     def start(self, config: str) -> str:
         raise NotImplementedError
@@ -170,7 +170,7 @@ class RealServer(Server):
 
     def __init__(self) -> None:
         self._process: subprocess.Popen[bytes] | None = None
-        # The path is as long as the one that stands for it, so that lengths are the same.
+        # The path has the same length as its placeholder, so that content lengths are equal.
         self._home = Path(tempfile.mkdtemp(dir="/tmp"))
         self._ports: dict[str, str] = {}
         (self._home / "logs").mkdir()
@@ -201,7 +201,7 @@ class RealServer(Server):
             }
         text = self._own(config.replace("{root}", str(self._root)))
         path = self._home / "nginx.conf"
-        # A real server needs files of its own for its process number and temporary data.
+        # A real server needs separate files for its PID and temporary data.
         own = "".join(
             f"{name}_temp_path {self._home}/{name};"
             for name in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
@@ -253,7 +253,7 @@ class RealServer(Server):
 
 
 def _said(line: str) -> str:
-    """What nginx says of a configuration, without the time."""
+    """Return nginx's message about a configuration, without the time."""
     match = re.fullmatch(r"\S+ \S+ (\[(?:emerg|warn)\]) \d+#\d+: (.*)", line)
     return f"nginx: {match[1]} {match[2]}" if match else ""
 
@@ -378,7 +378,7 @@ class Pod(OwnServer):
 
 
 def main() -> None:
-    """Write the recorded answers anew."""
+    """Regenerate the recorded responses."""
     assert NGINX, NO_NGINX
     with contextlib.closing(RealServer()) as server:
         RECORDED.write_text(answered(RECORDED.read_text(), server))

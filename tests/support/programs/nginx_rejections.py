@@ -1,8 +1,8 @@
-"""Directives whose arguments nginx refuses, and its words.
+"""Directives whose arguments nginx rejects, and its error messages.
 
-``refusals.txt`` has on each line a context, a directive, and after ``→`` what nginx said of it, or
-``ok``.  ``python -m tests.support.programs.nginx_rejections`` asks the installed nginx and
-writes all anew.
+Each line of ``refusals.txt`` has a context, a directive, and after ``→`` nginx's message, or
+``ok``.  ``python -m tests.support.programs.nginx_rejections`` regenerates the messages from the
+installed nginx.
 """
 
 from __future__ import annotations
@@ -57,7 +57,7 @@ def cases() -> list[Case]:
 
 
 def own_words(case: Case) -> str:
-    """What the emulated nginx says."""
+    """Return the message of the emulated nginx."""
     path = "/etc/nginx/nginx.conf"
     files = MemoryFiles(lambda: 0.0, files={path: (case.configuration.encode(), 0.0)})
     try:
@@ -68,7 +68,7 @@ def own_words(case: Case) -> str:
 
 
 def real_words(case: Case) -> str:
-    """What the installed nginx says; it opens no socket and asks for no name."""
+    """Return the message of the installed nginx; it opens no socket and resolves no name."""
     with tempfile.TemporaryDirectory() as folder:
         file = Path(folder) / "nginx.conf"
         file.write_text(case.configuration)

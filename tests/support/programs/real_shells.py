@@ -1,16 +1,15 @@
-"""Scripts with what real shells answer, in a file of this form::
+"""Scripts with the output of real shells, in a file of this form::
 
     $ i=1
     > echo $i; exit 3
       1
     ? 3
 
-Standard output is indented; an exit status other than 0 follows ``?``.  The answers are those of
+Standard output is indented; an exit status other than 0 follows ``?``.  The output is that of
 busybox, for the shell and the commands; ``busybox$`` marks a script that dash, which is Debian's
-sh, answers differently.  In a file ``bash.txt`` they are bash's.
+sh, runs differently.  In a file ``bash.txt`` it is bash's.
 
-``python -m tests.support.programs.real_shells FILE…`` asks the real shells, and writes the
-answers anew.
+``python -m tests.support.programs.real_shells FILE…`` regenerates the output from the real shells.
 """
 
 from __future__ import annotations
@@ -93,7 +92,7 @@ def ask(shell: list[str], script: str, tools: Path) -> tuple[int, str]:
 
 
 def with_end(out: str) -> str:
-    """Output whose last line is ended."""
+    """Return the output with a final newline."""
     return out if not out or out.endswith("\n") else out + "\n"
 
 

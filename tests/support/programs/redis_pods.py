@@ -92,7 +92,7 @@ class Pod:
         return connection
 
     async def ask(self, *words: str | bytes) -> str:
-        """The reply to a command on a connection of its own."""
+        """Send a command on a new connection, and return the reply."""
         connection = await self.connect()
         try:
             return await connection.ask(*words)
@@ -125,5 +125,5 @@ class RedisPods(BridgedPods):
 
 
 def in_virtual_time(story: Callable[[RedisPods], Coroutine[Any, Any, None]]) -> None:
-    """Run a story; seconds of it take no time."""
+    """Run a scenario in virtual time."""
     play(RedisPods, story)

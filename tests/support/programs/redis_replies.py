@@ -1,16 +1,15 @@
 """Redis commands with the replies of a real server, and how both are compared.
 
-A file has a command on each line, written as one types it in redis-cli, and below it what the
-server answers, indented and as ``redis-cli`` shows it::
+A file has a command on each line, written as one types it in redis-cli, and below it the server's
+reply, indented and as ``redis-cli`` shows it::
 
     LPUSH letters a b
       (integer) 2
 
-``~`` before a command means that the order of the answer's elements is of no interest.  A blank
-line starts anew: with an empty server and a new connection.
+``~`` before a command means that the order of the reply's elements is ignored.  A blank line starts
+over with an empty server and a new connection.
 
-``python -m tests.support.programs.redis_replies`` asks the real server for the replies and
-writes them anew.
+``python -m tests.support.programs.redis_replies`` regenerates the replies from the real server.
 """
 
 from __future__ import annotations
@@ -102,7 +101,7 @@ class RealServer:
         self._socket: socket.socket | None = None
 
     def restart(self) -> None:
-        """Empty the server and connect anew."""
+        """Flush the server and reconnect."""
         self.close()
         self._socket = socket.create_connection(("127.0.0.1", self._port), DEADLINE_S)
         self.ask("FLUSHALL")
@@ -140,7 +139,8 @@ def real_server(program: str, *options: str) -> Iterator[int]:
         process = subprocess.Popen([*command, "--logfile", str(log), *options], executable=program)
         try:
             deadline = time.monotonic() + DEADLINE_S
-            # Connecting would tell less: to a free port, one can connect to oneself.
+            # A successful connection would prove less: a socket can connect to itself on a free
+            # port.
             while not (log.exists() and "Ready to accept" in log.read_text()):
                 assert time.monotonic() < deadline, f"{program} does not serve port {port}"
                 time.sleep(0.02)
@@ -151,7 +151,7 @@ def real_server(program: str, *options: str) -> Iterator[int]:
 
 
 def main() -> None:
-    """Write the recorded replies anew."""
+    """Regenerate the recorded replies."""
     assert SERVER, NO_REDIS
     with real_server(SERVER) as port:
         server = RealServer(port)

@@ -1,7 +1,7 @@
-"""What shells say of the second line of a script, which fails.
+"""The error messages of shells for a script whose second line fails.
 
-``errors.txt`` has on each line the command, and after ``→`` the words of busybox's ash and of dash.
-``python -m tests.support.programs.shell_errors`` asks both and writes them anew.
+Each line of ``errors.txt`` has the command, and after ``→`` the messages of busybox's ash and of
+dash.  ``python -m tests.support.programs.shell_errors`` regenerates them from both shells.
 """
 
 from __future__ import annotations

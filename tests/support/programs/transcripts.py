@@ -1,6 +1,6 @@
 """Transcripts: commands with what they print, run on a node with pods in virtual time.
 
-A transcript is a text file.  A line with a prompt is a command, what follows is its answer::
+A transcript is a text file.  A line with a prompt is a command, followed by its output::
 
     node$ ip -br link
       lo               UNKNOWN        00:00:00:00:00:00 <LOOPBACK,UP,LOWER_UP>
@@ -9,12 +9,12 @@ A transcript is a text file.  A line with a prompt is a command, what follows is
     ? 1
 
 Standard output is indented, lines of standard error begin with ``!``, an exit status other than 0
-with ``?``.  The prompt names the place (``node``, ``pod``, ``peer``) and what differs from a
-modern node with GNU tools: ``busybox``, ``netshoot``, ``2017``.  ``image$`` has verbs of its own:
+with ``?``.  The prompt names the place (``node``, ``pod``, ``peer``) and what differs from a modern
+node with GNU tools: ``busybox``, ``netshoot``, ``2017``.  ``image$`` has special commands:
 ``run [-e NAME=VALUE]… IMAGE ARGUMENTS`` starts a container of that image at 10.2.59.4 and shows
-what the image brings, ``exec COMMAND`` runs a command in it, ``stop`` ends it and shows its log.
+what the image provides, ``exec COMMAND`` runs a command in it, ``stop`` stops it and shows its log.
 
-``python -m tests.support.programs.transcripts FILE…`` writes the answers anew.
+``python -m tests.support.programs.transcripts FILE…`` regenerates the output.
 """
 
 from __future__ import annotations
@@ -63,7 +63,7 @@ EPOCH_S: Final = 1_525_874_322.0
 LIMIT_S: Final = 10_000.0
 PODS: Final = {"pod": 2, "peer": 3, "image": 4}
 _PROMPT: Final = re.compile(r"(node|pod|peer|image)((?: [a-z0-9]+)*)\$ (.*)")
-# What aiohttp says of itself and, by the machine's clock, of the date.
+# aiohttp's Server header, and the Date header from the host's clock.
 _OF_TODAY: Final = re.compile(r"(?m)^(  |! < )(Date: (?!Wed, 09 May 2018)|Server: Python/).*$")
 
 
@@ -254,7 +254,7 @@ class _World:
             return f"{said}! {error}\n"
         task = self._loop.create_task(container.run(), name="container")
         self._container = container, task, log
-        # What a program does first, it does at once.
+        # A program's first actions take no virtual time.
         await asyncio.sleep(0.01)
         return said
 
