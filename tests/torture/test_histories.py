@@ -1,4 +1,4 @@
-"""The checker of what clients wrote finds each planted loss, and calls nothing lost that may be."""
+"""The history checker finds each planted loss, and reports no allowed outcome as a loss."""
 
 from __future__ import annotations
 

@@ -13,7 +13,7 @@ from tests.torture.storm import NODES, Storm
 pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.torture]
 
 SECONDS, LONGEST_S = 30.0, 2.0
-# Longer than in other storms: starts of processes take most of a storm's processor time.
+# Longer than in other storms: process startup takes most of a storm's CPU time.
 PAUSE_S = (1.0, 4.0)
 
 

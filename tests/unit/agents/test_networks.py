@@ -1,4 +1,4 @@
-"""The table of pod networks: what is imported when, and networks that other packages bring."""
+"""The table of pod networks: lazy imports, and networks from other packages."""
 
 from __future__ import annotations
 

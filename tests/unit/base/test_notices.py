@@ -1,4 +1,4 @@
-"""The event log of a role: each event once, many of a kind summarized."""
+"""The event log of a component: each event once, many of a kind summarized."""
 
 from __future__ import annotations
 

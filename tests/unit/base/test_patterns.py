@@ -1,4 +1,4 @@
-"""A regular expression with too many ways to match holds nobody up, and its user is told."""
+"""A regular expression that backtracks excessively is aborted and reported."""
 
 from __future__ import annotations
 

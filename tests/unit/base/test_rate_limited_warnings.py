@@ -1,4 +1,4 @@
-"""Problems that repeat are told now and then."""
+"""Warnings about repeated problems are rate-limited."""
 
 from __future__ import annotations
 

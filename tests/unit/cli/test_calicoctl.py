@@ -1,4 +1,4 @@
-"""podwire calicoctl: which node it runs on, who may talk to etcd, files that cannot be used."""
+"""podwire calicoctl: node selection, access to etcd, and unusable files."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``podwire compare``: what it refuses, and how it adds to its files."""
+"""``podwire compare``: what it rejects, and how it appends to its files."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What podwire demo says of its cluster at the end."""
+"""What podwire demo finally reports about its cluster."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Verbs that meet a cluster which is only starting."""
+"""Subcommands on a cluster that is still starting."""
 
 from __future__ import annotations
 

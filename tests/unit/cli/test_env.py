@@ -35,7 +35,7 @@ OURS = "127.40.0.51,etcd.example,127.40.0.101,127.40.1.1,127.40.1.2"
         ("corp.example,", "corp.example,a,b"),
         ("a,b", "a,b"),
         ("a,b,", "a,b,"),
-        # "*" only means everything where it stands alone.
+        # "*" matches everything only as the sole entry.
         ("*", "*"),
     ],
 )

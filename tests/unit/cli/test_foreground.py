@@ -1,4 +1,4 @@
-"""Flags of the verbs that run one role: every wrong one is one line and exit code 2."""
+"""Flags of the subcommands that run one component: each error is one line and exit code 2."""
 
 from __future__ import annotations
 
@@ -160,7 +160,7 @@ def test_a_node_in_a_container_knows_where_others_are(real: str, others: tuple[s
         assert format_ip(own.spec.ip) == f"10.10.{place}"
         found = {each.spec.name: each.host for each in node.all_nodes(plan, own)}
         assert found == {"kube-0": others[0], "kube-1": others[1], name: own.host}
-    # An address that tells nothing of the others'.
+    # An address from which the other nodes' addresses cannot be derived.
     own = node.place(plan, parser.parse_args(["--name", "kube-1", "--underlay", "192.0.2.9"]))
     hosts = [each.host for each in node.all_nodes(plan, own)]
     assert hosts == [plan.nodes[0].host, "192.0.2.9"]
@@ -175,7 +175,7 @@ async def test_a_node_whose_pod_network_differs_from_the_control_plane_is_reject
     async def status(call: Call) -> dict[str, str]:
         return {"network": "calico"}
 
-    # Nobody to ask is no reason to stay away.
+    # An unreachable control plane does not prevent the start.
     await check_network(plan("network: flannel"))
     control = ControlServer({"status": status}, logging.getLogger("podwire"))
     await control.listen(str(plan("").socket("controlplane")))

@@ -1,4 +1,4 @@
-"""A node is called like its container."""
+"""A node is named after its container."""
 
 from __future__ import annotations
 

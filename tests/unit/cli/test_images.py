@@ -1,4 +1,4 @@
-"""podwire images: every built-in image has its line, and one can be asked for."""
+"""podwire images: every built-in image is listed, and one can be selected."""
 
 from __future__ import annotations
 

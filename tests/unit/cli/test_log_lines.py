@@ -1,4 +1,4 @@
-"""The logs of several roles, read as one."""
+"""The merged logs of several components."""
 
 from __future__ import annotations
 

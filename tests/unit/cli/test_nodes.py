@@ -1,4 +1,4 @@
-"""podwire nodes says what it waits for, and does not wait for what cannot happen."""
+"""podwire nodes reports what it waits for, and does not wait for what cannot happen."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Figures of ``podwire compare``: statistics, table, CSV, and the counters they come from."""
+"""Results of ``podwire compare``: statistics, table, CSV, and the counters they come from."""
 
 from __future__ import annotations
 

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 PACE = Pace(change_s=10, death_s=50, break_s=20, idle_s=10, look_s=0.01)
 SPREAD_S, DETOUR_S, CRASH_S, SILENCE_S = 0.5, 4.0, 1.0, 30.0
-# A node keeps an unused block for a while; others know at once that it has given it up.
+# A node keeps an unused block for a while; others learn immediately that it has released it.
 UNUSED_S, WITHDRAWN_S = 12.0, 0.3
 # What all machines together send for each new pod.
 COST = Traffic(7000, 70)
@@ -29,7 +29,7 @@ COST = Traffic(7000, 70)
 class Delays:
     """A change is everywhere after SPREAD_S, and so on; machine n sends n + 1 packets a second.
 
-    Without ``has_blocks`` nodes keep one subnet each until somebody takes it.
+    Without ``has_blocks``, each node keeps one subnet until it is taken away.
     """
 
     def __init__(self, silence_s: float, *, has_blocks: bool = True) -> None:

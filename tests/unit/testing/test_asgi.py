@@ -1,4 +1,4 @@
-"""ASGI applications that start and end with the cluster's pods."""
+"""ASGI applications that start and stop with the cluster's pods."""
 
 from __future__ import annotations
 

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 class Node:
-    """A control socket whose capture begins, and lasts until it is told to end."""
+    """A control socket whose capture runs until it is stopped."""
 
     is_broken = False
 

@@ -1,4 +1,4 @@
-"""Clusters that start while the test before runs."""
+"""Clusters that start while the previous test runs."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 class Recorded:
-    """Stands for podwire.Cluster, and writes down what is done with each."""
+    """A fake podwire.Cluster that records what is done with each instance."""
 
     told: ClassVar[list[str]] = []
     fails = False
@@ -81,7 +81,7 @@ def test_what_no_test_takes_is_given_up(monkeypatch: pytest.MonkeyPatch, tmp_pat
     ours.take({"nodes": 2})  # the next test was skipped
     ours.prepare({"nodes": 3})
     monkeypatch.setenv("PODWIRE_HOME", str(tmp_path))
-    ours.take({"nodes": 3})  # nobody would find the other one
+    ours.take({"nodes": 3})  # the prestarted one would not be found
     ours.prepare({"nodes": 4})
     ours.close()
     given_up = [told for told in Recorded.told if "given up" in told]

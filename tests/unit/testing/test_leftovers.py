@@ -1,4 +1,4 @@
-"""Files of clusters whose processes were all killed at once."""
+"""Files of clusters whose processes were all killed simultaneously."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A cluster ends whatever goes wrong before."""
+"""A cluster is stopped regardless of earlier failures."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from podwire.emulator.testing.backends import processes
 
 @pytest.fixture
 def ended(monkeypatch: pytest.MonkeyPatch) -> list[str]:
-    """The names of clusters that were told to end."""
+    """Collect the names of the clusters that were stopped."""
     names: list[str] = []
 
     async def stop(directory: Any) -> None:

@@ -1,4 +1,4 @@
-"""The checks of ``podwire ui``, and the commands that its requests stand for."""
+"""The checks of ``podwire ui``, and the commands that correspond to its requests."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Webhooks, policies and Pod Security Standards, asked by a running API server."""
+"""Webhooks, policies and Pod Security Standards, evaluated by a running API server."""
 
 from __future__ import annotations
 
@@ -82,7 +82,7 @@ async def test_a_webhook_is_asked_only_about_what_it_selects(tmp_path: Path) -> 
                     {"name": "one", "expression": "object.metadata.name.startsWith('a')"}
                 ],
             )  # fmt: skip
-            # Nobody has signed it whom this one trusts.
+            # No trusted authority has signed its certificate.
             stranger = hooks.hook(server, "judge", "secrets")
             stranger["clientConfig"]["caBundle"] = ""
             stranger["name"] = "stranger.example.com"

@@ -1,4 +1,4 @@
-"""What custom resources are to clients: in OpenAPI v2, and with defaults that came later."""
+"""How clients see custom resources: in OpenAPI v2, and with defaults that were added later."""
 
 from __future__ import annotations
 

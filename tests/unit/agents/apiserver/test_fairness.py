@@ -1,4 +1,4 @@
-"""However much a request wants, others have their turn: counted in objects, not in time."""
+"""Large requests yield to other requests; measured in objects, not in time."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Health checks of the API server, in the words of the real one."""
+"""The API server's health checks, with the messages of the real one."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Answers on their way through the API server's proxy."""
+"""Responses passing through the API server's proxy."""
 
 from __future__ import annotations
 

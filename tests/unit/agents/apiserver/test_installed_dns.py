@@ -1,4 +1,4 @@
-"""A user's Service takes the place of the one that came with the cluster."""
+"""A user's Service replaces the one that came with the cluster."""
 
 from __future__ import annotations
 

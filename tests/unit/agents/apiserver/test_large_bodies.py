@@ -1,4 +1,4 @@
-"""Requests hold the event loop for a moment only, however large or costly they are."""
+"""Requests block the event loop only briefly, however large or costly they are."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.kube.apimachinery.objects import Object
 
-# Processor time for which one request may hold all others up.
+# The CPU time for which one request may block all others.
 MAX_STRETCH_S = 0.05
 TRIES = 3
 ROOM = MAX_BODY_BYTES - 100
@@ -56,7 +56,7 @@ BODIES = {
 
 
 async def longest_stretch(stop: asyncio.Event) -> float:
-    """Processor time that passes at most between two turns of this task, until ``stop``."""
+    """Return the longest CPU time between two iterations of this task, until ``stop``."""
     longest, last = 0.0, time.process_time()
     while not stop.is_set():
         await asyncio.sleep(0)

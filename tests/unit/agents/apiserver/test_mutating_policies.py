@@ -1,4 +1,4 @@
-"""MutatingAdmissionPolicies, asked by a running API server."""
+"""MutatingAdmissionPolicies, evaluated by a running API server."""
 
 from __future__ import annotations
 
@@ -114,7 +114,7 @@ async def test_a_failing_policy_reports_its_name_and_the_error(tmp_path: Path) -
             "ApplyConfiguration: may not mutate atomic arrays, maps or structs: .spec.selector"
         )
 
-        # What no object of the kind has is an error of its own, whatever the policy says.
+        # An unknown field is a separate error, regardless of the failure policy.
         wrong = "[JSONPatch{op: 'add', path: '/spec/nodes', value: 1}]"
         await bind(client, "r", wrong, resource="pods", failurePolicy="Ignore")
         refused = await client.create(PODS, "p", spec=pod)
@@ -214,7 +214,7 @@ async def test_what_is_invalid_can_be_completed(tmp_path: Path) -> None:
             {"matchLabels": {"a": "b"}},
             2,
         )
-        # A scale is an object of its own.
+        # A Scale is a separate object.
         most = "Object{spec: Object.spec{replicas: [object.spec.replicas, 3].min()}}"
         await bind(client, "most", most, resource="deployments/scale")
         for method, scale in (

@@ -1,4 +1,4 @@
-"""People who look at the API with curl."""
+"""JSON is pretty-printed for people who use the API with curl."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What roles allow, who is who, and who may grant what."""
+"""RBAC: authorization, impersonation and escalation prevention."""
 
 from __future__ import annotations
 

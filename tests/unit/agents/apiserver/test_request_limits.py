@@ -1,4 +1,4 @@
-"""Small requests that would become large ones are refused before they do."""
+"""Small requests that would expand into large ones are rejected before they do."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from podwire.emulator.base.files.yamltext import load_yaml
 from podwire.emulator.kube.apimachinery.kinds.core.configmap import KIND as CONFIG_MAP
 from podwire.emulator.kube.apimachinery.status import StatusError
 
-# Each line stands for nine times the one before it.
+# Each line expands to nine times the previous one.
 MULTIPLYING = "a0: &a0 [x, x, x, x, x, x, x, x, x]\n" + "".join(
     f"a{n}: &a{n} [{', '.join([f'*a{n - 1}'] * 9)}]\n" for n in range(1, 10)
 )

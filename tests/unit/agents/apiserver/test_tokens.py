@@ -1,4 +1,4 @@
-"""Service account tokens: what they say, and when they end."""
+"""Service account tokens: their claims and their expiry."""
 
 from __future__ import annotations
 
@@ -109,7 +109,7 @@ def test_invalid_requests_are_reported() -> None:
 
 
 def test_a_kubelets_token_is_good_for_a_year() -> None:
-    """Programs of old read their token once; the answer still says when it should be read anew."""
+    """Old programs read their token only once; the response still gives the refresh time."""
     world = World()
     reference = {"kind": "Pod", "apiVersion": "v1", "name": "p", "uid": "u2"}
     spec = {"expirationSeconds": 3607, "boundObjectRef": reference}

@@ -1,4 +1,4 @@
-"""BFD's sockets: both kinds of sessions on loopback, packets from too far, noise, taken ports."""
+"""BFD's sockets: both kinds of sessions on loopback, low TTLs, garbage, and ports in use."""
 
 from __future__ import annotations
 

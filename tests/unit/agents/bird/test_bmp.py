@@ -1,4 +1,4 @@
-"""BMP to a collector of the test's own: what was there, what comes, what goes; late collectors."""
+"""BMP to a test collector: initial routes, updates, withdrawals, and late collectors."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""bird.ctl: the tutorial's table to the blank, commands and their limits, bad sessions."""
+"""bird.ctl: the tutorial's exact table, commands and their limits, invalid sessions."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a daemon that ended leaves alone, on a real loop."""
+"""What a stopped daemon must leave untouched, on a real event loop."""
 
 from __future__ import annotations
 

@@ -64,7 +64,7 @@ def test_a_late_node_gets_its_peers_own_and_external_routes(
     outer = {"172.20.0.0/16": [NAMES[0]]} if outside else {}
     assert world.table(NAMES[2]) == own | outer
     stats = world.speakers[NAMES[0]].peers[NAMES[2]].exchange.channels[Afi.IPV4].stats
-    # The second node's route is counted as refused, looked at or not.
+    # The second node's route is counted as rejected, whether or not it was examined.
     assert stats.exp_updates_received - stats.exp_updates_rejected == wanted - 1
     assert stats.exp_updates_rejected == 1
 

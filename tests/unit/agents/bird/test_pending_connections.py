@@ -1,4 +1,4 @@
-"""Who connects before the configuration knows of it, on real sockets."""
+"""Peers that connect before they are configured, on real sockets."""
 
 from __future__ import annotations
 
@@ -79,7 +79,7 @@ async def test_connections_at_the_second_port_are_accepted_too() -> None:
 
 
 async def nothing(reader: asyncio.StreamReader) -> bool:
-    """Wait until the connection ends; return True if nothing was received."""
+    """Wait until the connection closes; return True if nothing was received."""
     with contextlib.suppress(ConnectionResetError):
         return not await reader.read()
     return True

@@ -1,4 +1,4 @@
-"""Endings: what must not outlive a session, and what a hostile peer cannot do to the speaker."""
+"""Session teardown: what must not outlive a session, and the limits on a hostile peer."""
 
 from __future__ import annotations
 
@@ -270,7 +270,7 @@ def test_a_cease_from_the_peer_causes_no_error_wait() -> None:
 
 
 def two_peers(inside: str) -> tuple[HandPeer, Speaker]:
-    """Return a scripted external peer beside an internal one, whose routes it gets."""
+    """Return a scripted external peer that receives the routes of an internal one."""
     outside = bgp("x", "10.0.0.9", peer_as=65009, passive=True)
     speaker = HandPeer(
         speaker_config("10.0.0.1", [outside, bgp("y", inside, passive=True)]), neighbor=inside

@@ -55,7 +55,7 @@ def listen(peer: HandPeer, name: str, dialect: Dialect, *flags: str) -> list[str
 
 
 def session(dialect: Dialect, *flags: str) -> list[str]:
-    """A session begins, a route is refused, one taken, one withdrawn, then the peer is gone."""
+    """Open a session; reject, accept and withdraw one route each; then lose the peer."""
     settings = channel(import_filter=no("10.55.0.0/16"), export_filter=no("10.77.0.0/16"))
     peer = HandPeer(
         speaker_config(

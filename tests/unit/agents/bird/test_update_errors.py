@@ -1,8 +1,8 @@
-"""What each malformed message gets: RFC 4271 §6 and RFC 7606, one test per case.
+"""The handling of each malformed message: RFC 4271 §6 and RFC 7606, one test per case.
 
-An external peer (AS 65001) has announced 192.168.9.0/24; a case sends one message more.  Answers:
-``keep`` the session stays and the route too, ``withdraw`` the session stays and the route is gone
-(treat-as-withdraw), "c/s" is the NOTIFICATION before the end.
+An external peer (AS 65001) has announced 192.168.9.0/24; each case sends one more message.
+Outcomes: ``keep`` keeps the session and the route, ``withdraw`` keeps the session and removes the
+route (treat-as-withdraw), and "c/s" is the NOTIFICATION that closes the session.
 """
 
 from __future__ import annotations

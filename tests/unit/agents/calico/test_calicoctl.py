@@ -1,4 +1,4 @@
-"""calicoctl: its tables to the blank, its verbs against a datastore in memory."""
+"""calicoctl: its exact tables, and its subcommands against an in-memory datastore."""
 
 from __future__ import annotations
 
@@ -406,7 +406,7 @@ async def test_reports_release_only_what_all_of_them_call_leaked() -> None:
     assert merged.ips["10.0.0.2"].sequence_number == 1
 
 
-# -- what is refused, and what is said of what nobody acts on -------------------------------------
+# -- rejected resources, and warnings about unenforced ones ---------------------------------------
 
 V3 = "projectcalico.org/v3"
 

@@ -489,7 +489,7 @@ async def test_two_nodes_with_one_address_are_rejected(node: Node) -> None:
 async def test_tunnel_setup_waits_while_the_node_resource_is_invalid(
     node: Node, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """With etcdctl one can write what Calico refuses; that must not end the node."""
+    """etcdctl can write values that Calico rejects; they must not stop the node."""
     warned: list[str] = []
     monkeypatch.setattr(tunnel, "RETRY_S", 0.01)
     monkeypatch.setattr(LOG, "warning", lambda text, *args: warned.append(text % args))

@@ -1,4 +1,4 @@
-"""confd: who peers with whom, what is announced, and what BIRD is told."""
+"""confd: peerings, announced routes, and BIRD's configuration."""
 
 from __future__ import annotations
 
@@ -252,7 +252,7 @@ def test_nodes_are_dialled_where_each_listens_and_named_without_it() -> None:
     }
     assert "protocol bgp Mesh_10_192_0_4 from" in render(made)["bird.cfg"]
     assert "neighbor 10.192.0.4 port 1279 as 64512;" in render(made)["bird.cfg"]
-    # A peer that turns out to be a node is dialled where that listens, unless a port is said.
+    # A peer that turns out to be a node is dialled at that node's port, unless a port is given.
     to_node = stored("BGPPeer", "two", {"peerIP": "10.192.0.4", "node": MASTER})
     assert peers(MASTER, *ports, to_node)["Node_10_192_0_4_port_1279"].port == 1279
     said = stored("BGPPeer", "two", {"peerIP": "10.192.0.4:179", "node": MASTER})
@@ -361,7 +361,7 @@ def test_rules_of_a_filter_match_and_change_what_routes_carry(asn: int) -> None:
     assert comes_in(marked) == Verdict(True, marked._replace(local_pref=2147483391))
     path = build_path([(AS_SEQUENCE, (65000, 65001, 7))])
     assert not comes_in(Attrs(as_path=path)).accept
-    # What is left is refused from internal peers only.
+    # The remaining routes are rejected from internal peers only.
     other = build_path([(AS_SEQUENCE, (65000, 7))])
     assert comes_in(Attrs(as_path=other)).accept is (asn != 64512)
     assert not goes_out("10.1.0.0/16", Attrs(local_pref=2**31 - 1 - 100)).accept

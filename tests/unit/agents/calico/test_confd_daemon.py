@@ -208,7 +208,7 @@ async def test_a_password_changes_and_is_forgotten_only_with_its_secret(tmp_path
         await until(
             lambda: running.sessions().get("Global_10_9_0_1") == "second", "the new one is taken"
         )
-        # Nobody to ask now: a session must not end for that.
+        # The API server is unavailable now; that must not close a session.
         await running.api.stop()
         running.put("Node", "other", {"bgp": {"ipv4Address": "10.0.0.2/24"}})
         await until(lambda: len(running.configs[-1].bgp) == 2, "the next change is carried out")

@@ -163,7 +163,7 @@ async def test_a_read_of_many_queries_is_one_snapshot(kind: str) -> None:
 
 
 class Meddling:
-    """An etcd client beside which somebody else writes after each of its transactions."""
+    """An etcd client with a competing write after each of its transactions."""
 
     def __init__(self, client: EtcdClient) -> None:
         self.client = client
@@ -262,7 +262,7 @@ async def test_a_mirror_notifies_each_subscriber_only_of_its_keys() -> None:
     async with asyncio.timeout(30), asyncio.TaskGroup() as group:
         running = group.create_task(mirror.run(), name="mirror")
         await mirror.synced.wait()
-        # At first everybody hears that all is known, whatever there is.
+        # Every subscriber is first notified of the completed sync, even without keys.
         assert seen == {"ipam": [("/calico/ipam/a",)], "b": [()]}
         store.put("/calico/resources/c", 2)
         store.put("/calico/resources/b", 2)

@@ -281,7 +281,7 @@ def test_actions_that_do_not_end_leave_a_mark_or_a_line() -> None:
 
 def test_a_rule_for_ipv6_networks_alone_matches_no_packet() -> None:
     assert render(PolicyRule("Allow", source=EntityRule(nets=("feed::/16",)))) == []
-    # felix has no rule here either: what must not be IPv6 alone says nothing of IPv4.
+    # felix has no rule here either: negating only IPv6 networks implies nothing for IPv4.
     assert render(PolicyRule("Allow", source=EntityRule(not_nets=("feed::/16",)))) == []
 
 

@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 
 
 class Running:
-    """One felix on the policy world's node, beside a datastore in memory."""
+    """One felix on the policy world's node, with an in-memory datastore."""
 
     def __init__(self) -> None:
         self.world = World()

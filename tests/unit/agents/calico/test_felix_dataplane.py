@@ -1,4 +1,4 @@
-"""felix on a kernel: what it puts in, leaves alone, mends and takes away."""
+"""felix on a kernel: what it installs, leaves untouched, repairs and removes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The node controller: what is a leak, when it goes, what a node leaves behind."""
+"""The node controller: detecting and releasing leaks, and cleaning up after nodes."""
 
 from __future__ import annotations
 
@@ -151,7 +151,7 @@ def test_facts_of_a_pod_are_read_from_its_object() -> None:
 
 
 class FakeKubernetes:
-    """A ClusterView of dicts; ``live`` is what the API server itself says."""
+    """A ClusterView of dicts; ``live`` is the API server's uncached state."""
 
     def __init__(self, *nodes: str) -> None:
         self.names = set(nodes)

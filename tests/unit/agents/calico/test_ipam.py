@@ -1,4 +1,4 @@
-"""IPAM as hosts see it: automatic and asked-for addresses, limits, borrowing, release, pools."""
+"""IPAM as hosts see it: automatic and requested addresses, limits, borrowing, release, pools."""
 
 from __future__ import annotations
 

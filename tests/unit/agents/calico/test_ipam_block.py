@@ -1,4 +1,4 @@
-"""AllocationBlock: the line of free addresses, attributes, sequence numbers, its bytes."""
+"""AllocationBlock: the queue of free addresses, attributes, sequence numbers, serialization."""
 
 from __future__ import annotations
 

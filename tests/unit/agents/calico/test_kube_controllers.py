@@ -264,7 +264,7 @@ async def test_the_controller_follows_the_api_server_and_repairs_the_datastore()
             await asyncio.gather(*tasks, return_exceptions=True)
 
 
-# What the API server refuses ------------------------------------------------------------------
+# Policies that the API server rejects ---------------------------------------------------------
 
 REFUSED = [
     ({"ingress": [{"from": [{}]}]}, "spec.ingress[0].from[0]: Required value: must specify a peer"),

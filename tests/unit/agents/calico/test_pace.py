@@ -1,4 +1,4 @@
-"""How soon a reconciler works again after its last round."""
+"""The delay between a reconciler's rounds."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Calico's selectors: what they match, how they print, what they refuse."""
+"""Calico's selectors: matching, formatting and syntax errors."""
 
 from __future__ import annotations
 

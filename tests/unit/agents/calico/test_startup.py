@@ -1,4 +1,4 @@
-"""What a node writes of itself when it starts."""
+"""The resources that a node writes for itself at startup."""
 
 from __future__ import annotations
 
@@ -35,7 +35,8 @@ async def test_kube_controllers_have_nothing_to_add_to_a_new_node(tmp_path: Path
     snapshot = await store.read(Query("/calico/resources/", prefix=True))
     items = {kvp.key: kvp for kvp in snapshot.results[0]}
     assert not plan(Cluster(nodes=(node,)), items)
-    # What is taken away from the Kubernetes Node goes here, too: the note says where it came from.
+    # A label removed from the Kubernetes Node is removed here too: an annotation records its
+    # origin.
     del theirs["rack"]
     (changed,) = plan(Cluster(nodes=(node,)), items).update
     assert "rack" not in changed["metadata"]["labels"]

@@ -1,4 +1,4 @@
-"""Pods on the bridge: who gets an address again is reached at once."""
+"""Pods on the bridge: a pod with a reused address is reachable immediately."""
 
 from __future__ import annotations
 

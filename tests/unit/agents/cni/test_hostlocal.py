@@ -1,4 +1,4 @@
-"""The files of host-local, which the real plugin can go on with."""
+"""host-local's files, which the real plugin can continue to use."""
 
 from __future__ import annotations
 

@@ -80,7 +80,7 @@ def test_the_rules_are_those_of_portmap(ns: NetNs) -> None:
         f"-A {chain} -d 172.17.4.201/32 -p tcp -m tcp --dport 81 "
         "-j DNAT --to-destination 10.2.0.5:81",
     ]
-    # A second pod shares the common rules, and the first leaves nothing of its own.
+    # A second pod shares the common rules, and removing the first leaves none of its rules.
     set_up(ns, "cbr0", "c2", "10.2.0.6", "10.2.0.0/24", [PortMapping("udp", 53, 53, "")])
     tear_down(ns, "cbr0", "c1")
     rules = nat(ns).splitlines()

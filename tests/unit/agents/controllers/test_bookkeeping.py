@@ -1,4 +1,4 @@
-"""What controllers remember between two passes, and what they say about a pass that failed."""
+"""What controllers remember between passes, and what they log about a failed pass."""
 
 from __future__ import annotations
 

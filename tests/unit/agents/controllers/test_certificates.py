@@ -1,4 +1,4 @@
-"""CertificateSigningRequests: who is refused, what is approved by itself, and what is signed."""
+"""CertificateSigningRequests: rejection, automatic approval and signing."""
 
 from __future__ import annotations
 

@@ -89,7 +89,7 @@ class SkippingClock(Clock):
         )
 
     def skip(self, seconds: float) -> None:
-        """Let time pass at once."""
+        """Advance the clock without waiting."""
         self._skipped_s += seconds
 
 
@@ -108,9 +108,10 @@ class World:
             )
 
     async def lose(self, lost: str) -> None:
-        """Let the grace of all nodes pass, of which all but one are heard of again at once.
+        """Let the grace period of all nodes expire; all but one then send a heartbeat immediately.
 
-        Each node is looked at when its grace ends by the real clock; a change brings that forward.
+        Each node is checked when its grace period expires on the real clock; a change triggers the
+        check earlier.
         """
         self.clock.skip(NodeTimings().monitor_grace_s + 1)
         names = [obj["metadata"]["name"] for obj in self.api.objects(NODES)]
@@ -434,7 +435,7 @@ async def test_a_rejected_pod_is_reported_and_eventually_created(world: World) -
     await until(
         lambda: world.messages("FailedCreate") == ["Error creating: refused"], "FailedCreate"
     )
-    # Slow start: one pod is tried before the others, so two refusals cost two requests.
+    # Slow start: one pod is tried before the others, so two rejections cost two requests.
     posts = [p for m, p in world.api.requests if m == "POST" and p.endswith("/pods")]
     assert len(posts) == 5
     conditions = [c["type"] for c in world.status("web")["conditions"]]

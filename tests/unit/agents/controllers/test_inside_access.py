@@ -40,7 +40,7 @@ if TYPE_CHECKING:
     from podwire.agents.apiserver.storage.cache import Cache
     from podwire.emulator.kube.client.rest import RestClient
 
-# Nobody listens there.
+# No server listens there.
 CONFIG = KubeConfig("https://127.0.0.1:1", token=TOKEN)
 
 

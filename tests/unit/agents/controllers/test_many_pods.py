@@ -1,4 +1,4 @@
-"""With many Services and pods, a pod's change costs what it costs, and is written with others."""
+"""With many Services and pods, a pod change has a constant cost, and writes are batched."""
 
 from __future__ import annotations
 

@@ -114,7 +114,7 @@ def test_taints_follow_the_conditions() -> None:
         "node.kubernetes.io/unschedulable:NoSchedule"
     ]
     left = [{"key": UNREACHABLE, "effect": e} for e in ("NoSchedule", "NoExecute")]
-    # Once given up it stays so, whoever's turn it is.
+    # Once a node is tainted, the taint stays, regardless of the eviction rate limit.
     assert taints_of(node=node("Unknown", left), may_evict=False) is None
     assert taints_of(node=node("True", [mine, *left])) == ["mine:NoSchedule"]
     assert taints_of(node=node("True", left)) == []

@@ -1,4 +1,4 @@
-"""Claims that pods have made, and what keeps claims and volumes that are in use."""
+"""Ephemeral claims of pods, and the finalizers that protect claims and volumes in use."""
 
 from __future__ import annotations
 

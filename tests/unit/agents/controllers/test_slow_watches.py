@@ -1,4 +1,4 @@
-"""Controllers whose informers do not show yet what they have done: they do not do it again."""
+"""Controllers do not repeat an action that their informers do not show yet."""
 
 from __future__ import annotations
 

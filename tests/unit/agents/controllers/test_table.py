@@ -1,4 +1,4 @@
-"""The table of controllers, and a controller of one's own beside them."""
+"""The table of controllers, and adding a custom controller."""
 
 from __future__ import annotations
 

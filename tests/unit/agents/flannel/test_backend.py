@@ -1,4 +1,4 @@
-"""What flannel wants in the kernel and how it gets there."""
+"""flannel's desired kernel state, and the steps to reach it."""
 
 from __future__ import annotations
 

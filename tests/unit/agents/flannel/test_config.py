@@ -1,4 +1,4 @@
-"""The network configuration: flannel's defaults, its checks and their texts."""
+"""The network configuration: flannel's defaults, its checks and their error messages."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A list of the leases is that of now, although unchanged ones are not parsed again."""
+"""A list of the leases is current, although unchanged ones are not parsed again."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""serf's RPC without a network: answers, streams, queries and what is refused."""
+"""serf's RPC without a network: responses, streams, queries and rejected requests."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ class Client:
             assert self.ask("handshake", {"Version": 1}) == [{"Seq": 1, "Error": ""}]
 
     def _take_events(self, host: Host) -> None:
-        """Pass on what the first member has told."""
+        """Forward the first member's events to the session."""
         if host.number == 0 and hasattr(self, "session"):
             for _, event in host.events:
                 self.session.event(event)

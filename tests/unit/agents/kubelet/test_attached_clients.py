@@ -1,4 +1,4 @@
-"""What a client gets that attaches to a running program."""
+"""What a client receives when it attaches to a running program."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A kubelet runs pods and tells of them."""
+"""A kubelet runs pods and reports their status."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ async def test_a_pod_runs_and_answers_at_its_address(tmp_path: Path) -> None:
         assert (eth0.mtu, len(pod.routes())) == (1450, 3)
         names = [link.name for link in world.kernel.root.links()]
         assert "cni0" in names
-        # A node whose network is ready says so when it registers, and not again.
+        # A node whose network is ready reports that when it registers, and not again.
         assert "/api/v1/nodes/node-0/status" not in world.api.patches
 
 
@@ -134,7 +134,7 @@ async def test_a_status_that_is_as_it_was_is_not_sent_again(tmp_path: Path) -> N
             obj = json.loads(json.dumps(world.pod("web")))
             obj["metadata"]["labels"] = {"number": str(number)}
             world.api.put(path, obj)
-        # Whoever comes later is served later.
+        # Later pods are handled later, so this one serves as a barrier.
         world.create("other", NGINX)
         await world.running("other")
         assert world.api.patches.count(f"{path}/status") == sent
@@ -147,7 +147,7 @@ async def test_the_final_status_of_a_pod_is_not_applied_to_a_new_pod_of_the_same
         path = "/api/v1/namespaces/default/pods/web"
         world.create("web", NGINX | {"image": "busybox", "args": ["sleep", "3600"]})
         await world.running("web")
-        # The kubelet learns of both at once, while the first one's program is still to be killed.
+        # The kubelet sees both changes together, before the first pod's program has been killed.
         world.delete("web", 0)
         world.api.remove(path)
         world.create("web", NGINX)
@@ -330,7 +330,7 @@ async def test_a_program_that_listens_late_is_ready_long_before_the_next_period(
     tmp_path: Path,
 ) -> None:
     async with node(tmp_path) as world:
-        # The first probes find nobody.
+        # The first probes find no listener.
         script = "sleep 0.2; nginx -g 'daemon off;'"
         late = {"name": "web", "image": "nginx", "command": ["sh", "-c", script]}
         probe = {"httpGet": {"path": "/", "port": 80}, "periodSeconds": 3600}

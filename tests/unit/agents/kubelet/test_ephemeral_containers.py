@@ -78,7 +78,7 @@ async def test_a_targeted_container_sees_the_processes_and_files_of_another(tmp_
         script = "ps; kill -0 1 && head -c9 /proc/1/root/usr/share/nginx/html/index.html; kill 1"
         look = {"name": "d", "image": "busybox", "command": ["sh", "-c", script]}
         debug(world, "a", look | {"targetContainerName": "web"})
-        # Without its process 1 a PID namespace ends.
+        # A PID namespace terminates with its process 1.
         await world.api.until(lambda: world.container("a").get("restartCount") == 1)
         await world.api.until(lambda: states(world, "a") == {"d": "terminated"})
         text = log_of(tmp_path, "d")

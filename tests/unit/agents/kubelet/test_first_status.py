@@ -1,4 +1,4 @@
-"""Which pods of a node say that they have not started yet."""
+"""Which pods of a node report a status before they have started."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from podwire.emulator.net.sim.world import World, simulate
 
 
 async def pods_that_tell(answer_s: float, start_s: float) -> int:
-    """Of 20 pods that come at once, how many send a first status before they run."""
+    """Start 20 pods concurrently, and count those that send a status before they run."""
     statuses = FirstStatuses()
     told = 0
 

@@ -1,4 +1,4 @@
-"""What runs when containers start and end: hooks, their grace, and the order of sidecars."""
+"""Container startup and shutdown: hooks, their grace period, and the order of sidecars."""
 
 from __future__ import annotations
 
@@ -17,9 +17,10 @@ SLEEPER = {"name": "c", "image": "busybox", "command": ["sleep", "999"]}
 
 
 def play(endings: dict[str, Ending], grace_s: float, ends: dict[str, float]) -> dict[str, float]:
-    """Stop containers from second 0 on; returns when each gets SIGTERM, and ``name!`` SIGKILL.
+    """Stop containers from second 0 on; return when each gets SIGTERM, and ``name!`` SIGKILL.
 
-    ``ends`` says when hooks (``name.hook``) are done, and how long a program takes to end.
+    ``ends`` gives the times at which hooks (``name.hook``) finish, and how long each program takes
+    to exit.
     """
     told: dict[str, float] = {}
     now = 0.0

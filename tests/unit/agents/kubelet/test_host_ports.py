@@ -1,4 +1,4 @@
-"""hostPort: pods answer at their node's address, and no two pods have the same port."""
+"""hostPort: pods respond at their node's address, and no two pods have the same port."""
 
 from __future__ import annotations
 

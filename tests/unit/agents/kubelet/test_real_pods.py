@@ -1,4 +1,4 @@
-"""What pods want of real containers."""
+"""How pod specs translate into the settings of real containers."""
 
 from __future__ import annotations
 

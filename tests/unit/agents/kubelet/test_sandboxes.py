@@ -1,4 +1,4 @@
-"""A pod's network comes, fails, is tried again and goes."""
+"""A pod's network: setup, failure, retry and teardown."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ async def test_a_pod_stays_until_the_plugin_has_given_its_address_back(
 
 
 def refuse_adds(monkeypatch: pytest.MonkeyPatch, times: int) -> list[str]:
-    """Let the plugin refuse so often; the sandboxes it was asked for."""
+    """Make the plugin fail that many times; return the list of requested sandboxes."""
     add, asked = NodeCni.add, []
 
     def refuse(cni: NodeCni, container_id: str, *args: Any, **more: Any) -> Any:
@@ -83,14 +83,14 @@ async def test_a_sandbox_that_fails_is_tried_again_and_its_events_do_not_pile_up
         assert len(asked) == len({*asked}) == 15
 
         def told() -> list[dict[str, Any]]:
-            """The events as they were said; several are on their way at once."""
+            """Return the events in the order of emission; several are sent concurrently."""
             found = [e for e in world.api.events if e["reason"] == "FailedCreatePodSandBox"]
             return sorted(found, key=lambda event: str(event["metadata"]["name"]))
 
         await world.api.until(lambda: sum(event["count"] for event in told()) == 14)
         *first, combined = told()
         assert [event["count"] for event in first] == [1] * 9
-        for sandbox in asked[:9]:  # several are sent at once, so their order may change
+        for sandbox in asked[:9]:  # sent concurrently, so their order may change
             assert any(sandbox in event["message"] for event in first)
         assert combined["message"].startswith("(combined from similar events): Failed to create")
         assert asked[13] in combined["message"]
@@ -105,7 +105,7 @@ async def test_a_failed_sandbox_backs_off_unless_the_pod_changes(
         world.create("other", NGINX | {"image": "nosuch:1"})
         await world.api.until(lambda: len(asked) == 2)
         await world.api.until(lambda: len(world.status("web").get("conditions", ())) > 0)
-        # What the kubelet wrote itself, and what others say of it, changes nothing.
+        # The kubelet's own writes, and status updates by others, trigger no retry.
         for number in range(3):
             obj = json.loads(json.dumps(world.pod("web")))
             obj["status"]["message"] = f"told {number}"

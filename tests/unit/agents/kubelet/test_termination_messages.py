@@ -1,4 +1,4 @@
-"""What a container says of its end: its message file, or the end of its log."""
+"""A container's termination message: its message file, or the tail of its log."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The kubelet's way into the emulated network, for connections of the API server."""
+"""The kubelet's tunnel into the emulated network, for connections of the API server."""
 
 from __future__ import annotations
 
@@ -37,6 +37,6 @@ async def test_a_tunnel_carries_bytes_to_a_pod_or_reports_why_it_cannot(tmp_path
         async with asyncio.timeout(60):
             assert (await reader.readuntil(b"\r\n\r\n")).startswith(b"HTTP/1.1 101 ")
             writer.write(b"GET / HTTP/1.0\r\n\r\n")
-            # The pod ends its connection, and so this one ends.
+            # The pod closes its connection, which closes this one.
             assert b"Welcome to nginx!" in await reader.read()
         writer.close()

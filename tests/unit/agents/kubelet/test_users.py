@@ -1,4 +1,4 @@
-"""Security contexts: who a pod's programs are, and what their files say."""
+"""Security contexts: the identity of a pod's programs, and the metadata of their files."""
 
 from __future__ import annotations
 

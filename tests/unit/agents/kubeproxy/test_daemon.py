@@ -52,7 +52,7 @@ class Kernel:
 
 
 class Proxy:
-    """A running kube-proxy, what it was told and what it told."""
+    """A running kube-proxy, with its inputs and its notifications."""
 
     def __init__(self, api: FakeApi) -> None:
         self.api = api
@@ -110,7 +110,7 @@ async def test_services_and_endpoints_become_rules_and_open_ports(proxy: Proxy) 
         await until(lambda: proxy.opened[-1] == ())
         assert "10.2.1.6" not in proxy.kernel.nat()
         task.cancel()
-    # Told with the first rules, and when they change, whatever else does.
+    # Reported with the first rules, and then only when the ports change.
     assert proxy.opened == [(), (NodePort("tcp", 30080),), ()]
 
 

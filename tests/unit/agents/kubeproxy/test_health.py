@@ -1,4 +1,4 @@
-"""What load balancers are told at a Service's healthCheckNodePort, and kube-proxy's own health."""
+"""The responses at a Service's healthCheckNodePort, and kube-proxy's own health."""
 
 from __future__ import annotations
 

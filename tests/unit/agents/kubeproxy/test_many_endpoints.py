@@ -1,4 +1,4 @@
-"""With many services and endpoints, packets pass meanwhile, and a change costs what it costs."""
+"""With many Services and endpoints, packets pass during a sync, and changes stay cheap."""
 
 from __future__ import annotations
 
@@ -96,7 +96,7 @@ def test_others_change_the_same_tables_between_the_steps() -> None:
         proxier.put_service(service.key.service, [Wanted(sticky, backends)])
     pauses = finish(proxier.steps(), change)
     assert pauses > 1000 // CHANGES_PER_TEXT
-    # kube-proxy's jump, and all that was added before and meanwhile.
+    # kube-proxy's jump, and all rules that were added before and during the sync.
     assert len(namespace.netfilter.tables["nat"].chains["POSTROUTING"].rules) == 1 + 1 + made
 
 

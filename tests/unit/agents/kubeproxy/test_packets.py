@@ -1,7 +1,7 @@
-"""Packets through the rules kube-proxy really applies: one question, one outcome.
+"""Packets through the rules that kube-proxy really applies: one packet, one outcome.
 
-The table has the form of upstream's packet tracer: where a packet from an address to a
-destination ends (an endpoint, REJECT, DROP, or untouched) and if it will be masqueraded.
+The table has the form of upstream's packet tracer: the fate of a packet from an address to a
+destination (an endpoint, REJECT, DROP, or untouched) and whether it is masqueraded.
 """
 
 from __future__ import annotations

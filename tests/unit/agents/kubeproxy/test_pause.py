@@ -1,4 +1,4 @@
-"""The rests between kube-proxy's syncs."""
+"""The pauses between kube-proxy's syncs."""
 
 from __future__ import annotations
 

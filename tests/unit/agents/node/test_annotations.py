@@ -1,4 +1,4 @@
-"""What a Node says of its network."""
+"""The network annotations of a Node."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The gateway's name server, asked over an emulated network; the host's one is a test's own."""
+"""The gateway's name server, queried over an emulated network; a fake replaces the host's."""
 
 from __future__ import annotations
 
@@ -76,7 +76,7 @@ async def test_names_outside_come_from_the_host() -> None:
             assert await addresses(network, "shop.example") == ["192.0.2.7"]
             with pytest.raises(socket.gaierror, match="No address associated"):
                 await addresses(network, "nobody.example")
-            # The datagram says that the answer is longer; the client asks again by TCP.
+            # The UDP response is truncated, so the client retries over TCP.
             assert sorted(await addresses(network, "long.example")) == sorted(LONG)
 
 

@@ -35,7 +35,7 @@ def free_port() -> int:
 
 
 class Silent:
-    """A network whose connections say nothing, or do not even open."""
+    """A network whose connections stay silent, or do not even open."""
 
     def __init__(self, *, opens: bool = True) -> None:
         self.far_ends: list[socket.socket] = []

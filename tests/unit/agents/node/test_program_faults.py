@@ -21,7 +21,7 @@ SLOW = ProcessFault("slow", "node-1", KUBE_PROXY, 2)
 
 
 class Program:
-    """Is ready after a tenth of a second, and remembers when it began and ended."""
+    """A program that is ready after 0.1 s, and records when it started and stopped."""
 
     def __init__(self) -> None:
         self.began: list[float] = []

@@ -1,4 +1,4 @@
-"""A node reads the others when it is told to, and tells when it has."""
+"""A node reads its peers on request, and reports when it has."""
 
 from __future__ import annotations
 

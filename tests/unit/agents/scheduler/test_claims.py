@@ -1,4 +1,4 @@
-"""Where the volumes of a pod let it run, in the scheduler's own words."""
+"""Where a pod's volumes let it run, with the real scheduler's messages."""
 
 from __future__ import annotations
 

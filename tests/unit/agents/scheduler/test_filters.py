@@ -1,4 +1,4 @@
-"""Why a node is not chosen, in the scheduler's own words."""
+"""Why a node is not chosen, with the real scheduler's messages."""
 
 from __future__ import annotations
 
@@ -222,7 +222,7 @@ def zoned() -> ClusterState:
 
 
 def place(cluster: ClusterState, count: int, **spec: Any) -> list[str]:
-    """Schedule pods labelled ``app=web`` one after another; their nodes or the refusals."""
+    """Schedule pods labelled ``app=web`` one by one; return their nodes or the errors."""
     results: list[str] = []
     for number in range(count):
         new = pod(f"web{len(cluster.nodes())}{number}{len(results)}{id(spec)}", **spec)

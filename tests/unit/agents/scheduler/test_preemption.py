@@ -1,4 +1,4 @@
-"""Pods make room for more important ones where it hurts least."""
+"""Pods are preempted for more important ones where that is least disruptive."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Where pods would rather run."""
+"""Scheduling preferences of pods."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Addresses for containers, and space for peers that ask."""
+"""Addresses for containers, and address space for peers that request it."""
 
 from __future__ import annotations
 

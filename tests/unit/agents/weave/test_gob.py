@@ -1,4 +1,4 @@
-"""gob as Go 1.19 writes it, and what is refused."""
+"""gob as Go 1.19 writes it, and the streams that are rejected."""
 
 from __future__ import annotations
 

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 class Router:
-    """Notes what it is told."""
+    """Records the calls that it receives."""
 
     def __init__(self) -> None:
         self.calls: list[object] = []

@@ -1,4 +1,4 @@
-"""Connections between peers: whom a peer refuses, with which words, and what ends a connection."""
+"""Connections between peers: rejected peers, error messages, and close reasons."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def their_wire(peer: Peer, connection_id: int = 5, password: bytes | None = None
 
 
 def join(mesh: Mesh, peer: Peer, uid: int = 5) -> tuple[Connection, Wire]:
-    """Connect with a peer; what it is told is thrown away.  ``uid`` is the connection's."""
+    """Connect with a peer, discarding what is sent to it.  ``uid`` is the connection's."""
     connection = mesh.accept("10.0.0.2:40000", now=mesh.now)
     wire = their_wire(peer, connection.uid ^ uid)
     for _ in range(3):

@@ -1,4 +1,4 @@
-"""Messages of the mesh: octets of a peer made with upstream's library, and refusals."""
+"""Mesh messages: bytes from a peer built with upstream's library, and rejections."""
 
 from __future__ import annotations
 

@@ -44,7 +44,7 @@ def test_one_peer_at_a_time_takes_over() -> None:
     assert begun is not None
     assert begun[TAKER_OF_ONE] == TWO
     assert begin_takeover(begun, ONE, THREE) is None
-    # After a restart the same one goes on.
+    # After a restart, the same peer continues the takeover.
     assert begin_takeover(begun, ONE, TWO) == begun
     done = remove(begun, ONE)
     assert done == listed(TWO, THREE)

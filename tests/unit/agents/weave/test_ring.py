@@ -92,7 +92,7 @@ MINE = Entry(START, ME, 5, 10)
         ([MINE], [MINE._replace(free=20)], [MINE]),
         ([MINE], [Entry(START, OTHER, 5, 10)], [MINE]),
         ([MINE], [Entry(START, OTHER, 5, 11)], [Entry(START, OTHER, 5, 11)]),
-        # What I own: an earlier life of mine is overruled, somebody else is believed.
+        # For my ranges: an entry from my earlier run is overruled, another peer's is accepted.
         ([MINE], [MINE._replace(version=9, free=3)], [MINE._replace(version=10)]),
         ([MINE], [Entry(START, OTHER, 6, 3)], [Entry(START, OTHER, 6, 3)]),
     ],

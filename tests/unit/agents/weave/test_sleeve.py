@@ -29,7 +29,7 @@ FRAME = b"\xff" * 6 + bytes.fromhex("020000000101 0800") + b"payload"
 
 
 class End:
-    """A link, and what it has told its neighbour over TCP."""
+    """A link, and the messages that it has sent to its neighbour over TCP."""
 
     def __init__(
         self,
@@ -90,7 +90,7 @@ def test_octets_of_an_encrypted_datagram() -> None:
     assert len(datagram) == 6 + 8 + 16 + 14 + len(FRAME)
     far.link.address = HERE
     assert far.link.receive_datagram(datagram, HERE) == [MeshFrame(A, B, FRAME)]
-    # Nobody can send it again, or change it.
+    # A datagram cannot be replayed or modified.
     assert far.link.receive_datagram(datagram, HERE) == []
     near.link.send(A, B, FRAME)
     (datagram,) = near.link.take_datagrams()

@@ -1,4 +1,4 @@
-"""The texts of ``weave status``, letter by letter."""
+"""The exact output of ``weave status``."""
 
 from __future__ import annotations
 

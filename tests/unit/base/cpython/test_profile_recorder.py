@@ -1,4 +1,4 @@
-"""Which functions ran, told by one look at the end."""
+"""Which functions ran, determined by one scan at exit."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ def test_one_call_is_enough_to_be_seen() -> None:
 
 
 def run_node(profile: Profile, file: ProfileFile, *, pods: bool = False) -> Profile:
-    """Run a node that is told to end; returns the profile for the next cluster."""
+    """Run a node and stop it; return the profile for the next cluster."""
 
     async def node(env: RoleEnv) -> None:
         env.ready()

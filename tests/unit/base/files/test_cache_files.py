@@ -1,4 +1,4 @@
-"""The user's cache folder, which may be somebody else's."""
+"""The user's cache directory, which may belong to another user."""
 
 from __future__ import annotations
 

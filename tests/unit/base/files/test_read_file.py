@@ -1,4 +1,4 @@
-"""Small files that are asked for again and again."""
+"""Small files that are read repeatedly."""
 
 from __future__ import annotations
 

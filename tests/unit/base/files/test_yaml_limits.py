@@ -1,4 +1,4 @@
-"""What plain values mean, and that YAML that is nobody's file is refused early."""
+"""The meaning of plain YAML values, and the early rejection of excessive documents."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Which node has a pod: all are asked at once, and one that is stuck holds up nobody."""
+"""Finding a pod's node: all nodes are queried concurrently, and a stuck one blocks nothing."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Where podwire trace sends its probe, and what it says of places it cannot send one to."""
+"""Where podwire trace sends its probe, and its errors for unusable targets."""
 
 from __future__ import annotations
 

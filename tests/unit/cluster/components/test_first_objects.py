@@ -1,4 +1,4 @@
-"""What a new cluster begins with leaves its controllers nothing to create."""
+"""A new cluster's initial objects leave its controllers nothing to create."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""How the roles of a cluster share the processors."""
+"""How a cluster's components share the CPUs."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Which users a cluster's programs are."""
+"""The users as which a cluster's programs authenticate."""
 
 from __future__ import annotations
 
@@ -47,5 +47,5 @@ def test_node_components_are_separate_users_with_rbac(tmp_path: Path) -> None:
         "system:node:node-0", "system:kube-proxy", "system:serviceaccount:kube-system:calico-node",
     ]  # fmt: skip
     assert [*server.accounts] == ["calico-node", "metallb-speaker"]
-    # A node that was not told of RBAC has this token.
+    # A node that is not configured for RBAC has this token.
     assert server.tokens[shared].groups == ("system:masters",)

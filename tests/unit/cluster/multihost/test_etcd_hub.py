@@ -189,7 +189,7 @@ async def test_the_hub_adds_its_user_unless_the_client_has_one(etcd: EtcdServer)
 
 async def test_the_hub_moves_to_another_endpoint(etcd: EtcdServer) -> None:
     async with contextlib.AsyncExitStack() as stack, contextlib.AsyncExitStack() as failing:
-        # A second proxy stands for another member of the same etcd.
+        # A second proxy simulates another member of the same etcd.
         member = await failing.enter_async_context(etcd_hub(etcd.endpoint))
         hub = await stack.enter_async_context(etcd_hub(member, etcd.endpoint))
         node = await stack.enter_async_context(EtcdClient([hub]))

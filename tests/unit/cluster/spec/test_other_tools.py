@@ -1,4 +1,4 @@
-"""A cluster file of kind or k3d is refused with one for Podwire that works as it stands."""
+"""A kind or k3d cluster file is rejected, with an equivalent Podwire file that works unchanged."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ options:
 
 
 def equivalent(text: str) -> tuple[str, ClusterSpec]:
-    """What is said of the file, and the cluster of the file for Podwire in it."""
+    """Return the error message, and the cluster of the Podwire file that it contains."""
     with pytest.raises(UsageError) as caught:
         load_spec(text)
     said, _, ours = str(caught.value).partition("\n\n")

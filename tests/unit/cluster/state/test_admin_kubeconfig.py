@@ -1,4 +1,4 @@
-"""A start renews the cluster's kubeconfig and keeps what the user has made of it."""
+"""A start renews the cluster's kubeconfig and keeps the user's changes to it."""
 
 from __future__ import annotations
 

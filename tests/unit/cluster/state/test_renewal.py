@@ -136,7 +136,7 @@ def test_roles_started_one_by_one_trust_each_other(pki: Pki) -> None:
         else:
             Authority(pki.directory, now).issue(name, "system:node", names=[HOST])
         trusted.append(pki.read("ca"))
-        (pki.directory / "ca.crt").write_bytes(b"")  # as if all had renewed it at once
+        (pki.directory / "ca.crt").write_bytes(b"")  # as if all had renewed it concurrently
     for ca in trusted:
         for name in ("kubelet-node-0", "apiserver", "kubelet-node-1"):
             assert is_trusted(ca, pki.read(name), now)

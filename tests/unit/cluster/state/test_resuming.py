@@ -1,4 +1,4 @@
-"""Whether a cluster goes on with what is stored, decided without processes or files."""
+"""Whether a stored cluster resumes, decided without processes or files."""
 
 from __future__ import annotations
 

@@ -158,7 +158,7 @@ def test_single_roles_leave_the_directory_only_for_names_that_need_it(
         # Roles in other containers find it in the shared directory.
         assert role.sockets == role.path / "run"
         assert not role.sockets.is_symlink()
-        # Where no folder can be made, as in a read-only container, a long name is refused.
+        # Where no directory can be created, as in a read-only container, a long name is rejected.
         monkeypatch.setattr(tempfile, "mkdtemp", read_only)
         with pytest.raises(UsageError, match="set PODWIRE_HOME or TMPDIR to a shorter path"):
             create_socket_directory(role.sockets, ["n" * 50])

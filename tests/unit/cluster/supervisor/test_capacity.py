@@ -1,4 +1,4 @@
-"""What a cluster takes, beside what the machine has."""
+"""A cluster's resource needs, compared with what the host has."""
 
 from __future__ import annotations
 

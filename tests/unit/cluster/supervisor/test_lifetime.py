@@ -1,4 +1,4 @@
-"""When a cluster ends that nobody takes down."""
+"""When a cluster stops automatically."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the zygote is told of nodes that have joined and left."""
+"""How the zygote is notified of nodes that have joined and left."""
 
 from __future__ import annotations
 

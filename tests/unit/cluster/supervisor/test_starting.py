@@ -39,7 +39,7 @@ async def barrier_ends_after_s(plan: ClusterPlan, others_s: float) -> float:
     names = (*SPANNING_ROLES, *(node.spec.name for node in plan.nodes))
 
     def become_ready(state: ComponentState) -> None:
-        # No node is left to notify, so the start ends with the barrier.
+        # No node is left to notify, so the barrier completes the start.
         state.ready, state.waits_at_barrier = True, False
         changed.set()
 

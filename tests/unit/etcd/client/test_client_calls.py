@@ -1,4 +1,4 @@
-"""Calls that a server leaves without an answer."""
+"""Calls to which a server does not respond."""
 
 from __future__ import annotations
 

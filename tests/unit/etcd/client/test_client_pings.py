@@ -1,4 +1,4 @@
-"""When a client that waits asks a silent server whether it is still there."""
+"""When a waiting client pings a silent server."""
 
 from __future__ import annotations
 

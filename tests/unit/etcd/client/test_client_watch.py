@@ -28,7 +28,7 @@ def put(revision: int) -> pb.WatchResponse:
 
 
 class Stream:
-    """The responses of one server, in order; an error ends the stream."""
+    """The responses of one server, in order; an error terminates the stream."""
 
     token = ()
 

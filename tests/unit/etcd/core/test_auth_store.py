@@ -111,7 +111,7 @@ def test_a_grant_on_the_same_range_replaces_the_first_of_its_key(store: AuthStor
     store.role_grant("reader", Permission(BOTH, b"a", b"b"))
     in_order = [(READ, b"A", b""), (WRITE, b"a", b"c"), (BOTH, b"a", b"b"), (READ, b"c", b"d")]
     assert list(store.role("reader").permissions) == in_order
-    # Not the first of its key: etcd lets it stand beside the older one.
+    # Not the first permission for its key: etcd keeps it in addition to the older one.
     store.role_grant("reader", Permission(READ, b"a", b"b"))
     in_order.insert(3, (READ, b"a", b"b"))
     assert list(store.role("reader").permissions) == in_order

@@ -1,4 +1,4 @@
-"""The v2 store's corners: times, depth, slow watchers, restarts, a full disk's refusal."""
+"""Edge cases of the v2 store: times, depth, slow watchers, restarts, a full disk."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Watch answers by themselves: the hub without a network."""
+"""Watch responses in isolation: the hub without a network."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a full or a damaged server refuses, and that no alarm keeps it from starting."""
+"""What a full or damaged server rejects; no alarm prevents it from starting."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ async def test_an_unknown_alarm_is_not_raised(tmp_path: Path) -> None:
     async with disk_etcd(tmp_path) as etcd, EtcdClient([etcd.endpoint]) as client:
         for number in (0, 7, 300, -3):
             assert await alarm(client, pb.AlarmRequest.ACTIVATE, number) == []
-        # Neither to raise nor to clear: a real etcd ends here.
+        # An action that neither raises nor clears: a real etcd crashes here.
         assert await alarm(client, 5, pb.NOSPACE) == []
         assert (await client.status()).version
         async with aiohttp.ClientSession() as http:
@@ -85,7 +85,7 @@ async def test_an_unknown_alarm_is_not_raised(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("number", [pb.NOSPACE, pb.CORRUPT])
 async def test_a_server_with_an_alarm_starts_again(tmp_path: Path, number: int) -> None:
-    """With the v2 API, too, whose start is a change of its own."""
+    """Also with the v2 API, whose startup is itself a change."""
 
     def server() -> EtcdServer:
         return disk_etcd(tmp_path, enable_v2=True)

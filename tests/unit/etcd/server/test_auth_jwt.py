@@ -1,4 +1,4 @@
-"""JSON Web Tokens: every signing method, and tokens that are none of ours."""
+"""JSON Web Tokens: every signing method, and foreign tokens."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a server with auth on lets whom do."""
+"""Authorization on a server with auth enabled."""
 
 from __future__ import annotations
 

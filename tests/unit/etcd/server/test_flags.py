@@ -1,4 +1,4 @@
-"""etcd's flags, variables and configuration file: what they mean, and what is refused how."""
+"""etcd's flags, variables and configuration file: their meaning, and their errors."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Limits of the etcd server's HTTP/1.1 side: what it answers beyond them."""
+"""Limits of the etcd server's HTTP/1.1 side, and its responses when they are exceeded."""
 
 from __future__ import annotations
 

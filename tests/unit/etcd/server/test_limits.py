@@ -1,4 +1,4 @@
-"""Every limit of the etcd server, each reached once: what it answers, and who else notices."""
+"""Every limit of the etcd server, reached once: the response, and the effect on other clients."""
 
 from __future__ import annotations
 
@@ -208,7 +208,7 @@ class Raw:
         *,
         end: bool = True,
     ) -> tuple[int, str] | h2.StreamReset:
-        """Make a call; return its status, or the reset that ended it."""
+        """Make a call; return its status, or the reset that aborted it."""
         stream_id = self.h2.open_stream(grpc.request_block(path, "x", metadata=metadata))
         if body or end:
             self.h2.send_data(stream_id, body, end_stream=end)

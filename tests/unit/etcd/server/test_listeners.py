@@ -1,4 +1,4 @@
-"""Where the server listens: several addresses, unix sockets, its own certificate, taken ports."""
+"""Where the server listens: several addresses, Unix sockets, auto TLS, and ports in use."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Long calls run in slices: other calls are served meanwhile, and results are consistent."""
+"""Long calls run in slices: other calls are served in between, and results are consistent."""
 
 from __future__ import annotations
 

@@ -53,7 +53,7 @@ async def client(server: EtcdServer) -> AsyncIterator[EtcdClient]:
 
 
 async def _raw(server: EtcdServer, data: bytes, *, eof: bool = False) -> bytes:
-    """Send bytes on a connection of their own; return all that comes until it closes."""
+    """Send bytes on a new connection; return everything received until it closes."""
     reader, writer = await asyncio.open_connection("127.0.0.1", server.port)
     writer.write(data)
     if eof:
@@ -316,7 +316,7 @@ def test_every_method_of_modules_imported_on_use_is_known_from_the_start() -> No
 
 
 async def test_shutdown_waits_for_no_http_client(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Idle connections are closed at once, waiting watches and locks get an error."""
+    """Idle connections are closed immediately; waiting watches and locks get an error."""
     from podwire.etcd.server import http1
 
     monkeypatch.setattr(http1, "SHUTDOWN_TIMEOUT_S", 3600.0)

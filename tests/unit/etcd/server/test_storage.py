@@ -1,4 +1,4 @@
-"""The data directory: what is acknowledged is found again, what is damaged is named."""
+"""The data directory: acknowledged writes are recovered, and corruption is reported."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ def _fill(storage: Storage, engine: Engine) -> None:
     engine.compact(pb.CompactionRequest(revision=9))
     engine.lease_grant(8, 60, now=0.0)
     engine.lease_revoke(8)
-    # Of another member: it refuses nothing here.
+    # An alarm of another member rejects nothing here.
     engine.set_alarm(33, pb.NOSPACE, active=True)
     storage.append(engine.take_records())
 

@@ -1,4 +1,4 @@
-"""Control groups for containers, on folders that look like Linux's."""
+"""cgroups for containers, on directories that imitate Linux's."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The cable between emulated and real programs, with hand-made frames instead of a real device."""
+"""The link between emulated and real programs, with constructed frames instead of a real device."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a user is told where real programs cannot run."""
+"""The remedies that are suggested where real programs cannot run."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the kernel says of a process."""
+"""A process's resource use, as reported by the kernel."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import time
 
 from podwire.emulator.host.linux.usage import need_more_than, used_by
 
-# More than what the interpreter gives back or takes meanwhile.
+# More than the interpreter itself allocates or frees during the test.
 MUCH = 64 << 20
 
 
@@ -22,7 +22,7 @@ def test_memory_and_time_of_a_process() -> None:
     while time.process_time() < until:
         pass
     now = used_by(me)
-    # Some of what other tests have left may have been given back meanwhile.
+    # Some memory left by other tests may have been freed in between.
     assert now.memory - before.memory > MUCH * 0.7
     assert now.cpu_s > before.cpu_s
     assert need_more_than(now.memory - MUCH // 2, me)

@@ -1,4 +1,4 @@
-"""Images from registries on this machine."""
+"""Images from registries on the host."""
 
 from __future__ import annotations
 
@@ -159,7 +159,7 @@ def configure(home: Path, directory: str, text: str) -> None:
 
 
 def send_part(request: Any, status: int, data: bytes, length: int | None, **headers: str) -> bool:
-    """Send a response that ends with its connection, possibly before its declared length."""
+    """Send a response and close the connection, possibly before the declared length."""
     request.send_response(status)
     for name, value in {**headers, **({"Content-Length": length} if length else {})}.items():
         request.send_header(name.replace("_", "-"), value)

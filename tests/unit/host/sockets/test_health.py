@@ -1,4 +1,4 @@
-"""The health check of a container: it waits for the role, and then costs nothing."""
+"""A container's health check: it waits for the component, and then costs nothing."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Who may use ports that ask for no credentials: the decisions, and sockets that ask Linux."""
+"""Peer UID checks for ports without authentication: the decisions, and real socket lookups."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def record(uid: int, inode: int = 7, state: int = ESTABLISHED) -> SocketRecord:
         (record(ROOT), True, (True, ROOT)),
         (record(BOB), True, (False, BOB)),
         (None, True, (False, None)),
-        # Closed before it was looked up: older kernels say "root" of everybody's.
+        # Closed before the lookup: older kernels report root as the owner of any such socket.
         (record(ALICE, inode=0), True, (True, ALICE)),
         (record(BOB, inode=0), True, (False, BOB)),
         (record(ROOT, inode=0), True, (True, ROOT)),
@@ -69,7 +69,7 @@ def test_connections_of_the_owner_and_root_are_let_in(found, reports_closed, ver
         (None, 40000, True, False),
         # A kernel's vxlan device has no socket there; only root can have made it.
         (None, 700, True, True),
-        # Somebody with the same port at another address can claim to be this one.
+        # A socket with the same port at another address can impersonate this one.
         (ALICE, 8472, True, False),
         (ALICE, 7946, False, True),
         (BOB, 7946, False, False),
@@ -107,7 +107,7 @@ def test_a_user_who_tries_again_and_again_is_logged_once_a_minute() -> None:
     assert reports.count("etcd", BOB, now=REPORT_INTERVAL_S) == 1
 
 
-# -- what clients are told -------------------------------------------------------------------------
+# -- rejection messages ---------------------------------------------------------------------------
 
 
 def test_http_gets_a_403_with_the_reason() -> None:
@@ -168,7 +168,7 @@ def test_unknown_protocols_get_no_rejection_message(data: bytes) -> None:
 
 
 class Other:
-    """Stands for Linux: all sockets are of another user."""
+    """A fake of Linux's lookup: all sockets belong to another user."""
 
     reports_closed = True
 

@@ -1,4 +1,4 @@
-"""Warnings about objects that are valid, in upstream's words."""
+"""Warnings about valid objects, with upstream's messages."""
 
 from __future__ import annotations
 

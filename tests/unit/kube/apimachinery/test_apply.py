@@ -176,7 +176,7 @@ def test_kubectl_goes_from_client_side_to_server_side_apply_without_conflicts() 
     assert obj["spec"]["replicas"] == 2
     note = json.loads(obj["metadata"]["annotations"][lastapplied.ANNOTATION])
     assert note["spec"]["replicas"] == 2
-    # Others, and what somebody else has changed meanwhile, are not forgiven.
+    # Other managers, and fields that another client has since changed, still conflict.
     with pytest.raises(StatusError, match="Apply failed with 2 conflicts"):
         apply(made, second, ALICE)
     scaled = update(made, EDITOR, replicas=7)

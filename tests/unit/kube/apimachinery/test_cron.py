@@ -119,7 +119,7 @@ def test_next_and_latest_agree(
     assert due > start
     assert schedule.latest(start, due - 1, where) is None
     assert schedule.latest(start, due, where) == due
-    # A minute of the same schedule written out says the same.
+    # The same schedule with that minute spelled out gives the same time.
     local = datetime.datetime.fromtimestamp(due, where)
     same = parse_schedule(f"{local.minute} {local.hour} {local.day} {local.month} *")
     assert same.latest(due - 1, due, where) == due

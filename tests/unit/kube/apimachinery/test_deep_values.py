@@ -1,4 +1,4 @@
-"""Values of etcd that are nested deeper than Python calls itself: each costs only itself."""
+"""etcd values nested beyond Python's recursion limit: each affects only itself."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def test_deep_values_of_calico_are_no_values(depth: int, pair: tuple[bytes, byte
 
 def test_what_is_as_deep_as_it_may_be_is_read_copied_and_understood() -> None:
     assert gojson.loads(nested(gojson.MAX_DEPTH)) != []
-    # A dozen levels less for what stands around it.
+    # A dozen levels fewer, to leave room for the enclosing object.
     odd = gojson.loads(nested(gojson.MAX_DEPTH - 12))
     for kind in ("IPPool", "GlobalNetworkPolicy", "FelixConfiguration", "Node", "BGPPeer"):
         for field in ("cidr", "ingress", "bgp", "filters", "logPrefix"):

@@ -1,6 +1,6 @@
 """Expressions of schemas and policies.
 
-``expressions.txt`` has the answers of Google's own runtime (cel-expr-python 0.1.4).
+``expressions.txt`` has the results of Google's own runtime (cel-expr-python 0.1.4).
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""JSON of objects: all that a decoder may meet is read as it was meant, or refused in words."""
+"""JSON of objects: every input is decoded faithfully, or rejected with a message."""
 
 from __future__ import annotations
 

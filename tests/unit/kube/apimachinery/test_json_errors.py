@@ -1,4 +1,4 @@
-"""Bodies that are no JSON are refused in the words of Go's decoder."""
+"""Invalid JSON bodies are rejected with the messages of Go's decoder."""
 
 from __future__ import annotations
 

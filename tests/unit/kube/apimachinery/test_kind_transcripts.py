@@ -1,4 +1,4 @@
-"""What the API server makes of objects of every kind: defaults, columns, refusals."""
+"""How the API server handles objects of every kind: defaults, columns, rejections."""
 
 from __future__ import annotations
 

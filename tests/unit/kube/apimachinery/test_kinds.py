@@ -69,7 +69,7 @@ def test_every_file_with_a_record_is_in_the_table() -> None:
 
 def test_every_kind_has_the_fields_it_has_upstream() -> None:
     for resource in Registry(load_kinds()).all():
-        # Those of metrics-server and kube-aggregator, which are programs of their own, have none.
+        # Those of metrics-server and kube-aggregator, which are separate programs, have none.
         if resource.strategy.is_measured or resource.group == "apiregistration.k8s.io":
             continue
         shape = shapes().type(resource.schema)

@@ -1,4 +1,4 @@
-"""Creating, changing and deleting objects: what the server adds, keeps and refuses."""
+"""Creating, changing and deleting objects: what the server adds, keeps and rejects."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A new object has no resourceVersion; only a revision is refused."""
+"""A new object has no resourceVersion; only a revision is rejected."""
 
 from __future__ import annotations
 

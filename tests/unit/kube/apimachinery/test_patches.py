@@ -42,7 +42,7 @@ def test_set_element_order_and_delete_as_kubectl_apply_sends_them() -> None:
             "ports": [{"port": 443, "name": "s"}, {"$patch": "delete", "port": 8080}],
         }
     }
-    # Beside a new item, one that only the live list has comes first, as upstream merges.
+    # An item that only the live list has comes before a new item, as in upstream's merge.
     assert smp(target, patch, "core.v1.Service")["spec"]["ports"] == [
         {"port": 9},
         {"port": 443, "name": "s"},

@@ -1,4 +1,4 @@
-"""Malformed pods are refused in the words of the real API server."""
+"""Malformed pods are rejected with the real API server's messages."""
 
 from __future__ import annotations
 

@@ -26,7 +26,7 @@ def schema(*rules: Obj, **properties: Obj) -> Obj:
 
 
 def said(wanted: Obj, new: Obj, old: Obj | None = None) -> list[str]:
-    """What an object with this spec is told."""
+    """Return the validation errors for an object with this spec."""
     strategy = with_rules(Strategy(validate=lambda obj: validate(obj, wanted)), wanted)
     obj = {"apiVersion": "a/v1", "kind": "A", "metadata": {"name": "n"}, "spec": new}
     found = strategy.validate(obj)

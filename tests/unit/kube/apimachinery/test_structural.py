@@ -1,4 +1,4 @@
-"""Schemas of custom resources, where an API server's answers do not show it."""
+"""Schemas of custom resources, in cases that the API server's responses do not show."""
 
 from __future__ import annotations
 

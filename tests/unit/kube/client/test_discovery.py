@@ -1,4 +1,4 @@
-"""The kinds that a server has, from servers that tell them at once and from others."""
+"""A server's kinds, by aggregated and by legacy discovery."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ TOGETHER = {
 
 
 class Server:
-    """Stands for the client of one; a group without a document does not answer."""
+    """A fake client of a server; a group without a document does not respond."""
 
     def __init__(self, documents: dict[str, Any]) -> None:
         self.documents = documents

@@ -1,7 +1,7 @@
-"""Events that are much alike become one, and nobody says too much of one object.
+"""Similar events are aggregated, and events about one object are rate-limited.
 
-The numbers are client-go's (tools/record/events_cache.go): ten messages in ten minutes; 25 events
-at once, then one in five minutes.
+The numbers are client-go's (tools/record/events_cache.go): ten messages in ten minutes; a burst of
+25 events, then one every five minutes.
 """
 
 from __future__ import annotations

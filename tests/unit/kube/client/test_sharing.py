@@ -1,4 +1,4 @@
-"""Objects of one owner hold equal parts once."""
+"""Objects of one owner share their equal parts in memory."""
 
 from __future__ import annotations
 

@@ -133,7 +133,7 @@ class Host:
         return drop
 
     def refuse(self, packet: Packet, icmp_type: int, code: int) -> None:
-        """Send an ICMP error back (checksums left out: nobody here looks)."""
+        """Send an ICMP error back, without checksums, which are not verified here."""
         body = bytes((icmp_type, code, 0, 0, 0, 0, 0, 0)) + packet.data[:28]
         header = bytes((0x45, 0, 0, 20 + len(body), 0, 0, 0, 0, 64, 1, 0, 0))
         addresses = packet.dst.to_bytes(4, "big") + packet.src.to_bytes(4, "big")

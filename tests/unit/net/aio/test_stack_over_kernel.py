@@ -129,7 +129,7 @@ class Cluster:
             for name in node.kernel.netns_names():
                 node.kernel.netns(name).sockets.close()
         for _ in range(3):
-            await asyncio.sleep(0)  # the transports tell their protocols
+            await asyncio.sleep(0)  # the transports notify their protocols
         await self.a.driver.close()
         await self.b.driver.close()
 
@@ -246,7 +246,7 @@ async def test_ping_shows_two_hops_less_and_traceroute_the_hops(cluster: Cluster
 async def test_the_errors_a_program_sees_are_linuxs(cluster: Cluster) -> None:
     with pytest.raises(ConnectionRefusedError):
         await cluster.a.pod.open_connection(POD_B, 81)
-    # Nobody answers ARP for it: the bridge's namespace says host unreachable.
+    # ARP for it fails, so the bridge's namespace reports host unreachable.
     with pytest.raises(OSError, match="Connect call failed") as caught:
         await cluster.a.pod.open_connection("10.2.1.77", 80)
     assert caught.value.errno == errno.EHOSTUNREACH

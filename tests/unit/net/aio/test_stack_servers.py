@@ -18,7 +18,7 @@ HERE, PORT = "127.0.0.1", 6443
 
 
 class Client(asyncio.Protocol):
-    """Keeps what a server says."""
+    """Collects the data from a server."""
 
     def __init__(self) -> None:
         self.data = b""
@@ -41,7 +41,7 @@ class Client(asyncio.Protocol):
 
 
 class Greeter(asyncio.Protocol):
-    """Says one text and waits for the end."""
+    """Sends one message and waits for the connection to close."""
 
     def __init__(self, text: bytes) -> None:
         self._text = text

@@ -1,4 +1,4 @@
-"""TCP window tracking beside the flow cache; tests/interop compares the bounds with Linux."""
+"""TCP window tracking with the flow cache; tests/interop compares the bounds with Linux."""
 
 from __future__ import annotations
 

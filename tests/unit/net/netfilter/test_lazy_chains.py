@@ -1,4 +1,4 @@
-"""Chains whose rules are read late are to all others like those that were read at once."""
+"""Lazy chains behave exactly like chains whose rules were parsed eagerly."""
 
 from __future__ import annotations
 
@@ -107,7 +107,7 @@ def test_late_chains_are_replaced_and_deleted_unread() -> None:
 
 
 def test_target_placement_is_checked_for_lazy_chains() -> None:
-    """DNAT is refused below POSTROUTING, whether the chain was read or not."""
+    """DNAT is rejected below POSTROUTING, whether or not the chain was parsed."""
     chains = Chains()
     chains.make(1, 2)
     for name in ("E1", "E2"):

@@ -1,4 +1,4 @@
-"""conntrack, iptables, ipset and nft reject the words that they cannot honor."""
+"""conntrack, iptables, ipset and nft reject the arguments that they cannot honor."""
 
 from __future__ import annotations
 

@@ -176,7 +176,7 @@ def test_a_fin_bypasses_the_flow_cache_so_that_conntrack_sees_it() -> None:
     )
     client, server = connected(net, a, b, "10.3.0.1")
     transfer(net, server, client, b"page" * 5000)
-    # As a web server does: the server ends first, so the last segment is its bare ACK.
+    # As with a web server: the server closes first, so the last segment is its bare ACK.
     server.close(now=net.now)
     net.settle()
     client.close(now=net.now)

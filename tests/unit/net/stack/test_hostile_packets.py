@@ -1,4 +1,4 @@
-"""Packets no honest peer sends, and what is left of the node afterwards."""
+"""Hostile packets, and the node's state afterwards."""
 
 from __future__ import annotations
 

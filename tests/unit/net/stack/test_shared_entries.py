@@ -1,4 +1,4 @@
-"""Short TCP connections share flow cache entries, and nobody can tell the difference."""
+"""Short TCP connections share flow cache entries, with no observable difference."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Ports that are one user's at all addresses."""
+"""Ports that one user holds on all addresses."""
 
 from __future__ import annotations
 

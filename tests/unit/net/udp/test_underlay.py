@@ -203,7 +203,7 @@ def test_a_full_send_buffer_queues_then_drops_and_counts(monkeypatch) -> None:
     blocked = True
 
     class Kernel:
-        """Stands for the socket whose send buffer is full."""
+        """A fake socket whose send buffer is full."""
 
         def sendto(self, payload: bytes, to) -> None:
             if blocked:

@@ -1,4 +1,4 @@
-"""One line a packet, as ``tcpdump -n`` words it."""
+"""One line per packet, in the format of ``tcpdump -n``."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Answers of Linux 6.18 about sockets, as they came from the kernel."""
+"""sock_diag replies as recorded from Linux 6.18."""
 
 from __future__ import annotations
 

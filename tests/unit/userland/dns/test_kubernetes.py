@@ -1,4 +1,4 @@
-"""The plugin ``kubernetes``: the answers of the DNS specification."""
+"""The plugin ``kubernetes``: the responses that the DNS specification requires."""
 
 from __future__ import annotations
 

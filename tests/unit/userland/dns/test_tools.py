@@ -1,6 +1,6 @@
 """dig, host, nslookup and getent, as BIND's, busybox's and glibc's print the same answers.
 
-``tools.txt`` has what the real ones printed when they asked the same server by its UDP port.
+``tools.txt`` has what the real ones printed when they queried the same server by its UDP port.
 """
 
 from __future__ import annotations

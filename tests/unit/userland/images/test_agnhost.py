@@ -161,7 +161,7 @@ def test_the_guestbook_has_an_end() -> None:
 
 
 def check(server: HealthConnection, path: str, service: str) -> tuple[int | None, Code, str]:
-    """What a client of its own connection gets: the status in the answer, and the call's."""
+    """Call on a new connection; return the status in the response, and the call's status."""
     client = Http2Connection(client=True)
     call = client.open_stream(grpc.request_block(path, "web"))
     question = HealthCheckRequest(service=service).SerializeToString()

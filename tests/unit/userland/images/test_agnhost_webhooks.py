@@ -1,4 +1,4 @@
-"""What agnhost's webhooks answer, as Kubernetes' own tests expect it."""
+"""The responses of agnhost's webhooks, as Kubernetes' own tests expect them."""
 
 from __future__ import annotations
 

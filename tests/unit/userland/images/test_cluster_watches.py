@@ -1,4 +1,4 @@
-"""Programs of a node share what they follow of the cluster."""
+"""The programs of a node share their watches of the cluster."""
 
 from __future__ import annotations
 

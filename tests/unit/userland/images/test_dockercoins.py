@@ -1,4 +1,4 @@
-"""The four programs of DockerCoins: what they answer and log, and how fast they are together."""
+"""The four programs of DockerCoins: their responses, their logs and their combined throughput."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The Guestbook's frontend: its page, and its script with Redis there and away."""
+"""The Guestbook's frontend: its page, and its script with and without Redis."""
 
 from __future__ import annotations
 

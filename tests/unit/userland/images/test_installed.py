@@ -1,4 +1,4 @@
-"""Images that other packages bring by entry points."""
+"""Images that other packages provide through entry points."""
 
 from __future__ import annotations
 

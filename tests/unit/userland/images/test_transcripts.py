@@ -1,4 +1,4 @@
-"""What each image brings, answers and logs, byte for byte."""
+"""Each image's contents, responses and logs, byte for byte."""
 
 from __future__ import annotations
 

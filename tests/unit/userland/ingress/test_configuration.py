@@ -72,7 +72,7 @@ def ingress(path: str = "/", kind: str = "Prefix", host: str = "a.test", **optio
 
 
 def loaded(*ingresses: Object, defaults: dict[str, str] | None = None) -> Config:
-    """The configuration as the emulated nginx reads it; ConfigError if it refuses it."""
+    """Load the configuration in the emulated nginx; raise ConfigError if it is rejected."""
     text = configuration(read_hosts(ingresses, known(), defaults), {})
     files = MemoryFiles(
         lambda: 0.0, files={TYPES: DEFAULT_FILES[TYPES], CONFIG: (text.encode(), 0)}
@@ -91,7 +91,7 @@ def test_ready_pods_are_behind_the_port_of_the_service() -> None:
     (group,) = config.groups.values()
     assert [each.args for each in group.block or ()] == [("10.2.1.2:8080",)]
     assert names_of(config, "a.test") == {("", "/")}
-    # Whoever asks for another host is told that there is nothing.
+    # Requests for any other host get "not found".
     assert names_of(config, "_") == {("", "/")}
 
 

@@ -70,7 +70,7 @@ def pod() -> Iterator[Pod]:
 
 
 async def _talk(pod: Pod, requests: list[bytes]) -> list[tuple[bytes, bool]]:
-    """The answer to each on one connection, and whether that has ended."""
+    """Send each request on one connection; return the responses and whether it closed."""
     reader, writer = await pod.network.open_connection("127.0.0.1", 80, limit=1 << 20)
     answers = []
     with contextlib.closing(writer):

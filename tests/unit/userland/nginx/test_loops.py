@@ -1,4 +1,4 @@
-"""Proxy loops and configuration cycles end with an error, with bounded time and memory."""
+"""Proxy loops and configuration cycles fail with an error, in bounded time and memory."""
 
 from __future__ import annotations
 
@@ -114,7 +114,7 @@ def test_a_branching_loop_stops_when_its_client_disconnects() -> None:
         pod = await nginx(pods, server, 64)
         _, writer = await pods.client.open_connection(pod.ip, 80)
         writer.write(b"GET /loop HTTP/1.0\r\n\r\n")
-        # Virtual time stands still while the loop is busy.
+        # Virtual time does not advance while the loop is busy.
         while "are not enough" not in pod.log:
             await asyncio.sleep(0)
         writer.close()

@@ -1,4 +1,4 @@
-"""The emulated nginx refuses the arguments that the real one refuses, in its words."""
+"""The emulated nginx rejects the same arguments as the real one, with the same messages."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The emulated nginx gives the answers and error lines that a real one gave."""
+"""The emulated nginx gives the responses and error lines that a real one gave."""
 
 from __future__ import annotations
 

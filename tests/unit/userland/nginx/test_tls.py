@@ -1,4 +1,4 @@
-"""nginx over TLS: certificates by name, what is told of wrong ones, and new ones after a reload."""
+"""nginx over TLS: certificates by name, errors for invalid ones, and new ones after a reload."""
 
 from __future__ import annotations
 
@@ -129,7 +129,7 @@ def test_invalid_certificates_are_reported_as_by_nginx(pod: Pod, server: str, pr
 def test_an_upstream_over_tls_costs_no_look_at_the_system_s_certificates(
     pod: Pod, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """They take a tenth of a second, for which the node would stand still at each request."""
+    """Loading them takes 0.1 s, which would stall the node on each request."""
     far = "server { listen 80; location / { proxy_pass https://127.0.0.1; } }"
     pod.run({SITE: SERVERS.replace('server { listen 80; return 200 "$scheme$https"; }', far),
              **certificates("a", "b")})  # fmt: skip

@@ -1,4 +1,4 @@
-"""Clients of a server in a pod: messages, waiting, limits, its files."""
+"""Clients of a server in a pod: messages, blocking commands, limits, its files."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ def test_a_waiting_client_gets_the_first_element() -> None:
 
 
 def test_a_stopped_server_runs_no_timers(monkeypatch: pytest.MonkeyPatch) -> None:
-    """It would go on to remove expired keys, and keep them all in memory until then."""
+    """It would keep removing expired keys, and hold them all in memory until then."""
     woken: list[_Daemon] = []
 
     async def story(pods: RedisPods) -> None:
@@ -85,7 +85,7 @@ def test_oversized_requests_and_replies_are_rejected() -> None:
             await connection.receive()
         too_long = "(error) ERR string exceeds maximum allowed size (proto-max-bulk-len)"
         assert await pod.ask("SETRANGE", "a", str(MAX_BULK_BYTES), "x") == too_long
-        # The same long value many times: the client is disconnected, the server goes on.
+        # The same long value many times: the client is disconnected, and the server keeps running.
         await pod.ask("SETRANGE", "a", str(MAX_BULK_BYTES - 1), "x")
         with pytest.raises(EOFError):
             await pod.ask("MGET", *["a"] * 100)

@@ -43,7 +43,7 @@ async def test_a_missing_file_and_a_broken_archive_are_reported() -> None:
 
 
 async def test_an_archive_stays_below_its_directory() -> None:
-    """As GNU tar of Debian: a name that climbs is refused, the others are taken."""
+    """As in Debian's GNU tar: a name with ".." is rejected, and the others are extracted."""
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w") as members:
         for name in ("../../etc/passwd", "/etc/group", "../../x/../y", "a/b", "/etc/hosts"):

@@ -1,4 +1,4 @@
-"""Scripts, words and answers nobody means well with: each ends, and only itself."""
+"""Hostile scripts, arguments and responses: each terminates, and affects nothing else."""
 
 from __future__ import annotations
 

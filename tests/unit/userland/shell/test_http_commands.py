@@ -53,7 +53,7 @@ class LoopbackNetwork:
 
 
 class Pod:
-    """One container and a place beside it to run commands in."""
+    """One container, and a context for running commands next to it."""
 
     def __init__(self, image: str, *argv: str) -> None:
         found = default_registry().resolve(image).image

@@ -265,7 +265,7 @@ async def test_ping_without_an_answer(tmp_path: Path) -> None:
 async def test_an_interrupted_ping_prints_its_statistics(tmp_path: Path) -> None:
     with a_node(tmp_path) as node:
         status, out, _ = await node.run("ping 10.2.59.2", interrupt_after_s=0.05)
-        # 130 is the shell around it, which the interrupt ends as well.
+        # 130 is the status of the enclosing shell, which the interrupt also stops.
         assert status == 130
         assert "1 packets transmitted, 1 received, 0% packet loss" in out
 

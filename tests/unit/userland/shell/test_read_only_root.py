@@ -1,4 +1,4 @@
-"""A read-only root file system: every command that writes says so, and mounts can be written to."""
+"""A read-only root file system: every command that writes reports it; mounts stay writable."""
 
 from __future__ import annotations
 

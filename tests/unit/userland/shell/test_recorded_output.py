@@ -1,4 +1,4 @@
-"""Scripts do what they do in real shells, whose answers are in the folder ``scripts``."""
+"""Scripts behave as in real shells, whose output is recorded in the directory ``scripts``."""
 
 from __future__ import annotations
 

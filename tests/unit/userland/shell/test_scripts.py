@@ -194,7 +194,7 @@ async def test_a_command_at_the_prompt_reads_lines_until_ctrl_d_or_ctrl_c() -> N
         assert await typing.say("grep x") == ""
         typing.context.interrupt.set()
         assert await typing.asked.get() == "root@w1:/# "
-        # What reads a pipe asks nobody.
+        # A shell that reads from a pipe does not prompt.
         assert await typing.say("echo $?; echo echo hi | sh") == "root@w1:/# "
         assert typing.out.text == "a\nb\n130\nhi\n"
         typing.pipe.write(f"{END_OF_INPUT}\n".encode())

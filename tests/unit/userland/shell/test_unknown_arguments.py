@@ -1,4 +1,4 @@
-"""No command skips a word: an unknown option or a surplus word in any position is an error."""
+"""No command ignores an argument: an unknown option or surplus argument anywhere is an error."""
 
 from __future__ import annotations
 

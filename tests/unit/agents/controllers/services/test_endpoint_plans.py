@@ -182,7 +182,7 @@ def test_slices_follow_the_services_labels_but_for_the_controllers_own() -> None
     headless = service(clusterIP="None")
     current = store(plan_slices(headless, [pod(0)], [], rng), [])
     assert current[0]["metadata"]["labels"]["service.kubernetes.io/headless"] == ""
-    # The mark is the slice's own: that the Service carries it says nothing.
+    # The headless label is computed for the slice; it is not copied from the Service.
     renamed = service()
     renamed["metadata"]["labels"] = {"tier": "front", "service.kubernetes.io/headless": ""}
     (changed,) = store(plan_slices(renamed, [pod(0)], current, rng), current)

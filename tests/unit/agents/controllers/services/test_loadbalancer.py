@@ -55,7 +55,7 @@ def test_the_first_free_address_is_given_and_kept() -> None:
     assert given(found) == ("172.17.7.130",)
     assert said(found) == ["Ensuring load balancer", "Ensured load balancer"]
     assert plan(service("172.17.7.130"), "172.17.7.129") == Plan()
-    # An address that somebody else wrote stays, too.
+    # An address that another controller wrote is kept too.
     assert plan(service("1.2.3.4")) == Plan()
 
 

@@ -1,4 +1,4 @@
-"""An autoscaler follows the load of its pods, as fast as it may and not to and fro."""
+"""An autoscaler follows the load of its pods, within its rate limits and without flapping."""
 
 from __future__ import annotations
 

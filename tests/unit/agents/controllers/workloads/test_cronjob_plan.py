@@ -51,7 +51,7 @@ def finish(job: Object, at: float, end: str = "Complete") -> None:
 
 
 class Cluster:
-    """A CronJob whose plans are carried out at once."""
+    """A CronJob whose plans are applied immediately."""
 
     def __init__(self, cron: Object) -> None:
         self.cron = cron

@@ -1,4 +1,4 @@
-"""A PodDisruptionBudget keeps enough pods, whoever evicts them and however late it is told."""
+"""A PodDisruptionBudget keeps enough pods, despite concurrent evictions and stale informers."""
 
 from __future__ import annotations
 
@@ -116,7 +116,7 @@ def test_an_evicted_pod_that_stays_counts_again() -> None:
 
 @pytest.mark.slow
 def test_no_storm_of_evictions_breaks_a_budget() -> None:
-    """The controller sees pods late, and several clients evict at once."""
+    """The controller sees pods late, and several clients evict concurrently."""
     rng = random.Random(4)
     for _ in range(40):
         size = rng.randint(2, 9)

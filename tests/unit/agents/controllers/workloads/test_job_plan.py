@@ -31,7 +31,7 @@ def on_failure(**spec: Any) -> Object:
 
 
 class World:
-    """A Job and its pods; plans are carried out at once, as API server and kubelets would."""
+    """A Job and its pods; plans are applied immediately, as by the API server and kubelets."""
 
     def __init__(self, job: Object) -> None:
         self.job, self.now = job, NOW
@@ -89,7 +89,7 @@ class World:
                 del self.pods[uid]
 
     def run(self, *codes: int) -> None:
-        """One pod after the other ends with these codes."""
+        """Terminate one pod after another with these exit codes."""
         for code in codes:
             self.settle()
             self.end(self.running()[0], code)
@@ -130,7 +130,7 @@ def test_a_pod_is_counted_once_and_kept_until_then() -> None:
     plan = plan_job(world.job, [pod], NOW)
     assert plan.status["uncountedTerminatedPods"] == {"succeeded": [uid_of(pod)]}
     assert "succeeded" not in plan.status
-    # The process ends after the first write, with or without the finalizer.
+    # The process exits after the first write, with or without the finalizer.
     world.job["status"] = plan.status
     assert plan_job(world.job, [pod], NOW).final_status["succeeded"] == 1
     assert plan_job(world.job, [], NOW).final_status["succeeded"] == 1

@@ -69,7 +69,7 @@ def test_a_packet_too_big_for_the_overlay_gets_fragmentation_needed_with_its_mtu
     net.kernels[0].root.link_set("cni0", mtu=1500)
     answer = net.ping(pod, "10.2.2.2", size=1440)
     assert (answer.icmp_type, answer.code, answer.mtu) == (3, 4, 1450)
-    # The pod has learnt it: the second packet does not leave whole.
+    # The pod has cached the path MTU, so it fragments the second packet.
     assert pod.route_mtu(parse_ip("10.2.2.2")) == 1450
     assert net.ping(pod, "10.2.2.2", size=1440, df=False).icmp_type == 0
     net.advance(601)

@@ -1,4 +1,4 @@
-"""ARP and the life of a neighbour entry."""
+"""ARP and the lifecycle of a neighbour entry."""
 
 from __future__ import annotations
 

@@ -123,7 +123,7 @@ def test_the_table_names_every_state_and_every_end() -> None:
     assert all(TRANSITIONS[state, Input.DELETE] is State.CLOSED for state in State)
 
 
-# Each row: state, (flags, seq, ack, payload), state after, what is sent at once.
+# Each row: state, (flags, seq, ack, payload), state after, what is sent immediately.
 CASES = [
     # RFC 9293 section 3.5 figures 6 to 9
     ("SYN_SENT", (SYN | ACK, -1, 0, b""), "ESTABLISHED", [("A", 0, 0, 0)]),
@@ -427,7 +427,7 @@ def test_the_window_is_not_opened_in_tiny_steps() -> None:
     for seq in range(0, 5000, 10):
         give(c, ACK | PSH, seq, 0, payload=bytes(10))
         c.read()
-        # The same again is answered at once.
+        # A duplicate is acknowledged immediately.
         (answer,) = give(c, ACK | PSH, seq, 0, payload=bytes(10))
         edges.append(answer.ack - IRS - 1 + answer.window)
     steps = {after - before for before, after in itertools.pairwise(edges)} - {0}

@@ -1,4 +1,4 @@
-"""Descriptions of pods, letter by letter as two public tutorials of 2017 and 2018 print them."""
+"""Descriptions of pods, exactly as two public tutorials of 2017 and 2018 print them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What kubectl run makes, by its release."""
+"""What kubectl run creates, by release."""
 
 from __future__ import annotations
 
