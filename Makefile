@@ -4,11 +4,11 @@ VENV ?= .venv
 BIN := $(VENV)/bin
 # Most modules of the packages are never imported; the others are compiled when they are.
 PIP := $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile
-# uv takes a tenth of pip's time.  It is told pip's index; pip takes over where that is not enough.
+# uv takes a tenth of pip's time.  It uses pip's index; pip takes over where that is not enough.
 INDEX = $${PIP_INDEX_URL:-$$($(BIN)/python -m pip config get global.index-url 2>/dev/null)}
 install = index=$(INDEX); $(BIN)/uv pip install --quiet --python $(BIN)/python \
 	$${index:+--default-index "$$index"} $(1) || $(PIP) $(1)
-# Tests start many processes: without bytecode each of them would compile everything anew.
+# Tests start many processes: without bytecode each of them would recompile everything.
 unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: setup demo test test-all test-rest test-compose test-compiled test-lowest test-chart thorough unit \
@@ -26,7 +26,7 @@ $(VENV)/.installed: requirements-dev.lock pyproject.toml
 	@for name in emulator agents etcd; do \
 	  [ -d podwire/$$name ] || ln -sf ../$$name podwire/$$name || exit; done
 	$(PYTHON) -m venv $(VENV)
-	@# Meanwhile bytecode is made: where PYTHONDONTWRITEBYTECODE is set, no start would make it.
+	@# Compile bytecode concurrently: with PYTHONDONTWRITEBYTECODE, no start would write it.
 	$(BIN)/python -m compileall -q podwire podwire/emulator/ podwire/agents/ podwire/etcd/ & \
 	  awk '/^[a-z]/ { is_uv = /^uv==/ } is_uv' requirements-dev.lock | \
 	  $(PIP) --require-hashes -r /dev/stdin && wait $$!
@@ -166,20 +166,20 @@ contracts: setup
 	$(BIN)/lint-imports
 	$(BIN)/lint-imports --config tests/import-cycles.toml
 
-# While working: what runs inside one process, with fewer examples of each property.
+# During development: the tests that run in one process, with fewer examples of each property.
 unit: HYPOTHESIS_PROFILE = quick
 unit: setup
 	$(PYTEST) $(call workers,$(CPUS)) --capture=sys -m "not slow and not serial" \
 	  tests/unit tests/property tests/sim
 
-# Whatever others may send: manifests, DNS messages, Corefiles, requests to etcd.
+# Untrusted input: manifests, DNS messages, Corefiles, requests to etcd.
 FUZZ := tests/property/apiserver/test_manifests.py tests/property/apiserver/test_hostile_requests.py
 
-# Clusters that are cut apart and meet again, in virtual time: some thousand stories of each network.
+# Partitions and merges in virtual time: thousands of scenarios for each network.
 PARTITIONS := tests/sim/networks/test_gossip_partitions.py tests/sim/networks/test_weave_addresses.py \
   tests/property/networks/test_weave_addresses.py
 
-# Storms of faults with new seeds, and the figures that hold in them.  SEED=… plays one again.
+# Randomized fault tests with new seeds, and their outage limits.  SEED=… replays one.
 torture: SECONDS ?= 3600
 torture: setup
 	$(BIN)/python -m tests.torture --seconds $(SECONDS) $(if $(SEED),--seed $(SEED))
@@ -218,12 +218,12 @@ bench: setup
 bench-figures: setup
 	$(BIN)/python -m tests.bench figures
 
-# The working tree beside a commit, in two minutes.
+# The working tree compared with a commit, in two minutes.
 bench-quick: BASE ?= HEAD
 bench-quick: setup
 	$(BIN)/python -m tests.bench.quick $(BASE)
 
-# The packet path in C, beside its sources: three minutes.  Python then ignores changes to those
+# The packet path in C, next to its sources: three minutes.  Python then ignores changes to those
 # until "make pure" or the next "make compiled".
 compiled: setup
 	$(BIN)/python hatch_build.py
