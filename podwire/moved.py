@@ -372,4 +372,7 @@ LATER: Final = (
     ("emulator.cli.lifecycle.draining", "emulator.cli.lifecycle.node_drain"),
     ("emulator.cli.lifecycle.listing", "emulator.cli.lifecycle.cluster_list"),
     ("emulator.testing.cluster_life", "emulator.testing.cluster_lifecycle"),
+    ("emulator.cluster.spec.clients", "emulator.cluster.spec.machines"),
+    ("emulator.cluster.spec.external_dns", "emulator.cluster.spec.addons"),
+    ("emulator.cluster.spec.proxy_mode", "emulator.cluster.spec.addons"),
 )

@@ -14,7 +14,13 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.agents import networks
 from podwire.emulator.base.eras import ERAS, MODERN, find_era
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cluster.spec.addons import DEFAULT_ADDONS, Addons, read_addons
+from podwire.emulator.cluster.spec.addons import (
+    DEFAULT_ADDONS,
+    Addons,
+    read_addons,
+    read_external_dns,
+    read_mode,
+)
 from podwire.emulator.cluster.spec.conflicts import check_conflicts
 from podwire.emulator.cluster.spec.default_networks import (
     SPANNING_NODES,
@@ -22,7 +28,6 @@ from podwire.emulator.cluster.spec.default_networks import (
     default_pod_cidr6,
     with_default_pod_cidr,
 )
-from podwire.emulator.cluster.spec.external_dns import read_external_dns
 from podwire.emulator.cluster.spec.fabric.layout_fields import read_layout
 from podwire.emulator.cluster.spec.fields import PREFIX_PATTERN, TOP, Fields, type_name
 from podwire.emulator.cluster.spec.image_settings import read_image_settings
@@ -44,7 +49,6 @@ from podwire.emulator.cluster.spec.names import (
 )
 from podwire.emulator.cluster.spec.node_spec import MAX_NODES, NODE_NAME, NodeSpec
 from podwire.emulator.cluster.spec.options import CONTROL_TRAFFIC, ClusterOptions
-from podwire.emulator.cluster.spec.proxy_mode import read_mode
 from podwire.emulator.cluster.spec.timings import DEFAULT_TIMINGS, Timings, read_timings
 from podwire.emulator.cluster.spec.zones import NO_ZONES, Zones, read_zones
 from podwire.emulator.net.addr import Prefix, format_ip

@@ -2,24 +2,31 @@
 
 from __future__ import annotations
 
+import itertools
 import re
 from dataclasses import replace
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.spec.balancer_pool import read_pool
-from podwire.emulator.cluster.spec.clients import client_addresses, read_client_count
 from podwire.emulator.cluster.spec.conflicts import address_ranges, check_conflicts
 from podwire.emulator.cluster.spec.default_networks import FIRST_NODE_OFFSET
+from podwire.emulator.cluster.spec.fields import TOP, Fields
 from podwire.emulator.cluster.spec.ip_families import in_order
 from podwire.emulator.cluster.spec.node_spec import MAX_NODES, client_spec, read_node, read_nodes
 
 if TYPE_CHECKING:
+    from collections.abc import Collection
+
     from podwire.emulator.cluster.spec.cluster_file import ClusterSpec
     from podwire.emulator.cluster.spec.fabric.layout import Layout
     from podwire.emulator.cluster.spec.fabric.machines import Site
-    from podwire.emulator.cluster.spec.fields import Fields
     from podwire.emulator.cluster.spec.options import ClusterOptions
+    from podwire.emulator.net.addr import Prefix
+
+# A client is a process like a node; one can open thousands of connections.
+MAX_CLIENTS: Final = 100
+FIRST_CLIENT_OFFSET: Final = 10
 
 
 def with_machines(
@@ -49,6 +56,30 @@ def with_machines(
     free = client_addresses(client_count, spec.node_network, taken, spec.balancer_pool)
     clients = tuple(client_spec(f"client-{at}", ip, spec.segment) for at, ip in enumerate(free))
     return replace(spec, clients=clients)
+
+
+def read_client_count(top: Fields, override: int | None) -> int:
+    """Read ``clients``; ``override`` replaces the file's value."""
+    count = top.number("clients", 0, 0, MAX_CLIENTS)
+    if override is None:
+        return count
+    return read_client_count(Fields({"clients": override}, TOP), None)
+
+
+def client_addresses(
+    count: int, network: Prefix, taken: Collection[int], pool: Prefix | None
+) -> list[int]:
+    """Return free addresses from FIRST_CLIENT_OFFSET on, then below it; raises UsageError."""
+    hosts = range(network.network + 1, network.broadcast)
+    ordered = itertools.chain(hosts[FIRST_CLIENT_OFFSET - 1 :], hosts[: FIRST_CLIENT_OFFSET - 1])
+    free = (ip for ip in ordered if ip not in taken and not (pool and ip in pool))
+    found = [*itertools.islice(free, count)]
+    if len(found) < count:
+        raise UsageError(
+            f"clients: nodeNetwork.cidr {network} has only {len(found)} free addresses for "
+            f"{count} clients; use a shorter prefix"
+        )
+    return found
 
 
 def _site(spec: ClusterSpec, client_count: int) -> Site:

@@ -16,8 +16,6 @@ from podwire.emulator.cluster.spec.kind_config.translation import Translation
 from podwire.emulator.cluster.spec.node_spec import MAX_NODES
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
-
     from podwire.emulator.kube.apimachinery.objects import Object
 
 _ROLE: Final = "node-role.kubernetes.io/control-plane"
@@ -60,33 +58,13 @@ def _kind_text(document: Object) -> str:
         raise UsageError(f"this cluster file is for kind, and is not valid: {error}") from None
 
 
-class _Translation:
-    """The translated file so far, and a comment line for everything without an equivalent."""
+class _K3d:
+    """A translated file of k3d, and a comment line for everything without an equivalent."""
 
-    def __init__(self, reasons: Mapping[str, str]) -> None:
-        self._reasons = reasons
+    def __init__(self, document: Object) -> None:
         self._lost: dict[str, None] = {}
         self.result: Object = {"apiVersion": "podwire.dev/v1alpha1", "kind": "Cluster"}
         self.nodes: list[Object] = []
-
-    def leave_out(self, fields: Object, where: str = "", *carried: str) -> None:
-        """Note the fields that are not among ``carried``."""
-        for name in fields:
-            if name not in carried:
-                self.lose(f"{where}{name}", self._reasons.get(str(name), "no equivalent"))
-
-    def lose(self, what: str, why: str) -> None:
-        self._lost[f"# {what}: {why}"] = None
-
-    def text(self) -> str:
-        document = {**self.result, "nodes": self.nodes}
-        text = yaml.safe_dump(document, sort_keys=False, default_flow_style=None, width=1000)
-        return "".join([text, *(f"{line}\n" for line in self._lost)])
-
-
-class _K3d(_Translation):
-    def __init__(self, document: Object) -> None:
-        super().__init__(_K3D_LEFT_OUT)
         # Older versions have the name at the top.
         name = _mapping(document.get("metadata")).get("name") or document.get("name")
         name = str(name or "k3s-default")
@@ -115,6 +93,20 @@ class _K3d(_Translation):
         carried = ("apiVersion", "kind", "metadata", "name", "servers", "agents", "options")
         self.leave_out(document, "", *carried, "subnet")
         self.leave_out(k3s, "options.k3s.", "nodeLabels", "extraArgs")
+
+    def leave_out(self, fields: Object, where: str = "", *carried: str) -> None:
+        """Note the fields that are not among ``carried``."""
+        for name in fields:
+            if name not in carried:
+                self.lose(f"{where}{name}", _K3D_LEFT_OUT.get(str(name), "no equivalent"))
+
+    def lose(self, what: str, why: str) -> None:
+        self._lost[f"# {what}: {why}"] = None
+
+    def text(self) -> str:
+        document = {**self.result, "nodes": self.nodes}
+        text = yaml.safe_dump(document, sort_keys=False, default_flow_style=None, width=1000)
+        return "".join([text, *(f"{line}\n" for line in self._lost)])
 
     def _label(self, label: str, filters: object) -> None:
         for node in self._chosen(filters):
