@@ -15,13 +15,11 @@ import sys
 from typing import TYPE_CHECKING, Final, NoReturn, Protocol, TextIO, cast
 
 from podwire.agents import networks
-from podwire.emulator.base.commands import in_terminal
 from podwire.emulator.base.cpython.tuning import check_variable
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.interrupts import interrupts_deferred
 from podwire.emulator.base.printable import printable
 from podwire.emulator.cli import overview
-from podwire.emulator.cli.overview import SUBCOMMANDS
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -45,10 +43,9 @@ class _Parser(argparse.ArgumentParser):
 _MODULES: Final = {
     **{name: f"lifecycle.{name}" for name in ("up", "down", "start", "stop", "status", "nodes")},
     **{name: f"lifecycle.{name}" for name in ("demo", "doctor")},
-    **{name: f"faults.{name}" for name in ("cut", "impair", "incident", "reset", "heal")},
-    **dict.fromkeys(("crash", "poweroff", "hang", "slow"), "faults.fail"),
     **{name: f"components.{name}" for name in ("etcd", "controlplane", "node")},
     "list": "lifecycle.cluster_list",
+    "heal": "faults.heal",
     "machines": "machines.command",
     "completion": "completion.script",
 }
@@ -104,13 +101,13 @@ def _null_output() -> TextIO:
 def _parser_of(loaded: Mapping[str, Subcommand], *, lists_all: bool) -> argparse.ArgumentParser:
     """Return a parser with the arguments of ``loaded``; ``lists_all`` adds the others' names."""
     parser = _Parser(prog="podwire", description=overview.DESCRIPTION)
-    parser.add_argument("-V", "--version", action="store_true", help=SUBCOMMANDS["version"])
+    parser.add_argument("-V", "--version", action="store_true", help=overview.summary("version"))
     commands = parser.add_subparsers(dest="verb", metavar="SUBCOMMAND")
-    texts = {**SUBCOMMANDS, **overview.plugin_subcommands()} if lists_all else SUBCOMMANDS
+    texts = {**overview.subcommands(), **overview.plugin_subcommands()} if lists_all else {}
     for name in texts if lists_all else loaded:
-        text = SUBCOMMANDS.get(name)
+        text = overview.summary(name)
         description = text and f"{text[0].upper()}{text[1:]}."
-        inner = commands.add_parser(name, help=texts.get(name), description=description)
+        inner = commands.add_parser(name, help=texts.get(name, text), description=description)
         if name in loaded:
             loaded[name].add_arguments(inner)
     return parser
@@ -118,7 +115,7 @@ def _parser_of(loaded: Mapping[str, Subcommand], *, lists_all: bool) -> argparse
 
 def complete_parser() -> argparse.ArgumentParser:
     """Return a parser with the arguments of all built-in subcommands, for the CLI reference."""
-    return _parser_of(_load_all(SUBCOMMANDS), lists_all=False)
+    return _parser_of(_load_all(overview.subcommands()), lists_all=False)
 
 
 def _load_all(names: Iterable[str]) -> dict[str, Subcommand]:
@@ -191,6 +188,7 @@ def _run(arguments: list[str]) -> int:
 
 def _run_on_cluster(subcommand: Subcommand, args: argparse.Namespace, option: str) -> int:
     """Run a subcommand on the cluster that ``option`` names, or else on the shell's."""
+    from podwire.emulator.base.commands import in_terminal
     from podwire.emulator.cli.running_cluster import with_lost_machines
     from podwire.emulator.cli.selection import shell_cluster
 
@@ -219,12 +217,13 @@ def _explain_unknown(name: str, arguments: list[str]) -> str:
 
 def module_of(name: str) -> str:
     """Return the name of the module that defines a built-in subcommand."""
-    return f"podwire.emulator.cli.{_MODULES.get(name, name)}"
+    default = name if name in overview.GENERAL else "faults.inject"
+    return f"podwire.emulator.cli.{_MODULES.get(name, default)}"
 
 
 def _load(name: str, arguments: list[str] | None) -> Subcommand | None:
     """The subcommand of that name, or None; ``arguments`` is None if it is not going to run."""
-    if name in SUBCOMMANDS and name not in networks.VERBS:
+    if overview.summary(name) and name not in networks.VERBS:
         module = module_of(name)
         if arguments is None or name not in _LARGE or module in sys.modules:
             return cast("Subcommand", importlib.import_module(module))

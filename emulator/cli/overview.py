@@ -18,8 +18,9 @@ First steps:
 
 'podwire demo' gives a guided tour, and 'podwire --help' lists all subcommands."""
 
-# Task → subcommand → its one-line help.
-GROUPS: Final = {
+FAULTS: Final = "Inject faults"
+# Task → subcommand → its one-line help.  ``groups`` adds the faults.
+_GROUPS: Final = {
     "Learn and experiment": {
         "demo": "run a short demonstration on a temporary cluster",
         "learn": "repair a broken cluster in a guided lesson",
@@ -54,17 +55,7 @@ GROUPS: Final = {
         "logs": "print the logs of a cluster's components",
         "capture": "capture the packets of an interface to a pcapng file",
     },
-    "Inject faults": {
-        "cut": "partition nodes, clients or pods, or drop a percentage of their packets",
-        "impair": "add latency, loss, a rate limit or other impairments to a link",
-        "crash": "kill nodes, programs or pods: they reset connections and stay down until healed",
-        "poweroff": "power off nodes: they stop responding, and stay down until healed",
-        "hang": "freeze nodes, programs or pods: they stop responding, and resume when healed",
-        "slow": "delay the responses of nodes, programs or pods until they are healed",
-        "incident": "give nodes a well-known kernel bug, such as the 5-second DNS lookup race",
-        "reset": "reset the established TCP connections of pods or nodes",
-        "heal": "undo the faults of cut, impair, crash, poweroff, hang, slow and incident",
-    },
+    FAULTS: {},
     "Run one component": {
         "etcd": "run only etcd, in this terminal",
         "controlplane": "run only the control plane, in this terminal",
@@ -77,13 +68,34 @@ GROUPS: Final = {
         "version": "print the version",
     },
 }
-SUBCOMMANDS: Final = {name: text for group in GROUPS.values() for name, text in group.items()}
+# All built-in subcommands except those of faults, whose table the others need not import.
+GENERAL: Final = {name: text for group in _GROUPS.values() for name, text in group.items()}
+
+
+def groups() -> dict[str, dict[str, str]]:
+    """Return the one-line helps of the built-in subcommands, by task."""
+    from podwire.emulator.base.fault_kinds import KINDS
+
+    *others, last = (name for name, kind in KINDS.items() if kind.lasts)
+    faults = {name: kind.summary for name, kind in KINDS.items()}
+    faults["heal"] = f"undo the faults of {', '.join(others)} and {last}"
+    return {**_GROUPS, FAULTS: faults}
+
+
+def subcommands() -> dict[str, str]:
+    """Return the one-line helps of the built-in subcommands."""
+    return {name: text for group in groups().values() for name, text in group.items()}
+
+
+def summary(name: str) -> str | None:
+    """Return the one-line help of a subcommand, or None if it is not built in."""
+    return GENERAL.get(name) or subcommands().get(name)
 
 
 def plugin_subcommands() -> dict[str, str]:
     """Return the subcommands that other packages add, with their packages."""
     found = networks.verbs_of_packages()
-    return {name: text for name, text in found.items() if name not in SUBCOMMANDS}
+    return {name: text for name, text in found.items() if summary(name) is None}
 
 
 def help_page() -> str:
@@ -94,8 +106,8 @@ def help_page() -> str:
         description=DESCRIPTION,
         epilog="'podwire SUBCOMMAND --help' shows the options of a subcommand.",
     )
-    page.add_argument("-V", "--version", action="store_true", help=SUBCOMMANDS["version"])
-    for title, texts in {**GROUPS, "From other packages": plugin_subcommands()}.items():
+    page.add_argument("-V", "--version", action="store_true", help=summary("version"))
+    for title, texts in {**groups(), "From other packages": plugin_subcommands()}.items():
         group = page.add_argument_group(title)
         for name, text in texts.items():
             group.add_argument(name, help=text)

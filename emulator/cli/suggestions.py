@@ -5,12 +5,12 @@ from __future__ import annotations
 from difflib import get_close_matches
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.cli.overview import GROUPS, SUBCOMMANDS, plugin_subcommands
+from podwire.emulator.cli.overview import FAULTS, groups, plugin_subcommands, subcommands
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-_DESTRUCTIVE: Final = frozenset(("down", "stop", "rm", *GROUPS["Inject faults"])) - {"heal"}
+_DESTRUCTIVE: Final = ("down", "stop", "rm")
 # Advice → the subcommands of other tools that it applies to.
 _ADVICE: Final = {
     "'podwire list' lists the clusters": ("ls", "ps", "cluster", "clusters"),
@@ -30,7 +30,8 @@ _ADVICE: Final = {
 def closest(word: str, known: Iterable[str]) -> str | None:
     """Return the most similar of ``known``; None if there is none, or if it is destructive."""
     close = get_close_matches(word.lower(), known, n=1)
-    return close[0] if close and close[0] not in _DESTRUCTIVE else None
+    destructive = {*_DESTRUCTIVE, *groups()[FAULTS]} - {"heal"}
+    return close[0] if close and close[0] not in destructive else None
 
 
 def for_unknown_subcommand(word: str) -> str:
@@ -38,5 +39,5 @@ def for_unknown_subcommand(word: str) -> str:
     for advice, words in _ADVICE.items():
         if word in words:
             return f"; {advice.format(word=word)}"
-    close = closest(word, [*SUBCOMMANDS, *plugin_subcommands()])
+    close = closest(word, [*subcommands(), *plugin_subcommands()])
     return f"; did you mean '{close}'?" if close else ""

@@ -9,6 +9,7 @@ import textwrap
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.commands import Command, selected_cluster
+from podwire.emulator.base.fault_kinds import KINDS, names_of
 from podwire.emulator.cluster.state.contents import LESSON
 from podwire.emulator.cluster.state.home import cluster_directory
 from podwire.emulator.learn.lesson import Apply
@@ -22,9 +23,9 @@ if TYPE_CHECKING:
 DEFAULT_CLUSTER: Final = "lesson"
 # Without arguments, as in "(podwire crash)", a fault's command is only mentioned.
 _COMMAND_IN_PROSE: Final = (
-    r"\bpodwire (?!(?:cut|impair|crash|poweroff|hang|slow)[)'])"
+    rf"\bpodwire (?!(?:{'|'.join(names_of('link', 'process', 'action'))})[)'])"
     r"(?:exec|shell|trace|diagnose|status|logs|capture|env|kubeconfig|kubectl|calicoctl|ui"
-    r"|cut|impair|crash|poweroff|hang|slow|incident|heal|join|stop|start|down|nodes (?:add|remove))"
+    rf"|{'|'.join(KINDS)}|heal|join|stop|start|down|nodes (?:add|remove))"
     r"\b(?! --name| --help|:)"
 )
 _PLAIN_COMMAND: Final = re.compile(r"[\w./:,@%+-]+( [\w./:=,@%+ -]*)?")

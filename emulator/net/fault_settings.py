@@ -61,10 +61,11 @@ def _rate(text: str, prefix: str) -> int:
 
 
 def impairment_of(settings: Mapping[str, Any], prefix: str = "") -> Impairment:
-    """Return the impairment with these options of ``impair``; its ranges are not checked."""
+    """Return the impairment with these options of a link fault; its ranges are not checked."""
     return Impairment(
         **{
             f"{name}_s" if name in TIMES else name: parse_setting(name, value, prefix)
             for name, value in settings.items()
+            if name not in ("one_way", "namespace")
         }
     )

@@ -7,12 +7,13 @@ import warnings
 from typing import TYPE_CHECKING
 
 from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.base.fault_kinds import KINDS
+from podwire.emulator.base.phrases import counted
 from podwire.emulator.cluster.faults.checks import check_impairment, ineffective_setting
 from podwire.emulator.diagnosis.lasting_findings import settled_findings
 from podwire.emulator.diagnosis.matrix import trace_matrix
 from podwire.emulator.kube.client.pod_references import locate_pod
 from podwire.emulator.net.fault_settings import impairment_of, parse_setting
-from podwire.emulator.net.faults import CRASH, HANG, POWEROFF, SLOW, Impairment
 from podwire.emulator.testing.blocks import (
     block,
     check_switches,
@@ -26,13 +27,13 @@ from podwire.emulator.testing.observed import Trace
 from podwire.emulator.testing.schedule import keep_schedule, read_timetable
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Sequence
+    from collections.abc import AsyncGenerator
     from contextlib import AbstractAsyncContextManager
 
+    from podwire.emulator.base.fault_kinds import FaultKind
     from podwire.emulator.cluster.faults.injector import Injector
     from podwire.emulator.diagnosis.core.finding import Finding
     from podwire.emulator.diagnosis.core.matrix import Matrix
-    from podwire.emulator.net.faults import Fault
     from podwire.emulator.testing.observed import CapturedPacket
     from podwire.emulator.testing.schedule import Timetable
 
@@ -148,7 +149,7 @@ class ClusterFaults(ClusterObjects):
 
         Raises ``UsageError`` for an unknown name, or if one side mixes pods and machines.
         """
-        return self._link_fault(near, far, Impairment(loss=100), one_way, namespace)
+        return self._inject("cut", near, far, one_way=one_way, namespace=namespace)
 
     @fault
     def impair(
@@ -185,11 +186,12 @@ class ClusterFaults(ClusterObjects):
         """
         percentages = {"loss": loss, "duplicate": duplicate, "reorder": reorder, "corrupt": corrupt}
         others = {"delay": delay, "jitter": jitter, "rate": rate, "port": port, "mtu": mtu}
-        impairment = impairment_of(percentages | others)
+        settings = percentages | others
+        impairment = impairment_of(settings)
         check_impairment(impairment)
         if warning := ineffective_setting(impairment):
             warnings.warn(warning, RuntimeWarning, stacklevel=3)
-        return self._link_fault(near, far, impairment, one_way, namespace)
+        return self._inject("impair", near, far, one_way=one_way, namespace=namespace, **settings)
 
     async def reset(self, near: str, far: str | None = None, *, namespace: str = "default") -> int:
         """Reset established TCP connections, like ``podwire reset``, and return their number.
@@ -200,52 +202,35 @@ class ClusterFaults(ClusterObjects):
 
         Raises ``UsageError`` for an unknown name.
         """
-        for side in (near,) if far is None else (near, far):
-            check_text("reset", side, "separate several names with commas: 'web,client'")
-        with python_remedies():
-            injector = await self._injector()
-            link = await injector.plan_reset(near, far, namespace)
-            count = await injector.reset(link)
-        noun = "connection" if count == 1 else "connections"
-        self._journal.add(f"reset: {count} {noun} of {link.link}")
-        return count
+        return await self._act("reset", near, far, namespace)
 
     async def _injector(self) -> Injector:
         injector = await self._machines.injector(self._api.client)
         injector.remember_in(self._machines.listings)
         return injector
 
-    @contextlib.asynccontextmanager
-    async def _link_fault(
-        self, near: str, far: str | None, impairment: Impairment, one_way: bool, namespace: str
-    ) -> AsyncGenerator[None]:
-        for side in (near,) if far is None else (near, far):
-            check_text("link", side, "separate several names with commas: 'node-0,node-1'")
-        injector = await self._injector()
-        link = await injector.plan_link(near, far, impairment, one_way=one_way, namespace=namespace)
-        async with self._during(injector, [link]):
-            yield
+    async def _act(self, name: str, near: str, far: str | None, namespace: str) -> int:
+        """Inject a kind of fault that happens once, and return its count."""
+        kind = KINDS[name]
+        _check_targets(kind, near, far)
+        with python_remedies():
+            injector = await self._injector()
+            link = await injector.plan_action(kind, near, far, namespace)
+            count = await injector.act(kind, link)
+        self._journal.add(f"{kind}: {counted(count, kind.unit)} of {link.link}")
+        return count
 
     @contextlib.asynccontextmanager
-    async def _process_fault(
-        self,
-        name: str,
-        kind: str,
-        delay_s: float = 0,
-        namespace: str = "default",
-        one: bool = False,
+    async def _inject(
+        self, name: str, near: str, far: str | None = None, /, **options: object
     ) -> AsyncGenerator[None]:
-        check_text(kind, name, "pass one name")
-        if "," in name and not set(name) & set("=!("):  # label selectors have commas too
-            advice = "use one block for each, or a Service, a workload or a label selector"
-            raise UsageError(f"{kind} takes one name, got {name!r}: {advice}")
+        """Keep a kind of fault active during the block."""
+        kind = KINDS[name]
+        _check_targets(kind, near, options.get("nodes", far))
         injector = await self._injector()
-        faults = await injector.plan_process(name, kind, delay_s, namespace=namespace, one=one)
-        async with self._during(injector, faults):
-            yield
-
-    @contextlib.asynccontextmanager
-    async def _during(self, injector: Injector, faults: Sequence[Fault]) -> AsyncGenerator[None]:
+        faults = await injector.plan(kind, near, far, **options)
+        for warning in await injector.incident_warnings(faults):
+            warnings.warn(warning, RuntimeWarning, stacklevel=3)
         began_at = cluster_time()
         await injector.add(faults)
         try:
@@ -273,7 +258,7 @@ class ClusterFaults(ClusterObjects):
         Raises ``UsageError`` for an unknown name, and ``PodwireError`` if a restarted process is
         not ready within 60 seconds.
         """
-        return self._process_fault(machine, CRASH, 0, namespace, one)
+        return self._inject("crash", machine, namespace=namespace, one=one)
 
     @fault
     def poweroff(self, machine: str) -> AbstractAsyncContextManager[None]:
@@ -285,7 +270,7 @@ class ClusterFaults(ClusterObjects):
         Raises ``UsageError`` for any other name, and ``PodwireError`` if the restarted process is
         not ready within 60 seconds.
         """
-        return self._process_fault(machine, POWEROFF)
+        return self._inject("poweroff", machine)
 
     @fault
     def hang(
@@ -298,7 +283,7 @@ class ClusterFaults(ClusterObjects):
 
         Raises ``UsageError`` for an unknown name.
         """
-        return self._process_fault(machine, HANG, 0, namespace, one)
+        return self._inject("hang", machine, namespace=namespace, one=one)
 
     @fault
     def slow(
@@ -317,13 +302,13 @@ class ClusterFaults(ClusterObjects):
 
         Raises ``UsageError`` for an unknown name or a delay out of range.
         """
-        return self._process_fault(machine, SLOW, parse_setting("delay", delay), namespace, one)
+        delay_s = parse_setting("delay", delay)
+        return self._inject("slow", machine, delay=delay_s, namespace=namespace, one=one)
 
     @fault
-    @contextlib.asynccontextmanager
-    async def incident(
+    def incident(
         self, name: str, nodes: str | None = None, *, probability: float | str = 100
-    ) -> AsyncGenerator[None]:
+    ) -> AbstractAsyncContextManager[None]:
         """Give nodes a kernel bug during an ``async with`` block, like ``podwire incident``.
 
         ``name`` is ``dns-race``, ``snat-race``, ``vxlan-checksum`` or ``invalid-reset``.
@@ -334,15 +319,7 @@ class ClusterFaults(ClusterObjects):
         Raises ``UsageError`` for an unknown name or node, or a probability out of range.  An
         incident that a node's configuration rules out causes a ``RuntimeWarning``.
         """
-        check_text("incident", name, "pass one name")
-        if nodes is not None:
-            check_text("incident", nodes, "separate several names with commas: 'node-0,node-1'")
-        injector = await self._injector()
-        incidents = injector.plan_incident(name, nodes, parse_setting("probability", probability))
-        for warning in await injector.incident_warnings(incidents):
-            warnings.warn(warning, RuntimeWarning, stacklevel=3)
-        async with self._during(injector, incidents):
-            yield
+        return self._inject("incident", name, nodes=nodes, probability=probability)
 
     @fault
     def schedule(self, timetable: Timetable) -> AbstractAsyncContextManager[None]:
@@ -406,6 +383,20 @@ class ClusterFaults(ClusterObjects):
         if done.exit_code:
             raise PodwireError(f"{node}: {' '.join(argv)}: {done.stderr.strip()}")
         return done.stdout
+
+
+def _check_targets(kind: FaultKind, first: str, second: object) -> None:
+    """Raise UsageError unless the names of a fault are strings; ``second`` is optional."""
+    where = "link" if kind.shape == "link" else kind.name
+    example = "node-0,node-1" if kind.lasts else "web,client"
+    several = f"separate several names with commas: '{example}'"
+    check_text(where, first, several if kind.has_sides else "pass one name")
+    if second is not None:
+        check_text(where, second, several)
+    # Label selectors have commas too.
+    if kind.shape == "process" and "," in first and not set(first) & set("=!("):
+        advice = "use one block for each, or a Service, a workload or a label selector"
+        raise UsageError(f"{kind} takes one name, got {first!r}: {advice}")
 
 
 def _checked(ip_version: int | None) -> int:

@@ -14,7 +14,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import itertools
-import json
 import math
 import os
 import re
@@ -23,12 +22,12 @@ from difflib import get_close_matches
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.fault_kinds import KINDS
 from podwire.emulator.base.files.textfile import read_text_file
 from podwire.emulator.base.files.yamltext import load_yaml
-from podwire.emulator.base.go_duration import format_duration, parse_duration_s
+from podwire.emulator.base.go_duration import parse_duration_s
 from podwire.emulator.base.single_error import single_error
 from podwire.emulator.cluster.faults.checks import (
-    MAX_DELAY_S,
     SERVERS,
     check_impairment,
     check_incident,
@@ -37,37 +36,22 @@ from podwire.emulator.cluster.faults.checks import (
 )
 from podwire.emulator.cluster.faults.targets import UnknownTargetError, readings, split_names
 from podwire.emulator.net.fault_settings import TIMES, impairment_of, parse_setting
-from podwire.emulator.net.faults import DNS, KUBE_PROXY, MACHINE, POWEROFF, SLOW, Impairment
+from podwire.emulator.net.faults import DNS, KUBE_PROXY, MACHINE
 from podwire.emulator.testing.blocks import check_text
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Awaitable, Callable
 
+    from podwire.emulator.base.fault_kinds import FaultKind
     from podwire.emulator.cluster.faults.injector import Injector
     from podwire.emulator.testing.cluster_faults import ClusterFaults
 
 Timetable = str | os.PathLike[str] | Iterable[Mapping[str, Any]]
 
-LINKS: Final = ("cut", "impair", "reset")
-MACHINES: Final = ("crash", "poweroff", "hang", "slow")
-FAULTS: Final = ("cut", "impair", *MACHINES, "incident", "reset")
 # Anything longer is a mistake, even in virtual time.
 MAX_DURATION_S: Final = 30 * 24 * 3600
 # How similar an unknown name must be to that of a machine to count as a typo.
 TYPO_SIMILARITY: Final = 0.75
-# The keyword arguments of each fault's method.
-OPTIONS: Final = {
-    "cut": ("one_way", "namespace"),
-    "impair": (
-        *(name.removesuffix("_s") for name in Impairment._fields if name != "reason"),
-        *("one_way", "namespace"),
-    ),
-    "reset": ("namespace",),
-    "crash": ("namespace", "one"),
-    "hang": ("namespace", "one"),
-    "slow": ("delay", "namespace", "one"),
-    "incident": ("nodes", "probability"),
-}
 
 
 class Entry(NamedTuple):
@@ -75,14 +59,14 @@ class Entry(NamedTuple):
 
     at_s: float
     lasts_s: float | None
-    fault: str
+    kind: FaultKind
     places: tuple[str, ...]
     options: dict[str, Any]
 
     @property
     def ends_s(self) -> float:
         """The planned end, rounded so that 100ms and 200ms add up to 300ms."""
-        if self.fault == "reset":
+        if not self.kind.lasts:
             return self.at_s
         return math.inf if self.lasts_s is None else round(self.at_s + self.lasts_s, 9)
 
@@ -136,69 +120,45 @@ def faults_with_blocks(faults: object) -> list[tuple[int, dict[str, Any]]]:
     return found
 
 
-def write_timetable(entries: Iterable[Entry]) -> str:
-    """Return entries as YAML with one line for each, which ``read_timetable`` reads back equal."""
-    return "".join(f"- {{{', '.join(_fields(entry))}}}\n" for entry in entries) or "[]\n"
-
-
-def _fields(entry: Entry) -> list[str]:
-    names = ", ".join(map(_scalar, entry.places))
-    return [
-        f"at: {format_duration(entry.at_s)}",
-        *([] if entry.lasts_s is None else [f"for: {format_duration(entry.lasts_s)}"]),
-        f"{entry.fault}: {f'[{names}]' if len(entry.places) > 1 else names}",
-        *(
-            f"{name}: {format_duration(value) if name in TIMES else _scalar(value)}"
-            for name, value in entry.options.items()
-        ),
-    ]
-
-
-def _scalar(value: object) -> str:
-    is_word = isinstance(value, str) and re.fullmatch(r"[a-z][\w./=-]*", value, re.ASCII)
-    # YAML reads words such as "no" as other types.
-    return str(value) if is_word and load_yaml(str(value)) == [value] else json.dumps(value)
-
-
 def _entry(fields: Mapping[str, Any], where: str) -> Entry:
     rest = dict(fields)
     at_s = _seconds(rest.pop("at", "0s"), f"{where}.at")
     lasts_s = _seconds(rest.pop("for"), f"{where}.for") if "for" in rest else None
     if lasts_s == 0:
         raise UsageError(f"{where}.for: must be more than 0s; omit it for a fault that stays")
-    faults = [name for name in FAULTS if name in rest]
+    faults = [name for name in KINDS if name in rest]
     if len(faults) > 1:
         raise UsageError(
-            f"{where}: expected one of {', '.join(FAULTS)}, got {' and '.join(faults)}; "
+            f"{where}: expected one of {', '.join(KINDS)}, got {' and '.join(faults)}; "
             "write an entry for each"
         )
     if not faults:
-        hint = next(filter(None, (_suggest(name, FAULTS) for name in rest)), "")
-        raise UsageError(f"{where}: expected one of {', '.join(FAULTS)}{hint}")
-    fault = faults[0]
-    places = rest.pop(fault)
+        hint = next(filter(None, (_suggest(name, KINDS) for name in rest)), "")
+        raise UsageError(f"{where}: expected one of {', '.join(KINDS)}{hint}")
+    kind = KINDS[faults[0]]
+    places = rest.pop(kind.name)
     places = tuple(places) if isinstance(places, list | tuple) else (places,)
     are_names = all(type(place) is int or (isinstance(place, str) and place) for place in places)
-    if not 1 <= len(places) <= (2 if fault in LINKS else 1) or not are_names:
-        wanted = "one or two names" if fault in LINKS else "one name"
-        raise UsageError(f"{where}.{fault}: expected {wanted}")
-    if fault == "reset" and lasts_s is not None:
-        raise UsageError(f"{where}: reset has no field 'for': it happens once")
+    if not 1 <= len(places) <= (2 if kind.has_sides else 1) or not are_names:
+        wanted = "one or two names" if kind.has_sides else "one name"
+        raise UsageError(f"{where}.{kind}: expected {wanted}")
+    if not kind.lasts and lasts_s is not None:
+        raise UsageError(f"{where}: {kind} has no field 'for': it happens once")
     for name in TIMES:
         if name in rest:
             rest[name] = _seconds(rest[name], f"{where}.{name}")
     places = tuple(map(str, places))
     try:
-        _check_fields(fault, rest)
+        _check_fields(kind, rest)
         options = {name: parse_setting(name, value) for name, value in rest.items()}
-        if fault == "cut" and "loss" in options:  # as in 'podwire cut --loss'
+        if kind.name == "cut" and "loss" in options:  # as in 'podwire cut --loss'
             if options["loss"] == 0:
                 raise UsageError("cut: loss must be more than 0%; omit it to drop all packets")
-            fault = "impair"
-        _check_options(fault, places, options)
+            kind = KINDS["impair"]
+        _check_options(kind, places, dict(kind.defaults) | options)
     except UsageError as error:
         raise UsageError(f"{where}: {error}") from None
-    return Entry(at_s, lasts_s, fault, places, options)
+    return Entry(at_s, lasts_s, kind, places, options)
 
 
 def _seconds(value: object, where: str) -> float:
@@ -219,47 +179,42 @@ def _suggest(name: object, known: Iterable[str]) -> str:
     return f"; did you mean {close[0]!r}?" if close else ""
 
 
-def _check_fields(fault: str, options: Mapping[str, Any]) -> None:
-    known = ("at", *(() if fault == "reset" else ("for",)), *OPTIONS.get(fault, ()))
-    known += ("loss",) if fault == "cut" else ()
+def _check_fields(kind: FaultKind, options: Mapping[str, Any]) -> None:
+    known = ("at", *(("for",) if kind.lasts else ()), *kind.options)
     for name in options:
         if name not in known:
             raise UsageError(
-                f"{fault} has no field {name!r} (available: {', '.join(known)})"
+                f"{kind} has no field {name!r} (available: {', '.join(known)})"
                 f"{_suggest(name, known)}"
             )
 
 
-def _check_options(fault: str, places: tuple[str, ...], options: dict[str, Any]) -> None:
+def _check_options(kind: FaultKind, places: tuple[str, ...], options: dict[str, Any]) -> None:
     """Raise UsageError for everything that is invalid in any cluster."""
     for name in ("one_way", "one"):
         if not isinstance(options.get(name, False), bool):
             raise UsageError(f"{name} must be true or false, got {options[name]!r}")
     check_text("namespace", namespace := options.get("namespace", "default"), "pass one name")
-    if fault == "incident":
-        check_incident(places[0], options.get("probability", 100))
+    if kind.shape == "incident":
+        check_incident(places[0], options["probability"])
         if (nodes := options.get("nodes")) is not None:
             check_text("nodes", nodes, "separate several names with commas: 'node-0,node-1'")
         return
-    if fault in MACHINES:
-        check_process_fault(places[0], fault, options.get("delay", MAX_DELAY_S))
+    if kind.shape == "process":
+        check_process_fault(places[0], kind, parse_setting("delay", options.get("delay", 0)))
         if len(split_names(places[0])) != 1:
-            raise UsageError(f"{fault}: expected one name; write an entry for each")
+            raise UsageError(f"{kind}: expected one name; write an entry for each")
         readings(places[0], namespace)
         return
     sides = [split_names(place) for place in places]
     if not all(sides):
-        raise UsageError(f"{fault}: a side of the link is empty")
+        raise UsageError(f"{kind}: a side of the link is empty")
     for name in itertools.chain(*sides):
         is_single = readings(name, namespace)[0].kind == MACHINE
         if is_single and len(sides) == 2 and all(name in side for side in sides):
             raise UsageError(f"{name} is on both sides of the link")
-    if fault == "impair":
-        check_impairment(_impairment(options))
-
-
-def _impairment(options: Mapping[str, Any]) -> Impairment:
-    return impairment_of({name: options[name] for name in options if name not in OPTIONS["cut"]})
+    if kind.shape == "link":
+        check_impairment(impairment_of(options))
 
 
 def _targets(entry: Entry) -> set[str]:
@@ -286,7 +241,7 @@ def _predecessors(
         {canonical(each) for name in _targets(entry) for each in members(name)} for entry in entries
     ]
     stops_machine = [
-        entry.fault in MACHINES and (name in SERVERS or is_machine(members(name)[0]))
+        entry.kind.shape == "process" and (name in SERVERS or is_machine(members(name)[0]))
         for entry in entries
         for name in [entry.places[0].removeprefix("node/")]
     ]
@@ -298,29 +253,10 @@ def _predecessors(
             found[j].append(i)
         elif stops_machine[i] and stops_machine[j]:
             raise UsageError(
-                f"schedule: {later.fault} of {later.places[0]} at {later.at_s:g} s overlaps its "
-                f"{earlier.fault} at {earlier.at_s:g} s; end the earlier fault in time with 'for'"
+                f"schedule: {later.kind} of {later.places[0]} at {later.at_s:g} s overlaps its "
+                f"{earlier.kind} at {earlier.at_s:g} s; end the earlier fault in time with 'for'"
             )
     return found
-
-
-async def _check_names(injector: Injector, entry: Entry) -> None:
-    """Raise UsageError unless an entry could be injected now."""
-    near, far = (*entry.places, None)[:2]
-    assert near is not None
-    options = entry.options
-    namespace = options.get("namespace", "default")
-    if entry.fault == "incident":
-        injector.plan_incident(near, options.get("nodes"), options.get("probability", 100))
-    elif entry.fault == "reset":
-        await injector.plan_reset(near, far, namespace)
-    elif entry.fault in LINKS:
-        impairment = _impairment(options) if entry.fault == "impair" else Impairment(loss=100)
-        await injector.plan_link(near, far, impairment, namespace=namespace)
-    else:
-        delay_s = options.get("delay", MAX_DELAY_S) if entry.fault == SLOW else 0
-        one = options.get("one", False)
-        await injector.plan_process(near, entry.fault, delay_s, namespace=namespace, one=one)
 
 
 async def _check_in_advance(injector: Injector, entries: list[Entry]) -> list[Entry]:
@@ -329,18 +265,37 @@ async def _check_in_advance(injector: Injector, entries: list[Entry]) -> list[En
     fixed = [*injector.places, KUBE_PROXY, DNS]
     for number, entry in enumerate(entries):
         try:
-            await _check_names(injector, entry)
+            await injector.plan(entry.kind, *entry.places, **entry.options)
         except UsageError as error:
             if (
                 not isinstance(error, UnknownTargetError)
                 or not entry.at_s
-                or entry.fault == POWEROFF
+                or entry.kind.machines_only
                 or error.name.startswith("node/")
                 or get_close_matches(error.name, fixed, 1, TYPO_SIMILARITY)
             ):
                 raise UsageError(f"schedule[{number}]: {error}") from None
             unresolved.append(entry)
     return unresolved
+
+
+async def wait_for(event: asyncio.Event, seconds: float | None) -> None:
+    """Return when the event is set, or after ``seconds``."""
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(seconds):
+            await event.wait()
+
+
+async def inject(
+    cluster: ClusterFaults, entry: Entry, while_active: Callable[[], Awaitable[object]]
+) -> None:
+    """Inject an entry's fault now; if it lasts, heal it when ``while_active`` has returned."""
+    injecting = getattr(cluster, entry.kind.name)(*entry.places, **entry.options)
+    if entry.kind.lasts:
+        async with injecting:
+            await while_active()
+    else:
+        await injecting
 
 
 @contextlib.asynccontextmanager
@@ -357,34 +312,24 @@ async def keep_schedule(
     predecessors = _predecessors(entries, canonical, first.is_machine, first.members)
     over, healed = asyncio.Event(), [asyncio.Event() for _ in entries]
 
-    async def wait(seconds: float | None) -> None:
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(seconds):
-                await over.wait()
-
     async def run_entry(index: int, entry: Entry) -> None:
-        await wait(entry.at_s)
+        await wait_for(over, entry.at_s)
         for earlier in predecessors[index]:
             await healed[earlier].wait()
         if not over.is_set():
             if entry in unresolved:
                 unresolved.remove(entry)
-            injecting = getattr(cluster, entry.fault)(*entry.places, **entry.options)
-            if entry.fault == "reset":
-                await injecting
-            else:
-                async with injecting:
-                    await wait(entry.lasts_s)
+            await inject(cluster, entry, lambda: wait_for(over, entry.lasts_s))
         healed[index].set()
 
     with single_error():
         async with asyncio.TaskGroup() as group:
             for index, entry in enumerate(entries):
-                group.create_task(run_entry(index, entry), name=f"schedule.{entry.fault}")
+                group.create_task(run_entry(index, entry), name=f"schedule.{entry.kind}")
             try:
                 yield
             finally:
                 over.set()
     # A block that ends early must not hide a misspelled pod.
     for entry in unresolved:
-        await _check_names(await injector(), entry)
+        await (await injector()).plan(entry.kind, *entry.places, **entry.options)

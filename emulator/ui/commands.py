@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.emulator.base.commands import Command
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.fault_kinds import KINDS
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -15,10 +16,11 @@ MAX_TARGETS: Final = 1000
 MAX_NAME_LENGTH: Final = 2048
 # The minimum and maximum number of targets of each verb.
 VERBS: Final = {
-    "cut": (1, 2),
-    "crash": (1, MAX_TARGETS),
-    "poweroff": (1, MAX_TARGETS),
-    "hang": (1, MAX_TARGETS),
+    **{
+        name: (1, 2 if kind.has_sides else MAX_TARGETS)
+        for name, kind in KINDS.items()
+        if kind.label
+    },
     "heal": (0, 2),
 }
 

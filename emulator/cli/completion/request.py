@@ -11,6 +11,7 @@ import argcomplete
 from podwire.agents import networks
 from podwire.emulator.base.commands import selected_cluster
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.fault_kinds import names_of
 from podwire.emulator.cluster.spec.names import CONTROL_SUFFIX, ROLES, RUN, SPANNING_ROLES
 from podwire.emulator.cluster.state.home import cluster_directory
 from podwire.emulator.cluster.state.inventory import cluster_names
@@ -25,17 +26,7 @@ _FILES: Final = ("FILE", "DIR", "DIRECTORY", "cluster.yaml")
 # Their --name is that of a pod, a node or an etcd member.
 _OTHER_NAME: Final = ("run", "node", "etcd")
 # These accept etcd and the control plane in the place of a node.
-_WITH_SERVERS: Final = (
-    "status",
-    "logs",
-    "cut",
-    "impair",
-    "crash",
-    "poweroff",
-    "hang",
-    "slow",
-    "heal",
-)
+_WITH_SERVERS: Final = ("status", "logs", "heal", *names_of("link", "process"))
 
 
 def typed_words() -> list[str]:

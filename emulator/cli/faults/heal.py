@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cli.faults.inject import add_namespace_option, warn_about_lost
-from podwire.emulator.cli.lifecycle.health import disk_faults
 from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async
 from podwire.emulator.cluster.client.faults import failed_servers, injector_of
 from podwire.emulator.cluster.client.status import lost_machines
@@ -44,8 +43,12 @@ async def _run(args: argparse.Namespace) -> int:
     status = await fetch_status(args)
     injector = injector_of(status)
     faults = active = injector.faults()
-    if "machine" in status and (full := disk_faults(status["directory"])):
-        print(f"warning: this machine may not know the latest faults: {full[0]}", file=sys.stderr)
+    if "machine" in status:
+        from podwire.emulator.cli.lifecycle.health import disk_faults
+
+        if full := disk_faults(status["directory"]):
+            warning = f"warning: this machine may not know the latest faults: {full[0]}"
+            print(warning, file=sys.stderr)
     if args.machines is not None:
         faults = injector.select(args.machines, args.others, args.namespace)
     names = {

@@ -3,24 +3,23 @@
 from __future__ import annotations
 
 import math
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from podwire.agents import networks
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cluster.faults.targets import (
-    available,
-)
+from podwire.emulator.cluster.faults.targets import available
 from podwire.emulator.net.fault_settings import PERCENTAGES
 from podwire.emulator.net.faults import (
     DNS,
     INCIDENTS,
     KUBE_PROXY,
     KUBELET,
-    POWEROFF,
-    SLOW,
     SPEAKER,
     Impairment,
 )
+
+if TYPE_CHECKING:
+    from podwire.emulator.base.fault_kinds import FaultKind
 
 SERVERS: Final = ("controlplane", "etcd")
 # The smallest MTU that IPv4 allows, and the size of its largest packet.
@@ -80,15 +79,15 @@ def is_program(name: str) -> bool:
     )
 
 
-def check_process_fault(name: str, kind: str, delay_s: float) -> None:
+def check_process_fault(name: str, kind: FaultKind, delay_s: float) -> None:
     """Raise UsageError for a fault of a machine or program that is invalid in any cluster."""
     if isinstance(delay_s, bool) or not isinstance(delay_s, int | float):
         raise UsageError(f"{kind}: the delay must be a number of seconds, got {delay_s!r}")
-    if kind == SLOW and not 0 < delay_s <= MAX_DELAY_S:
+    if "delay" in kind.options and not 0 < delay_s <= MAX_DELAY_S:
         raise UsageError(
-            f"slow: the delay must be more than 0 s and at most 60 s, got {delay_s:g} s"
+            f"{kind}: the delay must be more than 0 s and at most 60 s, got {delay_s:g} s"
         )
-    if kind == POWEROFF and is_program(name):
+    if kind.machines_only and is_program(name):
         raise UsageError(
             f"{kind} applies only to nodes, controlplane and etcd; use 'crash' or 'hang' for {name}"
         )

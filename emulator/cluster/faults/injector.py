@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
 
     from podwire.agents.node.fault_store import Faults, FaultStore
+    from podwire.emulator.base.fault_kinds import FaultKind
     from podwire.emulator.cluster.faults.targets import ListObjects
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
     from podwire.emulator.net.faults import Fault
@@ -38,6 +39,9 @@ if TYPE_CHECKING:
 START_TIMEOUT_S: Final = 60.0
 # How long to wait for a restarted machine that a link fault may keep from becoming ready.
 IMPAIRED_START_S: Final = 1.0
+# The kinds that happen once.  Each function gets the two ends and the running machines' control
+# addresses, and returns a count.
+ACTIONS: Final = {"reset": reset_connections}
 
 
 class ProcessControl(Protocol):
@@ -73,15 +77,15 @@ class Injector(Planner):
                 state.merge({"reports": await broadcast(self._store, {}, silent=self._silent())})
         return state
 
-    async def reset(self, link: LinkFault) -> int:
-        """Reset the established TCP connections of a link, and return how many there were."""
+    async def act(self, kind: FaultKind, link: LinkFault) -> int:
+        """Apply an action to the connections of a link, and return how many it affected."""
         for target in link.targets:
             if target.kind == MACHINE:
                 self.check_reachable(target.name)
         silent = self._silent()
         addresses = {each["name"]: each.get("control", "") for each in machines_of(self._status)}
         working = {name: each for name, each in addresses.items() if each and each not in silent}
-        return await reset_connections(link, working, self._store.connector)
+        return await ACTIONS[kind.name](link, working, self._store.connector)
 
     async def incident_warnings(self, incidents: Iterable[Fault]) -> list[str]:
         """Ask the running nodes why their incidents can have no effect; one text per reason."""

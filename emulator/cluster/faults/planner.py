@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents import networks
 from podwire.emulator.base.commands import suggest
@@ -22,6 +22,7 @@ from podwire.emulator.cluster.faults.targets import (
     split_names,
 )
 from podwire.emulator.host.control.supervisor_messages import machines_of
+from podwire.emulator.net.fault_settings import impairment_of, parse_setting
 from podwire.emulator.net.faults import (
     DNS,
     DNS_PODS,
@@ -30,7 +31,6 @@ from podwire.emulator.net.faults import (
     LATER_NODES,
     MACHINE,
     POD,
-    POWEROFF,
     SLOW,
     SPEAKER,
     Impairment,
@@ -46,6 +46,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from podwire.agents.node.fault_store import Faults, FaultStore
+    from podwire.emulator.base.fault_kinds import FaultKind
     from podwire.emulator.cluster.faults.targets import Listings, ListObjects
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus, ComponentStatus
     from podwire.emulator.net.faults import Fault
@@ -128,6 +129,29 @@ class Planner:
         """Return all faults: those of links and programs, then those of machines."""
         return (*self._store.read()[1], *self._failed.values())
 
+    async def plan(
+        self, kind: FaultKind, name: str, far: str | None = None, /, **options: Any
+    ) -> Faults:
+        """Return the faults for the arguments of a kind's method; raises UsageError.
+
+        For an action, the result only names its two ends.
+        """
+        given = dict(kind.defaults) | options
+        given = {option: parse_setting(option, value) for option, value in given.items()}
+        namespace = given.get("namespace", "default")
+        match kind.shape:
+            case "link":
+                impairment, one_way = impairment_of(given), given.get("one_way", False)
+                link = self.plan_link(name, far, impairment, one_way=one_way, namespace=namespace)
+                return (await link,)
+            case "process":
+                delay_s, one = given.get("delay", 0), given.get("one", False)
+                return await self.plan_process(name, kind, delay_s, namespace=namespace, one=one)
+            case "incident":
+                return self.plan_incident(name, given.get("nodes"), given["probability"])
+            case "action":
+                return (await self.plan_action(kind, name, far, namespace),)
+
     async def plan_link(
         self,
         near: str,
@@ -155,17 +179,19 @@ class Planner:
             )
         return fault
 
-    async def plan_reset(self, near: str, far: str | None, namespace: str) -> LinkFault:
-        """Return the two ends of the connections to reset; raises UsageError."""
+    async def plan_action(
+        self, kind: FaultKind, near: str, far: str | None, namespace: str
+    ) -> LinkFault:
+        """Return the two ends of the connections that an action affects; raises UsageError."""
         try:
             link = await self.plan_link(near, far, Impairment(loss=100), namespace=namespace)
         except UsageError as error:
-            error.args = (str(error).replace("link: ", "reset: ", 1),)
+            error.args = (str(error).replace("link: ", f"{kind}: ", 1),)
             raise
         for target in link.targets:
             if target.kind == MACHINE and target.name in SERVERS:
                 raise UsageError(
-                    f"reset: not emulated for {target}; 'crash' resets a server's connections"
+                    f"{kind}: not emulated for {target}; 'crash' resets a server's connections"
                 )
         return link
 
@@ -219,7 +245,7 @@ class Planner:
     async def plan_process(
         self,
         name: str,
-        kind: str,
+        kind: FaultKind,
         delay_s: float = 0,
         *,
         namespace: str = "default",
@@ -241,7 +267,9 @@ class Planner:
                 # Otherwise the machines before it would fail, and the others would not.
                 if each != name and each in self._failed:
                     raise UsageError(f"{kind} {name}: {self._failed[each].with_remedy()}")
-            return tuple(ProcessFault(kind, each, delay_s=delay_s) for each in self.members(name))
+            return tuple(
+                ProcessFault(kind.name, each, delay_s=delay_s) for each in self.members(name)
+            )
         nodes = [each["name"] for each in self._status["nodes"] if each.get("node_name", True)]
         network = self._status.get("network", "")
         units = networks.find(network).units if network in networks.NAMES else ()
@@ -266,16 +294,18 @@ class Planner:
                 hint = f"; name its node too, as in NODE/{name}"
             if not hint:
                 pods = await self._failing_pods(name, kind, namespace, one=one)
-                return (ProcessFault(kind, "", POD, delay_s, pods),)
+                return (ProcessFault(kind.name, "", POD, delay_s, pods),)
             raise UsageError(f"{kind}: unknown name {name!r} (available: {known}){hint}")
         if name == DNS and not await self._resolver.exists(DNS_PODS):
             raise UnknownTargetError(
                 f"{kind}: no cluster DNS pod is running; see 'kubectl get pods -A'"
             )
         program = name.rpartition("/")[2]
-        return tuple(ProcessFault(kind, node, program, delay_s) for node in places[name])
+        return tuple(ProcessFault(kind.name, node, program, delay_s) for node in places[name])
 
-    async def _failing_pods(self, name: str, kind: str, namespace: str, *, one: bool) -> Target:
+    async def _failing_pods(
+        self, name: str, kind: FaultKind, namespace: str, *, one: bool
+    ) -> Target:
         """Return the pods that a process fault names; raises UsageError."""
         # It imports the Kubernetes client, which a command that names only machines does not need.
         from podwire.emulator.kube.client.pod_references import rank
@@ -290,7 +320,7 @@ class Planner:
             raise UnknownTargetError(f"{kind}: {name} has no pods", name)
         if all(pod.get("status", {}).get("phase") in ("Succeeded", "Failed") for pod in pods):
             raise UnknownTargetError(f"{kind}: {name} has finished; no container runs", name)
-        if kind == POWEROFF:
+        if kind.machines_only:
             hosts = {self._by_host_name(pod["spec"].get("nodeName") or "") for pod in pods} - {""}
             raise UsageError(
                 f"{kind} applies only to nodes, controlplane and etcd; use 'crash' or 'hang' for "
@@ -301,7 +331,7 @@ class Planner:
             target = Target(POD, pods[0]["metadata"]["name"], target.namespace)
         for pod in pods:
             is_system = target.namespace.startswith("kube-")
-            if pod["spec"].get("hostNetwork") and (kind == SLOW or is_system):
+            if pod["spec"].get("hostNetwork") and (not kind.stops or is_system):
                 raise UsageError(
                     f"{kind}: pod {pod['metadata']['name']!r} uses its node's network "
                     "(hostNetwork); name the node, a server, or a daemon as NODE/DAEMON instead"

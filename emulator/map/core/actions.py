@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.commands import Command
+from podwire.emulator.base.fault_kinds import KINDS
 from podwire.emulator.map.core.scene.fabric.tiers import neighbors
 from podwire.emulator.net.faults import MACHINE, LinkFault, ProcessFault
 
@@ -17,7 +18,7 @@ Json = dict[str, Any]
 # A machine offers a partition from each of this many peers.
 MAX_PEERS: Final = 3
 MAX_FAULTS: Final = 50
-_STOPS: Final = {"crash": "Crash", "poweroff": "Power off", "hang": "Hang"}
+_OFFERED: Final = [kind for kind in KINDS.values() if kind.label]
 
 
 def action(label: str, verb: str, *targets: str) -> Json:
@@ -52,14 +53,16 @@ def machine_actions(name: str, topology: Topology) -> list[Json]:
         nodes = topology.of_kind("node", "machine") if machine.kind != "router" else ()
         peers = [each.name for each in nodes if each.name != name]
         found += [action(f"Partition from {each}", "cut", name, each) for each in peers[:MAX_PEERS]]
-    return found + [action(label, verb, name) for verb, label in _STOPS.items()]
+    others = [kind for kind in _OFFERED if kind.name != "cut"]
+    usable = [kind for kind in others if machine.interfaces or not kind.has_sides]
+    return found + [action(kind.label, kind.name, name) for kind in usable]
 
 
 def link_actions(one: str, other: str, topology: Topology) -> list[Json]:
     """Return what can be done to the link between two machines."""
     if "gateway" in (topology.by_name[one].kind, topology.by_name[other].kind):
         return []
-    found = [action("Partition", "cut", one, other)]
+    found = [action(kind.label, kind.name, one, other) for kind in _OFFERED if kind.has_sides]
     for each in topology.faults:
         if isinstance(each.fault, LinkFault) and {one, other} <= _machines_of(each.fault):
             return [action("Heal", "heal", one, other), *found]

@@ -10,8 +10,13 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.rng import seeded_rng
 from podwire.emulator.base.single_error import single_error
-from podwire.emulator.testing.schedule import read_timetable
-from podwire.emulator.testing.search.core.generator import KINDS, draw_steps, read_kinds
+from podwire.emulator.testing.schedule import inject, read_timetable, wait_for
+from podwire.emulator.testing.search.core.generator import (
+    NEED_MACHINES,
+    WEIGHTS,
+    draw_steps,
+    read_kinds,
+)
 from podwire.emulator.testing.search.core.steps import SECOND, entry_line, in_order
 from podwire.emulator.testing.search.record import Chaos
 from podwire.emulator.testing.search.recovery import Recovery
@@ -65,7 +70,7 @@ async def chaos(
         default = getattr(getattr(loop, "world", None), "seed", 0)
         chosen = next(each for each in (seed, plan.seed, default) if each is not None)
         record = Chaos(chosen if plan.lengths_s is None else plan.seed or 0)
-        kinds = wanted or [*filter(targets.allows, KINDS)]
+        kinds = wanted or [*filter(targets.allows, WEIGHTS)]
         steps = _steps(plan, f"{record.seed}/{chosen}", targets, kinds)
         recovery = Recovery(cluster)
         await recovery.begin()
@@ -88,7 +93,9 @@ async def chaos(
 
 _NEEDS: Final = {
     "dns": "needs a cluster with DNS",
-    "poweroff": "needs a node that runs none of the test's sessions; name one in targets=",
+    **dict.fromkeys(
+        NEED_MACHINES, "needs a node that runs none of the test's sessions; name one in targets="
+    ),
     "": "applies to none of the targets",
 }
 
@@ -137,18 +144,13 @@ class _Injection:
             if self._errors:
                 raise self._errors[0]
 
-    async def _wait(self, seconds: float | None) -> None:
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(seconds):
-                await self._over.wait()
-
     async def _start_each(self, steps: Iterable[Step]) -> None:
         loop = asyncio.get_running_loop()
         began_at = loop.time()
         active: dict[asyncio.Task[None], Step] = {}
         async with asyncio.TaskGroup() as group:
             for step in steps:
-                await self._wait(began_at + step.at_us / SECOND - loop.time())
+                await wait_for(self._over, began_at + step.at_us / SECOND - loop.time())
                 if self._over.is_set():
                     return
                 active = {task: each for task, each in active.items() if not task.done()}
@@ -156,7 +158,7 @@ class _Injection:
                 active[group.create_task(self._inject(step, earlier), name="chaos.fault")] = step
 
     def _precedes(self, earlier: Step, later: Step) -> bool:
-        ends = earlier.for_us > 0 or earlier.fault == "reset"
+        ends = earlier.for_us > 0 or not earlier.kind.lasts
         has_ended = ends and earlier.ends_us <= later.at_us
         shares_a_name = not earlier.names.isdisjoint(later.names)
         return (has_ended and shares_a_name) or self._targets.conflict(earlier, later)
@@ -167,15 +169,16 @@ class _Injection:
         if self._over.is_set():
             return
         (entry,) = read_timetable([step.entry()])
-        method = getattr(self._cluster, entry.fault)
         self._record.schedule.append(step.entry())
         self._cluster._chaos.injected.append(step)
         try:
-            if entry.fault == "reset":
-                await method(*entry.places, **entry.options)
-                return
-            async with method(*entry.places, **entry.options):
-                await asyncio.gather(self._recovery.note(step), self._wait(entry.lasts_s))
+            await inject(
+                self._cluster,
+                entry,
+                lambda: asyncio.gather(
+                    self._recovery.note(step), wait_for(self._over, entry.lasts_s)
+                ),
+            )
         except (PodwireError, OSError) as error:
             if isinstance(error, UsageError) and self._cluster._chaos.replay is None:
                 # The test has deleted the target, or has given it a fault itself.

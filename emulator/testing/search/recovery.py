@@ -10,7 +10,6 @@ from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.kube.apimachinery.labels import service_selects
 from podwire.emulator.kube.client.resource import PODS, SERVICES
 from podwire.emulator.net.faults import DNS
-from podwire.emulator.testing.search.core.steps import STOPS, Step
 from podwire.emulator.testing.search.fabric_recovery import FabricRecovery
 from podwire.emulator.testing.search.targets import is_live, key_of, stable_name
 from podwire.emulator.testing.watches import time_limit, until, until_served
@@ -20,6 +19,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.testing.cluster_faults import ClusterFaults
+    from podwire.emulator.testing.search.core.steps import Step
 
 # Longer than the kubelet's longest back-off.
 WITHIN_S: Final = 330.0
@@ -62,7 +62,7 @@ class Recovery:
         """Note a fault that has just been injected."""
         places = (name.partition("/")[0] for name in step.names)
         self._has_hit_machines |= any(map(self._cluster._machines.find, places))
-        kills = step.fault in ("crash", "poweroff") and DNS not in step.names
+        kills = step.kind.kills and DNS not in step.names
         if kills and self._killed:
             # Pods have restarted since they were listed.  The API server may have a fault too.
             with contextlib.suppress(PodwireError, OSError):
@@ -75,7 +75,7 @@ class Recovery:
             own = stable_name(pod, (*cluster.nodes, *cluster.clients, *cluster.routers))
             is_hit = not names.isdisjoint((own, f"pod/{own}")) or pod["spec"]["nodeName"] in nodes
             is_probed = any(key in each for each in pod["spec"]["containers"] for key in PROBES)
-            if is_hit and key_of(pod) in self._ready and (step.fault in STOPS or is_probed):
+            if is_hit and key_of(pod) in self._ready and (step.kind.stops or is_probed):
                 self._affected.add(key_of(pod))
                 if kills and not dict(step.options).get("one"):
                     self._killed[key_of(pod)] = _containers(pod)

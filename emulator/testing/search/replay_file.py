@@ -118,7 +118,7 @@ def _from_version_1(text: str) -> dict[str, Any]:
 
 def _steps(faults: list[dict[str, Any]], block: int) -> Iterator[Step]:
     for raw, entry in zip(faults, read_timetable(faults), strict=True):
-        options = [each for each in raw.items() if each[0] not in ("at", "for", entry.fault)]
+        options = [each for each in raw.items() if each[0] not in ("at", "for", entry.kind.name)]
         for_us = 0 if entry.lasts_s is None else max(1, round(entry.lasts_s * SECOND))
         at_us = round(entry.at_s * SECOND)
-        yield Step(at_us, for_us, entry.fault, entry.places, (*options,), block)
+        yield Step(at_us, for_us, entry.kind.name, entry.places, (*options,), block)

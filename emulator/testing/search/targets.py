@@ -8,11 +8,12 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.agents.node.core.fault_state import matches
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.fault_kinds import KINDS
 from podwire.emulator.cluster.faults.checks import SERVERS, is_program
 from podwire.emulator.cluster.faults.targets import available
 from podwire.emulator.kube.client.resource import PODS, SERVICES
 from podwire.emulator.net.faults import CRASH, DNS, MACHINE, Impairment
-from podwire.emulator.testing.search.core.generator import Targets
+from podwire.emulator.testing.search.core.generator import NEED_MACHINES, Targets
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping, Sequence
@@ -85,7 +86,7 @@ async def find_targets(
     else:
         pods, nodes, programs = await _named(cluster, names, everything)
         machines, routers = nodes, [each for each in nodes if each in cluster.routers]
-        if not machines and kinds is not None and "poweroff" in kinds:
+        if not machines and not NEED_MACHINES.isdisjoint(kinds or ()):
             machines = sorted({*map(node_of, pods)} - spared)
     linked = Counter(name_of(pod) for pod in pods if not pod["spec"].get("hostNetwork"))
     programs += {name_of(pod) for pod in pods if key_of(pod) not in clients}
@@ -139,7 +140,7 @@ async def _named(
     for name in names:
         try:
             if is_program(name):
-                await injector.plan_process(name, CRASH)
+                await injector.plan_process(name, KINDS[CRASH])
                 programs.add(name)
                 continue
             link = await injector.plan_link(name, None, Impairment(loss=100))

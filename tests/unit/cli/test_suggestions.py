@@ -11,7 +11,8 @@ import pytest
 from hypothesis import assume, example, given
 from hypothesis import strategies as st
 
-from podwire.emulator.cli.main import SUBCOMMANDS, main
+from podwire.emulator.cli.main import main
+from podwire.emulator.cli.overview import subcommands
 from podwire.emulator.cli.suggestions import for_unknown_subcommand
 
 DESTRUCTIVE = (
@@ -32,7 +33,7 @@ def error_of(*words):
 
 @st.composite
 def typos(draw):
-    word = draw(st.sampled_from((*DESTRUCTIVE, *SUBCOMMANDS)))
+    word = draw(st.sampled_from((*DESTRUCTIVE, *subcommands())))
     at = draw(st.integers(0, len(word)))
     inserted = draw(st.text(string.ascii_letters, max_size=2))
     return word[:at] + inserted + word[at + draw(st.integers(0, 2)) :]
@@ -53,7 +54,7 @@ def test_no_typo_is_answered_with_a_destructive_subcommand(word):
 @example(word="remov")
 @example(word="delet")
 def test_no_nested_typo_is_answered_with_a_destructive_action(command, word, tmp_path_factory):
-    assume(word and word not in (*DESTRUCTIVE, *SUBCOMMANDS, "ls", "add", "get"))
+    assume(word and word not in (*DESTRUCTIVE, *subcommands(), "ls", "add", "get"))
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("PODWIRE_HOME", str(tmp_path_factory.getbasetemp() / "no-home"))
         suggested = re.findall(r"(?:mean|meant) '(?:podwire \w+ )?(\w+)", error_of(command, word))
@@ -90,4 +91,4 @@ def test_the_help_lists_each_subcommand_once_under_its_task(capsys):
     groups = {title: re.findall(r"^  (\w+)", text, re.MULTILINE) for title, text in sections}
     assert {"up", "list", "down"} <= {*groups["Manage clusters"]}
     groups.pop("From other packages", None)
-    assert [name for names in groups.values() for name in names] == [*SUBCOMMANDS]
+    assert [name for names in groups.values() for name in names] == [*subcommands()]

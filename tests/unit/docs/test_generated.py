@@ -17,7 +17,8 @@ from docs.tools import ROOT, cli_reference, cluster_reference
 from docs.tools.generate import generated
 from podwire import Cluster, SyncCluster
 from podwire.agents import networks
-from podwire.emulator.cli.main import SUBCOMMANDS, complete_parser
+from podwire.emulator.cli.main import complete_parser
+from podwire.emulator.cli.overview import subcommands
 from podwire.emulator.cluster.spec.schema import cluster_schema
 
 pytestmark = pytest.mark.slow
@@ -43,7 +44,7 @@ def test_the_cli_reference_has_every_option_that_help_shows(
     files: dict[str, str], capsys: pytest.CaptureFixture[str]
 ) -> None:
     parser = complete_parser()
-    pending, checked = [[verb] for verb in SUBCOMMANDS], set()
+    pending, checked = [[verb] for verb in subcommands()], set()
     while pending:
         words = pending.pop()
         with contextlib.suppress(SystemExit):

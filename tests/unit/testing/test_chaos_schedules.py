@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.testing.search.core.generator import KINDS, Targets, draw_steps
+from podwire.emulator.testing.search.core.generator import WEIGHTS, Targets, draw_steps
 from podwire.emulator.testing.search.core.shrinker import shrink
 from podwire.emulator.testing.search.core.steps import MS, SECOND, Step
 from podwire.emulator.testing.search.minimizer import minimize
@@ -30,7 +30,7 @@ TARGETS = Targets(
 
 
 def drawn(seed: int, until_s: float, length_s: float | None = None) -> tuple[Step, ...]:
-    steps = draw_steps(random.Random(seed).random, TARGETS, [*KINDS], length_s)
+    steps = draw_steps(random.Random(seed).random, TARGETS, [*WEIGHTS], length_s)
     return tuple(itertools.takewhile(lambda step: step.at_us < until_s * SECOND, steps))
 
 

@@ -1,12 +1,12 @@
-"""Reading and writing schedules."""
+"""Reading schedules."""
 
 import pytest
 
 from podwire import UsageError
-from podwire.emulator.testing.schedule import read_timetable, write_timetable
+from podwire.emulator.testing.schedule import read_timetable
 
 
-def test_units_are_read_and_entries_read_back_equal():
+def test_units_and_names_are_parsed():
     entries = read_timetable("""
     - {at: 1m0.000001s, for: 1.5s, impair: [a, "app in (x,y)"], loss: 10%, rate: 500kbit}
     - {impair: "no", delay: 250us, jitter: 0s, port: "80", one_way: true, corrupt: 0.0000001}
@@ -15,11 +15,16 @@ def test_units_are_read_and_entries_read_back_equal():
     - {crash: deployment/web, one: true}
     - {incident: dns-race, probability: 30%}
     """)
-    assert entries[0].options == {"loss": 10, "rate": 500_000}
-    text = write_timetable(entries)
-    assert len(text.splitlines()) == len(entries)
-    assert read_timetable(text) == entries
-    assert read_timetable(write_timetable([])) == []
+    tiny = {"delay": 0.00025, "jitter": 0, "port": 80, "one_way": True, "corrupt": 1e-7}
+    assert [entry._replace(kind=entry.kind.name) for entry in entries] == [
+        (60.000001, 1.5, "impair", ("a", "app in (x,y)"), {"loss": 10, "rate": 500_000}),
+        (0, None, "impair", ("no",), tiny),
+        (2, None, "impair", ("a,b", "010"), {"loss": 20}),
+        (2, None, "reset", ("a",), {"namespace": "shop"}),
+        (0, None, "crash", ("deployment/web",), {"one": True}),
+        (0, None, "incident", ("dns-race",), {"probability": 30}),
+    ]
+    assert read_timetable("[]") == []
 
 
 @pytest.mark.parametrize(

@@ -10,7 +10,8 @@ import math
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.testing.search.core.steps import MS, SECOND, STOPS, Step, duration_text
+from podwire.emulator.base.fault_kinds import KINDS
+from podwire.emulator.testing.search.core.steps import SECOND, Step
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -20,26 +21,15 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-# The names that ``faults=`` takes, with their weights.
-KINDS: Final = {
-    "cut": 4,
-    "one_way": 3,
-    "loss": 1,
-    "delay": 2,
-    "crash": 2,
-    "poweroff": 2,
-    "hang": 3,
-    "reset": 1,
-    "dns": 1,
-}
-ALIASES: Final = {
-    "partition": ("cut",),
-    "one-way": ("one_way",),
-    "impair": ("loss", "delay"),
-    "freeze": ("hang",),
-}
-LOSS_PERCENT: Final = (10, 30, 50, 80)
-DELAYS_MS: Final = (20, 100, 300, 1000, 3000)
+_DRAWS: Final = {draw.name: (kind, draw) for kind in KINDS.values() for draw in kind.draws}
+# The names that ``faults=`` takes, with their weights.  "dns" stops cluster DNS.
+WEIGHTS: Final = {**{name: draw.weight for name, (_, draw) in _DRAWS.items()}, "dns": 1}
+# Those of them that apply only to whole machines.
+NEED_MACHINES: Final = frozenset(name for name, (kind, _) in _DRAWS.items() if kind.machines_only)
+# The kinds that can stop a pod or a program.
+PROGRAM_STOPS: Final = [
+    name for name, kind in KINDS.items() if kind.stops and not kind.machines_only
+]
 # Each seed chooses one limit.  All are far below the 350 s after which Kubernetes evicts pods.
 LONGEST_FAULTS_S: Final = (3, 10, 30, 60)
 LONGEST_CALM_S: Final = 20
@@ -64,17 +54,18 @@ class Targets(NamedTuple):
     # Pairs of neighboring routers.
     uplinks: tuple[tuple[str, str], ...] = ()
 
-    def allows(self, kind: str) -> bool:
-        """Return whether a kind of fault has a target."""
-        if kind in STOPS:
-            return bool(self.machines or (self.programs and kind != "poweroff"))
-        if kind == "dns":
+    def allows(self, name: str) -> bool:
+        """Return whether a fault of ``faults=`` has a target."""
+        if name == "dns":
             return self.has_dns
-        return bool(self.pods or ((self.nodes or self.uplinks) and kind != "reset"))
+        kind, _ = _DRAWS[name]
+        if kind.shape == "process":
+            return bool(self.machines or (self.programs and not kind.machines_only))
+        return bool(self.pods or ((self.nodes or self.uplinks) and kind.shape == "link"))
 
     def conflict(self, one: Step, other: Step) -> bool:
         """Return whether two faults would stop the same program."""
-        if one.fault not in STOPS or other.fault not in STOPS:
+        if not (one.kind.stops and other.kind.stops):
             return False
         a, b = one.places[0], other.places[0]
         return a == b or (a, b) in self.hosts or (b, a) in self.hosts
@@ -82,11 +73,13 @@ class Targets(NamedTuple):
 
 def read_kinds(names: Sequence[str]) -> tuple[str, ...]:
     """Return the kinds that ``faults=`` names; raises UsageError."""
+    wanted: set[str] = set()
     for name in names:
-        if name not in KINDS and name not in ALIASES:
-            raise UsageError(f"chaos: unknown fault {name!r} (available: {', '.join(KINDS)})")
-    wanted = {kind for name in names for kind in ALIASES.get(name, (name,))}
-    return tuple(kind for kind in KINDS if kind in wanted)
+        aliased = [draw.name for _, draw in _DRAWS.values() if draw.alias == name]
+        if name not in WEIGHTS and not aliased:
+            raise UsageError(f"chaos: unknown fault {name!r} (available: {', '.join(WEIGHTS)})")
+        wanted.update(aliased or [name])
+    return tuple(name for name in WEIGHTS if name in wanted)
 
 
 def draw_steps(
@@ -97,7 +90,7 @@ def draw_steps(
     If the length is unknown, the first faults begin within milliseconds, and later ones are spread
     in proportion to the time that has passed.
     """
-    weighted = [kind for kind in kinds for _ in range(KINDS[kind])]
+    weighted = [kind for kind in kinds for _ in range(WEIGHTS[kind])]
     if length_s is not None and uniform() < 0.5:
         # Some bugs need the same kind repeatedly, or are hidden by another kind.
         few = {_pick(uniform, weighted) for _ in range(2)}
@@ -115,7 +108,7 @@ def draw_steps(
         burst: list[Step] = []
         for _ in range(_pick(uniform, (1, 2, 2, 3))):
             fault, places, options = _fault(uniform, targets, _pick(uniform, weighted))
-            for_s = 0 if fault == "reset" else longest_s / 15 ** uniform()
+            for_s = longest_s / 15 ** uniform() if KINDS[fault].lasts else 0
             at_us = round(now_s * SECOND, -3 if now_s > 0.05 else -1)
             step = Step(int(at_us), _two_digits(for_s), fault, places, tuple(options.items()))
             if not any(targets.conflict(step, each) for each in burst):
@@ -135,24 +128,23 @@ def _pick(uniform: Uniform, choices: Sequence[T]) -> T:
 
 
 def _fault(
-    uniform: Uniform, targets: Targets, kind: str
+    uniform: Uniform, targets: Targets, name: str
 ) -> tuple[str, tuple[str, ...], Mapping[str, Any]]:
-    if kind == "dns":
-        return _pick(uniform, ("crash", "hang")), ("dns",), {}
-    if kind in STOPS:
-        is_machine = kind == "poweroff" or not targets.programs or uniform() < 0.2
+    """Return the kind, the places and the options of a fault of ``faults=``."""
+    if name == "dns":
+        return _pick(uniform, PROGRAM_STOPS), ("dns",), {}
+    kind, draw = _DRAWS[name]
+    if kind.shape == "link":
+        places = _sides(uniform, targets)
+    elif kind.shape == "action":
+        places = (_pick(uniform, targets.pods),)
+    else:
+        is_machine = kind.machines_only or not targets.programs or uniform() < 0.2
         names = targets.machines if is_machine and targets.machines else targets.programs
-        return kind, (_pick(uniform, names),), {}
-    if kind == "reset":
-        return kind, (_pick(uniform, targets.pods),), {}
-    sides = _sides(uniform, targets)
-    if kind == "loss":
-        return "impair", sides, {"loss": _pick(uniform, LOSS_PERCENT)}
-    if kind == "delay":
-        return "impair", sides, {"delay": duration_text(_pick(uniform, DELAYS_MS) * MS)}
-    if kind == "one_way":
-        return "cut", sides[:: _pick(uniform, (1, -1))], {"one_way": True}
-    return "cut", sides, {}
+        places = (_pick(uniform, names),)
+    if draw.option == "one_way":  # the random choice is the direction
+        return kind.name, places[:: _pick(uniform, (1, -1))], {"one_way": True}
+    return kind.name, places, {draw.option: _pick(uniform, draw.values)} if draw.option else {}
 
 
 def _sides(uniform: Uniform, targets: Targets) -> tuple[str, ...]:

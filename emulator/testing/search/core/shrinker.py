@@ -5,8 +5,8 @@ from __future__ import annotations
 import itertools
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.testing.search.core.generator import DELAYS_MS
-from podwire.emulator.testing.search.core.steps import MS, SECOND, Step, duration_text, in_order
+from podwire.emulator.testing.search.core.generator import PROGRAM_STOPS
+from podwire.emulator.testing.search.core.steps import MS, SECOND, Step, in_order
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
@@ -108,10 +108,11 @@ def _simplify(
         if step.for_us not in DURATIONS_US:
             rounder = [each for each in DURATIONS_US if each > step.for_us][:1]
             step = first(step._replace(for_us=each) for each in rounder)
-    delays = [(("delay", duration_text(each * MS)),) for each in DELAYS_MS]
-    if step.options in delays:
-        smaller = delays[: delays.index(step.options)]
-        step = simplest([step._replace(options=each) for each in smaller])
+    for draw in step.kind.draws:
+        choices = [((draw.option, value),) for value in draw.values]
+        if draw.shrinks and step.options in choices:
+            smaller = choices[: choices.index(step.options)]
+            step = simplest([step._replace(options=each) for each in smaller])
     return having(step)
 
 
@@ -120,19 +121,14 @@ def _kind(step: Step) -> tuple[object, ...]:
 
 
 def _simpler_kinds(step: Step) -> Iterator[Step]:
-    """A cut is the simplest fault.  Only pods and nodes can be cut off, not programs."""
-    if step.fault == "cut":
-        if step.options:
-            yield step._replace(options=())
-    elif step.fault == "impair":
-        yield step._replace(fault="cut", options=())
-    elif step.fault == "poweroff":
-        yield step._replace(fault="crash")
+    simpler = step._replace(fault=step.kind.simpler, options=())
+    if simpler.fault and simpler != step:
+        yield simpler
 
 
 def _on_pods(step: Step, hosts: Hosts) -> Iterator[Step]:
     """A pod's fault is simpler than its node's, and does not depend on the scheduler."""
-    if step.fault in ("crash", "hang"):
+    if step.fault in PROGRAM_STOPS:
         yield from (step._replace(places=(pod,)) for pod, node in hosts if (node,) == step.places)
 
 

@@ -6,19 +6,21 @@ import json
 import re
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from podwire.emulator.base.fault_kinds import KINDS
+
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
+    from podwire.emulator.base.fault_kinds import FaultKind
+
 MS: Final = 1_000
 SECOND: Final = 1_000_000
-# The faults that stop a program or a machine.
-STOPS: Final = ("crash", "poweroff", "hang")
 _PLAIN: Final = re.compile(r"[a-z][\w./-]*|\d+(\.\d+)?(us|ms|s)")
 _YAML_WORDS: Final = ("y", "n", "yes", "no", "on", "off", "true", "false", "null")
 
 
 class Step(NamedTuple):
-    """A fault in the ``block``-th ``chaos()`` block, from 0; a reset has no duration."""
+    """A fault in the ``block``-th ``chaos()`` block, from 0; an action has no duration."""
 
     at_us: int
     for_us: int
@@ -26,6 +28,11 @@ class Step(NamedTuple):
     places: tuple[str, ...]
     options: tuple[tuple[str, Any], ...] = ()
     block: int = 0
+
+    @property
+    def kind(self) -> FaultKind:
+        """The fault's row in the table of kinds."""
+        return KINDS[self.fault]
 
     @property
     def ends_us(self) -> int:
@@ -42,7 +49,7 @@ class Step(NamedTuple):
         fields: dict[str, Any] = {"at": duration_text(self.at_us)}
         if self.for_us:
             fields["for"] = duration_text(self.for_us)
-        fields[self.fault] = self.places[0] if self.fault in STOPS else [*self.places]
+        fields[self.fault] = self.places[0] if self.kind.stops else [*self.places]
         return fields | dict(self.options)
 
 

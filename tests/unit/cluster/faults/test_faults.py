@@ -13,6 +13,7 @@ import pytest
 from podwire.agents.node.core.fault_state import FaultState, Member, Report, faults_message, matches
 from podwire.emulator.base.control_frames import frame
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.fault_kinds import KINDS
 from podwire.emulator.cluster.faults.injector import Injector
 from podwire.emulator.cluster.faults.stores import FileStore, MemoryStore
 from podwire.emulator.host.control.in_process import InProcess
@@ -213,7 +214,7 @@ async def test_a_zone_means_its_machines() -> None:
     assert fault.link == "node-0,node-2 ↔ node-1"
     await cluster.add([fault])
     assert cluster.select("zone-b", "zone-a") == cluster.select("zone-a") == (fault,)
-    crashes = await cluster.plan_process("zone-a", CRASH)
+    crashes = await cluster.plan_process("zone-a", KINDS[CRASH])
     assert crashes == (ProcessFault(CRASH, "node-0"), ProcessFault(CRASH, "node-2"))
 
 
@@ -223,7 +224,7 @@ async def test_healing_selects_what_it_names() -> None:
         await cluster.plan_link(near, far, CUT)
         for near, far in (("node-0", "node-1"), ("node-0,node-1", "etcd"), ("node-2", None))
     ]
-    (proxy,) = await cluster.plan_process("node-1/kube-proxy", CRASH)
+    (proxy,) = await cluster.plan_process("node-1/kube-proxy", KINDS[CRASH])
     await cluster.add([pair, group, alone, proxy])
     assert cluster.select("node-1") == (pair, group, proxy)
     assert cluster.select("node-1", "node-0") == (pair,)
