@@ -131,6 +131,15 @@ def test_an_added_node_needs_a_free_name_and_address(name: str, ip: str, message
         admission.add_node(admission.admit(roster, machine("b"), 0), "b", name, ip)
 
 
+def test_an_added_node_cannot_have_the_network_or_broadcast_address() -> None:
+    admission, roster = founded(text="nodeNetwork: {cidr: 192.168.0.0/23}")
+    for ip in ("192.168.0.0", "192.168.1.255"):
+        with pytest.raises(UsageError, match=f"{ip} is not a host address"):
+            admission.add_node(roster, "a", "", ip)
+    for ip in ("192.168.0.255", "192.168.1.0"):
+        assert admission.add_node(roster, "a", "", ip).first.nodes[-1].ip == ip
+
+
 def test_the_kubelets_certificate_lists_every_node_that_can_be_added() -> None:
     admission, roster = founded()
     certified = {*kubelet_hosts(planned(request(), roster))}
