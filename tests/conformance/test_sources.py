@@ -8,7 +8,7 @@ from tests.conformance.results import EXCEPTIONS, read, table, with_exception
 from tests.conformance.upstream import only_last, with_sources
 
 
-def test_source_packages_come_from_where_the_others_do() -> None:
+def test_source_packages_use_the_same_mirrors_as_binary_packages() -> None:
     old = (
         "deb http://mirror.test/debian stable main\ndeb-src http://x.test/ stable main\n# deb no\n"
     )

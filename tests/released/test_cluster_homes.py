@@ -189,7 +189,7 @@ def test_an_expired_ca_is_renewed_and_reported(home: Reopened) -> None:
     assert json.loads(stored)["data"]["ca.crt"] == ca
 
 
-def test_single_roles_have_their_control_sockets(home: Reopened) -> None:
+def test_standalone_components_have_their_control_sockets(home: Reopened) -> None:
     """A control plane without a supervisor answers for the cluster."""
     run = home.directory / "run"
     for methods in Path(__file__).parent.glob("interface-*/control-sockets.json"):

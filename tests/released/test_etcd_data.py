@@ -46,11 +46,11 @@ def opened(
 
 
 @pytest.mark.parametrize("section", SECTIONS)
-def test_it_holds_what_it_held(opened: Opened, section: str) -> None:
+def test_the_stored_content_is_unchanged(opened: Opened, section: str) -> None:
     assert opened.now[section] == opened.before[section]
 
 
-def test_nothing_that_was_stored_goes_unread(opened: Opened) -> None:
+def test_every_stored_section_is_checked(opened: Opened) -> None:
     assert set(opened.before) == set(SECTIONS)
 
 

@@ -53,7 +53,9 @@ def listed(path: Path) -> list[str]:
     return [line for line in lines if line and not line.startswith("#")]
 
 
-def test_every_verb_takes_what_it_took(interface: Path, options: dict[str, Any]) -> None:
+def test_every_subcommand_accepts_its_released_arguments(
+    interface: Path, options: dict[str, Any]
+) -> None:
     before: dict[str, Any] = json.loads((interface / "command-line.json").read_text())
     refused = list(no_longer_works(options, before))
     assert not refused, "\n".join(refused)
@@ -113,7 +115,7 @@ def test_cluster_files_are_read(file: Path) -> None:
     load_spec(file.read_text())
 
 
-def test_every_field_counts(interface: Path) -> None:
+def test_every_field_affects_the_cluster(interface: Path) -> None:
     """For every field, there is a file that is invalid or means another cluster without it."""
     idle, counts = set(), set()
     for file in interface.glob("cluster-files/*.yaml"):

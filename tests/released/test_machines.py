@@ -25,7 +25,7 @@ OLD_COMMIT, OLD_VERSION = "e2a90e0b6b82309edeef29f99a20f1c0691a906b", "0.2.0"
 
 @pytest.mark.parametrize("folder", STORED, ids=lambda path: path.name)
 @pytest.mark.parametrize("machine", ["a", "b"])
-def test_a_stored_roster_is_read_whole(folder: Path, machine: str, tmp_path: Path) -> None:
+def test_a_stored_roster_is_read_completely(folder: Path, machine: str, tmp_path: Path) -> None:
     unpack(folder / f"{machine}.tar.xz", tmp_path)
     roster = read_roster(tmp_path / "podwire")
     assert roster is not None

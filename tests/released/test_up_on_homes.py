@@ -47,7 +47,7 @@ def take_calico_subnets(folder: Path, stored: dict[str, Any]) -> dict[str, set[s
 
 
 @pytest.mark.parametrize("folder", ALL_HOMES)
-def test_up_continues_a_stored_cluster(folder: Path, tmp_path: Path) -> None:
+def test_up_resumes_a_stored_cluster(folder: Path, tmp_path: Path) -> None:
     cluster = Podwire(tmp_path / "home", folder.name)
     cluster.dns = True
     cluster.home.mkdir()

@@ -23,7 +23,7 @@ PAUSE_S = (1.0, 4.0)
     ("network", "seed"),
     [("flannel", 768), ("calico", 5168)],
 )
-async def test_all_that_was_acknowledged_outlasts_a_storm(network: str, seed: int) -> None:
+async def test_acknowledged_writes_survive_random_faults(network: str, seed: int) -> None:
     faults = draw(random.Random(seed), NODES, SECONDS, LONGEST_S, PAUSE_S)
     storm = Storm(faults, network, SECONDS, seed=seed, ask_every_s=0.2)
     problems = await storm.run()

@@ -214,7 +214,7 @@ async def test_delete_waits_for_a_graceful_pod(world: World) -> None:
     assert out == b'pod "a" deleted\n'
 
 
-async def test_bad_manifests_get_the_real_words(world: World) -> None:
+async def test_invalid_manifests_get_the_upstream_error_messages(world: World) -> None:
     async def create(text: str, *args: str) -> str:
         return await world.fails("create", "-f", "-", *args, stdin=text)
 

@@ -86,7 +86,7 @@ def box(cluster: Podwire) -> Podwire:
     return cluster
 
 
-def test_a_deployment_lives_through_its_rollouts(cluster: Podwire) -> None:
+def test_a_deployment_goes_through_several_rollouts(cluster: Podwire) -> None:
     def template() -> dict[str, Any]:
         found: dict[str, Any] = cluster.get("deploy", "app")["spec"]["template"]["spec"]
         return found["containers"][0]
@@ -173,7 +173,7 @@ def test_exec_carries_input_output_and_exit_codes(box: Podwire, client: str) -> 
     assert 'exec: "nosuch": executable file not found in $PATH' in missing.err
 
 
-def test_a_pod_knows_itself_and_its_services(box: Podwire) -> None:
+def test_a_pod_has_its_identity_and_services_in_its_environment(box: Podwire) -> None:
     env = dict(
         line.split("=", 1) for line in box.kubectl("exec", "box", "--", "env").out.splitlines()
     )
@@ -192,7 +192,7 @@ def test_a_pod_reaches_the_api_server_through_its_service(box: Podwire) -> None:
     assert json.loads(out)["gitVersion"].startswith("v1.")
 
 
-def test_a_pod_with_a_token_is_its_service_account(box: Podwire) -> None:
+def test_a_pod_with_a_token_authenticates_as_its_service_account(box: Podwire) -> None:
     token = box.kubectl("create", "token", "default").out.strip()
     url = "https://10.3.0.1/apis/authentication.k8s.io/v1/selfsubjectreviews"
     out = box.kubectl(
@@ -204,7 +204,7 @@ def test_a_pod_with_a_token_is_its_service_account(box: Podwire) -> None:
 
 
 @both
-def test_a_one_shot_pod_prints_and_is_gone(box: Podwire, client: str) -> None:
+def test_a_one_shot_pod_prints_its_output_and_is_removed(box: Podwire, client: str) -> None:
     name = f"one{CLIENTS.index(client)}"
     done = run(
         box, client, "run", name, "--image=busybox", "--restart=Never", "--rm", "-i", "-q", "--",
@@ -277,7 +277,7 @@ def test_the_api_server_proxies_to_services_pods_and_nodes(box: Podwire) -> None
 
 
 @both
-def test_logs_of_the_present_and_of_the_past(box: Podwire, client: str) -> None:
+def test_logs_of_the_current_and_the_previous_container(box: Podwire, client: str) -> None:
     assert run(box, client, "logs", "box", "--tail=1").out == "started\n"
     stamped = run(box, client, "logs", "box", "--timestamps").out
     assert re.fullmatch(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{9}Z started\n", stamped)
@@ -349,7 +349,7 @@ def test_jobs_finish_according_to_their_policies(cluster: Podwire) -> None:
     cluster.kubectl("delete", "jobs", "--all", "--timeout=20s")
 
 
-def test_a_cronjob_makes_jobs(cluster: Podwire) -> None:
+def test_a_cronjob_creates_jobs(cluster: Podwire) -> None:
     cluster.kubectl(
         "create", "cronjob", "tick", "--image=busybox", "--schedule=@every 1s", "--", "date"
     )

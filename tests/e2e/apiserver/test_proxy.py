@@ -83,9 +83,7 @@ def small(home: Path) -> Iterator[Podwire]:
         {"NO_PROXY": "corp.example, 10.0.0.0/8"},
     ],
 )
-def test_clients_do_not_ask_the_proxy_for_the_cluster(
-    small: Podwire, before: dict[str, str]
-) -> None:
+def test_clients_bypass_the_proxy_for_the_cluster(small: Podwire, before: dict[str, str]) -> None:
     podwire = Podwire(small.home, small.name)
     url = f"{podwire.status()['etcd']['endpoints'][0]}/health"
     clients = [
@@ -126,7 +124,7 @@ def command(podwire: Podwire) -> list[str]:
     return [sys.executable, "-m", "podwire.emulator.cli.main", "env", "--name", podwire.name]
 
 
-def test_the_demo_holds_behind_a_proxy(home: Path) -> None:
+def test_the_demo_passes_behind_a_proxy(home: Path) -> None:
     podwire = Podwire(home, f"pd{os.getpid()}")
     if shutil.which("kubectl", path=podwire.env["PATH"]) is None:
         pytest.skip("kubectl is not installed")

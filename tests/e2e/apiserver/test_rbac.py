@@ -139,7 +139,7 @@ def test_a_pod_gets_what_its_account_is_granted(cluster: Podwire) -> None:
     assert json.loads(ask(cluster, "/api/v1/namespaces/default/pods"))["code"] == 403
 
 
-def test_a_user_gets_a_certificate_and_what_is_granted_to_him(cluster: Podwire) -> None:
+def test_a_user_gets_a_certificate_and_the_granted_permissions(cluster: Podwire) -> None:
     """As Kubernetes' documentation has it."""
     key, made = cluster.home / "jane.key", cluster.home / "jane.crt"
     secret = make_key(key)
@@ -172,7 +172,7 @@ def test_a_user_gets_a_certificate_and_what_is_granted_to_him(cluster: Podwire) 
     assert 'User "jane" cannot list resource "nodes"' in refused.err
 
 
-def test_a_developer_works_in_his_namespace_and_nowhere_else(cluster: Podwire) -> None:
+def test_a_developer_can_work_only_in_their_namespace(cluster: Podwire) -> None:
     def dora(*argv: str, check: bool = True) -> str:
         done = cluster.kubectl(*DEVELOPER, *argv, check=check)
         return done.out + done.err

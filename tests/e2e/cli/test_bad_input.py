@@ -65,7 +65,7 @@ def refused(podwire: Podwire, *argv: str) -> str:
         (["/"], "/: Is a directory"),
     ],
 )
-def test_a_cluster_that_cannot_be(nothing: Podwire, argv: list[str], line: str) -> None:
+def test_invalid_cluster_options_are_rejected(nothing: Podwire, argv: list[str], line: str) -> None:
     assert refused(nothing, "up", "--detach", *argv).startswith(line)
 
 
@@ -79,7 +79,7 @@ def test_a_cluster_that_cannot_be(nothing: Podwire, argv: list[str], line: str) 
         (b"nodes: [etcd]", "nodes[0].name: 'etcd' is the name of another process"),
     ],
 )
-def test_a_cluster_file_that_cannot_be(
+def test_an_invalid_cluster_file_is_rejected(
     nothing: Podwire, tmp_path: Path, content: bytes, line: str
 ) -> None:
     file = tmp_path / "cluster.yaml"
@@ -96,7 +96,7 @@ def test_a_cluster_file_that_cannot_be(
         (socket.SOCK_STREAM, "1.1", KUBELET_PORT, "node-0"),
     ],
 )
-def test_a_taken_port_is_named(
+def test_a_port_in_use_is_reported(
     nothing: Podwire, kind: socket.SocketKind, last_bytes: str, port: int, role: str
 ) -> None:
     host = f"127.{preferred_range(nothing.name)}.{last_bytes}"
@@ -112,7 +112,7 @@ def test_a_taken_port_is_named(
     assert "ddress already in use" in line
 
 
-def test_a_block_that_a_cluster_of_another_home_claims_is_left_to_it(nothing: Podwire) -> None:
+def test_a_loopback_range_claimed_by_a_cluster_in_another_home_is_avoided(nothing: Podwire) -> None:
     block = preferred_range(nothing.name)
     with socket.socket(type=socket.SOCK_DGRAM) as claim:
         claim.bind((f"127.{block}.0.1", CLAIM_PORT))
@@ -155,9 +155,7 @@ def test_a_home_owned_by_another_user_gives_a_one_line_error(nothing: Podwire, h
 
 @pytest.mark.parametrize("way", [["--detach"], []])
 @pytest.mark.parametrize("after", ["etcd", "node-0"])
-def test_a_start_that_is_given_up_takes_everything_along(
-    nothing: Podwire, way: list[str], after: str
-) -> None:
+def test_an_aborted_start_leaves_no_processes(nothing: Podwire, way: list[str], after: str) -> None:
     argv = ["python", "-m", "podwire.emulator.cli.main", "up", "--name", nothing.name, *way]
     with subprocess.Popen(argv, env=nothing.env, stdout=subprocess.DEVNULL) as up:
         log = nothing.home / nothing.name / "logs" / f"{after}.log"
@@ -167,7 +165,7 @@ def test_a_start_that_is_given_up_takes_everything_along(
     wait_for("nothing is left", lambda: not processes_of(nothing.name))
 
 
-def test_a_cluster_that_only_begins_to_start_is_taken_down(nothing: Podwire) -> None:
+def test_a_cluster_can_be_taken_down_early_in_startup(nothing: Podwire) -> None:
     argv = ["python", "-m", "podwire.emulator.cli.main", "up", "-d", "--name", nothing.name]
     with subprocess.Popen(argv, env=nothing.env, stderr=subprocess.PIPE, text=True) as up:
         wait_for("it has begun", (nothing.home / f".{nothing.name}.lock").exists, every_s=0.001)

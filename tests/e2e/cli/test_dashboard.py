@@ -288,7 +288,7 @@ async def test_machines_that_are_down_are_not_shown_as_healthy(
     await page.until("document.querySelector('[data-key=\"machine/laptop\"]')")
 
 
-async def test_only_what_changed_is_drawn_again(page: Page) -> None:
+async def test_only_changed_elements_are_redrawn(page: Page) -> None:
     changed = await page.evaluate("""(async () => {
       const { Table } = await import("./view/table.js");
       const table = new Table("Numbers", [
@@ -400,7 +400,7 @@ async def test_events_of_a_workload_are_one_row(page: Page) -> None:
     ]
 
 
-async def test_addresses_of_views_keep_what_is_in_them(page: Page) -> None:
+async def test_view_urls_preserve_their_parameters(page: Page) -> None:
     path, query = ["pods", "a/b", "%", "ü"], {"namespace": "*", "search": "a&b=c #?"}
     text = await call(page, "model/route.js", "formatRoute", path, query)
     assert await call(page, "model/route.js", "parseRoute", text) == {"path": path, "query": query}
@@ -440,9 +440,7 @@ async def test_events_are_applied_as_in_python(page: Page) -> None:
 # -- last, as it changes the page for good --------------------------------------------------------
 
 
-async def test_views_are_live_where_no_websocket_passes(
-    page: Page, address: str, cluster: Podwire
-) -> None:
+async def test_views_update_without_websockets(page: Page, address: str, cluster: Podwire) -> None:
     await page.begin_with("window.WebSocket = class { constructor() { throw new Error(); } };")
     await page.go("about:blank")
     await page.go(f"{address}/#/services")

@@ -21,7 +21,7 @@ pytestmark = [
 ]
 
 
-def test_each_component_has_a_pane_and_the_end_leaves_nothing(home: Path) -> None:
+def test_each_component_has_a_pane_and_exiting_leaves_nothing(home: Path) -> None:
     odd = home / "a $b '#S;"
     odd.mkdir()
     podwire = Podwire(odd, name_with_free_block("t"))

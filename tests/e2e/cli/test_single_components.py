@@ -62,7 +62,7 @@ def web(podwire: Podwire) -> list[dict[str, Any]]:
     return sorted(pods, key=lambda pod: pod["spec"]["nodeName"])
 
 
-def test_roles_in_separate_terminals_form_a_cluster(terminals: Terminals) -> None:
+def test_components_in_separate_terminals_form_a_cluster(terminals: Terminals) -> None:
     podwire = terminals.podwire
     pods = web(podwire)
     assert [pod["spec"]["nodeName"] for pod in pods] == ["node-0", "node-1"]
@@ -84,7 +84,7 @@ def curl(podwire: Podwire, url: str) -> Done:
     return podwire.run(["curl", "-sS", "-m", "2", url], check=False)
 
 
-def test_status_is_put_together_from_the_roles_themselves(terminals: Terminals) -> None:
+def test_status_is_assembled_from_the_components(terminals: Terminals) -> None:
     podwire = terminals.podwire
     status = podwire.status()
     pids = {name: process.pid for name, process in terminals.running.items()}
@@ -132,7 +132,7 @@ def test_links_are_cut_and_healed_without_a_supervisor(terminals: Terminals) -> 
     assert podwire.node("node-0", *ping).code == 0
 
 
-def test_roles_fail_and_recover_in_their_terminals(terminals: Terminals) -> None:
+def test_components_fail_and_recover_in_their_terminals(terminals: Terminals) -> None:
     podwire = terminals.podwire
     ping = ("ping", "-c", "1", "-W", "0.3", "172.17.4.202")
     for fault, state in (("hang", "hung"), ("poweroff", "powered-off")):
@@ -187,7 +187,7 @@ def test_subcommands_that_need_a_missing_component_report_it(
     assert len(done.err.splitlines()) == 1
 
 
-def test_up_leaves_the_roles_their_cluster(terminals: Terminals) -> None:
+def test_up_rejects_a_cluster_that_standalone_components_are_running(terminals: Terminals) -> None:
     done = terminals.podwire.podwire("up", "--detach", check=False)
     assert done.code == 2
     assert "is already running" in done.err
@@ -302,7 +302,7 @@ def test_a_cluster_name_in_use_in_another_home_is_rejected_with_a_hint(
     other.podwire("down")
 
 
-def test_a_second_control_plane_of_a_cluster_leaves_the_first_its_socket(
+def test_a_second_control_plane_does_not_take_the_socket_of_the_first(
     lonely: Terminals,
 ) -> None:
     podwire = lonely.podwire

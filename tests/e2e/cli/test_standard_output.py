@@ -24,7 +24,7 @@ def test_a_full_disk_is_one_line_and_no_traceback() -> None:
     assert (done.returncode, done.stderr) == (1, "podwire: No space left on device\n")
 
 
-def test_without_a_standard_output_a_verb_does_what_it_does() -> None:
+def test_a_subcommand_works_with_standard_output_closed() -> None:
     command = [sys.executable, "-m", "podwire.emulator.cli.main", "version"]
     done = subprocess.run(
         ["sh", "-c", 'exec "$@" >&-', "sh", *command],

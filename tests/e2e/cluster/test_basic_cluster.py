@@ -50,7 +50,7 @@ def test_every_node_is_ready_with_its_emulated_address(cluster: Podwire) -> None
     assert addresses == ["172.17.4.201", "172.17.4.202", "172.17.4.203"]
 
 
-def test_replicas_are_spread_one_a_node(web: list[dict[str, Any]]) -> None:
+def test_replicas_are_spread_one_per_node(web: list[dict[str, Any]]) -> None:
     assert [pod["spec"]["nodeName"] for pod in web] == ["node-0", "node-1", "node-2"]
     assert all(pod["status"]["phase"] == "Running" for pod in web)
 

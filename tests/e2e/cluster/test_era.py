@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 pytestmark = pytest.mark.e2e
 
 
-def test_every_program_of_a_node_is_of_the_chosen_time(home: Path) -> None:
+def test_every_program_on_a_node_follows_the_chosen_era(home: Path) -> None:
     podwire = Podwire(home, "era")
     podwire.podwire("up", "--nodes", "1", "--era", "2017", "--detach")
     try:

@@ -138,7 +138,7 @@ def scale_and_see_all_nodes_follow(cluster: Podwire, replicas: int) -> None:
         )
 
 
-def test_a_role_that_is_stopped_is_not_called_ready(cluster: Podwire) -> None:
+def test_a_stopped_component_is_not_reported_as_ready(cluster: Podwire) -> None:
     roles = components_of(cluster)
     assert all(role["responding"] for role in roles.values())
     names = ("etcd", "controlplane", "node-0")
@@ -156,7 +156,7 @@ def test_a_role_that_is_stopped_is_not_called_ready(cluster: Podwire) -> None:
 
 
 @pytest.mark.parametrize(("role", "replicas"), [("etcd", 4), ("controlplane", 5)])
-def test_the_data_plane_does_not_notice_the_death_of(
+def test_the_data_plane_survives_the_death_of_a_component(
     cluster: Podwire, port: int, role: str, replicas: int
 ) -> None:
     cluster.kubectl("create", "configmap", f"before-{role}", "--from-literal=a=b")
@@ -172,7 +172,7 @@ def test_the_data_plane_does_not_notice_the_death_of(
     assert clients.answers > 0
 
 
-def test_clients_of_the_api_server_wait_until_it_is_back_unless_it_is_to_fail(
+def test_api_clients_wait_during_a_restart_but_are_refused_during_a_crash_fault(
     cluster: Podwire,
 ) -> None:
     def connect() -> None:
@@ -230,7 +230,7 @@ def test_a_killed_node_comes_back_with_its_subnet_and_its_pods(cluster: Podwire,
     assert clients.failures == []
 
 
-def test_connections_end_with_their_clients(cluster: Podwire, port: int) -> None:
+def test_connections_close_with_their_clients(cluster: Podwire, port: int) -> None:
     with Clients(urls(cluster.status()["nodes"], port)) as clients:
         wait_for("requests", lambda: clients.answers > 20)
     pods = [pod["metadata"]["name"] for pod in cluster.get("pods", "-l", "app=web")["items"]]
@@ -381,7 +381,7 @@ def test_a_second_cluster_does_not_disturb_the_first(
 
 
 @pytest.mark.parametrize("victim", ["supervisor", "parent of all roles"])
-def test_nothing_outlives(small: Podwire, victim: str) -> None:
+def test_no_process_outlives_the_cluster(small: Podwire, victim: str) -> None:
     status = small.status()
     roles = [entry["pid"] for entry in components_of(small).values()]
     supervisor, zygote = status["supervisor"]["pid"], parent_of(roles[0])

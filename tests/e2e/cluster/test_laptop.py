@@ -264,7 +264,7 @@ def test_a_firewall_stops_kubectl(cluster: Podwire) -> None:
     assert cluster.node("node-1", "kubectl", "get", "nodes", "-o", "name").out.count("node/") == 2
 
 
-def test_the_laptop_logs_in_to_nodes_and_others_do_not(cluster: Podwire) -> None:
+def test_only_the_laptop_can_log_in_to_nodes(cluster: Podwire) -> None:
     done = cluster.node("laptop", "vagrant", "ssh", "node-1", "-c", "hostname; exit 3", check=False)
     assert (done.code, done.out) == (3, "node-1\n")
     assert cluster.node("laptop", "ssh", "root@node-0", "hostname").out == "node-0\n"
@@ -278,7 +278,7 @@ def test_the_laptop_logs_in_to_nodes_and_others_do_not(cluster: Podwire) -> None
     assert "Could not resolve hostname nowhere" in unknown.err
 
 
-def test_objects_are_edited_in_this_machine_s_editor(cluster: Podwire) -> None:
+def test_objects_are_edited_in_the_editor_of_the_host(cluster: Podwire) -> None:
     cluster.node("node-0", "kubectl", "create", "configmap", "edited", "--from-literal=a=before")
     editor = cluster.home / "editor"
     editor.write_text('#!/bin/sh\nsed -i s/before/after/ "$1"\n')
@@ -292,7 +292,7 @@ def test_objects_are_edited_in_this_machine_s_editor(cluster: Podwire) -> None:
     assert cluster.get("configmap", "edited")["data"] == {"a": "after"}
 
 
-def test_the_proxy_of_the_laptop_serves_a_browser_here(cluster: Podwire) -> None:
+def test_the_proxy_on_the_laptop_serves_a_browser_on_the_host(cluster: Podwire) -> None:
     argv = ["podwire", "shell", "--name", cluster.name, "laptop"]
     with TypedTerminal(argv, cluster.env) as shell:
         shell.type("./kubectl proxy > proxy.txt &")

@@ -29,7 +29,7 @@ def podwire(tmp_path: Path) -> Iterator[Podwire]:
 
 
 @pytest.mark.slow
-def test_many_changes_leave_memory_and_disk_as_they_were(podwire: Podwire) -> None:
+def test_many_changes_do_not_grow_memory_or_disk_use(podwire: Podwire) -> None:
     months = Months(podwire, TEXT_BYTES)
 
     async def live() -> tuple[Size, Size]:

@@ -80,7 +80,7 @@ def block_of(status: dict[str, Any]) -> str:
     return ".".join(status["nodes"][0]["underlay"].split(".")[:2]) + "."
 
 
-def test_files_of_a_cluster_are_its_users(shared: Podwire) -> None:
+def test_cluster_files_are_readable_only_by_their_owner(shared: Podwire) -> None:
     def readable() -> list[str]:
         found = []
         for folder, folders, files in os.walk(shared.home):
@@ -98,7 +98,7 @@ def test_files_of_a_cluster_are_its_users(shared: Podwire) -> None:
     assert [path for path in as_nobody(readable) if path.startswith(ours)] == []
 
 
-def test_others_reach_services_but_neither_etcd_nor_the_nodes_wire(shared: Podwire) -> None:
+def test_other_users_reach_services_but_not_etcd_or_the_underlay(shared: Podwire) -> None:
     status = shared.status()
     etcd = (f"{block_of(status)}0.51", 2379)
     assert b"etcdserver" in ask(etcd)
@@ -148,7 +148,7 @@ def refused(podwire: Podwire) -> int:
     return asyncio.run(ask_node())
 
 
-def test_only_our_sockets_pass_for_a_node(shared: Podwire) -> None:
+def test_only_sockets_of_the_owner_can_send_as_a_node(shared: Podwire) -> None:
     status = shared.status()
     peer = status["nodes"][1]["underlay"]
     link = shared.node("node-0", "ip", "link", "show", "flannel.1").out

@@ -126,7 +126,7 @@ def test_a_cluster_starts_and_stops_without_a_cache_directory(home: Path, cache:
     assert not Path(cache, "podwire").exists()
 
 
-def test_bytecode_is_kept_where_python_keeps_none(tmp_path: Path) -> None:
+def test_bytecode_is_cached_even_if_python_writes_none(tmp_path: Path) -> None:
     env = {name: value for name, value in os.environ.items() if name != "PYTHONPYCACHEPREFIX"}
     env |= {"PYTHONDONTWRITEBYTECODE": "1", "XDG_CACHE_HOME": str(tmp_path)}
     # A copy without bytecode: the tests have made some for the tree itself.
@@ -147,7 +147,7 @@ def test_bytecode_is_kept_where_python_keeps_none(tmp_path: Path) -> None:
     assert compiled() == first
 
 
-def test_bytecode_of_installations_that_went_does_not_pile_up(
+def test_bytecode_of_removed_installations_does_not_accumulate(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))

@@ -119,7 +119,7 @@ def supervise(
     return progress
 
 
-def test_all_roles_start_etcd_first_and_end_when_stopped(tmp_path: Path) -> None:
+def test_all_components_start_with_etcd_first_and_exit_when_stopped(tmp_path: Path) -> None:
     pids: list[int] = []
 
     async def story(supervisor: Supervisor) -> None:
@@ -137,7 +137,7 @@ def test_all_roles_start_etcd_first_and_end_when_stopped(tmp_path: Path) -> None
     assert list((tmp_path / "run").iterdir()) == []
 
 
-def test_a_killed_role_comes_back_and_is_counted(tmp_path: Path) -> None:
+def test_a_killed_component_restarts_and_is_counted(tmp_path: Path) -> None:
     async def story(supervisor: Supervisor) -> None:
         node = supervisor.components["node-1"]
         first = node.pid
@@ -221,7 +221,7 @@ def test_a_component_healed_twice_concurrently_starts_once(
     assert started == ["etcd", "controlplane", "node-0", "node-1", "node-0"]
 
 
-def test_each_crash_is_waited_after_for_longer_unless_the_role_was_stable(
+def test_restart_backoff_grows_unless_the_component_was_stable(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     waits: list[float] = []
@@ -258,7 +258,7 @@ def test_a_component_that_was_stable_restarts_immediately(
     supervise(tmp_path, idle_child, story)
 
 
-def test_bad_input_of_a_role_that_ran_is_a_crash_like_any_other(tmp_path: Path) -> None:
+def test_a_usage_error_after_startup_is_treated_as_a_crash(tmp_path: Path) -> None:
     wrong = tmp_path / "wrong"
 
     async def refuse_later(env: RoleEnv) -> None:
@@ -311,7 +311,7 @@ def test_repeated_identical_crashes_of_a_component_abort_startup(tmp_path: Path)
     assert tries.read_text() == "....."
 
 
-def test_nodes_end_before_the_control_plane_and_etcd_last(tmp_path: Path) -> None:
+def test_nodes_stop_before_the_control_plane_and_etcd_stops_last(tmp_path: Path) -> None:
     ended = tmp_path / "ended"
 
     async def tell(env: RoleEnv) -> None:
@@ -341,7 +341,7 @@ def test_nodes_end_before_the_control_plane_and_etcd_last(tmp_path: Path) -> Non
     assert (last_but_one, last) == ("controlplane", "etcd")
 
 
-def test_a_role_that_does_not_end_is_killed(
+def test_a_component_that_does_not_exit_is_killed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(supervisor_module, "STOP_GRACE_S", 0.2)
@@ -364,7 +364,7 @@ def test_a_role_that_does_not_end_is_killed(
     )
 
 
-def test_bad_input_of_a_role_fails_the_start_with_its_line(tmp_path: Path) -> None:
+def test_a_usage_error_in_a_component_fails_startup_with_its_message(tmp_path: Path) -> None:
     with pytest.raises(BaseExceptionGroup) as caught:
         supervise(tmp_path, child_with_a_taken_port, None)
     (error,) = caught.value.exceptions
@@ -372,7 +372,7 @@ def test_bad_input_of_a_role_fails_the_start_with_its_line(tmp_path: Path) -> No
     assert str(error) == "controlplane: 127.0.0.1:6443: address already in use"
 
 
-def test_credentials_are_private_and_made_once(tmp_path: Path) -> None:
+def test_credentials_are_private_and_created_once(tmp_path: Path) -> None:
     plan = plan_in(tmp_path)
     write_credentials(plan)
     first = {path.name: path.read_bytes() for path in (tmp_path / "pki").iterdir()}
@@ -383,7 +383,7 @@ def test_credentials_are_private_and_made_once(tmp_path: Path) -> None:
     assert {path.name: path.read_bytes() for path in (tmp_path / "pki").iterdir()} == first
 
 
-def test_a_role_killed_by_a_signal_without_a_name_comes_back_too(tmp_path: Path) -> None:
+def test_a_component_killed_by_an_unnamed_signal_also_restarts(tmp_path: Path) -> None:
     async def story(supervisor: Supervisor) -> None:
         state = supervisor.components["node-0"]
         os.kill(state.pid, signal.SIGRTMIN + 6)
@@ -393,7 +393,7 @@ def test_a_role_killed_by_a_signal_without_a_name_comes_back_too(tmp_path: Path)
     supervise(tmp_path, idle_child, story)
 
 
-def test_a_fork_that_fails_is_one_roles_failure(
+def test_a_failed_fork_affects_only_one_component(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     real, forks = os.fork, []
@@ -426,7 +426,7 @@ def test_an_error_before_a_component_opens_its_log_is_reported(tmp_path: Path) -
     assert "half a module" in (tmp_path / "logs" / "etcd.log").read_text()
 
 
-def test_each_role_is_forked_after_its_own_preparations(tmp_path: Path) -> None:
+def test_each_component_is_forked_after_its_preparation_steps(tmp_path: Path) -> None:
     done: list[str] = []
     steps = ("etcd", "controlplane", NODES)
     preparations = {step: functools.partial(done.append, step) for step in steps}
@@ -454,7 +454,7 @@ def test_a_failed_preparation_step_aborts_startup(tmp_path: Path, error: Excepti
     assert str(found) == ("KeyError: 'x'" if isinstance(error, KeyError) else "no plan")
 
 
-def test_only_etcd_is_there_before_the_credentials(tmp_path: Path) -> None:
+def test_only_etcd_starts_before_the_credentials_exist(tmp_path: Path) -> None:
     started: list[str] = []
 
     async def credentials() -> None:

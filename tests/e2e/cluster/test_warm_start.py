@@ -62,7 +62,7 @@ def test_a_warm_start_reports_the_same_errors_as_a_cold_start(
         assert cluster.exec("node-0", "hostname").stdout == "node-0\n"
 
 
-async def test_a_start_that_was_given_up_leaves_the_name_free() -> None:
+async def test_an_aborted_start_frees_the_name() -> None:
     async with Cluster(nodes=1, dns=False):
         pass
     starting = asyncio.create_task(Cluster(nodes=1, dns=False, name="again").__aenter__())

@@ -35,7 +35,7 @@ def test_the_lifetime_expires_when_the_watched_process_is_killed() -> None:
     assert WatchedProcess(process.pid).has_ended()
 
 
-def test_the_parent_is_who_started_this_process() -> None:
+def test_the_parent_is_the_process_that_started_this_one() -> None:
     done = subprocess.run(
         [sys.executable, "-c", PRINT_PARENT], capture_output=True, text=True, check=True
     )
@@ -57,7 +57,7 @@ def test_a_parent_that_has_already_exited_is_detected() -> None:
     assert "--with-parent: the process that started podwire has already exited" in said
 
 
-def test_a_kernel_without_pidfds_notices_the_end_too(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_process_exit_is_detected_without_pidfds(monkeypatch: pytest.MonkeyPatch) -> None:
     def refuse(pid: int) -> int:
         raise OSError(errno.ENOSYS, "Function not implemented")
 

@@ -28,7 +28,7 @@ DEMO = (sys.executable, "-m", "podwire.emulator.cli.main", "demo", "--name")
         ("weave", "Cut the link between node-0 and node-1: node-2 forwards their packets"),
     ],
 )
-def test_every_step_of_the_demo_holds(network: str, line: str, home: Path) -> None:
+def test_every_step_of_the_demo_passes(network: str, line: str, home: Path) -> None:
     """test_proxy.py runs it with flannel, and test_installing.py with Calico."""
     podwire = Podwire(home, f"de{os.getpid()}")
     if shutil.which("kubectl", path=podwire.env["PATH"]) is None:

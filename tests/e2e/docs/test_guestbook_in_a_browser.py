@@ -48,7 +48,7 @@ def until_replicated(podwire: Podwire, entry: str) -> None:
 
 
 @pytest.mark.skipif(not CHROMIUM, reason="no Chromium on this machine")
-async def test_the_guestbook_keeps_entries_whichever_way_a_browser_takes(
+async def test_the_guestbook_keeps_entries_over_every_browser_access_path(
     coreos: Podwire, tmp_path: Path
 ) -> None:
     found = re.search(r"^Service default/frontend at 172\.17\.4\.101:80: (\S+)$",

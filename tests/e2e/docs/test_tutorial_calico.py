@@ -83,7 +83,7 @@ def create(cluster: Podwire, name: str, node: str, namespace: str = "default") -
     )
 
 
-def test_the_routing_tables_are_the_tutorial_s_to_the_byte(cluster: Podwire) -> None:
+def test_the_routing_tables_match_the_tutorial_exactly(cluster: Podwire) -> None:
     earlier = "\n---\n".join(pod(f"earlier-{number}", "kube-1") for number in range(13))
     cluster.kubectl("create", "-f", "-", stdin=earlier)
     held = {

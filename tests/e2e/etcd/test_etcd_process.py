@@ -41,7 +41,7 @@ asyncio.run(run_etcd(EtcdConfig(data_dir=sys.argv[1], listen_port=0), env))
 """
 
 
-async def test_a_limit_of_the_kernels_raises_the_alarm_and_keeps_reads_alive(
+async def test_a_file_size_limit_raises_the_alarm_and_keeps_reads_working(
     tmp_path: Path,
 ) -> None:
     """The kernel rejects a real write (EFBIG) of a real process, with fsync."""

@@ -74,7 +74,7 @@ async def test_the_server_logs_readiness_like_etcd(tmp_path: Path) -> None:
             assert await process.wait() == 0
 
 
-async def test_a_wrong_start_is_one_line_and_exit_code_2(tmp_path: Path) -> None:
+async def test_an_invalid_start_gives_one_line_and_exit_code_2(tmp_path: Path) -> None:
     async with podwire_etcd(
         tmp_path, "--name=a", f"--listen-client-urls=http://127.0.0.1:{free_port()}"
     ) as (_, lines):

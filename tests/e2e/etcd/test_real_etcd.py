@@ -61,7 +61,7 @@ def answers(podwire: Podwire) -> bool:
     return all(WELCOME in page for page in pages)
 
 
-def test_a_cluster_lives_on_a_real_etcd(cluster: Podwire, etcd: RealEtcd) -> None:
+def test_a_cluster_runs_on_a_real_etcd(cluster: Podwire, etcd: RealEtcd) -> None:
     assert cluster.status()["etcd"]["endpoints"] == [etcd.endpoint]
     assert "external" in cluster.podwire("status").out.splitlines()[1].split()
     cluster.kubectl("create", "deployment", "web", "--image=nginx", "--replicas=2")
@@ -164,7 +164,7 @@ def test_a_cluster_started_again_finds_its_objects_and_subnets(
     assert after == before
 
 
-def test_an_etcd_that_does_not_answer_is_named_in_one_line(home: Path) -> None:
+def test_an_unresponsive_etcd_is_reported_in_one_line(home: Path) -> None:
     endpoint = f"http://127.0.0.1:{free_port()}"
     podwire = Podwire(home, f"u{os.getpid()}")
     done = podwire.podwire("up", "--detach", "--etcd-endpoints", endpoint, check=False)

@@ -26,7 +26,7 @@ pytestmark = [
 PREFIXES = (b"/coreos.com/", b"/registry/", b"/podwire/")
 
 
-async def test_a_cluster_lives_on_an_etcd_with_tls_and_a_user_of_few_rights(
+async def test_a_cluster_runs_on_an_etcd_with_tls_and_a_restricted_user(
     home: Path, tmp_path: Path
 ) -> None:
     files = TlsFiles(tmp_path / "pki")
@@ -71,7 +71,7 @@ async def test_a_cluster_lives_on_an_etcd_with_tls_and_a_user_of_few_rights(
         await etcd.stop()
 
 
-def test_flags_for_an_etcd_that_is_not_named_are_a_mistake(home: Path) -> None:
+def test_etcd_flags_without_endpoints_are_rejected(home: Path) -> None:
     podwire = Podwire(home, f"t{os.getpid()}")
     for flags, text in (
         (["--user", "a:b"], "the built-in etcd has no authentication"),

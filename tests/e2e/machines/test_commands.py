@@ -212,7 +212,7 @@ def icmp_received(host: Host, node: str) -> int:
     return int(values[names.index("InEchos")])
 
 
-def test_commands_work_while_the_first_machine_is_away(machines: Cluster) -> None:
+def test_commands_work_while_the_first_machine_is_down(machines: Cluster) -> None:
     a, b, c = machines
     c.podwire("cut", "node-1", "node-2")
     with following(c, *PODWIRE, "status", "--watch") as until:

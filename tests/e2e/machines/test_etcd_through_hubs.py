@@ -89,7 +89,7 @@ def test_a_member_has_one_connection_to_etcd_and_no_password(machines: Machines)
     assert not [path for path in files if ROOT.password.encode() in path.read_bytes()]
 
 
-def test_a_cut_from_etcd_holds_for_one_node(machines: Machines) -> None:
+def test_a_partition_from_etcd_affects_only_one_node(machines: Machines) -> None:
     a, b, _ = machines
     key, route = "/coreos.com/network/subnets/10.191.0.0-24", "10.191.0.0/24"
     lease = '{"PublicIP":"172.17.99.1","BackendType":"vxlan","BackendData":{"VtepMAC":"%s"}}'

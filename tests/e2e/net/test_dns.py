@@ -96,7 +96,7 @@ def in_pod(cluster: Podwire, pod: str, *argv: str) -> str:
     return cluster.kubectl("exec", pod, "--", *argv, check=False).out
 
 
-def test_new_service_has_a_name(cluster: Podwire) -> None:
+def test_a_new_service_resolves(cluster: Podwire) -> None:
     cluster.kubectl("expose", "pod", "web-0", "--name", "web", "--port", "80")
     page = wait_for("web resolves", lambda: in_pod(cluster, "client", "wget", "-qO-", "http://web"))
     assert "Welcome to nginx!" in page
@@ -106,7 +106,7 @@ def test_new_service_has_a_name(cluster: Podwire) -> None:
     assert name == "web.default.svc.cluster.local.\n"
 
 
-def test_pod_of_a_headless_service_has_a_name(cluster: Podwire) -> None:
+def test_a_pod_of_a_headless_service_resolves(cluster: Podwire) -> None:
     address = cluster.get("pod", "web-0")["status"]["podIP"]
     said = in_pod(cluster, "tools", "host", "-t", "srv", "_http._tcp.db")
     target = "web-0.db.default.svc.cluster.local"
@@ -128,7 +128,7 @@ def test_a_redis_replica_finds_its_master_by_name(cluster: Podwire) -> None:
     wait_for("the replica is empty", lambda: in_pod(cluster, "redis-slave", *get) == "\n")
 
 
-def test_names_outside_come_from_the_chosen_server(cluster: Podwire) -> None:
+def test_external_names_are_resolved_by_the_chosen_server(cluster: Podwire) -> None:
     assert in_pod(cluster, "tools", "dig", "+short", "shop.example") == "192.0.2.7\n"
     assert cluster.node("node-0", "getent", "hosts", "shop.example").out.startswith("192.0.2.7 ")
     # The answer is too long for UDP.
@@ -137,7 +137,7 @@ def test_names_outside_come_from_the_chosen_server(cluster: Podwire) -> None:
     assert f"ANSWER: {len(LONG)}," in said
 
 
-def test_policy_without_port_53_breaks_names(cluster: Podwire) -> None:
+def test_a_policy_without_port_53_breaks_dns(cluster: Podwire) -> None:
     cluster.kubectl("apply", "-f", "-", stdin=NO_DNS)
     try:
         wait_for(
@@ -171,7 +171,7 @@ def test_an_invalid_corefile_stops_the_server_with_the_line_number(cluster: Podw
     assert "Name:" in in_pod(cluster, "client", "nslookup", "db")
 
 
-def test_a_service_of_ones_own_takes_the_place(cluster: Podwire) -> None:
+def test_a_user_service_replaces_the_cluster_dns_service(cluster: Podwire) -> None:
     address = cluster.get("service", "kube-dns", "-n", "kube-system")["spec"]["clusterIP"]
     cluster.kubectl("create", "service", "clusterip", "mine", "--tcp=53", f"--clusterip={address}")
     assert cluster.get("service", "mine")["spec"]["clusterIP"] == address

@@ -38,7 +38,7 @@ spec: {type: NodePort, selector: {app: web}, ports: [{port: 80}]}
 """
 
 
-def test_packets_take_their_links(tmp_path: Path) -> None:
+def test_packets_use_the_configured_links(tmp_path: Path) -> None:
     file = tmp_path / "cluster.yaml"
     file.write_text(CLUSTER)
 

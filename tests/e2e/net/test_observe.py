@@ -213,7 +213,7 @@ def test_a_capture_to_stdout_stops_at_the_packet_count(
         (["node-0", "eth0", "-c", "-1"], "--count must not be negative, got -1"),
     ],
 )
-def test_a_place_that_is_not_there_is_named_in_one_line(
+def test_an_unknown_capture_location_is_reported_in_one_line(
     cluster: Podwire,
     web: dict[str, dict[str, Any]],
     tmp_path: Path,

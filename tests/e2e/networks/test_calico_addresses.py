@@ -112,7 +112,7 @@ def test_pools_choose_nodes_and_pods_choose_pools_and_addresses(cluster: Calico)
     until_clean(cluster)
 
 
-def test_an_exhausted_pool_lends_between_nodes_until_nothing_is_left(cluster: Calico) -> None:
+def test_nodes_borrow_addresses_until_the_pool_is_exhausted(cluster: Calico) -> None:
     small = {"cni.projectcalico.org/ipv4pools": '["small"]'}
     # Two blocks of four for three nodes.
     cluster.apply(pool("small", "172.22.0.0/29", blockSize=30))
@@ -167,7 +167,7 @@ def test_strict_affinity_and_the_block_limit_fail_with_calico_error_messages(
     until_clean(cluster)
 
 
-def test_no_address_is_lost_or_had_twice_when_processes_and_nodes_die(cluster: Calico) -> None:
+def test_no_address_is_leaked_or_duplicated_when_processes_and_nodes_die(cluster: Calico) -> None:
     document = {
         "apiVersion": "apps/v1",
         "kind": "Deployment",

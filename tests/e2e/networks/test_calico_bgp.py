@@ -101,7 +101,7 @@ def has_all_blocks(cluster: Calico, node: str) -> bool:
     return sum(line.split()[0].endswith("/26") for line in lines) == len(NODES) - 1
 
 
-def test_the_mesh_gives_way_to_two_reflectors_and_comes_back(cluster: Calico) -> None:
+def test_the_mesh_is_replaced_by_two_reflectors_and_restored(cluster: Calico) -> None:
     for node in NODES:
         until_sessions(cluster, node, *mesh(node, *NODES))
     since = cluster.protocols("a")[mesh("a", "d")[0]]
@@ -222,7 +222,7 @@ def outside(cluster: Calico, node: str, prefix: str) -> bool:
 
 
 @pytest.mark.usefixtures("pods")
-def test_a_router_learns_services_and_what_filters_and_pools_let_out(
+def test_a_router_learns_the_services_and_routes_that_filters_and_pools_export(
     cluster: Calico, router: Router
 ) -> None:
     service = {"apiVersion": "v1", "kind": "Service"}
@@ -286,7 +286,9 @@ def test_a_router_learns_services_and_what_filters_and_pools_let_out(
     until_sessions(cluster, "a", *mesh("a", *NODES))
 
 
-def test_a_password_of_a_secret_lets_in_only_who_knows_it(cluster: Calico, router: Router) -> None:
+def test_a_password_from_a_secret_admits_only_peers_that_have_it(
+    cluster: Calico, router: Router
+) -> None:
     secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "bgp"}}
     cluster.apply({**secret, "metadata": {"name": "bgp", "namespace": "kube-system"},
                    "stringData": {"router": "s3cret"}})  # fmt: skip

@@ -30,7 +30,7 @@ def check_it_works(cluster: Calico) -> None:
     assert "| 10.10.80.13  | node-to-node mesh | up    |" in status
 
 
-def test_roles_in_separate_terminals_form_a_calico_cluster(home: Path) -> None:
+def test_components_in_separate_terminals_form_a_calico_cluster(home: Path) -> None:
     cluster = Calico(home, name_with_free_block("ro"))
     path = home / "cluster.yaml"
     path.write_text(cluster_file("ac"))

@@ -183,7 +183,7 @@ def on_loopback(cluster: Calico, path: Path, hosts: tuple[str, str], port: int) 
 
 
 @pytest.mark.root
-def test_the_carrier_on_loopback_holds_whole_ip_in_ip_packets(
+def test_the_raw_ip_tunnel_port_carries_complete_ip_in_ip_packets(
     cluster: Calico, addresses: dict[str, str], tmp_path: Path
 ) -> None:
     if os.geteuid() != 0 or shutil.which("tcpdump") is None:
@@ -216,7 +216,7 @@ def datagrams(path: Path) -> list[bytes]:
 
 
 @pytest.mark.root
-def test_vxlan_on_loopback_is_vxlan_of_port_4789_to_a_stranger(home: Path, tmp_path: Path) -> None:
+def test_tcpdump_on_loopback_sees_vxlan_on_port_4789(home: Path, tmp_path: Path) -> None:
     if os.geteuid() != 0 or shutil.which("tcpdump") is None:
         pytest.skip("needs root and tcpdump: it listens on lo")
     cluster = calico(home, "vx")

@@ -149,7 +149,7 @@ def test_a_killed_node_returns_with_its_block_without_affecting_other_sessions(
     wait_for("c's pod is reached again", lambda: cluster.gets("asks", address))
 
 
-def test_pods_talk_on_while_etcd_and_the_control_plane_are_dead(
+def test_pods_keep_communicating_while_etcd_and_the_control_plane_are_down(
     cluster: Calico, pods: dict[str, str]
 ) -> None:
     address = cluster.get("pod", "far")["status"]["podIP"]
@@ -182,7 +182,7 @@ def test_pods_talk_on_while_etcd_and_the_control_plane_are_dead(
 
 
 @pytest.mark.usefixtures("pods")
-def test_a_locked_datastore_wires_no_pod_until_it_is_unlocked(cluster: Calico) -> None:
+def test_a_locked_datastore_blocks_pod_networking_until_it_is_unlocked(cluster: Calico) -> None:
     def lock(ready: bool) -> None:
         patch = json.dumps({"spec": {"datastoreReady": ready}})
         kind = "clusterinformations.crd.projectcalico.org"

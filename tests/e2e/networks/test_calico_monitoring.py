@@ -107,7 +107,9 @@ def ask(path: str, command: str) -> str:
             return out
 
 
-def test_the_collector_hears_of_both_nodes(watched: Podwire, collector: Collector) -> None:
+def test_the_collector_receives_reports_from_both_nodes(
+    watched: Podwire, collector: Collector
+) -> None:
     wait_for("both nodes' blocks", lambda: len(collector.announced()) >= 2)
     ups = [m for m in collector.messages if m.kind == bmp_collector.PEER_UP]
     assert {m.peer for m in ups} == {node["ip"] for node in nodes(watched)}
@@ -115,7 +117,7 @@ def test_the_collector_hears_of_both_nodes(watched: Podwire, collector: Collecto
     assert names == {node["name"] for node in nodes(watched)}
 
 
-def test_the_control_socket_speaks_the_bird_that_was_asked_for(watched: Podwire) -> None:
+def test_the_control_socket_uses_the_configured_bird_dialect(watched: Podwire) -> None:
     path = nodes(watched)[0]["bird_ctl"]
     shown = ask(path, "show protocols")
     assert shown.startswith("2002-Name       Proto      Table      State  Since         Info")
@@ -139,7 +141,7 @@ def test_every_message_is_kept(watched: Podwire) -> None:
         assert Afi.IPV4 in read(path)[0]["afi"]
 
 
-def test_birdc_of_bird_2_is_answered_in_its_words(watched: Podwire) -> None:
+def test_birdc_of_bird_2_gets_bird_2_output(watched: Podwire) -> None:
     client = bgp_peers.bird2_client()
     if client is None:
         pytest.skip(bgp_peers.NO_BIRD2)

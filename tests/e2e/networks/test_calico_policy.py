@@ -83,7 +83,7 @@ def until(cluster: Calico, who: str, url: str, reached: bool, namespace: str = "
 
 
 @pytest.mark.usefixtures("policies")
-def test_default_deny_closes_and_each_allowance_opens_one_door(
+def test_default_deny_blocks_all_traffic_and_each_rule_allows_one_path(
     cluster: Calico, pods: dict[str, str]
 ) -> None:
     cluster.apply(policy("deny", policyTypes=["Ingress"]))
@@ -123,7 +123,7 @@ def test_default_deny_closes_and_each_allowance_opens_one_door(
 
 
 @pytest.mark.usefixtures("policies")
-def test_an_ip_block_lets_the_outside_in_through_a_node_port_but_for_its_exceptions(
+def test_an_ip_block_admits_external_clients_at_a_node_port_except_its_exclusions(
     cluster: Calico, pods: dict[str, str]
 ) -> None:
     service = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "web"}}
@@ -256,7 +256,7 @@ def test_outgoing_pod_traffic_is_masqueraded_if_the_pool_sets_nat_outgoing(
     wait_for("felix knows", lambda: sources("again") == {"10.10.64.11"})
 
 
-def test_a_pod_cannot_speak_in_another_s_name(cluster: Calico, pods: dict[str, str]) -> None:
+def test_a_pod_cannot_spoof_the_address_of_another(cluster: Calico, pods: dict[str, str]) -> None:
     foe = ("exec", "foe", "--")
     cluster.kubectl(*foe, "ip", "addr", "add", f"{pods['friend']}/32", "dev", "eth0")
     ping = [*foe, "ping", "-c", "1", "-W", "1"]
@@ -358,7 +358,7 @@ def test_rules_match_on_icmp_and_service_accounts(
 
 
 @pytest.mark.usefixtures("policies")
-def test_a_pod_s_way_to_itself_is_asked_only_where_it_leaves_the_pod(
+def test_policy_applies_to_traffic_from_a_pod_to_itself_only_if_it_leaves_the_pod(
     cluster: Calico, pods: dict[str, str]
 ) -> None:
     alone = cluster.pods(pod("alone", "a", labels={"run": "alone"}))["alone"]

@@ -104,7 +104,7 @@ def test_mrt_dump_writes_the_table_to_the_documented_path(calico: Podwire) -> No
 
 
 @pytest.mark.skipif(BIRDC is None, reason=bgp_peers.NO_BIRD2)
-def test_a_disabled_session_takes_the_route_along_and_bird_comes_back(calico: Podwire) -> None:
+def test_disabling_a_session_withdraws_its_route_and_bird_restarts(calico: Podwire) -> None:
     def routes(node: str) -> str:
         return calico.node(node, "ip", "route").out
 
@@ -125,7 +125,7 @@ def test_a_disabled_session_takes_the_route_along_and_bird_comes_back(calico: Po
     wait_for("the route again", lambda: "192.168.126.64/26 via 10.10.95.205" in routes("kube-0"))
 
 
-def test_calicoctl_speaks_of_nodes_pools_and_peers(calico: Podwire) -> None:
+def test_calicoctl_shows_nodes_pools_and_peers(calico: Podwire) -> None:
     def status() -> str:
         return TIME.sub("HH:MM:SS", calico.podwire("calicoctl", "node", "status").out)
 

@@ -160,7 +160,7 @@ def test_packets_take_a_detour_while_a_firewall_stops_those_of_a_node(podwire: P
     assert reason in podwire.podwire("status").out
 
 
-def test_another_key_or_a_taken_name_does_not_get_in(podwire: Podwire) -> None:
+def test_a_wrong_key_or_duplicate_name_cannot_join(podwire: Podwire) -> None:
     status = podwire.status()
     join = f"-join={status['nodes'][0]['underlay']}:7946"
     with serf_agent(outside(status, 7), "spy", join, "-encrypt=AAAAAAAAAAAAAAAAAAAAAA==") as spy:

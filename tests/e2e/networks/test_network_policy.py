@@ -57,7 +57,7 @@ def asks(cluster: Podwire, who: str, address: str) -> bool:
     return "Welcome to nginx!" in done.out
 
 
-def test_a_policy_lets_in_whom_it_names_and_the_trace_names_it(cluster: Podwire) -> None:
+def test_a_policy_admits_the_selected_pods_and_the_trace_names_it(cluster: Podwire) -> None:
     web = cluster.get("pod", "web")
     address, node = web["status"]["podIP"], web["spec"]["nodeName"]
     # A pod is Ready before the other node has heard of its block.

@@ -102,7 +102,7 @@ def test_the_command_and_the_api(podwire: Podwire) -> None:
     assert "262144 IPs (25.0% of total) (4 active)" in shares.splitlines()[0]
 
 
-def test_policies_hold_between_nodes_and_on_one(podwire: Podwire) -> None:
+def test_policies_apply_between_nodes_and_within_one(podwire: Podwire) -> None:
     path = podwire.home / "policy.json"
     path.write_text(json.dumps(POLICY))
     podwire.kubectl("apply", "-f", str(path))
@@ -144,7 +144,7 @@ def owners(podwire: Podwire) -> set[str]:
     return {line.partition("(")[2].partition(")")[0] for line in lines if "(node-" in line}
 
 
-def test_a_node_that_is_lost_or_removed_gives_its_addresses_back(podwire: Podwire) -> None:
+def test_a_lost_or_removed_node_releases_its_addresses(podwire: Podwire) -> None:
     podwire.podwire("crash", "node-1")
     podwire.kubectl("delete", "node", "node-1")
     wait_for("others have its addresses", lambda: owners(podwire) == {"node-0", "node-2"})

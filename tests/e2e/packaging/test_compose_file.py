@@ -103,7 +103,7 @@ def services(home: Path) -> Iterator[Services]:
         made.close()
 
 
-def test_nodes_are_called_and_addressed_like_their_machines(services: Services) -> None:
+def test_nodes_take_the_names_and_addresses_of_their_machines(services: Services) -> None:
     def read() -> dict[str, str] | None:
         nodes = json.loads(services.run("kubectl", "get", "nodes", "-o", "json"))["items"]
         if not all(node["status"].get("addresses") for node in nodes):
@@ -116,7 +116,7 @@ def test_nodes_are_called_and_addressed_like_their_machines(services: Services) 
     assert found == {"kube-0": "10.10.68.222", "node-1": "10.10.72.0"}
 
 
-def test_megabytes_pass_a_network_of_short_frames(services: Services) -> None:
+def test_megabytes_cross_a_network_with_a_small_mtu(services: Services) -> None:
     services.run("kubectl", "create", "deployment", "web", "--image=nginx:1.7.9", "--replicas=2")
     services.run("kubectl", "rollout", "status", "deployment/web", "--timeout=30s")
     pods: list[dict[str, Any]] = json.loads(

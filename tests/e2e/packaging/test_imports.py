@@ -30,7 +30,7 @@ def imported_by(code: str) -> list[str]:
     return [name for name in modules if ".agents" in name or name == "importlib.metadata"]
 
 
-def test_the_help_lists_networks_verbs_and_imports_no_network() -> None:
+def test_help_lists_the_subcommands_of_networks_without_importing_them() -> None:
     run = (
         "from podwire.emulator.cli.main import main\ntry: main(['--help'])\nexcept SystemExit: pass"
     )
@@ -77,7 +77,7 @@ def test_an_image_is_imported_when_it_is_pulled() -> None:
     subprocess.run([sys.executable, "-c", textwrap.dedent(code)], check=True)
 
 
-def test_a_command_is_imported_when_it_is_asked_for() -> None:
+def test_a_command_is_imported_on_first_use() -> None:
     code = f"""
         import sys
         from {command_table.__name__} import node_commands

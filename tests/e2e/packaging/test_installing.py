@@ -91,7 +91,7 @@ def test_an_installation_claims_one_name(dist: Path) -> None:
     }
 
 
-def test_the_dashboard_comes_along(dist: Path) -> None:
+def test_the_wheel_includes_the_dashboard(dist: Path) -> None:
     (wheel,) = dist.glob("*.whl")
     folder = ROOT / "agents/apiserver/dashboard/app"
     files = {f"podwire/{path.relative_to(ROOT)}" for path in folder.rglob("*.*")}

@@ -94,7 +94,7 @@ print(fib.Route.__module__, FlowLog.__module__)
     assert all(find(module) is not None for module in MOVED_CLASSES)
 
 
-def test_what_is_gone_fails_as_any_missing_name() -> None:
+def test_a_removed_module_fails_like_any_missing_name() -> None:
     program = """
 import emulator
 for statement in ("import emulator.nothing", "from emulator.netstack.packet import Nothing"):

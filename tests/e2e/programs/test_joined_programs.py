@@ -230,7 +230,7 @@ def programs(cluster: UserPodwire, marker: str) -> list[str]:
     return found
 
 
-def test_programs_end_with_their_pod(cluster: UserPodwire) -> None:
+def test_programs_exit_with_their_pod(cluster: UserPodwire) -> None:
     cluster.kubectl("run", "short", f"--image={PAUSE}")
     cluster.kubectl("wait", "--for=condition=Ready", "pod/short", "--timeout=60s")
     marker = f"{os.getpid()}.5"
@@ -288,7 +288,7 @@ def test_the_doctor_finds_all_that_this_needs(cluster: UserPodwire) -> None:
 
 
 @one_user
-def test_programs_end_with_their_node(cluster: UserPodwire) -> None:
+def test_programs_exit_with_their_node(cluster: UserPodwire) -> None:
     node = cluster.kubectl("get", "pod", "other", "-o", "jsonpath={.spec.nodeName}").out
     pid = next(each["pid"] for each in cluster.status()["nodes"] if each["name"] == node)
     marker = f"{os.getpid()}.7"

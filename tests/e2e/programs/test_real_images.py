@@ -227,7 +227,7 @@ def test_it_is_reached_through_its_service(cluster: UserPodwire) -> None:
     assert cluster.kubectl("exec", "polite", "--", "wget", "-qO-", url).out == "fresh fish\n"
 
 
-def test_a_program_of_this_machine_joins_a_pod(cluster: UserPodwire) -> None:
+def test_a_host_program_joins_a_pod(cluster: UserPodwire) -> None:
     service = cluster.get("service", "shop")["spec"]["clusterIP"]
     script = f"hostname; id -u; curl -s --max-time 5 http://{service}/; exit 7"
     done = cluster.join("client", "sh", "-c", script, check=False)
@@ -302,7 +302,7 @@ def test_a_program_is_confined(cluster: UserPodwire) -> None:
     assert str(cluster.home) not in said
 
 
-def test_an_image_has_the_users_that_this_machine_grants(cluster: UserPodwire) -> None:
+def test_an_image_has_the_users_that_the_host_grants(cluster: UserPodwire) -> None:
     """So entry points that give files away and then change their user run as published."""
     if not any((cluster.home / ".images").glob("layers-*")):
         pytest.skip("no subordinate users: see 'podwire doctor'")
@@ -365,7 +365,7 @@ def test_an_image_comes_from_the_local_docker(cluster: UserPodwire) -> None:
     cluster.kubectl("delete", "pod", "built")
 
 
-def test_security_settings_stop_signal_and_sidecar_hold(cluster: UserPodwire) -> None:
+def test_security_settings_stop_signal_and_sidecar_apply(cluster: UserPodwire) -> None:
     """The image's SIGUSR1 stops it quickly; a sidecar and attach see the same pod."""
     script = "trap 'echo usr; exit 0' USR1; id; touch /x; touch /scratch/sub/y && echo wrote; "
     script += "while :; do sleep 0.1; echo tick; done"
@@ -429,7 +429,7 @@ def test_a_program_that_exceeds_its_memory_limit_is_oom_killed(cluster: UserPodw
     cluster.kubectl("delete", "pod", "small", "large")
 
 
-def test_pull_secrets_open_a_registry(cluster: UserPodwire) -> None:
+def test_pull_secrets_authenticate_to_a_registry(cluster: UserPodwire) -> None:
     with serve_any_registry("me:secret") as registry:
         registry.push("closed:1", fish())
         login = ("--docker-username=me", "--docker-password=secret")
@@ -456,7 +456,7 @@ def test_a_port_is_forwarded(cluster: UserPodwire) -> None:
             forwarding.terminate()
 
 
-def test_only_allowed_folders_of_the_machine_are_mounted(cluster: UserPodwire) -> None:
+def test_only_allowed_host_directories_are_mounted(cluster: UserPodwire) -> None:
     data = cluster.home / "data"
     mounts = [{"name": "data", "mountPath": "/data"}]
     paths = {"inside": data / "new", "link": data / "out", "above": cluster.home}
@@ -530,7 +530,7 @@ def test_a_host_program_has_the_service_account_and_returns(cluster: UserPodwire
     assert process.returncode == 128 + signal.SIGTERM
 
 
-def test_a_killed_node_takes_its_containers_along(cluster: UserPodwire) -> None:
+def test_killing_a_node_kills_its_containers(cluster: UserPodwire) -> None:
     before = processes_of(cluster)
     assert before
     node = cluster.kubectl("get", "pod", "shop", "-o", "jsonpath={.spec.nodeName}").out
@@ -540,7 +540,7 @@ def test_a_killed_node_takes_its_containers_along(cluster: UserPodwire) -> None:
     wait_for("new processes", lambda: (now := processes_of(cluster)) and not {*before} & {*now})
 
 
-def test_a_killed_cluster_is_removed_whole(cluster: UserPodwire) -> None:
+def test_a_killed_cluster_is_removed_completely(cluster: UserPodwire) -> None:
     """The mounts of its containers are never unmounted."""
     status = cluster.status()
     supervisor = status["supervisor"]["pid"]

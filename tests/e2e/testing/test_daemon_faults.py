@@ -17,7 +17,7 @@ pytestmark = pytest.mark.e2e
 
 
 @pytest.mark.podwire(nodes=2, dns=False, network="weave")
-async def test_daemons_recover_and_streams_end_with_the_kubelet(podwire_cluster: Cluster) -> None:
+async def test_daemons_recover_and_streams_close_with_the_kubelet(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
     await fail_every_daemon(cluster, "weave", fault_s=0.05)
     session = asyncio.create_task(cluster.exec("web", "sh", "-c", "touch /tmp/begun; sleep 999"))

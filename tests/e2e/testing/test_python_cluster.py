@@ -171,7 +171,7 @@ async def test_objects_commands_and_packets(running: Cluster) -> None:
         await running.wait("pod/shell", timeout=0.1)
 
 
-async def test_a_program_comes_back_with_its_node(running: Cluster) -> None:
+async def test_a_served_program_restarts_with_its_node(running: Cluster) -> None:
     async def hello(request: web.Request) -> web.Response:
         return web.Response(text="hello")
 
@@ -242,7 +242,7 @@ async def test_servers_and_programs_are_down_or_slow(running: Cluster) -> None:
     assert "slow" not in str(await running.trace("node-0", "node-1"))
 
 
-async def test_clients_of_others_come_connected(running: Cluster) -> None:
+async def test_third_party_clients_are_preconfigured_for_the_cluster(running: Cluster) -> None:
     # Here, for it takes half a second of every process that collects the tests.
     from kubernetes_asyncio.client import CoreV1Api
 
@@ -261,7 +261,7 @@ async def test_clients_of_others_come_connected(running: Cluster) -> None:
         assert {node.metadata.name for node in nodes.items} == {"node-0", "node-1"}
 
 
-async def test_a_program_of_this_machine_is_a_pod(running: Cluster, tmp_path: Path) -> None:
+async def test_a_host_program_runs_as_a_pod(running: Cluster, tmp_path: Path) -> None:
     skip_without_namespaces()
     (tmp_path / "hello").write_text("from a file")
     server = [sys.executable, "-m", "http.server", "8080"]

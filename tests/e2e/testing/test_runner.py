@@ -148,7 +148,7 @@ async def test_a_failed_start_reports_the_reason(containers: Containers) -> None
     assert raised.value.errno == 2
 
 
-async def test_all_end_with_the_runner(containers: Containers) -> None:
+async def test_all_containers_exit_with_the_runner(containers: Containers) -> None:
     marker = f"{os.getpid()}.25"
     _, said = await containers.start("run", "sleep", marker, sandbox="pod")
     containers.runner.close()

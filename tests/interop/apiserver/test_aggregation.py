@@ -185,7 +185,7 @@ async def test_the_group_is_in_every_list(place: Place) -> None:
     assert b"io.k8s.api.core.v1.Pod" in data
 
 
-async def test_a_server_that_fails_is_unavailable_until_it_answers(place: Place) -> None:
+async def test_a_failing_server_is_unavailable_until_it_responds(place: Place) -> None:
     place.wardle.is_broken = True
     code, made = await place.ask("POST", SERVICES, json=place.service())
     assert (code, made["status"]) == (201, {})
@@ -218,7 +218,7 @@ async def test_certificates_are_verified_unless_verification_is_disabled(place: 
     await place.condition("Passed")
 
 
-async def test_a_deleted_service_gives_its_group_back(place: Place) -> None:
+async def test_deleting_an_api_service_frees_its_group(place: Place) -> None:
     await place.register()
     definition = {
         "metadata": {"name": f"flunders.{GROUP}"},

@@ -62,7 +62,7 @@ async def test_containers_get_their_accounts_token(session: aiohttp.ClientSessio
     assert [m["name"] for m in spec["containers"][1]["volumeMounts"]] == ["own"]
 
 
-async def test_pod_and_account_may_do_without(session: aiohttp.ClientSession) -> None:
+async def test_pod_and_account_can_disable_the_token_mount(session: aiohttp.ClientSession) -> None:
     assert "volumes" not in await made(session, "p", automountServiceAccountToken=False)
     account = {"metadata": {"name": "shy"}, "automountServiceAccountToken": False}
     async with session.post(f"{CORE}/serviceaccounts", json=account) as answer:

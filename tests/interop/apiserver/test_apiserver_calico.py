@@ -196,7 +196,7 @@ spec: {ingress: [{action: Allow, http: {methods: [GET]}}]}
         assert "http needs Calico's application layer policy, which is not emulated" in err
 
 
-async def test_what_others_leave_below_calico_s_root_hides_nothing(
+async def test_garbage_under_the_calico_prefix_hides_no_valid_resources(
     tmp_path: Path, etcd: EtcdClient
 ) -> None:
     deep = b"[" * 5000 + b"]" * 5000

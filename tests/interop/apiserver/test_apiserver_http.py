@@ -146,7 +146,7 @@ async def test_bodies_are_rejected_by_type_size_and_shape(client: Client) -> Non
             headers={"Content-Type": "application/yaml"}))[0] == 201  # fmt: skip
 
 
-async def test_only_known_users_get_in(client: Client) -> None:
+async def test_only_known_users_are_authenticated(client: Client) -> None:
     url = client.world.url
     context = ssl.create_default_context(cafile=client.world.pki.ca)
     async with aiohttp.ClientSession(connector=aiohttp.TCPConnector(ssl=context)) as anonymous:
@@ -200,7 +200,7 @@ async def test_a_watch_resumes_where_it_was_and_follows_selectors(client: Client
         assert await stream.named() == ("ADDED", "b")
 
 
-async def test_watch_list_sends_what_is_there_then_a_bookmark(client: Client) -> None:
+async def test_watch_list_sends_the_initial_objects_then_a_bookmark(client: Client) -> None:
     await client.put_map("a", x="1")
     async with client.session.get(MAPS, params=INITIAL) as answer:
         stream = Stream(answer)
@@ -242,7 +242,7 @@ async def test_a_watch_closes_cleanly_when_the_server_stops(tmp_path: Path) -> N
         assert await answer.read() == b""
 
 
-async def test_pages_show_one_moment(client: Client) -> None:
+async def test_pages_come_from_one_snapshot(client: Client) -> None:
     for name in "abcde":
         await client.put_map(name)
     _, page = await client.json("GET", MAPS, params={"limit": "2"})

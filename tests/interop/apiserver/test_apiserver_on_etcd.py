@@ -92,7 +92,9 @@ async def test_a_watch_sees_what_others_write_to_etcd(tmp_path: Path, etcd: Etcd
         assert int(event["object"]["metadata"]["resourceVersion"]) > int(version)
 
 
-async def test_of_many_who_update_one_version_one_wins(tmp_path: Path, etcd: EtcdClient) -> None:
+async def test_only_one_concurrent_update_of_a_version_succeeds(
+    tmp_path: Path, etcd: EtcdClient
+) -> None:
     async with (
         api_server(tmp_path, EtcdStore(etcd, real_clock().monotonic)) as world,
         http(world) as c,
@@ -141,7 +143,7 @@ def started(pod: str) -> dict[str, Any]:
     return {"metadata": {"name": f"{pod}.1"}, "involvedObject": about, "reason": "Started"}
 
 
-async def test_answers_to_writes_of_pods_are_what_was_written(
+async def test_responses_to_pod_writes_match_what_was_written(
     tmp_path: Path, etcd: EtcdClient
 ) -> None:
     merge = {"Content-Type": "application/merge-patch+json"}

@@ -133,7 +133,7 @@ def entry(revision: int, **labels: str) -> Entry:
     return Entry("default/m", json.dumps(obj).encode(), revision)
 
 
-def test_what_leaves_a_selection_is_shown_as_it_was_last_seen() -> None:
+def test_an_object_that_leaves_a_selection_is_sent_in_its_last_matching_state() -> None:
     """Cacher: the previous object under the revision of the change."""
     watcher = Watcher(lambda one: one.obj["metadata"]["labels"].get("app") == "a")
     watcher.deliver(Event(entry(5, app="a"), entry(6, app="b"), 6))
@@ -257,7 +257,7 @@ async def test_a_client_that_leaves_is_soon_forgotten(
         await runner.cleanup()
 
 
-async def test_an_address_of_a_write_that_was_cut_off_is_not_given_twice(setup: Setup) -> None:
+async def test_the_address_of_an_interrupted_write_is_not_assigned_twice(setup: Setup) -> None:
     """The write was applied, but its answer got lost: the address had been given back."""
     services = Registry(load_kinds()).get("", "v1", "services")
     spec = {"clusterIP": "10.96.0.10", "ports": [{"port": 80}]}

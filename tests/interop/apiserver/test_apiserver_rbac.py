@@ -128,7 +128,7 @@ async def test_access_and_token_reviews_give_correct_results_for_other_users(wor
     assert "authenticated" not in said["status"]
 
 
-async def test_an_editor_of_a_namespace_cannot_become_its_master(world: World) -> None:
+async def test_a_namespace_editor_cannot_escalate_to_admin(world: World) -> None:
     verbs = "--verb=get,create,patch,update"
     await world.ok("create", "role", "boss", verbs, "--resource=roles,rolebindings,pods")
     await world.ok("create", "rolebinding", "boss", "--role=boss", "--user=eve")
@@ -156,7 +156,7 @@ async def test_an_editor_of_a_namespace_cannot_become_its_master(world: World) -
         assert '{APIGroups:[""], Resources:["secrets"], Verbs:["get"]}' in refused
 
 
-async def test_strangers_may_see_what_is_public_or_granted(world: World) -> None:
+async def test_anonymous_users_can_read_what_is_public_or_granted(world: World) -> None:
     nobody = {"Authorization": ""}
     assert (await ask(world, "GET", "/version", **nobody))[0] == 200
     code, said = await ask(world, "GET", "/api", **nobody)

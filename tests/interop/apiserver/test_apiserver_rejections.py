@@ -87,7 +87,7 @@ async def test_volume_paths_stay_inside_their_volume(
     assert message in causes[f"spec.volumes[0].{field}"]
 
 
-async def test_keys_of_config_maps_are_no_way_up(session: aiohttp.ClientSession) -> None:
+async def test_config_map_keys_cannot_traverse_paths(session: aiohttp.ClientSession) -> None:
     for key in (".", "..", "..a"):
         body = {"metadata": {"name": "m"}, "data": {key: "x"}}
         code, said = await ask(session, "POST", f"{CORE}/configmaps", body)
@@ -102,7 +102,7 @@ async def test_a_secret_that_is_not_base64_is_rejected(session: aiohttp.ClientSe
 
 
 @pytest.mark.parametrize("amount", ["1e999999999", "1e-999999999", "9" * 5000])
-async def test_an_absurd_quantity_costs_nothing(
+async def test_an_absurd_quantity_is_handled_quickly(
     session: aiohttp.ClientSession, amount: str
 ) -> None:
     body = pod([])
@@ -152,7 +152,9 @@ async def test_anonymous_requests_are_forbidden_with_the_user_name_in_the_error(
                 assert answer.status == 200
 
 
-async def test_an_object_that_goes_gets_no_new_finalizers(session: aiohttp.ClientSession) -> None:
+async def test_a_terminating_object_accepts_no_new_finalizers(
+    session: aiohttp.ClientSession,
+) -> None:
     path = f"{CORE}/configmaps"
     await ask(session, "POST", path, {"metadata": {"name": "m", "finalizers": ["a.example/b"]}})
     await ask(session, "DELETE", f"{path}/m")
@@ -181,7 +183,7 @@ async def test_delete_options_of_the_query_are_checked_too(session: aiohttp.Clie
     assert (await ask(session, "GET", f"{path}/m"))[0] == 200
 
 
-async def test_a_continue_token_is_good_for_its_own_list_only(
+async def test_a_continue_token_is_valid_only_for_its_list(
     session: aiohttp.ClientSession,
 ) -> None:
     for name in "abc":
@@ -194,13 +196,13 @@ async def test_a_continue_token_is_good_for_its_own_list_only(
     assert [item["metadata"]["name"] for item in rest["items"]] == ["b", "c"]
 
 
-def test_tokens_of_a_server_before_a_restart_mean_nothing_to_the_next() -> None:
+def test_continue_tokens_from_before_a_restart_are_invalid() -> None:
     first, second = (ListPages(seeded_rng(seed, "pages")) for seed in (1, 2))
     tokens = [pages._keep(7, "list", []) for pages in (first, second)]
     assert tokens[0] != tokens[1]
 
 
-async def test_odd_json_is_answered_in_words(session: aiohttp.ClientSession) -> None:
+async def test_unusual_json_is_handled_with_clear_messages(session: aiohttp.ClientSession) -> None:
     maps, headers = f"{CORE}/configmaps", {"Content-Type": "application/json"}
     twice = b'{"metadata":{"name":"m"},"data":{"a":"\\ud800","a":"\xc3\xa9\\udc00"}}'
     path = f"{maps}?fieldValidation=Strict"

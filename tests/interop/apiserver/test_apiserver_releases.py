@@ -62,7 +62,9 @@ async def test_a_deployment_without_selector_takes_its_template_s_labels(client:
     assert today["spec"]["selector"] == {"matchLabels": LABELS}
 
 
-async def test_services_and_pods_are_made_as_ever(client: Client) -> None:
+async def test_services_and_pods_are_created_with_the_defaults_of_their_release(
+    client: Client,
+) -> None:
     core = "/api/v1/namespaces/default"
     service = {"metadata": {"name": "s"}, "spec": {"ports": [{"port": 80}]}}
     _, made = await client.ask("POST", f"{core}/services", service)
@@ -92,7 +94,9 @@ async def test_the_version_is_the_release_s(client: Client) -> None:
     assert (version["gitVersion"], version["goVersion"]) == ("v1.5.4+coreos.0", "go1.7.4")
 
 
-async def test_the_old_proxy_path_leads_where_today_s_does(client: Client) -> None:
+async def test_the_old_proxy_path_reaches_the_same_target_as_the_current_one(
+    client: Client,
+) -> None:
     proxy = "/api/v1/proxy/namespaces/default/services/kubernetes:https"
     status, headers = await client.ask("GET", proxy)
     assert (status, headers["Location"]) == (301, f"{proxy}/")
@@ -103,6 +107,6 @@ async def test_the_old_proxy_path_leads_where_today_s_does(client: Client) -> No
 
 
 @pytest.mark.parametrize("client", ["modern"], indirect=True)
-async def test_today_s_server_has_none_of_this(client: Client) -> None:
+async def test_the_current_server_has_none_of_the_old_apis(client: Client) -> None:
     assert (await client.ask("GET", f"{OLD}/deployments"))[0] == 404
     assert (await client.ask("GET", "/api/v1/proxy/nodes/n/"))[0] == 404

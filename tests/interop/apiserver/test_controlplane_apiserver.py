@@ -221,7 +221,7 @@ async def test_foreground_and_orphan_deletion(world: World) -> None:
     assert [r["metadata"]["uid"] for r in await world.all(REPLICASETS)] == [rs["metadata"]["uid"]]
 
 
-async def test_namespace_life(world: World) -> None:
+async def test_namespace_lifecycle(world: World) -> None:
     await world.client.create(NAMESPACES, {"metadata": {"name": "shop"}})
 
     async def furnished() -> bool:

@@ -215,7 +215,7 @@ async def test_bird_keeps_our_routes_while_we_restart(bird: Bird) -> None:
 
 
 @needs_bird2
-async def test_a_stopped_peer_is_given_up_when_its_hold_time_is_over(bird: Bird) -> None:
+async def test_a_stopped_peer_is_dropped_when_its_hold_time_expires(bird: Bird) -> None:
     bird.config.write_text(their_config("hold time 3; graceful restart off;"))
     bird.start()
     async with running(config()) as daemon:
@@ -291,7 +291,7 @@ async def test_ttl_security_works_whichever_side_connects(
 
 
 @needs_bird2
-async def test_a_peer_without_ttl_security_is_not_heard(bird: Bird) -> None:
+async def test_a_peer_without_ttl_security_is_ignored(bird: Bird) -> None:
     """It sends 64 where 254 is asked for: it hears our OPEN, we do not hear its."""
     bird.config.write_text(their_config("passive on; multihop 64;"))
     bird.start()
@@ -326,7 +326,7 @@ async def test_ipv6_routes_over_the_ipv4_session(bird: Bird) -> None:
 
 
 @needs_bird2
-async def test_bird_answers_garbage_of_ours_and_we_wait_out_the_error(bird: Bird) -> None:
+async def test_bird_rejects_our_garbage_and_we_wait_out_the_error_delay(bird: Bird) -> None:
     bird.start()
     async with running(config()) as daemon:
         await learned(daemon, "192.168.2.0/26")

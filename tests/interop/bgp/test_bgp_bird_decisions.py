@@ -392,7 +392,7 @@ def our_choice(ids: dict[int, int], updates: list[tuple[int, bytes]]) -> dict[st
     return {str(Net.from_key(Afi.IPV4, key)): paths[0].channel.name for key, paths in table.items()}
 
 
-async def test_bird_chooses_alike(tmp_path: Path) -> None:
+async def test_bird_selects_the_same_routes(tmp_path: Path) -> None:
     assert BIRD2 is not None
     assert CLIENT is not None
     rng = random.Random(3)

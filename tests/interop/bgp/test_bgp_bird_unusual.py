@@ -123,14 +123,14 @@ async def test_a_hold_time_of_zero_disables_the_timers(bird: Bird, ours: int, hi
         assert "Hold timer:       0.000/0" in bird.ask("show protocols all ours")
 
 
-async def test_a_route_about_to_go_is_the_last_choice(bird: Bird) -> None:
+async def test_a_route_in_graceful_shutdown_is_least_preferred(bird: Bird) -> None:
     """RFC 8326, from outside."""
     start(bird, theirs(marks="bgp_community.add((65535,0));", asn=65010))
     async with running(peer(peer_as=65010)) as daemon:
         assert (await learned(daemon)).attrs.local_pref == 0
 
 
-async def test_the_routes_of_a_dead_bird_live_on_as_a_last_resort(bird: Bird) -> None:
+async def test_the_routes_of_a_dead_bird_are_kept_as_a_last_resort(bird: Bird) -> None:
     """RFC 9494: its restart time expires, then its long-lived stale time starts and expires."""
     start(
         bird,
@@ -174,7 +174,7 @@ async def test_messages_of_more_than_4096_octets_go_both_ways(bird: Bird) -> Non
         assert (await shown(bird, "BGP.large_community")).count("(64512, 1, ") == 5456
 
 
-async def test_wide_as_numbers_pass_a_bird_that_knows_none(bird: Bird) -> None:
+async def test_four_octet_as_numbers_pass_through_a_bird_without_support(bird: Bird) -> None:
     """RFC 6793: AS_TRANS and AS4_PATH."""
     marks = "bgp_path.prepend(65099);"
     start(bird, theirs("enable as4 off;", marks=marks, asn=65010))

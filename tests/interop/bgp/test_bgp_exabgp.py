@@ -165,7 +165,7 @@ async def exabgp(directory: Path, *, they_connect: bool) -> AsyncIterator[tuple[
 
 
 @pytest.mark.parametrize("they_connect", [True, False])
-async def test_routes_of_both_families_go_both_ways_and_away(
+async def test_routes_of_both_families_are_exchanged_and_withdrawn(
     tmp_path: Path, they_connect: bool
 ) -> None:
     async with exabgp(tmp_path, they_connect=they_connect) as (world, daemon):

@@ -140,7 +140,7 @@ async def frr(directory: Path, *, timers: Timers = QUICK, **changes: Any) -> Asy
             yield world
 
 
-async def test_routes_go_both_ways_are_repeated_and_go_away(tmp_path: Path) -> None:
+async def test_routes_are_exchanged_refreshed_and_withdrawn(tmp_path: Path) -> None:
     async with frr(tmp_path) as world:
         table, key = world.speaker.tables[Afi.IPV4], Net.parse("10.244.55.0/26").key
         await until(lambda: world.route("192.168.1.0/26"), "our route with FRR")
@@ -182,7 +182,7 @@ async def test_paths_have_identifiers_both_ways(tmp_path: Path) -> None:
         await until(lambda: world.route("192.168.1.0/26"), "our route with FRR")
 
 
-async def test_a_frozen_bgpd_is_given_up_when_its_hold_time_is_over(tmp_path: Path) -> None:
+async def test_a_frozen_bgpd_is_dropped_when_its_hold_time_expires(tmp_path: Path) -> None:
     async with frr(tmp_path, timers=replace(QUICK, hold_s=3)) as world:
         table, key = world.speaker.tables[Afi.IPV4], Net.parse("10.244.55.0/26").key
         await until(lambda: key in table.routes, "FRR's route with us")
@@ -196,7 +196,7 @@ async def test_a_frozen_bgpd_is_given_up_when_its_hold_time_is_over(tmp_path: Pa
         await until(lambda: key in table.routes, "all is back")
 
 
-async def test_bgpd_answers_garbage_and_comes_back(tmp_path: Path) -> None:
+async def test_bgpd_rejects_garbage_and_reconnects(tmp_path: Path) -> None:
     async with frr(tmp_path) as world:
         session = world.peer.session
         assert session is not None

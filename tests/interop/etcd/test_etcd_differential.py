@@ -241,7 +241,9 @@ class WatchPair:
             await side.close()
 
 
-async def test_random_operations_answer_as_a_real_etcd(both: Both, seed: int) -> None:
+async def test_random_operations_give_the_same_responses_as_real_etcd(
+    both: Both, seed: int
+) -> None:
     generator = Generator(random.Random(seed))
     watches = WatchPair(both, generator)
     await watches.open()

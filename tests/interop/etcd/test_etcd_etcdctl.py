@@ -174,7 +174,7 @@ async def _lines(process: asyncio.subprocess.Process, count: int) -> list[str]:
         return [(await process.stdout.readline()).decode().rstrip("\n") for _ in range(count)]
 
 
-async def test_watch_shows_history_and_news_and_survives_a_restart(tmp_path: Path) -> None:
+async def test_watch_shows_past_and_new_events_and_survives_a_restart(tmp_path: Path) -> None:
     async with process_etcd(tmp_path) as (process, endpoint):
         port = int(endpoint.rpartition(":")[2])
         await etcdctl(endpoint, "put a 1")

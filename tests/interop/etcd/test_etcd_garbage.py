@@ -193,13 +193,13 @@ async def _attack_often(make: Callable[[], bytes], rng: random.Random) -> None:
                 await asyncio.gather(*attacks)
 
 
-async def test_random_bytes_end_their_own_connection(rng: random.Random) -> None:
+async def test_random_bytes_close_only_their_connection(rng: random.Random) -> None:
     await _attack_often(lambda: random_bytes(rng), rng)
 
 
-async def test_damaged_sessions_end_their_own_connection(rng: random.Random) -> None:
+async def test_damaged_sessions_close_only_their_connection(rng: random.Random) -> None:
     await _attack_often(lambda: mutated(rng, valid_session(rng)), rng)
 
 
-async def test_whole_sessions_that_end_anyhow_leave_nothing(rng: random.Random) -> None:
+async def test_valid_sessions_leave_nothing_however_they_close(rng: random.Random) -> None:
     await _attack_often(lambda: valid_session(rng), rng)

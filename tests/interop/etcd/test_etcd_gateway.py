@@ -65,7 +65,7 @@ async def _answers(endpoint: str) -> list[tuple[str, int, str, dict[str, str]]]:
 
 
 @needs_distro
-async def test_every_answer_is_the_real_etcds(tmp_path: Path) -> None:
+async def test_every_response_matches_real_etcd(tmp_path: Path) -> None:
     async with real_etcd(tmp_path, binary=distro_binary("etcd")) as endpoint:
         expected = await _answers(endpoint)
     async with memory_etcd() as server:

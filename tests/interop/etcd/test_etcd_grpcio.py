@@ -211,7 +211,7 @@ async def test_http2_requests_that_are_not_grpc_get_status_415(path: str) -> Non
 
 
 @pytest.mark.skipif(H2LOAD is None, reason="h2load is not installed (nghttp2-client)")
-async def test_h2load_gets_an_answer_to_every_request(tmp_path: Path) -> None:
+async def test_h2load_gets_a_response_to_every_request(tmp_path: Path) -> None:
     assert H2LOAD is not None
     body = tmp_path / "range"
     body.write_bytes(b"\0\0\0\0\3\x0a\x01a")

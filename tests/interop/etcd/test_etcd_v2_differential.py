@@ -124,7 +124,7 @@ class Generator:
         return Request(method, f"{path}?{text}")
 
 
-async def test_random_requests_answer_as_a_real_etcd(tmp_path: Path) -> None:
+async def test_random_requests_give_the_same_responses_as_real_etcd(tmp_path: Path) -> None:
     seed = int(os.environ.get("PODWIRE_SEED") or random.randrange(2**32))
     print(f"replay with PODWIRE_SEED={seed}")
     generator = Generator(random.Random(seed))
@@ -193,7 +193,7 @@ ODD_REQUESTS = (
 )
 
 
-async def test_odd_requests_answer_as_a_real_etcd(tmp_path: Path) -> None:
+async def test_unusual_requests_give_the_same_responses_as_real_etcd(tmp_path: Path) -> None:
     async with (
         real_etcd(tmp_path, "--enable-v2") as theirs,
         memory_etcd(enable_v2=True) as server,

@@ -191,7 +191,7 @@ ip route
 """
 
 
-def test_routes_with_several_ways_are_those_of_linux(version: int) -> None:
+def test_multipath_routes_match_linux(version: int) -> None:
     ours, real = both_outputs("", [MULTIPATH], version)
     assert ours == real
 

@@ -426,7 +426,7 @@ def test_what_the_real_one_saves_is_a_fixpoint_of_ours(version: int) -> None:
     assert undated(run_iptables_save(ours, ["-c"]).stdout) == undated(saved)
 
 
-def test_single_commands_answer_alike_errors_included(version: int) -> None:
+def test_single_commands_give_the_same_output_and_errors(version: int) -> None:
     commands = [*(translate(line, version) for line in COMMANDS), *COMMANDS_OF_ONE_VERSION]
     if version == 6:
         # ip6tables 1.8.9 has a bug that loses the counters of -c.

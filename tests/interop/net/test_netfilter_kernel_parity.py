@@ -458,6 +458,6 @@ def storm(router: Router, rng: random.Random, count: int) -> Iterable[tuple[str,
 
 
 @pytest.mark.parametrize("seed", [4, 7])
-def test_a_storm_of_random_segments_leaves_both_in_the_same_state(seed: int, version: int) -> None:
+def test_random_segments_leave_both_in_the_same_state(seed: int, version: int) -> None:
     router = Router(version)
     compare_with_linux(router, storm(router, random.Random(seed), 400))

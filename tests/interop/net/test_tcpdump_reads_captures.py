@@ -52,7 +52,7 @@ class Recorder:
 
 
 @pytest.mark.parametrize("version", [4, 6])
-def test_a_pods_day_in_the_words_of_tcpdump(version: int) -> None:
+def test_a_capture_of_pod_traffic_is_described_as_by_tcpdump(version: int) -> None:
     net, anywhere = Segment(version=version), V6 if version == 6 else 0
     a, b = net.pod(0, 2), net.pod(1, 2)
     record = Recorder(net, 0, a, "eth0")
@@ -213,7 +213,7 @@ def test_the_nic_shows_vxlan(version: int, outer: int) -> None:
     assert text.splitlines() == tcpdump(bytes(record.data), "-evvT", "vxlan")
 
 
-def test_ip_in_ip_is_what_tcpdump_takes_it_for() -> None:
+def test_tcpdump_decodes_ip_in_ip() -> None:
     net = CalicoSegment()
     a, b = net.pod(0, 2), net.pod(1, 3)
     wire, tunnel = Recorder(net, 0, "root", "eth0"), Recorder(net, 0, "root", "tunl0")

@@ -87,7 +87,7 @@ async def test_etcdctl_shows_the_keys_calico_shows(tmp_path: Path) -> None:
 
 
 @pytest.mark.skipif(real_etcd_binary() is None, reason=NO_REAL_ETCD)
-async def test_hosts_race_on_a_real_etcd_without_a_double(tmp_path: Path) -> None:
+async def test_racing_hosts_on_a_real_etcd_get_no_duplicate_address(tmp_path: Path) -> None:
     async with real_etcd(tmp_path) as endpoint:
         clock, rng = real_clock(), random.Random(1)
         clients = [EtcdClient([endpoint], rng=rng) for _ in range(12)]

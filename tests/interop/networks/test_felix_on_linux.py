@@ -159,7 +159,7 @@ def comparable(text: str) -> str:
 
 
 @pytest.mark.parametrize("version", [4, 6])
-def test_a_real_kernel_takes_prints_and_obeys_felixs_rules_as_ours_does(version: int) -> None:
+def test_a_real_kernel_accepts_prints_and_enforces_felix_rules_as_ours_does(version: int) -> None:
     ours = World(version)
     text = in_family(json.dumps(POLICIES), version)
     if version == 6:

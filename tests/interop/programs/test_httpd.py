@@ -245,7 +245,7 @@ def debian_modules() -> str:
     return modules(str(folder), LOADED, BUILT_IN)
 
 
-def test_both_answer_alike(tmp_path: Path) -> None:
+def test_both_give_the_same_responses(tmp_path: Path) -> None:
     for name, data in FILES.items():
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_bytes(data)

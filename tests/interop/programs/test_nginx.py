@@ -50,7 +50,7 @@ REQUESTS = (
 pytestmark = pytest.mark.skipif(not NGINX, reason=NO_NGINX)
 
 
-def test_both_answer_alike() -> None:
+def test_both_give_the_same_responses() -> None:
     told = subprocess.run([NGINX, "-v"], capture_output=True, text=True, check=True).stderr
     version = re.search(r"nginx/([\d.]+)", told)
     assert version is not None, told

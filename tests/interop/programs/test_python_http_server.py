@@ -97,7 +97,7 @@ def ask_real(port: int, request: str) -> bytes:
         return answer
 
 
-def test_answers_and_log_lines_are_those_of_the_real_server(tmp_path: Path) -> None:
+def test_responses_and_log_lines_match_the_real_server(tmp_path: Path) -> None:
     for name, data in FILES.items():
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_bytes(data)

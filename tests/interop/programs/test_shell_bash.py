@@ -72,7 +72,7 @@ def test_printf_writes_what_bash_writes(words: str) -> None:
     assert asyncio.run(run(f"printf {words}")) == (0, real.stdout.decode(), "")
 
 
-def test_printf_names_what_is_no_number() -> None:
+def test_printf_reports_invalid_numbers() -> None:
     assert asyncio.run(run("printf '%d.\\n' 1x")) == (1, "0.\n", "printf: 1x: invalid number\n")
 
 

@@ -55,7 +55,7 @@ def test_merge_patch_of_rfc_7396(target: Any, patch: Any) -> None:
 
 
 @given(st.binary())
-def test_garbage_is_no_protobuf(data: bytes) -> None:
+def test_garbage_is_rejected_as_protobuf(data: bytes) -> None:
     for body in (data, b"k8s\0" + data):
         with contextlib.suppress(WireError):
             protobuf_decoder().decode(body, "core.v1.Pod")

@@ -114,7 +114,7 @@ def allows(obj: Obj, asked: Attributes) -> bool:
 
 
 @given(st.lists(roles, max_size=6), st.lists(bindings, max_size=8), users, requests)
-def test_the_index_decides_as_a_look_at_every_binding(
+def test_the_index_agrees_with_a_scan_of_every_binding(
     made: list[Obj], bound: list[Obj], user: UserInfo, asked: Attributes
 ) -> None:
     policy = Policy()
@@ -154,7 +154,7 @@ def test_what_is_deleted_allows_nothing(
 
 
 @given(st.lists(rules, max_size=4), st.lists(rules, max_size=3), requests)
-def test_who_lacks_nothing_may_do_all_that_is_granted(
+def test_held_and_missing_rules_together_cover_the_wanted_rules(
     held: list[Rule], wanted: list[Rule], asked: Attributes
 ) -> None:
     lacking = missing(held, wanted)
@@ -165,6 +165,6 @@ def test_who_lacks_nothing_may_do_all_that_is_granted(
 
 
 @given(rules)
-def test_a_rule_is_the_sum_of_its_parts(rule: Rule) -> None:
+def test_a_rule_is_covered_by_its_parts(rule: Rule) -> None:
     assert missing([rule], rule.parts()) == []
     assert Rule.of(rule.to_object()) == rule

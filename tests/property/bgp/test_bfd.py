@@ -155,7 +155,7 @@ def test_a_neighbour_that_is_switched_off_does_not_time_out() -> None:
     assert session.diagnostic is Diagnostic.NOTHING
 
 
-def test_a_passive_side_waits_to_be_spoken_to() -> None:
+def test_a_passive_side_waits_for_the_first_packet() -> None:
     quiet = BfdOptions(min_tx_s=0.1, min_rx_s=0.1, passive=True)
     pair = Pair.of(quiet, quiet)
     pair.run(5)
@@ -165,7 +165,7 @@ def test_a_passive_side_waits_to_be_spoken_to() -> None:
     assert pair.up
 
 
-def test_a_neighbour_that_leaves_politely_has_not_failed() -> None:
+def test_a_neighbour_that_shuts_down_cleanly_has_not_failed() -> None:
     pair = Pair.of()
     pair.run(5)
     bye = BfdPacket(BfdState.ADMIN_DOWN, 2, 1, 3, 100_000, 100_000)

@@ -228,7 +228,7 @@ def test_garbage_before_the_session_is_up(data: list[bytes], with_open: bool) ->
 
 @settings(max_examples=examples(60))
 @given(st.lists(octets, max_size=4), st.integers(1, 7))
-def test_how_the_stream_is_cut_changes_nothing(data: list[bytes], size: int) -> None:
+def test_stream_segmentation_changes_nothing(data: list[bytes], size: int) -> None:
     stream = b"".join(data)
     whole, parts = fuzzed(True, False), fuzzed(True, False)
     whole.send_bytes(stream)

@@ -39,7 +39,7 @@ def test_what_is_written_is_read_again_in_order(buckets: dict[bytes, dict[bytes,
 
 @given(_contents, st.lists(st.tuples(st.integers(0, 1 << 20), st.integers(0, 255)), max_size=8))
 @example({b"k": b"v"}, [(3 * 4096 + 10, 0xFF), (3 * 4096 + 11, 0xFF)])
-def test_damage_is_read_as_something_else_or_named_never_more(
+def test_a_damaged_file_raises_only_corruption_errors(
     pairs: dict[bytes, bytes], flips: list[tuple[int, int]]
 ) -> None:
     data = bytearray(_file({b"key": pairs}))

@@ -147,7 +147,7 @@ _txns = st.builds(
 
 
 @given(_txns, st.booleans())
-def test_a_message_goes_out_and_in_again(message: pb.TxnRequest, camel: bool) -> None:
+def test_a_message_round_trips(message: pb.TxnRequest, camel: bool) -> None:
     if camel:
         text = json_format.MessageToJson(message)
     else:

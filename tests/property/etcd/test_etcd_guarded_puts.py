@@ -66,7 +66,7 @@ OTHERS = st.builds(
         max_size=12,
     )
 )
-def test_the_short_way_of_a_transaction_is_the_long_one(requests: list[pb.TxnRequest]) -> None:
+def test_the_transaction_fast_path_matches_the_general_path(requests: list[pb.TxnRequest]) -> None:
     short, long = (Engine(11, 1 << 63, max_request_bytes=400, max_txn_ops=2) for _ in range(2))
     for engine in (short, long):
         engine.lease_grant(7, 60, now=0.0)

@@ -85,7 +85,7 @@ def _deliver(
     st.lists(st.integers(0, 10**6), max_size=6),
     st.integers(0, 70_000),
 )
-def test_whatever_a_client_sends_arrives_in_any_pieces_and_windows(
+def test_whatever_a_client_sends_arrives_with_any_chunking_and_windows(
     bodies: list[bytes], cuts: list[int], window: int
 ) -> None:
     client, server = h2.Http2Connection(client=True), h2.Http2Connection(client=False)
@@ -164,7 +164,7 @@ def test_any_first_bytes_are_a_preface_or_a_failure(data: bytes) -> None:
 
 @settings(deadline=None)
 @given(st.lists(st.binary(max_size=300), max_size=8), st.integers(1, 50))
-def test_messages_are_cut_out_of_any_pieces(messages: list[bytes], piece: int) -> None:
+def test_messages_are_reassembled_from_any_chunks(messages: list[bytes], piece: int) -> None:
     reader = grpc.MessageReader(1000)
     data = b"".join(grpc.frame(message) for message in messages)
     got = []

@@ -181,7 +181,7 @@ def test_sorted_keys_are_a_sorted_set(
         max_size=20,
     )
 )
-def test_the_short_way_of_a_put_is_the_long_one(
+def test_the_put_fast_path_matches_the_general_path(
     puts: list[tuple[bytes, bytes, int, tuple[str, ...]]],
 ) -> None:
     short, long = (Engine(11, 1 << 63, max_request_bytes=250) for _ in range(2))
@@ -284,7 +284,7 @@ def test_every_watcher_sees_every_event_once_in_order(
 
 @settings(deadline=None)
 @given(st.lists(st.binary(max_size=50), max_size=6), st.binary(max_size=80), st.integers(0, 400))
-def test_a_log_with_any_end_gives_its_intact_beginning(
+def test_a_log_with_a_damaged_tail_yields_its_intact_prefix(
     payloads: list[bytes], tail: bytes, cut: int
 ) -> None:
     writer = wal.FrameWriter(3)
@@ -299,7 +299,7 @@ def test_a_log_with_any_end_gives_its_intact_beginning(
 
 @settings(deadline=None)
 @given(st.lists(st.binary(min_size=1, max_size=50), min_size=3, max_size=6), st.data())
-def test_a_flipped_bit_before_the_last_frame_is_named(
+def test_a_flipped_bit_before_the_last_frame_is_reported(
     payloads: list[bytes], data: st.DataObject
 ) -> None:
     writer = wal.FrameWriter(0)

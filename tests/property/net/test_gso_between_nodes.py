@@ -129,7 +129,7 @@ def test_captures_keep_the_mtu_and_the_checksums(way: str, node: int, device: st
 
 
 @pytest.mark.parametrize("way", WAYS)
-def test_nothing_is_whole_while_a_fault_corrupts_packets(way: str) -> None:
+def test_gso_is_not_used_while_a_fault_corrupts_packets(way: str) -> None:
     world = World(way, whole=True)
     net = world.net
     fault = Impairment(corrupt=10)

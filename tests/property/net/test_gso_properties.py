@@ -38,7 +38,7 @@ def super_segments(draw) -> tuple[bytes, int]:
 
 
 @given(super_segments(), st.binary(max_size=22))
-def test_pieces_are_valid_and_add_up(given_: tuple[bytes, int], prefix: bytes) -> None:
+def test_segments_are_valid_and_add_up(given_: tuple[bytes, int], prefix: bytes) -> None:
     data, size = given_
     whole, segment = parse(data)
     pieces = gso.segments(data, size, prefix)
@@ -62,7 +62,7 @@ def test_pieces_are_valid_and_add_up(given_: tuple[bytes, int], prefix: bytes) -
 
 
 @given(super_segments())
-def test_joining_undoes_cutting(given_: tuple[bytes, int]) -> None:
+def test_coalescing_undoes_segmentation(given_: tuple[bytes, int]) -> None:
     data, size = given_
     pieces = gso.segments(data, size)
     at = ip.header_length(data)

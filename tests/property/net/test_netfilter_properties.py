@@ -124,7 +124,7 @@ def forward(netfilter: Netfilter, data: bytes) -> Packet:
 
 
 @given(packets())
-def test_there_and_back_a_client_sees_only_who_it_spoke_to(data: bytes) -> None:
+def test_a_client_sees_replies_only_from_the_address_it_contacted(data: bytes) -> None:
     netfilter = fresh(RULES)
     out = forward(netfilter, data)
     assert sums_hold(out.data)

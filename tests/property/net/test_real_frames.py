@@ -60,7 +60,7 @@ def test_a_checksum_is_completed(packet: bytes) -> None:
 
 
 @given(segments(min_size=1), st.integers(1, 1500))
-def test_super_segments_stay_whole_until_they_are_cut(packet: bytes, size: int) -> None:
+def test_gso_packets_stay_intact_until_they_are_segmented(packet: bytes, size: int) -> None:
     header = HEADER.pack(NEEDS_CSUM, GSO_TCPV4, 0, size, 34, 16)
     [sent] = read_frame(header + ETHERNET + without_checksum(packet, 16))
     pieces = gso.segments(sent.data, sent.gso_size) if sent.gso_size else [sent.data]
@@ -70,7 +70,7 @@ def test_super_segments_stay_whole_until_they_are_cut(packet: bytes, size: int) 
 
 
 @given(st.binary(min_size=1, max_size=3000), st.integers(1, 1400), u16)
-def test_datagrams_sent_as_one_are_cut(data: bytes, size: int, ident: int) -> None:
+def test_datagrams_sent_as_one_are_segmented(data: bytes, size: int, ident: int) -> None:
     packet = ipv4.build(A, B, 17, udp.Udp(5, 6, data).emit(A, B), ident=ident)
     header = HEADER.pack(NEEDS_CSUM, GSO_UDP_L4, 0, size, 34, 6)
     pieces = [sent.data for sent in read_frame(header + ETHERNET + packet)]
@@ -81,7 +81,7 @@ def test_datagrams_sent_as_one_are_cut(data: bytes, size: int, ident: int) -> No
 
 
 @given(segments(min_size=1), st.integers(0, 1500))
-def test_what_is_written_is_what_was_meant(packet: bytes, size: int) -> None:
+def test_written_frames_have_the_correct_offload_header(packet: bytes, size: int) -> None:
     """A real kernel reads frames as this side does: the same header, the same work left over."""
     frame = b"".join(write_frame(packet, size, ETHERNET))
     [sent] = read_frame(frame)

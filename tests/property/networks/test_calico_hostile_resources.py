@@ -252,7 +252,7 @@ def test_admission_validates_any_field_value_without_crashing(
     admit(odd, None, others)
 
 
-def test_a_side_that_is_none_and_ports_without_a_protocol_are_both_named() -> None:
+def test_an_invalid_source_and_ports_without_a_protocol_are_both_reported() -> None:
     rule = {"action": "Allow", "source": [[]], "destination": {"ports": [1]}}
     odd = new_resource("GlobalNetworkPolicy", "odd", {"selector": "all()", "ingress": [rule]})
     names = [each.name for each in admit(odd, None, []).broken]

@@ -61,14 +61,14 @@ OUTERS = st.builds(
 
 
 @given(OUTERS, OUTERS)
-def test_values_come_back(first: Outer, second: Outer) -> None:
+def test_values_round_trip(first: Outer, second: Outer) -> None:
     decoder = Decoder(encode((OUTER, first), (OUTER, second)))
     assert [decoder.read(OUTER), decoder.read(OUTER)] == [first, second]
     assert decoder.at_end
 
 
 @given(OUTERS, st.integers(0, 2**32))
-def test_damaged_streams_raise_the_one_error(value: Outer, seed: int) -> None:
+def test_damaged_streams_raise_only_gob_errors(value: Outer, seed: int) -> None:
     rng = random.Random(seed)
     data = bytearray(encode((OUTER, value)))
     for _ in range(rng.randint(1, 4)):
@@ -80,6 +80,6 @@ def test_damaged_streams_raise_the_one_error(value: Outer, seed: int) -> None:
 
 
 @given(st.binary(max_size=300))
-def test_any_octets_raise_the_one_error(data: bytes) -> None:
+def test_any_bytes_raise_only_gob_errors(data: bytes) -> None:
     with contextlib.suppress(GobError):
         Decoder(data).read(OUTER)

@@ -66,12 +66,12 @@ LABELS = st.binary(max_size=20)
 
 
 @given(IN_PACKETS)
-def test_every_message_comes_back(message: Ping) -> None:
+def test_every_message_round_trips(message: Ping) -> None:
     assert parse_message(emit_message(message)) == message
 
 
 @given(st.lists(IN_PACKETS, min_size=1, max_size=8), st.booleans(), st.booleans(), KEYS, LABELS)
-def test_every_packet_comes_back(
+def test_every_packet_round_trips(
     messages: list[Ping], crc: bool, compressed: bool, keys: KeyRing | None, label: bytes
 ) -> None:
     emitted = [emit_message(message) for message in messages]
@@ -80,7 +80,7 @@ def test_every_packet_comes_back(
 
 
 @given(IN_STREAMS, st.booleans(), KEYS, LABELS, st.integers(1, 100))
-def test_every_stream_comes_back_in_pieces_of_any_size(
+def test_every_stream_round_trips_in_chunks_of_any_size(
     message: PushPull, compressed: bool, keys: KeyRing | None, label: bytes, size: int
 ) -> None:
     data = emit_stream(message, compressed=compressed, keys=keys, label=label)
@@ -91,7 +91,7 @@ def test_every_stream_comes_back_in_pieces_of_any_size(
 
 
 @given(st.binary(max_size=3000))
-def test_compressed_data_comes_back(data: bytes) -> None:
+def test_compressed_data_round_trips(data: bytes) -> None:
     assert lzw.decompress(lzw.compress(data), len(data)) == data
 
 
@@ -100,7 +100,7 @@ def test_compressed_data_comes_back(data: bytes) -> None:
         st.binary(), st.tuples(st.integers(0, 13), st.binary()).map(lambda t: bytes([t[0]]) + t[1])
     )
 )
-def test_any_octets_parse_or_raise_the_one_error(data: bytes) -> None:
+def test_any_bytes_parse_or_raise_a_message_error(data: bytes) -> None:
     with contextlib.suppress(GossipMessageError):
         parse_packet(data)
     with contextlib.suppress(GossipMessageError):
@@ -108,7 +108,7 @@ def test_any_octets_parse_or_raise_the_one_error(data: bytes) -> None:
 
 
 @given(st.lists(IN_PACKETS, min_size=1, max_size=3), st.data())
-def test_a_damaged_packet_parses_or_raises_the_one_error(
+def test_a_damaged_packet_parses_or_raises_a_message_error(
     messages: list[Ping], data: st.DataObject
 ) -> None:
     emitted = [emit_message(message) for message in messages]

@@ -54,7 +54,7 @@ def consistent(records: list[Peer]) -> list[Peer]:
 
 
 @given(st.lists(RECORDS, max_size=8), st.randoms(use_true_random=False), st.data())
-def test_any_order_any_loss_the_same_end(
+def test_topologies_converge_under_any_order_and_loss(
     records: list[Peer], rng: random.Random, data: st.DataObject
 ) -> None:
     records = consistent(records)
@@ -73,7 +73,7 @@ def test_any_order_any_loss_the_same_end(
 
 
 @given(st.lists(RECORDS, max_size=6))
-def test_what_is_known_is_no_news(records: list[Peer]) -> None:
+def test_known_records_are_not_reported_as_new(records: list[Peer]) -> None:
     watcher = topology(0)
     payload = payload_of(*consistent(records))
     first = watcher.merge(payload)
@@ -97,7 +97,7 @@ def test_garbage_changes_nothing(junk: bytes, records: list[Peer], data: st.Data
 
 
 @given(st.binary(max_size=200), st.integers(0, 7))
-def test_other_parsers_raise_the_one_error(junk: bytes, tag: int) -> None:
+def test_other_parsers_raise_only_mesh_errors(junk: bytes, tag: int) -> None:
     wire = Wire(b"", is_outbound=False, password=None, private_key=b"")
     secret = Wire(b"", is_outbound=False, password=b"secret", private_key=bytes(32))
     frames = list(parse_frames(junk))
@@ -114,7 +114,7 @@ def test_other_parsers_raise_the_one_error(junk: bytes, tag: int) -> None:
 
 
 @given(st.text(max_size=30), U64, st.binary(max_size=100), st.none() | st.integers(0, 2**48 - 1))
-def test_gossip_comes_back_as_it_was(
+def test_gossip_round_trips(
     channel: str, sender: int, payload: bytes, destination: int | None
 ) -> None:
     message = Gossip(channel, sender >> 16, payload, destination)
@@ -123,7 +123,7 @@ def test_gossip_comes_back_as_it_was(
 
 
 @given(st.sets(st.tuples(NAMES, NAMES).filter(lambda pair: pair[0] < pair[1])))
-def test_a_broadcast_comes_exactly_once_and_unicasts_arrive(pairs: set[tuple[int, int]]) -> None:
+def test_a_broadcast_arrives_exactly_once_and_unicasts_arrive(pairs: set[tuple[int, int]]) -> None:
     neighbours: dict[int, set[int]] = {name: set() for name in range(1, 9)}
     for one, other in pairs:
         neighbours[one].add(other)
@@ -158,7 +158,9 @@ def test_a_broadcast_comes_exactly_once_and_unicasts_arrive(pairs: set[tuple[int
 
 
 @given(st.lists(LINKS, max_size=6).map(tuple))
-def test_usual_connections_are_read_as_others_are(links: tuple[PeerConnection, ...]) -> None:
+def test_the_fast_path_reads_connections_like_the_general_one(
+    links: tuple[PeerConnection, ...],
+) -> None:
     record = emit_record(Peer(1, connections=links))
     assert records._links_of(record.links, DEFINITIONS) == links
     usual = records._usual_links(record.links)
@@ -168,6 +170,8 @@ def test_usual_connections_are_read_as_others_are(links: tuple[PeerConnection, .
 
 
 @given(st.lists(LINKS, max_size=6).map(tuple))
-def test_usual_connections_are_written_as_others_are(links: tuple[PeerConnection, ...]) -> None:
+def test_the_fast_path_writes_connections_like_the_general_one(
+    links: tuple[PeerConnection, ...],
+) -> None:
     rows = tuple(records._Link(link.peer.to_bytes(6, "big"), *link[1:]) for link in links)
     assert records._emit_links(links) == records._values_only((records._LINKS, rows))

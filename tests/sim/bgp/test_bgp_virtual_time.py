@@ -95,7 +95,7 @@ def test_a_power_cut_is_noticed_by_the_hold_timer() -> None:
 
 
 @pytest.mark.slow
-def test_a_peer_that_is_not_heard_is_gone_after_the_hold_time() -> None:
+def test_a_silent_peer_is_dropped_after_the_hold_time() -> None:
     async def main(world: World) -> None:
         nodes = [Node(world, number, bgp, 3) for number in (1, 2, 3)]
         await world.until(lambda: all(n.nets == BLOCKS for n in nodes), within_s=10)

@@ -32,7 +32,7 @@ def values() -> dict[str, Values]:
 
 
 @pytest.mark.slow
-def test_all_networks_bring_packets_to_new_pods(values: dict[str, Values]) -> None:
+def test_all_networks_deliver_packets_to_new_pods(values: dict[str, Values]) -> None:
     for name, found in values.items():
         assert max(found["join"]) < 5, name
         assert max(found["block"]) < 2, name
@@ -52,7 +52,7 @@ def test_gossip_notices_a_dead_node_before_weave_and_weave_before_bgp(
 
 
 @pytest.mark.slow
-def test_only_some_networks_have_a_way_round_a_broken_link(values: dict[str, Values]) -> None:
+def test_only_some_networks_route_around_a_broken_link(values: dict[str, Values]) -> None:
     detour = {name: found["link"][0] for name, found in values.items()}
     assert detour["gossip"] < 5 < detour["weave"] < 65
     assert detour["calico"] == detour["reflectors"] == detour["flannel"] == math.inf
@@ -76,7 +76,7 @@ def test_a_change_costs_traffic_too(values: dict[str, Values]) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", ["gossip", "calico"])
-def test_without_kernels_between_nodes_the_figures_are_the_same(
+def test_without_kernels_between_nodes_the_results_are_the_same(
     name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     pace = Pace(change_s=20, death_s=12, break_s=0, idle_s=80, look_s=0.05, settle_s=5, watch_s=0)
@@ -100,5 +100,5 @@ def test_quick_detection_costs_traffic(values: dict[str, Values]) -> None:
 
 
 @pytest.mark.slow
-def test_a_seed_gives_the_same_figures_again(values: dict[str, Values]) -> None:
+def test_a_seed_reproduces_the_results(values: dict[str, Values]) -> None:
     assert play("gossip") == values["gossip"]

@@ -205,7 +205,7 @@ class Storm:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4, 4 + examples(4)))
-def test_controllers_keep_their_promises_in_a_storm(seed: int, tmp_path: Path) -> None:
+def test_controllers_keep_their_invariants_under_random_faults(seed: int, tmp_path: Path) -> None:
     async def story(world: World) -> None:
         spec = load_spec("{dns: false, kubeProxy: {mode: nftables}}")
         cluster = await VirtualCluster.start(world, spec, tmp_path)

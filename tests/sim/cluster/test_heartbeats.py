@@ -65,7 +65,7 @@ async def spec_of(admin: RestClient, name: str) -> dict[str, Any]:
         [],
     ],
 )
-def test_only_a_new_time_needs_no_check(patch: Any) -> None:
+def test_only_a_change_of_the_renew_time_skips_validation(patch: Any) -> None:
     lease = {"metadata": {}, "spec": SPEC}
     assert renewed(lease, patch) is None
     assert renewed(lease, {"spec": SPEC | {"renewTime": NOW}})["spec"]["renewTime"] == NOW
@@ -98,7 +98,7 @@ def test_an_idle_node_makes_no_request_and_its_lease_stays_fresh(
 
 
 @pytest.mark.slow
-def test_other_changes_are_checked_and_policies_are_asked(tmp_path: Path) -> None:
+def test_other_changes_are_validated_and_go_through_policies(tmp_path: Path) -> None:
     group = "admissionregistration.k8s.io"
     rule = {"apiGroups": ["*"], "apiVersions": ["*"], "operations": ["*"], "resources": ["leases"]}
     specs = {

@@ -65,7 +65,7 @@ def _nodes_answer(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(startup.Start, "_control", lambda _, role: Node(role))
 
 
-def test_it_lasts_as_long_as_roles_come(tmp_path: Path) -> None:
+def test_startup_continues_while_components_keep_becoming_ready(tmp_path: Path) -> None:
     steps: list[startup.Step] = []
     took_s = start(tmp_path, (*SERVERS, "node-1", "node-0", "node-2"), steps)
     assert took_s == pytest.approx(500)
@@ -73,7 +73,7 @@ def test_it_lasts_as_long_as_roles_come(tmp_path: Path) -> None:
     assert (1, 3, "node-0 (flanneld, kubelet) and 1 more") in steps
 
 
-def test_a_role_that_comes_again_and_again_does_not_prolong_it(tmp_path: Path) -> None:
+def test_a_component_that_keeps_restarting_does_not_prolong_startup(tmp_path: Path) -> None:
     steps: list[startup.Step] = []
     with pytest.raises(PodwireError, match=r"^not ready within 120 s: node-1, node-2$"):
         start(tmp_path, (*SERVERS, "node-0", "node-0", "node-1", "node-2"), steps)

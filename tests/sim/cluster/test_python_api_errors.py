@@ -42,7 +42,7 @@ async def test_operations_on_a_failed_machine_name_the_fault(podwire_cluster: Cl
 
 
 @pytest.mark.podwire(time="virtual", nodes=1, dns=False)
-async def test_scheduled_faults_of_one_machine_take_turns(podwire_cluster: Cluster) -> None:
+async def test_scheduled_faults_of_one_machine_run_in_sequence(podwire_cluster: Cluster) -> None:
     c = podwire_cluster
     hang = {"at": "100ms", "for": "200ms", "hang": "node-0"}
     async with c.schedule([{"at": "300ms", "crash": "node-0"}, hang]):

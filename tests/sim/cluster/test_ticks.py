@@ -8,7 +8,7 @@ from podwire.emulator.base.ticks import next_tick, until_tick
 from podwire.emulator.net.sim.world import World, simulate
 
 
-def test_periods_that_began_at_different_times_end_together() -> None:
+def test_periods_that_began_at_different_times_tick_together() -> None:
     async def story(world: World) -> dict[int, list[float]]:
         woken: dict[int, list[float]] = {5: [], 10: []}
 
@@ -25,5 +25,5 @@ def test_periods_that_began_at_different_times_end_together() -> None:
     assert simulate(story) == {5: [5, 10, 15, 20], 10: [10, 20]}
 
 
-def test_a_timer_that_fires_early_does_not_work_twice() -> None:
+def test_a_timer_that_fires_early_does_not_tick_twice() -> None:
     assert next_tick(9.9999, 10) == 20

@@ -62,7 +62,7 @@ async def test_the_pods_of_a_dead_node_run_elsewhere(
 
 
 @pytest.mark.slow
-async def test_a_cluster_can_be_impatient(tmp_path: Path) -> None:
+async def test_short_timings_speed_up_eviction(tmp_path: Path) -> None:
     file = tmp_path / "cluster.yaml"
     file.write_text("timings: {notReadyAfter: 2s, evictAfter: 1s}")
 
@@ -118,7 +118,7 @@ async def test_programs_names_and_faults_are_those_of_real_time(podwire_cluster:
 
 @pytest.mark.slow
 @pytest.mark.podwire(time="virtual", nodes=2, dns=False)
-async def test_faults_come_and_go_by_a_timetable(podwire_cluster: Cluster) -> None:
+async def test_faults_follow_a_schedule(podwire_cluster: Cluster) -> None:
     cluster, loop = podwire_cluster, asyncio.get_running_loop()
     timetable = """
     - {at: 10s, for: 20s, cut: [node-0, node-1]}
@@ -144,7 +144,7 @@ async def test_faults_come_and_go_by_a_timetable(podwire_cluster: Cluster) -> No
 
 @pytest.mark.slow
 @pytest.mark.podwire(time="virtual", nodes=1, dns=False)
-async def test_settings_of_nodes_are_put_back(podwire_cluster: Cluster) -> None:
+async def test_node_settings_are_restored(podwire_cluster: Cluster) -> None:
     limit = "net.netfilter.nf_conntrack_max"
 
     async def settings() -> tuple[str, str]:
@@ -204,7 +204,7 @@ def whole_node(name: str, memory: str, **spec: object) -> dict[str, object]:
 
 @pytest.mark.slow
 @pytest.mark.podwire(time="virtual", seed=7, nodes=1, dns=False)
-async def test_an_urgent_pod_gets_the_place_of_a_patient_one(podwire_cluster: Cluster) -> None:
+async def test_a_high_priority_pod_preempts_a_low_priority_one(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
     memory = (await cluster.get("node/node-0"))["status"]["allocatable"]["memory"]
     await cluster.apply(

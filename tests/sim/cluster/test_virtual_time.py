@@ -257,7 +257,7 @@ class Collector(asyncio.DatagramProtocol):
 
 
 @pytest.mark.slow
-def test_datagrams_are_lost_doubled_and_reordered_as_asked() -> None:
+def test_datagrams_are_lost_duplicated_and_reordered_as_configured() -> None:
     async def main(world: World) -> list[bytes]:
         a, b = two_hosts(world)
         quality = LinkQuality(latency_s=0.01, jitter_s=0.05, loss=0.2, duplicate=0.2, reorder=0.1)

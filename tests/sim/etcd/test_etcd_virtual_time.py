@@ -38,7 +38,7 @@ def test_a_lease_is_renewed_while_a_write_waits_for_the_disk() -> None:
 
 
 @pytest.mark.slow
-def test_a_lease_lives_a_day_while_it_is_kept_and_not_a_day_longer() -> None:
+def test_a_lease_lives_as_long_as_it_is_renewed_and_no_longer() -> None:
     async def main(world: World) -> None:
         world.host("etcd", "10.0.0.1").spawn(serve_etcd(), name="etcd")
 
@@ -126,7 +126,7 @@ def test_a_token_unused_for_an_hour_is_replaced_when_it_is_needed() -> None:
 
 
 @pytest.mark.slow
-def test_fifty_leases_end_when_their_keepers_stop_over_two_days() -> None:
+def test_fifty_leases_expire_as_their_renewals_stop_over_two_days() -> None:
     """Each key goes within a second of its lease's end, and never before it."""
 
     async def main(world: World) -> None:

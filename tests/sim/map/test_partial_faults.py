@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 @pytest.mark.podwire(time="virtual", network="calico", nodes=2)
-async def test_a_nic_takes_the_default_route_with_it(podwire_cluster: Cluster) -> None:
+async def test_a_nic_that_goes_down_removes_the_default_route(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
     await set_scene(cluster)
     await sh(cluster, "node-0", "ip link set eth0 down")

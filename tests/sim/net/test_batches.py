@@ -118,7 +118,7 @@ async def slow_server(path: str, data: bytes | None) -> RawResponse:
     return RawResponse(200, {}, msgpack.packb([(200, {}, STORED)] * len(msgpack.unpackb(data))))
 
 
-def test_ten_times_the_pods_wait_for_few_requests_and_heartbeats_for_none() -> None:
+def test_many_pod_writes_share_few_requests_and_heartbeats_do_not_wait() -> None:
     async def story(world: World) -> None:
         client = Recording(server=slow_server)
         writes = asyncio.gather(*(client.say(f"pod-{number}") for number in range(100)))
@@ -131,7 +131,7 @@ def test_ten_times_the_pods_wait_for_few_requests_and_heartbeats_for_none() -> N
     simulate(story)
 
 
-def test_a_write_that_was_given_up_is_not_sent_and_spoils_no_other() -> None:
+def test_a_cancelled_write_is_not_sent_and_affects_no_other() -> None:
     async def story(world: World) -> None:
         client = Recording(server=slow_server)
         first = asyncio.create_task(client.say("a"))
@@ -159,7 +159,7 @@ def test_an_older_server_gets_single_requests() -> None:
     simulate(story)
 
 
-def test_all_of_a_lost_request_hear_of_it() -> None:
+def test_a_lost_request_fails_all_its_writes() -> None:
     async def server(path: str, data: bytes | None) -> RawResponse:
         raise ApiUnreachableError("gone", sent=True)
 

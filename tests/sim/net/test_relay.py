@@ -54,7 +54,7 @@ class RelayedPods(BridgedPods):
         await asyncio.sleep(0.1)
 
 
-def test_a_slow_answer_is_waited_for() -> None:
+def test_a_slow_response_is_awaited() -> None:
     async def story(pods: RelayedPods) -> None:
         answer, reply = await pods.ask()
         await asyncio.sleep(300)
@@ -66,7 +66,7 @@ def test_a_slow_answer_is_waited_for() -> None:
     play(RelayedPods, story)
 
 
-def test_a_server_that_is_gone_is_given_up_within_about_a_minute() -> None:
+def test_a_vanished_server_times_out_within_about_a_minute() -> None:
     async def story(pods: RelayedPods) -> None:
         answer, _ = await pods.ask()
         # Its last acknowledgment has to arrive first.
@@ -81,7 +81,7 @@ def test_a_server_that_is_gone_is_given_up_within_about_a_minute() -> None:
     play(RelayedPods, story)
 
 
-def test_what_is_sent_before_the_server_is_reached_arrives_with_its_end() -> None:
+def test_data_sent_before_the_server_is_reached_arrives_with_its_eof() -> None:
     async def story(pods: RelayedPods) -> None:
         pods.unplug(4)
         joining = asyncio.create_task(pods.join())

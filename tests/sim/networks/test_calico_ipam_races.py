@@ -137,7 +137,7 @@ def test_many_hosts_claim_one_pool(seed: int) -> None:
 
 
 @seeds
-def test_more_hosts_than_blocks_borrow_without_a_double(seed: int) -> None:
+def test_more_hosts_than_blocks_borrow_without_duplicates(seed: int) -> None:
     async def main(world: World) -> None:
         hosts = [f"host-{number}" for number in range(40)]
         store = racing_store(world)
@@ -390,7 +390,7 @@ async def _serve_etcd() -> None:
 
 
 @pytest.mark.slow
-def test_a_storm_of_fifty_nodes_leaves_nothing_behind() -> None:
+def test_random_faults_on_fifty_nodes_leak_nothing() -> None:
     async def main(world: World) -> None:
         server = world.host("etcd", "10.0.0.1")
         server.spawn(_serve_etcd(), name="etcd")

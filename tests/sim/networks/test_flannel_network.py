@@ -388,7 +388,7 @@ async def eventful(cluster: Cluster) -> str:
     return cluster.world.trace.digest()
 
 
-def test_odd_leases_cost_only_themselves(tmp_path: Path) -> None:
+def test_invalid_leases_do_not_affect_others(tmp_path: Path) -> None:
     """Outside the network, and such as overlap a node's own, whose gateway no kernel takes."""
     good = Prefix.parse("10.2.252.0/24")
 

@@ -11,7 +11,7 @@ COUNT = 100
 
 
 @pytest.mark.slow
-def test_news_of_one_is_soon_at_all_others() -> None:
+def test_an_update_reaches_all_members_quickly() -> None:
     world = BusyWorld(COUNT, work_s=0.1)
     world.run(10)
     one, seen = world.hosts[7], {}
@@ -26,7 +26,7 @@ def test_news_of_one_is_soon_at_all_others() -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("slice_s", [0.003, 0.015])
-def test_members_that_hardly_run_do_not_take_each_other_for_dead(slice_s: float) -> None:
+def test_starved_members_do_not_mark_each_other_as_dead(slice_s: float) -> None:
     # Each waits for its turn 0.15 or 0.75 s on average, and some for several seconds.
     world = BusyWorld(COUNT, work_s=3.0, slice_s=slice_s)
     world.run(60)

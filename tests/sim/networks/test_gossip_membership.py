@@ -211,7 +211,7 @@ def test_a_helper_relays_around_a_link_fault_until_it_is_repaired() -> None:
 
 
 @pytest.mark.slow
-def test_packets_go_round_a_cut_cable_through_nodes_not_through_agents() -> None:
+def test_packets_detour_around_a_link_fault_through_nodes_not_agents() -> None:
     world = joined(3)
     for name in ("agent-a", "agent-b", "agent-c", "agent-d"):
         world.join(name)
@@ -249,7 +249,7 @@ def test_both_sides_of_a_link_fault_choose_the_same_helper() -> None:
 
 
 @pytest.mark.slow
-def test_lost_packets_seldom_look_like_a_cut_cable() -> None:
+def test_packet_loss_is_rarely_mistaken_for_a_link_fault() -> None:
     world = joined(8, loss=0.05)
     world.run(300)
     changes = [event for event in told(world, PathChanged) if event.helper]
@@ -258,7 +258,7 @@ def test_lost_packets_seldom_look_like_a_cut_cable() -> None:
 
 
 @pytest.mark.slow
-def test_two_halves_of_a_cluster_find_together_again() -> None:
+def test_two_halves_of_a_cluster_merge_again() -> None:
     world = joined(6)
     ones, others = world.hosts[:3], world.hosts[3:]
     world.cut(ones, others)
@@ -322,7 +322,7 @@ def test_a_member_falsely_reported_as_gone_recovers_quickly(accuser: str) -> Non
     world.until(world.agree, 2)
 
 
-def test_news_of_a_member_is_everywhere_in_half_a_second() -> None:
+def test_a_member_update_spreads_in_half_a_second() -> None:
     world = joined(20)
     world.run(5)
     first = world.hosts[0]
@@ -398,7 +398,7 @@ FAULTS = st.lists(
 
 @settings(max_examples=examples(15), deadline=None)
 @given(FAULTS, st.integers(0, 999), st.sampled_from([0.0, 0.1, 0.3]))
-def test_after_any_faults_all_know_the_same(
+def test_all_members_converge_after_any_faults(
     faults: list[tuple[str, int, int, float]], seed: int, loss: float
 ) -> None:
     world = GossipWorld(5, seed=seed, loss=loss)
@@ -468,7 +468,7 @@ def test_any_rumours_in_any_order_converge_to_the_true_member_state(
 
 @settings(max_examples=examples(100), deadline=None)
 @given(st.binary(max_size=80), st.integers(0, 13), st.integers(0, 9))
-def test_no_octets_whatever_harm_a_member(data: bytes, kind: int, serf_kind: int) -> None:
+def test_arbitrary_bytes_do_not_harm_a_member(data: bytes, kind: int, serf_kind: int) -> None:
     world = joined(2)
     member = world.hosts[0].member
     before = member.members()

@@ -179,7 +179,7 @@ def test_of_two_nodes_with_one_subnet_the_first_keeps_it(tmp_path: Path) -> None
 
 
 @pytest.mark.slow
-def test_a_node_takes_more_subnets_when_they_are_full_and_gives_them_back(tmp_path: Path) -> None:
+def test_a_node_claims_more_subnets_when_full_and_releases_them(tmp_path: Path) -> None:
     network = load_spec("network: {type: gossip, podCIDR: 10.244.0.0/26, subnetLen: 30}").network
 
     async def story(world: World) -> None:
@@ -207,7 +207,7 @@ def test_a_node_takes_more_subnets_when_they_are_full_and_gives_them_back(tmp_pa
     simulate(story)
 
 
-def test_a_node_that_returns_leaves_its_subnet_to_who_has_it_now(tmp_path: Path) -> None:
+def test_a_returning_node_leaves_its_old_subnet_to_the_current_owner(tmp_path: Path) -> None:
     async def story(world: World) -> None:
         remember(tmp_path, "node-0", "10.244.2.0/24", "10.244.9.0/24")
         nodes = await start_nodes(world, NETWORK, tmp_path, count=3)
@@ -220,7 +220,7 @@ def test_a_node_that_returns_leaves_its_subnet_to_who_has_it_now(tmp_path: Path)
 
 
 @pytest.mark.slow
-def test_pods_move_when_halves_of_a_cluster_meet_that_took_the_same_subnet(tmp_path: Path) -> None:
+def test_pods_move_when_merging_halves_have_claimed_the_same_subnet(tmp_path: Path) -> None:
     network = load_spec("network: {type: gossip, podCIDR: 10.244.0.0/26, subnetLen: 30}").network
 
     async def story(world: World) -> bool:
@@ -256,7 +256,7 @@ def test_pods_move_when_halves_of_a_cluster_meet_that_took_the_same_subnet(tmp_p
 
 
 @pytest.mark.slow
-def test_a_collision_that_cannot_be_settled_is_named_once(tmp_path: Path) -> None:
+def test_an_unresolvable_collision_is_reported_once(tmp_path: Path) -> None:
     text = "network: {type: gossip, podCIDR: 10.244.0.0/28, subnetLen: 29}\nnodes: 2"
     network = load_spec(text).network
 
@@ -302,7 +302,7 @@ def test_a_node_keeps_its_routes_when_it_leaves_its_first_subnet(tmp_path: Path)
     simulate(story)
 
 
-def test_packets_go_round_a_broken_link_and_return_to_it(tmp_path: Path) -> None:
+def test_packets_detour_around_a_broken_link_and_return_to_it(tmp_path: Path) -> None:
     async def story(world: World) -> None:
         nodes = await start_nodes(world, NETWORK, tmp_path, count=4)
         first, second, *_ = nodes
@@ -394,7 +394,7 @@ def test_a_node_that_never_starts_has_failed(tmp_path: Path) -> None:
     simulate(story)
 
 
-def test_packets_do_not_run_in_circles_if_no_way_is_left(tmp_path: Path) -> None:
+def test_packets_do_not_loop_when_no_path_is_left(tmp_path: Path) -> None:
     async def story(world: World) -> None:
         nodes = await start_nodes(world, NETWORK, tmp_path, count=3)
         first, second, third = nodes

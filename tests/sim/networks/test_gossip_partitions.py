@@ -152,7 +152,7 @@ STORIES = st.lists(
 
 @settings(max_examples=examples(30), deadline=None)
 @given(STORIES, st.integers(0, 2**32 - 1))
-def test_no_address_has_two_pods_when_all_have_met_again(
+def test_no_address_has_two_pods_after_all_partitions_heal(
     tmp_path_factory: pytest.TempPathFactory, story: list[tuple[str, int, int]], seed: int
 ) -> None:
     cluster = Cluster(seed, tmp_path_factory.getbasetemp())

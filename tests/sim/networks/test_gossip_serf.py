@@ -46,7 +46,7 @@ def heard(host: Host) -> list[str]:
 
 
 @pytest.mark.slow
-def test_an_event_is_heard_once_by_all() -> None:
+def test_every_member_receives_an_event_once() -> None:
     world = joined(20)
     world.run(3)
     world.hosts[4].member.send_event("deploy", b"v2")
@@ -59,7 +59,7 @@ def test_an_event_is_heard_once_by_all() -> None:
 
 
 @pytest.mark.slow
-def test_who_was_cut_off_hears_events_later_and_who_joins_later_does_not() -> None:
+def test_a_partitioned_member_gets_missed_events_and_a_new_member_does_not() -> None:
     world = joined(4)
     first, *others = world.hosts
     world.cut([first], others)
@@ -77,7 +77,7 @@ def test_who_was_cut_off_hears_events_later_and_who_joins_later_does_not() -> No
     assert heard(last) == []
 
 
-def test_a_failed_member_that_is_given_up_has_left() -> None:
+def test_force_leave_marks_a_failed_member_as_left() -> None:
     world = joined(4)
     host = world.hosts[3]
     world.power_off(host)
@@ -108,7 +108,7 @@ def test_a_failed_member_that_is_given_up_has_left() -> None:
         ((b"",), False),
     ],
 )
-def test_a_query_is_confirmed_by_those_it_is_for(
+def test_a_query_is_acknowledged_by_the_members_it_selects(
     filters: tuple[bytes, ...], is_answered: bool
 ) -> None:
     member = GossipWorld(1).hosts[0].member
@@ -122,7 +122,7 @@ def test_a_query_is_confirmed_by_those_it_is_for(
     assert [packet[0] for packet in packets] == [answer] * is_answered
 
 
-def test_answers_also_come_through_other_members() -> None:
+def test_responses_are_also_relayed_through_other_members() -> None:
     world = joined(5)
     one, other, *_ = world.hosts
 
@@ -142,7 +142,7 @@ def test_answers_also_come_through_other_members() -> None:
     assert answers(3) == names
 
 
-def test_of_two_members_with_one_name_most_others_know_the_first() -> None:
+def test_the_first_of_two_members_with_one_name_wins_the_vote() -> None:
     world = joined(5)
     first, claimed, *_ = world.hosts
 
@@ -238,12 +238,12 @@ EVENTS = st.builds(UserEvent, TIMES, NAMES, st.binary(max_size=50), st.just(True
         TIMES,
     )
 )
-def test_every_state_comes_back(state: SerfState) -> None:
+def test_every_state_round_trips(state: SerfState) -> None:
     assert parse_state(emit_state(state)) == state
 
 
 @given(st.binary(max_size=60), st.integers(0, 5))
-def test_any_octets_are_messages_or_raise_the_one_error(data: bytes, kind: int) -> None:
+def test_any_bytes_parse_or_raise_a_message_error(data: bytes, kind: int) -> None:
     for parse in (parse_serf, parse_state):
         try:
             parse(bytes((kind,)) + data)

@@ -17,7 +17,7 @@ NETWORK = Beacon(Prefix.parse("10.244.0.0/16"))
 ALL = "node-0\nnode-1\nnode-2\n"
 
 
-def test_nodes_find_each_other_and_name_who_is_silent(tmp_path: Path) -> None:
+def test_nodes_find_each_other_and_report_silent_ones(tmp_path: Path) -> None:
     async def story(world: World) -> None:
         nodes = await start_nodes(world, NETWORK, tmp_path, count=3)
         first, second, third = nodes

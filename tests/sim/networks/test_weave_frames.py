@@ -152,7 +152,7 @@ def test_packets_that_are_too_big_for_the_mesh() -> None:
     simulate(story)
 
 
-def test_a_cut_cable_and_a_way_round_it() -> None:
+def test_a_link_fault_and_a_detour_around_it() -> None:
     async def story(world: World) -> None:
         one, two, three = await start(world, 3)
         world.fabric.partition([one.host], [two.host])
@@ -185,7 +185,7 @@ def test_the_nodes_firewall_stops_the_mesh() -> None:
     simulate(story)
 
 
-def test_a_trace_shows_every_peer_on_the_way() -> None:
+def test_a_trace_shows_every_peer_on_the_path() -> None:
     async def story(world: World) -> None:
         _, two, three = nodes = await start(world, 3, MeshSettings(discovery=False))
         assert await two.pings(three)

@@ -91,7 +91,7 @@ def test_peers_that_open_two_connections_keep_one() -> None:
     assert world.is_complete()
 
 
-def test_peers_that_take_turns_open_one() -> None:
+def test_peers_that_connect_in_order_open_one_connection() -> None:
     world = MeshWorld(6)
     for machine in world.machines:
         world.join(machine, *(other for other in world.machines if other is not machine))
@@ -112,7 +112,7 @@ def test_all_peers_discover_each_other() -> None:
 
 
 @pytest.mark.slow
-def test_peers_that_start_together_do_not_write_all_for_each_other(
+def test_peers_that_start_together_do_not_each_send_the_full_topology(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """Else the time for a start grows with the cube of their number."""
@@ -181,7 +181,7 @@ def test_gossip_reaches_all_peers(loss: float) -> None:
 
 
 @pytest.mark.parametrize("seed", range(examples(5)))
-def test_a_parted_mesh_heals(seed: int) -> None:
+def test_a_partitioned_mesh_heals(seed: int) -> None:
     world = full_mesh(6, seed=seed, loss=0.05)
     left, right = world.machines[:2], world.machines[2:]
     world.cut(left, right)
@@ -200,7 +200,7 @@ def test_a_parted_mesh_heals(seed: int) -> None:
     assert [len(machine.frames) for machine in world.machines] == [0, 1, 0, 1, 1, 1]
 
 
-def test_frames_go_round_a_broken_link() -> None:
+def test_frames_detour_around_a_broken_link() -> None:
     world = full_mesh(3)
     first, second, third = world.machines
     world.cut([first], [second])

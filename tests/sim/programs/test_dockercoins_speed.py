@@ -46,7 +46,9 @@ spec: {{selector: {{app: {name}}}, ports: [{{port: {PARTS[name][1]}}}]}}
 
 @pytest.mark.slow
 @pytest.mark.podwire(time="virtual", seed=7, nodes=1)
-async def test_workers_help_until_rng_is_busy(podwire_cluster: podwire.Cluster) -> None:
+async def test_more_workers_increase_throughput_until_rng_is_saturated(
+    podwire_cluster: podwire.Cluster,
+) -> None:
     cluster = podwire_cluster
     await cluster.apply("---".join(service(name) for name in PARTS))
     await cluster.apply("---".join(workload("Deployment", name) for name in PARTS))

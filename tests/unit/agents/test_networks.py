@@ -147,7 +147,7 @@ def test_a_broken_network_names_its_package_and_does_not_affect_others(
 
 @pytest.mark.usefixtures("foreign")
 @pytest.mark.parametrize("asked", [["--help"], ["-h", "up"], ["tel"]])
-def test_the_verbs_of_packages_are_listed_without_importing_them(
+def test_subcommands_of_packages_are_listed_without_importing_them(
     asked: list[str], capsys: pytest.CaptureFixture[str]
 ) -> None:
     with pytest.raises(SystemExit):
@@ -158,7 +158,7 @@ def test_the_verbs_of_packages_are_listed_without_importing_them(
 
 
 @pytest.mark.usefixtures("foreign")
-def test_a_package_s_verb_is_given_the_cluster(capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_subcommand_from_a_package_gets_the_cluster(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["tell", "--name", "mine", "hello"]) == 3
     assert capsys.readouterr().out == "mine hello\n"
     assert main(["fail"]) == 2

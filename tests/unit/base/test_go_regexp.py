@@ -81,7 +81,7 @@ def test_it_rejects_what_go_rejects_and_logs_nothing(
 @pytest.mark.parametrize(
     "expression", ["(a*)*b", r"^(\w+\s?)*$!", "(a+a+)+b", "(a?){40}a{40}b", "(.*a){20}b"]
 )
-def test_many_ways_to_match_are_no_effort(expression: str) -> None:
+def test_ambiguous_patterns_do_not_backtrack(expression: str) -> None:
     assert not matches(expression, "a" * 30_000)
 
 

@@ -58,7 +58,7 @@ def test_many_events_of_a_kind_are_summarized(lines: Callable[[], list[str]]) ->
     simulate(main)
 
 
-def test_the_loss_of_a_server_is_logged_once_per_role(lines: Callable[[], list[str]]) -> None:
+def test_the_loss_of_a_server_is_logged_once_per_component(lines: Callable[[], list[str]]) -> None:
     async def main(world: World) -> None:
         env = RoleEnv(world.clock, random.Random(1), LOG)
         first, second = env.child("a").server("etcd"), env.child("b").server("etcd")

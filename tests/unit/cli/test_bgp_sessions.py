@@ -18,7 +18,7 @@ def test_a_session_between_two_nodes_counts_once() -> None:
     assert bgp_lines([{"name": "a"}]) == []
 
 
-def test_a_session_is_down_if_either_end_is() -> None:
+def test_a_session_is_down_if_either_side_is() -> None:
     down = node("b", "a", "Idle", error="Hold timer expired", timer=("BGP error wait", 12))
     assert bgp_lines([node("a", "b"), down]) == [
         "BGP sessions: 0 of 1 established",

@@ -47,7 +47,7 @@ def test_a_file_that_cannot_be_written_is_one_line(tmp_path: Path) -> None:
         calicoctl._write(str(tmp_path / "no" / "file"), "")
 
 
-async def test_a_bird_that_does_not_answer_is_an_error_of_the_system(
+async def test_an_unresponsive_bird_is_a_system_error(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(calicoctl, "BIRD_TIMEOUT_S", 0.05)

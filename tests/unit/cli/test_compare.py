@@ -47,7 +47,7 @@ def test_bad_input_is_named(
     assert error in capsys.readouterr().err
 
 
-def test_charts_are_drawn_of_figures_from_before(tmp_path: Path) -> None:
+def test_charts_are_drawn_from_earlier_results(tmp_path: Path) -> None:
     runs = [Run("gossip", Setting("virtual time", 5, 0), {"block": [0.2]}, {"block": 60.0})]
     file = tmp_path / "figures.csv"
     file.write_text(to_csv(by_setting(runs)))
@@ -58,7 +58,7 @@ def test_charts_are_drawn_of_figures_from_before(tmp_path: Path) -> None:
     assert "gossip" in (tmp_path / "charts/times.svg").read_text()
 
 
-def test_earlier_figures_outlast_a_full_disk(
+def test_earlier_results_survive_a_full_disk(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     def full(_: int) -> None:

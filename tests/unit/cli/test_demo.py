@@ -47,7 +47,7 @@ def test_a_kept_cluster_stays_up_and_this_is_reported(
     assert commands == []
 
 
-def test_another_is_taken_down(
+def test_a_cluster_that_is_not_kept_is_taken_down(
     commands: list[tuple[str, ...]],
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],

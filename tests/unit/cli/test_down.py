@@ -29,7 +29,7 @@ def starting(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> ClusterDirector
 
 
 @pytest.mark.slow
-async def test_down_waits_for_who_only_begins_to_start(starting: ClusterDirectory) -> None:
+async def test_down_waits_for_a_cluster_that_is_just_starting(starting: ClusterDirectory) -> None:
     async def down(call: Call) -> None:
         starting.remove()
 
@@ -70,7 +70,7 @@ def test_status_reports_that_a_cluster_is_starting(
     starting.remove()
 
 
-def test_another_name_is_answered_with_the_clusters_that_run(
+def test_an_unknown_name_gets_a_list_of_running_clusters(
     starting: ClusterDirectory, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert main(["status"]) == 2

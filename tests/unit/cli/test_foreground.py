@@ -196,7 +196,7 @@ def test_a_control_plane_that_cannot_write_names_the_directory(
     assert said == f"podwire: {short_home}/{name}: cannot be written (Is a directory)"
 
 
-def test_a_role_that_gets_no_addresses_leaves_no_socket_folder(
+def test_a_component_without_addresses_leaves_no_socket_directory(
     tmp_path: Path,
     short_home: Path,
     monkeypatch: pytest.MonkeyPatch,

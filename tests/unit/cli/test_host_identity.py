@@ -37,5 +37,5 @@ def test_only_a_container_s_id_is_looked_up(monkeypatch: pytest.MonkeyPatch) -> 
     assert host_name("10.10.72.2") == "3f2a9c01b7de"
 
 
-def test_an_address_of_this_host_needs_no_way_to_it() -> None:
+def test_a_local_address_needs_no_route_lookup() -> None:
     assert address_towards("127.9.9.9") is None

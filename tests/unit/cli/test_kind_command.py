@@ -111,7 +111,7 @@ def test_only_its_own_clusters_are_listed_and_deleted(capsys: pytest.CaptureFixt
 @pytest.mark.parametrize(
     "verb", ["get kubeconfig", "export kubeconfig", "export logs", "load docker-image nginx"]
 )
-def test_other_verbs_do_not_see_other_clusters(verb: str) -> None:
+def test_other_subcommands_do_not_see_other_clusters(verb: str) -> None:
     stopped("b", None)
     with pytest.raises(UsageError, match="not created by 'podwire kind'"):
         run(*verb.split(), "--name", "b")

@@ -26,7 +26,7 @@ def test_lines_come_in_order_of_time_with_what_belongs_to_them(tmp_path: Path) -
     assert list(logs.read()) == ["00:00:03.000 I etcd: e", "00:00:04.000 I new: f"]
 
 
-def test_only_what_is_new_and_only_one_role(tmp_path: Path) -> None:
+def test_only_new_lines_and_only_one_component(tmp_path: Path) -> None:
     for name in ("a", "b"):
         (tmp_path / f"{name}.log").write_text("old\n")
     new, one = LogLines(tmp_path, new_only=True), LogLines(tmp_path, component="a")

@@ -25,7 +25,7 @@ def test_the_version_has_a_flag_too(capsys: pytest.CaptureFixture[str]) -> None:
     ("argv", "start"),
     [(["help"], "usage: podwire [-h]"), (["help", "status"], "usage: podwire status ")],
 )
-def test_help_is_a_word_too(
+def test_help_is_also_a_subcommand(
     argv: list[str], start: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     with pytest.raises(SystemExit) as ended:
@@ -45,7 +45,7 @@ def test_help_is_a_word_too(
         ),
     ],
 )
-def test_a_wrong_verb_gets_a_short_answer(
+def test_an_unknown_subcommand_gets_a_short_message(
     argv: list[str], said: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     with pytest.raises(SystemExit) as ended:

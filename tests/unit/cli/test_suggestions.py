@@ -75,7 +75,7 @@ def test_no_nested_typo_is_answered_with_a_destructive_action(command, word, tmp
         ("Status", "did you mean 'status'?"),
     ],
 )
-def test_words_of_other_tools_get_advice(word, advice):
+def test_commands_of_other_tools_get_advice(word, advice):
     assert advice in error_of(word)
 
 

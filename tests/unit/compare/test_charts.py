@@ -34,7 +34,7 @@ def test_lines_leave_out_what_was_never_reached() -> None:
     assert "nan" not in svg
 
 
-def test_each_chart_needs_figures_to_compare() -> None:
+def test_each_chart_needs_results_to_compare() -> None:
     runs = [
         Run("gossip", Setting("virtual time", nodes, loss), {"block": [0.2], "octets": [300.0]}, {})
         for nodes, loss in ((5, 0), (5, 10), (50, 0))

@@ -61,7 +61,7 @@ def test_the_table_shows_measurements_that_timed_out() -> None:
     ]
 
 
-def test_numbers_have_two_digits_that_count() -> None:
+def test_numbers_have_two_significant_digits() -> None:
     numbers = [0, 0.0004, 0.0612, 0.61, 6.66, 61.2, 27000.4]
     assert [*map(format_number, numbers)] == [
         "0",
@@ -74,14 +74,14 @@ def test_numbers_have_two_digits_that_count() -> None:
     ]
 
 
-def test_csv_has_a_line_for_each_figure() -> None:
+def test_csv_has_a_line_for_each_result() -> None:
     rows = [*csv.DictReader(to_csv(by_setting(RUNS)).splitlines())]
     assert len(rows) == 6
     (lost,) = [row for row in rows if row["network"] == "flannel" and row["figure"] == "poweroff"]
     assert (lost["median"], lost["missed"], lost["limit"]) == ("", "1", "300")
 
 
-def test_figures_are_added_to_those_of_a_file() -> None:
+def test_results_are_added_to_those_in_a_file() -> None:
     old = by_setting(RUNS)
     assert to_csv(from_csv(to_csv(old))) == to_csv(old)
     again = Run("gossip", SETTING, {"poweroff": [9.0]}, LIMITS)

@@ -132,7 +132,7 @@ def test_what_is_measured_is_what_the_cluster_does() -> None:
     assert others == ["cut a b", "heal", "crash d", "power off d"]
 
 
-def test_what_does_not_happen_in_time_is_never() -> None:
+def test_a_measurement_that_times_out_is_infinite() -> None:
     found = played(Delays(silence_s=1000))
     assert found["poweroff"] == [math.inf] * 3
 

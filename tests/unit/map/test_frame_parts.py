@@ -61,7 +61,7 @@ def test_a_bad_query_is_rejected(query, error):
         parse_view(parse_qs(query))
 
 
-def test_many_alike_changes_become_few_events():
+def test_many_similar_changes_become_few_events():
     findings = tuple(
         Finding("x", Depth.KERNEL, f"cause {n}", "", Subject("Machine", f"node-{n}"))
         for n in range(30)

@@ -75,7 +75,9 @@ def test_the_next_cluster_starts_while_a_test_runs() -> None:
     ]
 
 
-def test_what_no_test_takes_is_given_up(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+def test_unused_prestarted_clusters_are_discarded(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
     ours = ClusterPool()
     ours.prepare({"nodes": 1})
     ours.take({"nodes": 2})  # the next test was skipped
@@ -88,7 +90,7 @@ def test_what_no_test_takes_is_given_up(monkeypatch: pytest.MonkeyPatch, tmp_pat
     assert given_up == ["0:1 is given up", "2:3 is given up", "4:4 is given up"]
 
 
-def test_a_cluster_that_fails_ahead_is_tried_again_by_its_test(clusters: type[Recorded]) -> None:
+def test_a_cluster_that_fails_to_prestart_is_retried_by_its_test(clusters: type[Recorded]) -> None:
     ours = ClusterPool()
     ours.prepare({"nodes": 1})
     clusters.fails = True
@@ -99,6 +101,6 @@ def test_a_cluster_that_fails_ahead_is_tried_again_by_its_test(clusters: type[Re
         ours.take({"nodes": 1})
 
 
-def test_names_are_never_taken_ahead() -> None:
+def test_named_clusters_are_never_prestarted() -> None:
     ClusterPool().prepare({"name": "mine"})
     assert Recorded.told == []

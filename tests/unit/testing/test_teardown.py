@@ -33,13 +33,13 @@ def ended(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     return names
 
 
-def test_one_that_is_silent_after_its_start(ended: list[str]) -> None:
+def test_a_cluster_that_is_unresponsive_after_starting_is_stopped(ended: list[str]) -> None:
     with pytest.raises(PodwireError, match="it does not answer"):
         Cluster(name="silent").start(outlive=True)
     assert ended == ["silent"]
 
 
-async def test_one_whose_connection_cannot_be_closed(ended: list[str]) -> None:
+async def test_a_cluster_whose_connection_cannot_be_closed_is_stopped(ended: list[str]) -> None:
     class Connection:
         async def close(self) -> None:
             raise ConnectionResetError("gone")

@@ -69,7 +69,7 @@ async def test_webhooks_change_and_reject_objects(tmp_path: Path) -> None:
         assert (await client.create(MAPS, "good"))["kind"] == "ConfigMap"
 
 
-async def test_a_webhook_is_asked_only_about_what_it_selects(tmp_path: Path) -> None:
+async def test_a_webhook_is_called_only_for_objects_that_it_selects(tmp_path: Path) -> None:
     async with api_server(tmp_path) as server, client_of(server) as client:
         hooks = Hooks()
         hooks.answers["/judge"] = lambda request: {"allowed": False}
@@ -176,7 +176,7 @@ async def test_policies_and_pod_security(tmp_path: Path) -> None:
         )
 
 
-async def test_a_patch_that_makes_no_object_fails(tmp_path: Path) -> None:
+async def test_a_patch_that_produces_no_valid_object_fails(tmp_path: Path) -> None:
     async with api_server(tmp_path) as server, client_of(server) as client:
         hooks = Hooks()
         async with hooks.served(server):

@@ -58,7 +58,7 @@ def test_a_service_without_usable_endpoints_is_unavailable(
     }  # fmt: skip
 
 
-def test_a_server_with_endpoints_or_outside_is_asked() -> None:
+def test_a_service_with_endpoints_or_an_external_name_is_usable() -> None:
     ready = endpoints(addresses=[{"ip": "10.2.0.1"}], ports=[{"name": "https", "port": 6443}])
     assert availability.objection(REFERENCE, 443, SERVICE, ready) is None
     outside = {"spec": {"type": "ExternalName", "externalName": "localhost"}}
@@ -88,7 +88,7 @@ def test_a_condition_remembers_when_its_status_changed() -> None:
     assert availability.with_condition(passed, availability.passed(), "4") is passed
 
 
-def test_a_server_learns_who_asks_and_nothing_else() -> None:
+def test_an_extension_server_gets_the_user_identity_but_no_credentials() -> None:
     user = UserInfo("jane", ("dev", "system:authenticated"), extra=(("example.com/a b%", ("1",)),))
     sent = [
         ("Accept", "application/json"),
@@ -112,7 +112,7 @@ def test_a_server_learns_who_asks_and_nothing_else() -> None:
     assert passed_on(only_token, user) == user_headers(user)
 
 
-def test_real_servers_find_whom_to_trust() -> None:
+def test_the_authentication_config_map_has_the_cas_and_header_names() -> None:
     data = trust("CLIENTS", "FRONT")["data"]
     assert (data["client-ca-file"], data["requestheader-client-ca-file"]) == ("CLIENTS", "FRONT")
     lists = {key: json.loads(value) for key, value in data.items() if value.startswith("[")}
@@ -181,7 +181,7 @@ def test_a_resource_list_becomes_aggregated_discovery() -> None:
             resources_in(wrong)
 
 
-def test_an_old_document_is_read_as_a_new_one() -> None:
+def test_an_openapi_v2_document_is_converted_to_v3() -> None:
     document = schemas.only(schemas.read(json.dumps(OPENAPI).encode()), BASE)
     assert sorted(document["components"]["schemas"]) == ["example.Flunder", "example.FlunderSpec"]
     reference = document["components"]["schemas"]["example.Flunder"]["properties"]["spec"]

@@ -54,7 +54,7 @@ def addresses() -> ServiceAddresses:
     return ServiceAddresses("10.3.0.0/24", (30000, 30003), random.Random(1))
 
 
-def test_what_a_failed_write_took_is_free_again(addresses: ServiceAddresses) -> None:
+def test_a_failed_write_releases_its_allocations(addresses: ServiceAddresses) -> None:
     wanted = node_port("a", {"port": 80, "nodePort": 30001})
     addresses.reserve(wanted, None).undo()
     addresses.reserve(node_port("b", {"port": 80, "nodePort": 30001}), None).keep()
@@ -75,7 +75,7 @@ def test_one_port_number_may_serve_two_protocols(addresses: ServiceAddresses) ->
     assert first["nodePort"] == second["nodePort"]
 
 
-def test_changing_the_type_gives_ports_and_address_back(addresses: ServiceAddresses) -> None:
+def test_changing_the_type_releases_ports_and_address(addresses: ServiceAddresses) -> None:
     old = node_port("a", {"port": 80, "nodePort": 30002})
     addresses.reserve(old, None).keep()
     address = old["spec"]["clusterIP"]

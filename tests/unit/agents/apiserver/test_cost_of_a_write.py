@@ -89,7 +89,7 @@ def test_an_object_is_sent_as_it_is_stored(fields: dict[str, object]) -> None:
     )
 
 
-def test_a_new_status_takes_no_look_at_the_spec() -> None:
+def test_a_status_update_does_not_traverse_the_spec() -> None:
     assert PODS in load_kinds()
 
     def lines(containers: int) -> int:

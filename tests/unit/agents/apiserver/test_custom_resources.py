@@ -72,7 +72,7 @@ def test_a_changed_definition_updates_the_registry_and_the_openapi_document() ->
         assert schemas["com.example.v1.Coin"]["description"] == text
 
 
-def test_stored_objects_get_the_defaults_of_today() -> None:
+def test_stored_objects_get_the_current_defaults() -> None:
     more = definition()
     (version,) = more["spec"]["versions"]
     version["schema"]["openAPIV3Schema"]["properties"]["side"] = {"type": "string", "default": "up"}
@@ -85,7 +85,7 @@ def test_stored_objects_get_the_defaults_of_today() -> None:
     assert plain.from_storage is None
 
 
-def test_kubectl_of_old_lets_any_field_pass() -> None:
+def test_old_kubectl_gets_a_schema_that_allows_any_field() -> None:
     custom = Definitions(Registry(load_kinds()))
     custom.sync(
         [
@@ -104,7 +104,7 @@ def test_kubectl_of_old_lets_any_field_pass() -> None:
     assert b"shiny and round" not in answer.body
 
 
-def test_what_takes_any_field_names_none() -> None:
+def test_a_schema_that_preserves_unknown_fields_lists_no_properties() -> None:
     found = documented(definition(**{"x-kubernetes-preserve-unknown-fields": True}))
     coin = found["definitions"]["com.example.v1.Coin"]
     assert (coin.pop("x-kubernetes-group-version-kind")[0]["kind"], coin) == (

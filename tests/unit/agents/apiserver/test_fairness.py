@@ -81,7 +81,7 @@ async def test_selectors_look_at_a_part_of_the_objects_at_a_time() -> None:
     assert len(found) == 100
 
 
-async def test_parts_of_large_objects_have_fewer() -> None:
+async def test_chunks_of_large_objects_have_fewer_items() -> None:
     sizes = [len(part) async for part in in_parts(entries(10, "x" * (PART_BYTES // 2)))]
     assert sizes == [2] * 5
     assert [part async for part in in_parts([])] == []
@@ -101,7 +101,7 @@ async def test_a_large_object_is_handled_in_a_thread_and_a_small_one_is_not() ->
         workers.close()
 
 
-async def test_the_longest_stretch_of_a_coroutine_is_measured() -> None:
+async def test_the_longest_stall_of_a_coroutine_is_measured() -> None:
     now = 0.0
 
     def work(seconds: float) -> None:

@@ -36,7 +36,7 @@ async def breaking_off(kind: str) -> AsyncIterator[URL]:
 
 
 @pytest.mark.parametrize("kind", ["text/html", "text/plain"])
-async def test_an_answer_that_breaks_off_is_an_error_while_none_of_it_is_sent(kind: str) -> None:
+async def test_a_truncated_response_is_an_error_if_nothing_was_sent_yet(kind: str) -> None:
     """Pages are read whole first, for their links; all else is passed on as it comes."""
     async with breaking_off(kind) as url, aiohttp.ClientSession() as session:
 

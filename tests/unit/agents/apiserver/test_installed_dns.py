@@ -39,7 +39,9 @@ def service(name: str, namespace: str, **spec: str) -> dict[str, dict[str, str]]
         (service("mine", "default", clusterIP="10.3.0.11"), False),
     ],
 )
-def test_the_installed_service_gives_way(new: dict[str, dict[str, str]], takes_place: bool) -> None:
+def test_the_installed_service_is_replaced(
+    new: dict[str, dict[str, str]], takes_place: bool
+) -> None:
     assert is_replaced_by(INSTALLED, new, new["metadata"]["namespace"]) == takes_place
     assert not is_replaced_by(None, new, "kube-system")
 

@@ -153,7 +153,7 @@ async def client(tmp_path: Path) -> AsyncIterator[Client]:
 
 @pytest.mark.slow
 @pytest.mark.serial
-async def test_no_body_holds_the_loop(client: Client) -> None:
+async def test_no_request_body_blocks_the_event_loop(client: Client) -> None:
     await client.make(DEFINITIONS, definition("widget", WIDGET))
     for name, (media, body, code) in BODIES.items():
         await client.time(name, CONFIG_MAPS, body, code, media)
@@ -164,7 +164,7 @@ async def test_no_body_holds_the_loop(client: Client) -> None:
 
 @pytest.mark.slow
 @pytest.mark.serial
-async def test_no_expression_of_admission_holds_the_loop(client: Client) -> None:
+async def test_no_admission_expression_blocks_the_event_loop(client: Client) -> None:
     costly = COSTLY.replace("NUMBERS", str([1] * 300))
 
     def rules(plural: str) -> list[Object]:
@@ -196,7 +196,7 @@ async def test_no_expression_of_admission_holds_the_loop(client: Client) -> None
 
 @pytest.mark.slow
 @pytest.mark.serial
-async def test_large_definitions_do_not_make_others_or_their_documents_hold_the_loop(
+async def test_large_definitions_and_their_documents_do_not_block_the_event_loop(
     client: Client,
 ) -> None:
     fields = {f"f{i}": {"type": "string", "description": f"Field {i}."} for i in range(2000)}
@@ -224,7 +224,7 @@ def test_too_many_values_are_rejected_in_each_format() -> None:
         decode(b'{"a":[%b""]}' % (b'"",' * 2 * MAX_VALUES), JSON, "", "ConfigMap")
 
 
-def test_a_text_may_have_any_number_of_commas_brackets_and_quotes() -> None:
+def test_a_string_may_have_any_number_of_commas_brackets_and_quotes() -> None:
     text = '[{"a\\": 1}],' * MAX_VALUES
     assert decode(json.dumps({"data": {"a": text}}).encode(), JSON, "", "ConfigMap") == {
         "data": {"a": text}

@@ -187,7 +187,7 @@ async def test_parameters_and_custom_resources(tmp_path: Path) -> None:
         )
 
 
-async def test_what_is_invalid_can_be_completed(tmp_path: Path) -> None:
+async def test_a_mutation_can_complete_an_invalid_object(tmp_path: Path) -> None:
     async with api_server(tmp_path) as server, client_of(server) as client:
         workloads = "/apis/apps/v1/namespaces/default/deployments"
         template = {

@@ -81,7 +81,7 @@ def policy_of(*objects: Obj) -> Policy:
         ("GET", "/api/v1/watch/pods", "watch pods.  "),
     ],
 )
-def test_a_request_wants(method: str, path: str, said: str) -> None:
+def test_request_attributes(method: str, path: str, said: str) -> None:
     path, _, text = path.partition("?")
     query = dict(term.split("=", 1) for term in filter(None, text.split("&")))
     found = attributes_of(method, path, query)
@@ -165,7 +165,7 @@ def test_a_user_cannot_grant_permissions_they_do_not_hold() -> None:
     bind("writer")
 
 
-def test_an_aggregation_rule_takes_an_administrator_and_escalate_takes_any_rule() -> None:
+def test_an_aggregation_rule_needs_cluster_admin_and_escalate_allows_any_rule() -> None:
     policy = policy_of(role("r", rule("*", "clusterroles", GROUP)), binding("r", "r", user("jane")))
     gathering = role("new") | {"aggregationRule": {"clusterRoleSelectors": [{}]}}
     check_write(policy, JANE, "clusterroles", gathering, None)

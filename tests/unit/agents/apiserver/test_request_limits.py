@@ -60,7 +60,7 @@ def test_the_aliases_people_write_are_read() -> None:
     ]
 
 
-def test_warnings_are_cut_where_upstream_cuts_them() -> None:
+def test_warnings_are_truncated_as_upstream_does() -> None:
     few = respond({}, warnings=["x" * 300, "y", "y"]).headers.getall("Warning")
     assert few == [f'299 - "{"x" * 300}"', '299 - "y"']
     many = respond({}, warnings=[f"{n:0300}" for n in range(1000)]).headers.getall("Warning")

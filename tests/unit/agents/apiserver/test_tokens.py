@@ -78,7 +78,7 @@ def test_a_token_is_invalid_once_its_pod_or_account_is_deleted() -> None:
     assert world.tokens.user(free) is None
 
 
-def test_forged_foreign_and_broken_tokens_are_nobodys() -> None:
+def test_forged_foreign_and_broken_tokens_authenticate_no_user() -> None:
     world, other = World(), World()
     token = world.issue()
     head, body, signature = token.split(b".")
@@ -108,7 +108,7 @@ def test_invalid_requests_are_reported() -> None:
         tokens.user(b"a.b.c")
 
 
-def test_a_kubelets_token_is_good_for_a_year() -> None:
+def test_a_kubelet_token_is_valid_for_a_year() -> None:
     """Old programs read their token only once; the response still gives the refresh time."""
     world = World()
     reference = {"kind": "Pod", "apiVersion": "v1", "name": "p", "uid": "u2"}

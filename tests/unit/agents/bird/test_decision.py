@@ -172,7 +172,7 @@ def test_med_and_intransitive_communities_do_not_leave_the_as() -> None:
     assert exported_attributes(Verdict(True, attrs, FRESH_MED), path, OUTSIDE, channel()).med == 5
 
 
-def test_an_own_address_is_no_next_hop() -> None:
+def test_a_local_address_is_not_a_usable_next_hop() -> None:
     table = Table(Afi.IPV4)
     resolver = Resolver(table)
     nexthops = (NextHop(b"", "eth0"),)
@@ -290,7 +290,7 @@ def test_well_known_communities(community: int, inside: bool, outside: bool) -> 
     assert bool(world.table(d)) is outside
 
 
-def test_graceful_shutdown_makes_routes_the_last_choice() -> None:
+def test_graceful_shutdown_makes_routes_least_preferred() -> None:
     a, b = "10.0.0.1", "10.0.0.2"
     world = line(
         (a, [bgp("b", b, peer_as=65002, graceful_shutdown=True)], ["192.168.1.0/26"]),

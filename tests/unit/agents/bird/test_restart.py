@@ -132,7 +132,7 @@ def test_with_the_n_bit_our_own_shutdown_is_a_hard_reset() -> None:
     assert learnt(peer) == []
 
 
-def test_long_lived_routes_are_the_last_choice_and_end_in_time() -> None:
+def test_long_lived_routes_are_least_preferred_and_expire() -> None:
     lasting = LongLived(((1, True, 1000),))
     peer = with_routes(capable(long_lived=lasting), long_lived=GracefulRestart.ON)
     no_llgr = INSIDE + bytes((0xC0, 8, 4)) + NO_LLGR.to_bytes(4, "big")
@@ -259,7 +259,7 @@ def asked_of_bfd(world: World) -> list[type]:
     return [type(e) for _, _, e in world.events if isinstance(e, BfdWanted | BfdUnwanted)]
 
 
-def test_a_session_survives_the_end_of_bfd_and_uses_it_again_later() -> None:
+def test_a_session_survives_disabling_bfd_and_uses_it_again_later() -> None:
     world = World()
     peers = [bgp("b", "10.0.0.2", bfd=BfdOptions())]
     speaker = world.add(speaker_config("10.0.0.1", peers))

@@ -21,7 +21,7 @@ ADD_PATH_V4 = Capabilities(
 )
 
 
-def test_open_is_calicos_to_the_byte() -> None:
+def test_open_matches_calico_byte_for_byte() -> None:
     peer = HandPeer(speaker_config("10.10.68.222", [calico_bgp("m", "10.0.0.9", passive=True)]))
     assert peer.bodies(OPEN)[0].hex(" ") == (
         "04 fc 00 00 f0 0a 0a 44 de 22 02 20 01 04 00 01 00 01 02 00 40 06 00 78 00 01 01 00 "
@@ -29,7 +29,7 @@ def test_open_is_calicos_to_the_byte() -> None:
     )
 
 
-def test_update_and_end_of_rib_are_calicos_to_the_byte() -> None:
+def test_update_and_end_of_rib_match_calico_byte_for_byte() -> None:
     config = speaker_config(
         "10.10.68.222",
         [calico_bgp("m", "10.0.0.9", passive=True)],

@@ -82,7 +82,7 @@ def node(name: str, ip: str) -> Resource:
     return new_resource("Node", name, {"bgp": {"ipv4Address": ip}})
 
 
-async def test_nodes_are_listed_as_the_original_lists_them() -> None:
+async def test_nodes_are_listed_as_upstream_lists_them() -> None:
     terminal = Terminal()
     await terminal.client.create(node("kube-0", "10.10.68.222/20"))
     await terminal.client.create(node("kube-1", "10.10.95.205/20"))
@@ -615,7 +615,7 @@ async def test_the_columns_of_each_kind(kind: str, spec: Resource, style: str, t
     assert await terminal.ok("get", kind, "-o", style) == table
 
 
-async def test_long_lists_of_networks_are_cut_off() -> None:
+async def test_long_lists_of_networks_are_truncated() -> None:
     terminal = Terminal()
     nets = [f"10.{number}.0.0/16" for number in range(100)]
     await terminal.client.create(new_resource("GlobalNetworkSet", "x", {"nets": nets}))
@@ -638,7 +638,7 @@ async def test_a_namespace_asked_for_is_a_column() -> None:
     )
 
 
-async def test_a_program_s_apply_leaves_no_label_of_the_one_before() -> None:
+async def test_applying_through_the_client_replaces_all_labels() -> None:
     terminal = Terminal()
     await terminal.client.create(new_resource("Node", "n", {}, labels={"old": "1"}))
     await terminal.client.apply(new_resource("Node", "n", {}, labels={"new": "1"}))
@@ -660,7 +660,7 @@ async def test_a_locked_data_store_lets_reports_be_used_and_is_unlocked_again() 
     assert "invalid value" in await terminal.fails("ipam", "configure", "--max-blocks-per-host=-1")
 
 
-async def test_yaml_is_quoted_and_broken_as_go_s() -> None:
+async def test_yaml_is_quoted_and_wrapped_as_in_go() -> None:
     terminal = Terminal()
     long = " || ".join(f"rack == '{number}'" for number in range(20))
     labels = {"a": "", "b": "true", "c": "1"}
@@ -714,7 +714,7 @@ async def test_a_file_that_contains_itself_is_rejected() -> None:
     assert "anchor value contains itself" in await terminal.fails("apply", "-f", "-")
 
 
-async def test_what_others_stored_that_is_none_costs_only_its_cell() -> None:
+async def test_an_invalid_stored_value_blanks_only_its_cell() -> None:
     terminal = Terminal()
     for name, spec in (("a", {"order": {}}), ("b", 5), ("c", {"order": 7.5, "selector": "x"})):
         resource = new_resource("GlobalNetworkPolicy", name, {})

@@ -264,14 +264,14 @@ async def test_deleting_an_old_sandbox_leaves_its_pod_s_new_one_alone(node: Node
     ]
 
 
-async def test_an_address_under_the_handle_of_before_3_0_is_given_back_as_well(node: Node) -> None:
+async def test_an_address_under_a_pre_3_0_handle_is_also_released(node: Node) -> None:
     await node.add(Pod("web"))
     await node.cluster.take("kube-1", handle="default.web")
     await node.delete()
     assert not [key for key in await node.cluster.keys() if "web" in key or "k8s-pod" in key]
 
 
-async def test_a_deleted_node_takes_along_what_is_its_own_and_nothing_else(node: Node) -> None:
+async def test_deleting_a_node_removes_only_its_resources(node: Node) -> None:
     await node.add(Pod("web"))
     await node.resources.create(new_resource("Node", "kube-2", {}))
     own, other = (
@@ -306,7 +306,7 @@ async def test_a_deleted_node_takes_along_what_is_its_own_and_nothing_else(node:
     ]
 
 
-async def test_a_deleted_pool_gives_up_its_blocks(
+async def test_a_deleted_pool_releases_its_blocks(
     node: Node, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(client, "POOL_DISABLE_WAIT_S", 0.0)
@@ -320,7 +320,7 @@ async def test_a_deleted_pool_gives_up_its_blocks(
     assert not block.host
 
 
-async def test_what_a_killed_node_held_is_given_back(node: Node, tmp_path: Path) -> None:
+async def test_addresses_of_a_killed_node_are_released(node: Node, tmp_path: Path) -> None:
     before = node.store.keys()
     await node.add(Pod("one"), "c1")
     kept = await node.add(Pod("two"), "c2")
@@ -447,7 +447,7 @@ async def test_before_calico_node_has_started_pods_wait(tmp_path: Path) -> None:
 # Start -----------------------------------------------------------------------------------------
 
 
-async def test_a_first_start_makes_the_cluster_s_resources_once(node: Node) -> None:
+async def test_the_first_start_creates_the_cluster_resources_once(node: Node) -> None:
     pool = spec_of(await node.resources.get("IPPool", "default-ipv4-ippool"))
     assert (pool["cidr"], pool["ipipMode"], pool["natOutgoing"], pool["blockSize"]) == (
         "192.168.0.0/16",
@@ -554,7 +554,7 @@ async def test_the_tunnel_address_follows_the_pools(node: Node) -> None:
     ]
 
 
-async def test_an_address_another_holder_has_is_not_the_node_s(node: Node) -> None:
+async def test_the_tunnel_does_not_use_an_address_with_another_holder(node: Node) -> None:
     await node.cluster.free("192.168.126.64")
     taken = read_ip("192.168.126.64")
     await node.cluster.ipam.assign_ip("kube-1", taken, "k8s-pod-network.x", {"pod": "x"})
@@ -601,7 +601,7 @@ async def test_a_tunnel_address_leaked_by_an_early_crash_is_released(
     assert [format_ip(ip) for ip in held] == [kube1["bgp"]["ipv4IPIPTunnelAddr"]]
 
 
-async def test_no_pod_is_wired_before_felix_has_programmed_the_kernel(node: Node) -> None:
+async def test_no_pod_is_connected_before_felix_has_programmed_the_kernel(node: Node) -> None:
     programmed = False
     cni = CalicoCni(
         node.kernel,

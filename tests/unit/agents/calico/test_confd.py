@@ -114,7 +114,7 @@ def test_a_mesh_has_one_active_side_in_every_session() -> None:
     assert list(peers(MASTER)) == ["Mesh_10_192_0_3", "Mesh_10_192_0_4"]
 
 
-def test_addresses_are_compared_as_text_for_who_listens() -> None:
+def test_the_passive_side_is_chosen_by_comparing_addresses_as_strings() -> None:
     nodes = [node("a", "10.0.0.9/24"), node("b", "10.0.0.10/24")]
     assert peers("b", nodes=nodes)["Mesh_10_0_0_9"].passive
     assert not peers("a", nodes=nodes)["Mesh_10_0_0_10"].passive
@@ -128,7 +128,7 @@ def test_the_mesh_can_be_switched_off_and_reflectors_leave_it() -> None:
     assert peers(TWO, nodes=nodes) == {}
 
 
-def test_only_confirmed_claims_that_the_block_bears_out_are_announced() -> None:
+def test_only_confirmed_claims_that_match_their_block_are_announced() -> None:
     found = state(
         *claim(MASTER, "192.168.221.192/26"),
         *claim(MASTER, "192.168.221.0/26", "pending"),
@@ -173,7 +173,7 @@ def test_reflectors_of_one_cluster_are_no_clients_of_each_other() -> None:
     }
 
 
-def test_the_way_back_is_not_made_where_the_operator_makes_it() -> None:
+def test_manual_reverse_peering_creates_no_reverse_session() -> None:
     manual = stored(
         "BGPPeer",
         "to-rr",
@@ -239,7 +239,7 @@ def test_another_speaker_at_a_node_s_address_gets_no_reverse_peering(
     assert bool(peers(MASTER, OFF, port, peer)) == is_reversed
 
 
-def test_nodes_are_dialled_where_each_listens_and_named_without_it() -> None:
+def test_nodes_are_dialled_at_their_listen_port_which_is_not_in_the_name() -> None:
     ports = [
         stored("BGPConfiguration", "default", {"listenPort": 1179}),
         stored("BGPConfiguration", f"node.{TWO}", {"listenPort": 1279}),
@@ -260,7 +260,7 @@ def test_nodes_are_dialled_where_each_listens_and_named_without_it() -> None:
     assert (session.name, session.neighbor_port) == ("Node_10_192_0_4_port_179", None)
 
 
-def test_a_broken_peer_costs_only_itself() -> None:
+def test_an_invalid_peer_does_not_affect_others() -> None:
     broken = stored("BGPPeer", "broken", {"peerIP": "10.192.0.100"})
     made = plan(MASTER, broken)
     assert made.problems == (
@@ -441,7 +441,7 @@ def test_a_single_balancer_address_is_announced_while_it_is_in_use() -> None:
     assert routes(MASTER, balancer) == [*RANGES[:2], "7.7.7.7/32", RANGES[2]]
 
 
-def test_an_excluded_node_announces_nothing_but_still_keeps_the_ranges_out() -> None:
+def test_an_excluded_node_announces_no_services_but_keeps_the_range_filters() -> None:
     label = {"node.kubernetes.io/exclude-from-external-load-balancers": "true"}
     assert routes(ONE, service(), **label) == []
     assert len(announced(CONFIG, (), ONE, label).ranges) == 4

@@ -134,7 +134,7 @@ async def test_unwritable_files_do_not_block_peering(
         await until(lambda: "Mesh_10_0_0_2" in running.text("bird.cfg"), "the file is there")
 
 
-async def test_a_claim_is_announced_once_its_block_bears_it_out(
+async def test_a_claim_is_announced_once_its_block_confirms_it(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(daemon, "RETRY_S", 0.02)
@@ -164,7 +164,7 @@ async def test_claims_written_in_one_transaction_are_all_announced(tmp_path: Pat
         )
 
 
-async def test_a_broken_resource_is_named_and_costs_only_itself(
+async def test_an_invalid_resource_is_reported_and_does_not_affect_others(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     async with confd(tmp_path) as running:
@@ -176,7 +176,7 @@ async def test_a_broken_resource_is_named_and_costs_only_itself(
         assert "Node broken is ignored: error with field ASNumber" in caplog.text
 
 
-async def test_a_session_that_cannot_be_costs_only_itself(
+async def test_an_impossible_session_does_not_affect_others(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     reflector = {"ipv4Address": "10.0.0.1/24", "routeReflectorClusterID": "244.0.0.1"}

@@ -98,7 +98,7 @@ both = pytest.mark.parametrize("kind", ["memory", "etcd"])
 
 
 @both
-async def test_verbs_of_one_key_compare_revisions(kind: str) -> None:
+async def test_single_key_operations_compare_revisions(kind: str) -> None:
     async with opened(kind) as (store, _):
         made = await create(store, "/calico/a", {"b": 1})
         with pytest.raises(AlreadyExistsError, match="resource already exists: /calico/a"):
@@ -273,7 +273,7 @@ async def test_a_mirror_notifies_each_subscriber_only_of_its_keys() -> None:
         running.cancel()
 
 
-async def test_who_subscribes_to_a_mirror_late_hears_what_is_known() -> None:
+async def test_a_late_subscriber_gets_the_current_state() -> None:
     store = MemoryDatastore()
     store.put("/calico/ipam/a", 1)
     mirror = Mirror(store, ["/calico/ipam/"], None, LOG)

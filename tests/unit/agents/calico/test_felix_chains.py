@@ -269,7 +269,7 @@ def test_more_ports_than_multiport_takes_are_split() -> None:
     assert split_ports(ports) == ["1,2,3,4,5,6,7,8,9,10,11,12,13,14", "20:30,40"]
 
 
-def test_actions_that_do_not_end_leave_a_mark_or_a_line() -> None:
+def test_non_terminating_actions_set_a_mark_or_log() -> None:
     assert render(PolicyRule("Pass"))[0] == "--jump MARK --set-mark 0x20000/0x20000"
     assert render(PolicyRule("Log", "icmp", icmp=(8, 0))) == [
         '-p icmp -m icmp --icmp-type 8/0 --jump LOG --log-prefix "calico-packet: " --log-level 5'

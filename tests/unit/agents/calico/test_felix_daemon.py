@@ -78,7 +78,7 @@ CLOSED = new_resource(
 )
 
 
-async def test_a_policy_comes_into_force_and_out_of_it() -> None:
+async def test_a_policy_takes_effect_and_is_removed() -> None:
     async with felix() as running:
         world = running.world
         assert world.passes("api", "web", "UDP", 53)
@@ -89,7 +89,7 @@ async def test_a_policy_comes_into_force_and_out_of_it() -> None:
         await until(lambda: world.passes("api", "web", "UDP", 53), "the policy is gone")
 
 
-async def test_a_policy_does_not_wait_for_a_rest_to_end(
+async def test_a_policy_change_does_not_wait_for_the_pause_between_rounds(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async def rest_for_ever(*_: object) -> None:

@@ -145,7 +145,7 @@ def test_the_tunnel_has_its_address_and_mtu() -> None:
     assert Prefix(parse_ip("192.168.0.0"), 32) in [r.dst for r in world.root.routes("local")]
 
 
-def test_a_policy_stops_what_it_does_not_pass_and_answers_still_come() -> None:
+def test_a_policy_drops_what_it_does_not_allow_and_replies_still_pass() -> None:
     world = World()
     world.apply(policies=(policy("default/knp.default.closed", "app == 'web'", ("Ingress",)),))
     assert world.net.ping(world.client, "192.168.0.2") is None
@@ -154,7 +154,7 @@ def test_a_policy_stops_what_it_does_not_pass_and_answers_still_come() -> None:
     assert world.net.ping(world.root, "192.168.0.2") is not None
 
 
-def test_a_flow_under_way_is_let_on_when_a_policy_closes_its_door() -> None:
+def test_a_new_flow_is_dropped_once_a_policy_denies_it() -> None:
     world = World()
     sock = world.client.sockets.ping_open()
     for seq in (1, 2):
@@ -165,7 +165,7 @@ def test_a_flow_under_way_is_let_on_when_a_policy_closes_its_door() -> None:
     assert world.net.ping(world.client, "192.168.0.2") is None
 
 
-def test_egress_is_asked_of_the_sender() -> None:
+def test_egress_policy_applies_at_the_sender() -> None:
     world = World()
     world.bird()
     rule = PolicyRule("Allow", destination=EntityRule(selector=parse_selector("app == 'remote'")))
@@ -203,7 +203,7 @@ def test_a_rule_that_denies_is_named_by_its_policy() -> None:
     assert "filter cali-pi-no-clients rule 1 (policy no-clients, ingress): " in drop.detail
 
 
-def test_a_workload_cannot_borrow_an_address_nor_tunnel() -> None:
+def test_a_workload_cannot_spoof_an_address_or_send_tunnel_packets() -> None:
     world = World()
     world.client.addr_add("eth0", parse_ip("192.168.0.9"), 32)
     dst = parse_ip("192.168.0.2")
@@ -291,7 +291,7 @@ def test_unused_chains_and_sets_are_removed() -> None:
     assert {each.name for each in world.root.netfilter.sets} == sets
 
 
-def test_a_workload_that_goes_takes_its_routes_and_connections() -> None:
+def test_removing_a_workload_removes_its_routes_and_connections() -> None:
     world = World()
     world.net.ping(world.client, "192.168.0.2")
     assert len(list(world.root.netfilter.conntrack)) > 0
@@ -338,14 +338,14 @@ class TestVxlan:
         assert "192.168.0.64/26 via 172.17.4.202 dev eth0 proto 80 onlink \n" in text
         assert world.net.ping(world.client, "192.168.0.67").ttl == 62
 
-    def test_a_borrowed_address_is_routed_to_who_has_it(self) -> None:
+    def test_a_borrowed_address_is_routed_to_its_holder(self) -> None:
         world = World(mode="vxlanAlways")
         mine = Block(world.net.subnet(0), "kube-0", ((parse_ip("192.168.0.40"), "kube-1"),))
         world.apply(blocks=(mine, world.state.blocks[1]))
         text = render_ip_route(world.root.routes())
         assert "192.168.0.40 via 192.168.0.64 dev vxlan.calico proto 80 onlink \n" in text
 
-    def test_a_node_that_goes_leaves_no_entry_and_one_that_changes_new_ones(self) -> None:
+    def test_vxlan_entries_follow_changed_and_removed_nodes(self) -> None:
         world = World(mode="vxlanAlways")
 
         def entries() -> list[tuple[str, str, str]]:
@@ -377,7 +377,7 @@ class TestVxlan:
         assert held == ["192.168.0.9"]
 
     @pytest.mark.parametrize("vtep", ["own", "127.0.0.1"])
-    def test_a_node_with_an_impossible_address_costs_only_itself(self, vtep: str) -> None:
+    def test_a_node_with_an_invalid_address_does_not_affect_others(self, vtep: str) -> None:
         world = World(mode="vxlanAlways")
         own, far = world.net.subnet(0).network, Prefix.parse("192.168.99.0/26")
         later = Prefix.parse("192.168.101.0/26")

@@ -74,7 +74,7 @@ def test_a_profile_supplies_labels_and_only_changed_items_are_reread() -> None:
     assert reader.read(items).endpoints[0].labels["pcns.team"] == "b"
 
 
-def test_what_felix_makes_nothing_of_is_no_news() -> None:
+def test_changes_that_felix_ignores_trigger_no_update() -> None:
     node = new_resource("Node", "kube-1", {"bgp": {"ipv4Address": "10.10.95.205/20"}})
     changed = kvp(node)
     items = {**changed, **kvp(space())}
@@ -92,7 +92,7 @@ def test_what_felix_makes_nothing_of_is_no_news() -> None:
     assert not reader.note(items, changed)
 
 
-def test_a_block_s_own_addresses_are_no_news() -> None:
+def test_only_borrowed_addresses_of_a_block_trigger_an_update() -> None:
     key = "/calico/ipam/v2/assignment/ipv4/block/192.168.0.0-26"
     reader = StateReader("kube-0")
 
@@ -111,7 +111,7 @@ def test_a_block_s_own_addresses_are_no_news() -> None:
     assert reader.note_blocks({}, [key])
 
 
-def test_settings_of_the_node_go_before_those_of_all() -> None:
+def test_node_settings_override_global_ones() -> None:
     default = {"defaultEndpointToHostAction": "Drop", "ipipMTU": 1440, "vxlanPort": 4790}
     items = {
         **kvp(new_resource("FelixConfiguration", "default", default)),

@@ -39,7 +39,7 @@ def of_pod(where: AllocationBlock, handle: str = "h", name: str = "web", node: s
     return hold(where, handle, pod=name, namespace="default", node=node)
 
 
-def test_an_address_goes_when_its_pod_was_gone_for_the_grace_period() -> None:
+def test_an_address_is_released_when_its_pod_was_gone_for_the_grace_period() -> None:
     garbage, held = IpamGarbage(), block()
     ip = of_pod(held)
     assert garbage.scan([held], {POD: PodFacts("a", (format_ip(ip),))}, NODES, now=0.0).leaks == ()
@@ -111,7 +111,7 @@ def test_addresses_with_an_unknown_owner_are_kept() -> None:
         assert garbage.scan([held], {}, frozenset(), now=now).leaks == ()
 
 
-def test_a_handle_goes_whole_or_not_at_all() -> None:
+def test_a_handle_is_released_entirely_or_not_at_all() -> None:
     garbage, held = IpamGarbage(), block()
     of_pod(held, "h", "web")
     ip = of_pod(held, "h", "other")
@@ -122,7 +122,7 @@ def test_a_handle_goes_whole_or_not_at_all() -> None:
     assert len(garbage.scan([held], {}, NODES, now=2000.0).leaks) == 2
 
 
-def test_an_empty_block_goes_but_never_the_last_one() -> None:
+def test_an_empty_block_is_released_unless_it_is_the_last() -> None:
     garbage = IpamGarbage()
     one, two, other = block(), block("10.0.0.4/30"), block("10.0.0.8/30", "b")
     assert garbage.scan([one, two, other], {}, NODES, now=0.0).blocks == ()
@@ -171,7 +171,7 @@ class FakeKubernetes:
         self.notify = notify
 
 
-async def test_the_controller_gives_leaks_back_and_forgets_nodes() -> None:
+async def test_the_controller_releases_leaks_and_forgets_nodes() -> None:
     async with cluster() as calico:
         view = FakeKubernetes("a", "b")
         resources = ResourceClient(calico.store, calico.clock, random.Random(1))

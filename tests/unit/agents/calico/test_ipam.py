@@ -229,7 +229,7 @@ async def test_after_a_pool_is_gone_its_blocks_are_not_used(calico: Cluster) -> 
     assert await calico.free(before, "172.16.0.1") == (read_ip("172.16.0.1"), read_ip(before))
 
 
-async def test_an_empty_block_is_given_up_when_its_pool_selects_the_node_no_more(
+async def test_an_empty_block_is_released_when_its_pool_no_longer_selects_the_node(
     calico: Cluster,
 ) -> None:
     await calico.node("n", rack="1")
@@ -253,7 +253,7 @@ async def test_an_empty_block_is_given_up_when_its_pool_selects_the_node_no_more
     assert [key for key in await calico.keys() if "10.0.0." in key] == []
 
 
-async def test_reserved_addresses_are_given_only_to_who_asks_for_them(calico: Cluster) -> None:
+async def test_reserved_addresses_are_assigned_only_on_request(calico: Cluster) -> None:
     await calico.pool("p", "10.0.0.0/29", blockSize=30)
     spec = {"reservedCIDRs": ["10.0.0.0/30", "10.0.0.5/32"]}
     await calico.put(new_resource("IPReservation", "r", spec))
@@ -266,7 +266,7 @@ async def test_reserved_addresses_are_given_only_to_who_asks_for_them(calico: Cl
 # One address -----------------------------------------------------------------------------------
 
 
-async def test_an_address_can_be_asked_for_once(calico: Cluster) -> None:
+async def test_an_address_can_be_requested_once(calico: Cluster) -> None:
     await calico.pool("p", POOL)
     ip = read_ip("192.168.3.77")
     await calico.ipam.assign_ip("a", ip, "h", {"pod": "x"})
@@ -334,7 +334,7 @@ async def test_a_late_release_does_not_free_a_new_holder_s_address(calico: Clust
     assert len(await calico.held_by("h")) == 3
 
 
-async def test_borrowed_addresses_go_back_by_handle(calico: Cluster) -> None:
+async def test_borrowed_addresses_are_released_by_handle(calico: Cluster) -> None:
     await calico.pool("p", "10.0.0.0/29", blockSize=30)
     await calico.take("a", 4, handle="a1")
     await calico.take("b", 2, handle="b1")
@@ -346,7 +346,7 @@ async def test_borrowed_addresses_go_back_by_handle(calico: Cluster) -> None:
     assert await calico.ips("b", 2) == borrowed
 
 
-async def test_a_handle_that_counts_too_much_is_removed(calico: Cluster) -> None:
+async def test_a_handle_with_too_high_a_count_is_removed(calico: Cluster) -> None:
     await calico.pool("p", POOL)
     (ip,) = (await calico.take("a", handle="h")).ips
     key = "/calico/ipam/v2/handle/h"
@@ -358,7 +358,7 @@ async def test_a_handle_that_counts_too_much_is_removed(calico: Cluster) -> None
     assert [key for key in await calico.keys() if key.startswith("handle")] == []
 
 
-async def test_a_block_without_owner_goes_with_its_last_address(calico: Cluster) -> None:
+async def test_a_block_without_an_owner_is_deleted_with_its_last_address(calico: Cluster) -> None:
     await calico.pool("p", POOL)
     ips = await calico.ips("a", 2)
     await calico.ipam.remove_host("a")
@@ -518,7 +518,7 @@ async def test_utilization_counts_blocks_of_pools_and_orphans(calico: Cluster) -
         "owner lost",
     ],
 )
-async def test_nothing_remembered_outlives_a_change(change: str) -> None:
+async def test_cached_state_is_invalidated_by_changes(change: str) -> None:
     async with cluster() as calico:
         await calico.node("a", "b", rack="1")
         await calico.pool("p", "10.0.0.0/28", blockSize=29, nodeSelector="rack == '1'")
@@ -583,7 +583,7 @@ async def test_a_commit_may_ask_that_nothing_under_a_prefix_was_written() -> Non
             assert (await store.read(Query("/calico/w"))).one(0) is None
 
 
-async def test_a_block_that_changed_since_it_was_read_is_not_given_up(calico: Cluster) -> None:
+async def test_a_block_that_changed_since_it_was_read_is_not_released(calico: Cluster) -> None:
     await calico.pool("p", "10.0.0.0/29", blockSize=30)
     (taken,) = await calico.ips("a")
     await calico.free(taken)

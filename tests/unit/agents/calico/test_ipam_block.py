@@ -31,7 +31,7 @@ def ordinals(block: AllocationBlock, count: int, handle: str = "h") -> list[int]
     return [block.ordinal(each) for each in block.auto_assign(count, handle, None, OPEN)]
 
 
-def test_addresses_are_given_in_turn_and_come_back_at_the_end_of_the_line() -> None:
+def test_addresses_are_assigned_in_order_and_return_to_the_back_of_the_queue() -> None:
     block = new()
     assert ordinals(block, 3) == [0, 1, 2]
     block.release([ReleaseOptions(ip(1)), ReleaseOptions(ip(0))])
@@ -105,7 +105,7 @@ def test_repeated_and_free_addresses_are_counted_once() -> None:
     assert block.unallocated == [2, 3, 4, 5, 6, 7, 0]
 
 
-def test_one_address_can_be_asked_for_once() -> None:
+def test_an_address_can_be_requested_once() -> None:
     block = new()
     assert block.assign(ip(5), "h", None)
     assert not block.assign(ip(5), "h2", None)

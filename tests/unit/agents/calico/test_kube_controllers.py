@@ -313,7 +313,9 @@ def test_an_invalid_policy_is_rejected_with_the_kubernetes_message(
 
 
 @pytest.mark.parametrize("pods", [5, 50])
-async def test_a_pod_costs_a_look_at_it_alone(pods: int, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_pod_change_examines_only_that_pod(
+    pods: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
     looked_at: list[int] = []
 
     def counting(cluster: Cluster, items: dict[str, Any]) -> Any:

@@ -48,11 +48,11 @@ def test_a_burst_is_waited_for() -> None:
     assert 0.05 <= simulated(rest(0.002, 0.05, 0.005)) <= 0.09
 
 
-def test_changes_without_end_are_not_waited_for() -> None:
+def test_continuous_changes_do_not_delay_a_round() -> None:
     assert simulated(rest(0.005, 60.0, 0.02)) <= 1.1
     assert simulated(rest(1.0, 60.0, 0.02)) <= MAX_REST_S + 0.25
 
 
-def test_a_round_gives_way_to_those_of_the_other_nodes() -> None:
+def test_rounds_are_spaced_further_apart_in_larger_clusters() -> None:
     assert 0.1 <= simulated(rest(0.001, 0.0, 1.0, nodes=100)) <= 0.12
     assert simulated(rest(1.0, 0.0, 1.0, nodes=100)) <= 2.11

@@ -41,5 +41,5 @@ def test_it_names_those_that_do_not() -> None:
     assert _waited("b") == (["a", "c"], STEP_S + PEERS_TIMEOUT_S)
 
 
-def test_a_session_that_flaps_holds_it_up_only_for_a_while() -> None:
+def test_a_flapping_session_delays_readiness_only_briefly() -> None:
     assert _waited("a" * 50) == (["b", "c"], 3 * STEP_S + PEERS_TIMEOUT_S)

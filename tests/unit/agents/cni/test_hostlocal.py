@@ -30,7 +30,7 @@ def test_the_last_address_is_known_also_after_a_longer_one(tmp_path: Path) -> No
     assert sorted(path.name for path in (tmp_path / "net").iterdir()) == [last.name, "lock"]
 
 
-def test_addresses_that_pods_had_before_do_not_decide_which_one_is_next(tmp_path: Path) -> None:
+def test_reassigning_an_old_address_does_not_move_the_allocation_cursor(tmp_path: Path) -> None:
     """Else new pods get those that were given back a moment ago, which others still remember."""
     pods = HostLocal(tmp_path, "net")
     first, second = (pods.add(SOME, name, "eth0")[0].ip for name in ("first", "second"))

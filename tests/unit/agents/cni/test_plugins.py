@@ -43,7 +43,7 @@ def test_a_value_that_does_not_parse_names_the_file(line: str) -> None:
         parse_subnet_env(SUBNET_ENV + line + "\n")
 
 
-def test_an_absent_file_speaks_the_text_of_its_era() -> None:
+def test_a_missing_file_gives_the_message_of_its_era() -> None:
     path = "/run/flannel/subnet.env"
     assert str(missing_file(path, legacy=True)) == f"open {path}: no such file or directory"
     assert str(missing_file(path, legacy=False)) == (
@@ -85,7 +85,7 @@ def test_the_modern_configuration_renders_ranges_and_hairpin() -> None:
 
 
 @pytest.mark.parametrize("field", ["name", "ipam"])
-def test_a_delegate_may_not_bring_what_flannel_sets(field: str) -> None:
+def test_a_delegate_may_not_override_what_flannel_sets(field: str) -> None:
     with pytest.raises(CniError, match=f"must not have '{field}' field"):
         render_delegate({"delegate": {field: "x"}}, parse_subnet_env(SUBNET_ENV), legacy=False)
 

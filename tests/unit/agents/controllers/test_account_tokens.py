@@ -34,7 +34,7 @@ def plan(account: Object | None, *secrets: Object, makes_secrets: bool) -> Plan:
     )
 
 
-def test_every_account_had_a_secret_that_its_pods_mount() -> None:
+def test_the_old_profile_creates_a_token_secret_for_every_account() -> None:
     assert lacks_token(ACCOUNT, (), makes_secrets=True)
     create, refer = plan(ACCOUNT, makes_secrets=True).actions
     assert isinstance(create, Create)
@@ -55,7 +55,7 @@ def test_the_modern_profile_fills_only_user_created_secrets() -> None:
     assert {*fill.body["data"]} == {"ca.crt", "namespace", "token"}
 
 
-def test_secrets_go_with_their_account() -> None:
+def test_secrets_are_deleted_with_their_account() -> None:
     (gone,) = plan(None, secret("default-token-abcde", token="dA=="), makes_secrets=True).actions
     assert isinstance(gone, Delete)
     assert (gone.name, gone.uid) == ("default-token-abcde", "uid-default-token-abcde")

@@ -24,7 +24,7 @@ from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.resource import CONFIGMAPS
 
 
-def test_expectations_that_were_given_up_do_not_count_any_more() -> None:
+def test_abandoned_expectations_no_longer_count() -> None:
     expectations = Expectations()
     expectations.expect_creations("ns/rs", 3, now=0.0)
     later = EXPECTATION_TIMEOUT_S + 1
@@ -49,7 +49,7 @@ def test_an_owner_that_waits_is_looked_at_when_a_reference_to_it_is_dropped() ->
     assert graph.dependents("o") == []
 
 
-def test_a_circle_of_owners_can_be_deleted() -> None:
+def test_a_cycle_of_owners_can_be_deleted() -> None:
     graph = OwnerGraph()
     for uid, owner in (("a", "c"), ("b", "a"), ("c", "b")):
         reference = Owner(owner, "v1", "ConfigMap", owner, blocks=True)

@@ -84,14 +84,14 @@ def test_only_approved_requests_of_own_signers_are_signed() -> None:
     assert not core.is_to_sign(done)
 
 
-def test_a_kubelet_is_approved_that_asks_for_itself() -> None:
+def test_a_kubelet_request_for_its_own_identity_is_approved() -> None:
     own = request(KUBELET_CLIENT, "client auth", *HANDSHAKE, username="system:node:n1")
     assert core.is_self_request(own, NODE)
     assert not core.is_self_request(own, NODE._replace(common_name="system:node:n2"))
     assert not core.is_self_request(decided(own, "Denied"), NODE)
 
 
-def test_old_requests_go() -> None:
+def test_old_requests_are_deleted() -> None:
     assert core.deleted_at(request()) == NOW + core.PENDING_S
     assert core.deleted_at(decided(request(), "Denied", NOW + 5)) == NOW + 5 + core.DECIDED_S
     assert core.deleted_at(decided(request(), "Approved", NOW + 5)) == NOW + core.PENDING_S

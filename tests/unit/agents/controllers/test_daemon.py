@@ -265,7 +265,7 @@ async def test_a_service_gets_endpoints_that_follow_scaling(world: World) -> Non
 
 
 @pytest.mark.slow
-async def test_killed_pods_are_replaced_and_never_too_many_made(world: World) -> None:
+async def test_killed_pods_are_replaced_without_creating_too_many(world: World) -> None:
     await world.client.create(DEPLOYMENTS, deployment("web", 5))
     most = 0
     rng = random.Random(5)
@@ -295,7 +295,7 @@ async def test_an_unschedulable_pod_reports_why_and_runs_once_it_fits(world: Wor
 
 
 @pytest.mark.slow
-async def test_a_deleted_deployment_takes_its_sets_and_pods_with_it(world: World) -> None:
+async def test_deleting_a_deployment_deletes_its_sets_and_pods(world: World) -> None:
     await world.client.create(DEPLOYMENTS, deployment("web", 3))
     await until(lambda: world.status("web").get("availableReplicas") == 3, "3 available")
     await world.client.delete(DEPLOYMENTS, "default", "web", propagation_policy="Background")
@@ -315,7 +315,7 @@ async def test_foreground_deletion_keeps_the_owner_until_its_pods_are_gone(world
 
 
 @pytest.mark.slow
-async def test_a_namespace_is_furnished_and_emptied_before_it_goes(world: World) -> None:
+async def test_a_namespace_gets_its_defaults_and_is_emptied_before_deletion(world: World) -> None:
     namespace = {"metadata": {"name": "shop"}, "spec": {"finalizers": ["kubernetes"]}}
     await world.client.create(NAMESPACES, namespace)
     await until(lambda: len(world.api.objects(CONFIGMAPS)) == 1, "kube-root-ca.crt")
@@ -377,7 +377,7 @@ async def test_pods_leave_a_silent_node_after_their_toleration(world: World) -> 
 
 
 @pytest.mark.slow
-async def test_a_kubelet_that_is_back_speaks_for_its_pods_before_its_node_is_ready(
+async def test_a_returning_kubelet_reports_its_pods_before_its_node_is_ready(
     world: World,
 ) -> None:
     web = deployment("web", 3)

@@ -163,7 +163,7 @@ async def test_ten_times_the_pods_cause_no_more_than_ten_times_the_requests(
 
 
 @pytest.mark.slow
-async def test_failures_and_watches_are_those_of_the_port(tmp_path: Path) -> None:
+async def test_errors_and_watches_match_those_over_http(tmp_path: Path) -> None:
     inside = InsideAccess()
     async with api_server(tmp_path, inside=inside), inside.client(CONFIG) as client:
         with pytest.raises(ApiError, match='configmaps "a" not found') as missing:

@@ -82,7 +82,7 @@ def test_a_heartbeat_costs_the_same_among_ten_times_as_many_nodes() -> None:
     assert many < 1.1 * few
 
 
-def test_so_does_a_node_that_is_no_longer_ready() -> None:
+def test_a_not_ready_node_costs_the_same_among_ten_times_as_many_nodes() -> None:
     (few, written), (many, _) = (cost_of_a_report(nodes, "False") for nodes in (20, 200))
     assert written
     assert many < 1.1 * few

@@ -84,7 +84,7 @@ def test_a_pod_that_leaves_a_service_is_noticed() -> None:
     assert set(cluster.queued) == {"default/s1", "default/s2"}
 
 
-def test_many_pods_are_looked_at_less_often() -> None:
+def test_services_with_many_pods_are_reconciled_less_often() -> None:
     now = 0.0
     pace = Pace(lambda: now)
     with pace.resting_after("few", FEW):
@@ -126,7 +126,7 @@ def test_a_service_is_ready_with_its_last_pod() -> None:
 
 
 @pytest.mark.parametrize("part", [{"port": 81}, {"nodePort": 30001}])
-def test_a_port_of_a_service_is_changed_without_a_look_at_its_pods(part: dict[str, int]) -> None:
+def test_a_service_port_changes_without_scanning_its_pods(part: dict[str, int]) -> None:
     cluster = Cluster(3)
     changed = service(1)
     changed["spec"]["ports"] = [{"port": 80, "targetPort": 8080}]

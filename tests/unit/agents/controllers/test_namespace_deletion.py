@@ -30,7 +30,7 @@ class Client:
         raise ApiUnreachableError("connection refused", sent=False)
 
 
-async def test_a_server_that_goes_away_is_no_bug() -> None:
+async def test_an_api_server_outage_is_not_reported_as_a_bug() -> None:
     loop: Any = object.__new__(NamespaceLoop)
     loop._context = SimpleNamespace(client=Client())
     # Which the queue tries again without a traceback, other than a group of errors.

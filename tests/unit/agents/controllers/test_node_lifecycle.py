@@ -58,7 +58,7 @@ def test_a_renewed_lease_or_a_posted_status_restarts_the_grace() -> None:
     assert beats.left_s(never, 0) == 60
 
 
-def test_what_this_controller_wrote_is_no_sign_of_life() -> None:
+def test_writes_by_this_controller_do_not_count_as_heartbeats() -> None:
     beats = Heartbeats(TIMINGS)
     beats.observe(node(), lease("1"), 0)
     silent = node()
@@ -141,7 +141,7 @@ def test_ready_pods_of_a_silent_node_are_marked_not_ready() -> None:
     ]
 
 
-def test_how_fast_nodes_may_be_given_up() -> None:
+def test_eviction_rate_limits() -> None:
     assert eviction_rate(TIMINGS, 3, 0) == 0.1
     assert eviction_rate(TIMINGS, 0, 3) == 0.0
     assert eviction_rate(TIMINGS, 2, 3) == 0.0
@@ -208,7 +208,7 @@ def obj(uid: str, *owners: str, blocks: bool = True, **meta: Any) -> Object:
     return {"metadata": {**base, **meta}}
 
 
-def test_a_dependent_goes_when_its_last_owner_is_gone() -> None:
+def test_a_dependent_is_deleted_when_its_last_owner_is_gone() -> None:
     graph = OwnerGraph()
     graph.put(item_of(obj("d"), DEPLOYMENTS))
     assert graph.put(item_of(obj("r", "d", "e"), REPLICASETS)) == ["r"]
@@ -231,7 +231,7 @@ def test_a_dependent_goes_when_its_last_owner_is_gone() -> None:
     assert delete == Delete(REPLICASETS, "default", "r", "r", "Background")
 
 
-def test_a_change_that_is_none_of_its_business_makes_no_work() -> None:
+def test_an_irrelevant_change_queues_no_work() -> None:
     graph = OwnerGraph()
     graph.put(item_of(obj("r", "d", resourceVersion="1"), REPLICASETS))
     assert graph.put(item_of(obj("r", "d", resourceVersion="2"), REPLICASETS)) == []
@@ -258,7 +258,7 @@ def test_foreground_deletion_waits_for_those_that_block() -> None:
     assert finish.body["metadata"]["finalizers"] == []
 
 
-def test_orphans_are_let_go_before_their_owner() -> None:
+def test_dependents_are_orphaned_before_their_owner_is_deleted() -> None:
     graph = OwnerGraph()
     graph.put(item_of(obj("r", "d"), REPLICASETS))
     graph.put(item_of(obj("d", deletionTimestamp="now", finalizers=["orphan"]), DEPLOYMENTS))

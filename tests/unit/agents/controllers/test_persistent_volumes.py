@@ -78,7 +78,7 @@ def test_a_claim_gets_the_smallest_volume_that_fits() -> None:
     assert found["spec"]["claimRef"]["uid"] == "c"
 
 
-def test_the_default_class_makes_a_volume_once_a_node_is_chosen() -> None:
+def test_the_default_class_provisions_a_volume_once_a_node_is_chosen() -> None:
     waiting, none, told = settle(claim(class_=None), [], [default_class()], None)
     assert (waiting["spec"]["storageClassName"], none) == ("local-path", None)
     assert told == ["WaitForFirstConsumer"]

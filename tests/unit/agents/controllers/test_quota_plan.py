@@ -29,7 +29,7 @@ def used(quota: dict[str, Any], *objects: tuple[str, dict[str, Any]]) -> dict[st
     return found
 
 
-def test_pods_count_until_they_end_or_their_grace_is_over() -> None:
+def test_pods_count_until_they_terminate_or_their_grace_period_expires() -> None:
     late = {"metadata": {"deletionTimestamp": "2023-11-14T22:13:00Z"}}
     early = {"metadata": {"deletionTimestamp": "2023-11-14T22:13:40Z"}}
     pods = [

@@ -64,7 +64,7 @@ def test_host_gw_routes_through_the_node_itself() -> None:
     assert backend_mtu(gateway, IFACE) == 1500
 
 
-def test_leases_of_other_backends_and_garbage_are_ignored_aloud() -> None:
+def test_leases_of_other_backends_and_garbage_are_ignored_with_a_warning() -> None:
     broken = Lease(Prefix.parse("10.2.5.0/24"), LeaseAttrs(1, "vxlan", "{}"), 1)
     _, ignored = desired_state(
         VXLAN, IFACE, OWN, [lease("10.2.4.0/24", "1.1.1.1", kind=""), broken]

@@ -136,7 +136,7 @@ def test_a_previous_subnet_that_overlaps_another_node_s_is_not_taken() -> None:
     assert leaser("10.3.6.0/24").propose([lease("10.3.7.0/24")]).action == previous
 
 
-def test_an_own_lease_of_both_families_is_none_of_this_network() -> None:
+def test_a_dual_stack_lease_is_replaced_in_an_ipv4_network() -> None:
     dual = lease("10.3.5.0/24", "172.17.4.201")._replace(ipv6=Prefix.parse_any("fd00:1::/64"))
     decision = leaser().propose([dual])
     assert decision.delete == (dual,)

@@ -59,7 +59,7 @@ kinds = st.sampled_from(["vxlan", "vxlan", "vxlan", "host-gw"])
 
 
 @given(st.lists(st.lists(st.tuples(changes, kinds), min_size=1, max_size=4), max_size=8))
-def test_changes_end_as_if_everything_was_programmed(
+def test_incremental_changes_match_full_programming(
     batches: list[list[tuple[tuple[int, int | None], str]]],
 ) -> None:
     node = Node()
@@ -94,7 +94,7 @@ def cost_of_a_node(others: int) -> tuple[int, int]:
     return executed_lines(come), executed_lines(leave)
 
 
-def test_a_node_more_costs_the_same_among_ten_times_as_many() -> None:
+def test_one_more_node_costs_the_same_among_ten_times_as_many() -> None:
     few, many = cost_of_a_node(20), cost_of_a_node(200)
     assert many[0] < 1.1 * few[0]
     assert many[1] < 1.1 * few[1]
@@ -112,7 +112,7 @@ def test_only_the_backend_of_plain_routes_puts_removed_ones_back(kind: str, back
     assert (route in root.routes()) == back
 
 
-def test_a_look_at_the_rules_lets_kube_proxy_s_changes_wait_and_finds_a_flush() -> None:
+def test_checking_the_rules_does_not_force_postponed_changes_and_detects_a_flush() -> None:
     root = Node().kernel.root
     access, rules = FlannelKernel(root), masquerade_rules(NETWORK.network, OWN)
     access.ensure_rules(rules)

@@ -49,7 +49,7 @@ def test_keys_change_without_a_break() -> None:
     assert hears(there, here)
 
 
-def test_others_are_not_heard() -> None:
+def test_members_with_other_keys_are_ignored() -> None:
     assert hears(ring(OLD), ring(NEW, OLD))
     assert not hears(ring(OLD), ring(NEW))
     assert not hears(None, ring(NEW))

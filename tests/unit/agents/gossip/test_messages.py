@@ -165,7 +165,7 @@ def test_an_invalid_stream_is_rejected_with_the_reason(data: bytes, reason: str)
         StreamReader().receive_data(data)
 
 
-def test_what_was_compressed_must_be_whole() -> None:
+def test_compressed_data_must_be_complete() -> None:
     packed = lzw.compress(b"\x08\x81\xaaUserMsgLen\x09short")
     data = b"\x09\x82\xa4Algo\x00\xa3Buf" + bytes((0xA0 | len(packed),)) + packed
     with pytest.raises(GossipMessageError, match="is truncated"):

@@ -199,7 +199,7 @@ def test_a_node_takes_the_next_free_subnet_of_its_share_and_then_any() -> None:
     assert plan.choose(subnets, nobody, rng) is None
 
 
-def test_nodes_that_do_not_hear_of_each_other_take_different_subnets() -> None:
+def test_nodes_that_cannot_reach_each_other_take_different_subnets() -> None:
     rng = random.Random(0)
     nobody, taken = Known(frozenset(), frozenset()), []
     for number in range(5):
@@ -234,7 +234,7 @@ def test_subnets_of_failed_nodes_are_reserved_and_those_of_nodes_that_left_are_f
         )
     )
 )
-def test_any_subnets_come_back_from_tags(subnets: list[Prefix]) -> None:
+def test_any_subnets_round_trip_through_tags(subnets: list[Prefix]) -> None:
     tags = NodeTags(parse_ip("172.17.4.201"), tuple(subnets), 8472, 8473)
     assert NodeTags.parse(tags.emit()) == tags
 

@@ -92,7 +92,7 @@ def test_members_are_filtered_by_regular_expressions() -> None:
     assert "Failed to compile regex" in client.error("members-filtered", {"Name": "["})
 
 
-def test_streams_bring_what_was_asked_for_until_they_are_stopped() -> None:
+def test_streams_deliver_the_requested_events_until_stopped() -> None:
     client = Client()
     assert client.error("stream", {"Type": "user:deploy, query"}) == ""
     for name in ("other", "deploy"):
@@ -170,7 +170,7 @@ def test_without_encryption_there_are_no_keys() -> None:
     assert client.ask("stats")[1]["serf"]["encrypted"] == "false"
 
 
-def test_a_join_without_an_answer_fails() -> None:
+def test_a_join_without_a_response_fails() -> None:
     client = Client()
     assert client.ask("join", {"Existing": ["10.0.0.9"], "Replay": False}) == []
     client.session.handle_timer(now=client.world.now + JOIN_TIMEOUT_S)

@@ -124,7 +124,7 @@ async def test_external_changes_to_a_pod_status_are_corrected(tmp_path: Path) ->
         await world.running("web")
 
 
-async def test_a_status_that_is_as_it_was_is_not_sent_again(tmp_path: Path) -> None:
+async def test_an_unchanged_status_is_not_sent_again(tmp_path: Path) -> None:
     async with node(tmp_path) as world:
         path = "/api/v1/namespaces/default/pods/web"
         world.create("web", NGINX)
@@ -228,7 +228,9 @@ async def test_another_image_replaces_the_container(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 @pytest.mark.serial
-async def test_a_right_image_does_not_wait_for_the_wrong_one(tmp_path: Path) -> None:
+async def test_a_corrected_image_does_not_wait_for_the_backoff_of_the_old_one(
+    tmp_path: Path,
+) -> None:
     async with node(tmp_path) as world:
         world.create("web", {**NGINX, "image": "nginy"})
         await world.api.until(lambda: "BackOff" in world.reasons("web"))
@@ -352,7 +354,7 @@ async def test_a_failing_program_that_ignores_the_signal_is_killed_after_the_gra
 
 
 @pytest.mark.slow
-async def test_logs_are_read_cut_and_followed(tmp_path: Path) -> None:
+async def test_logs_are_read_truncated_and_followed(tmp_path: Path) -> None:
     async with (
         node(tmp_path) as world,
         aiohttp.ClientSession(headers={"Authorization": "Bearer secret"}) as session,
@@ -404,7 +406,7 @@ async def execute(
     return streams[1], streams[2], json.loads(streams[3])
 
 
-async def test_exec_speaks_the_channels(tmp_path: Path) -> None:
+async def test_exec_uses_the_channel_protocol(tmp_path: Path) -> None:
     async with node(tmp_path) as world:
         world.create("web", NGINX)
         await world.running("web")
@@ -621,7 +623,7 @@ async def test_a_body_of_any_size_goes_through_the_proxy(tmp_path: Path) -> None
 
 
 @pytest.mark.slow
-async def test_sixty_pods_come_and_go_without_a_trace(tmp_path: Path) -> None:
+async def test_sixty_pods_are_created_and_deleted_without_leaks(tmp_path: Path) -> None:
     async with node(tmp_path) as world:
         for number in range(60):
             world.create(f"p{number}", {"name": "web", "image": "registry.k8s.io/pause:3.9"})

@@ -282,7 +282,7 @@ def test_conditions_keep_their_times_and_those_of_others_stay() -> None:
     assert "DisruptionTarget" in table
 
 
-def test_an_object_that_is_a_write_behind_does_not_take_times_back() -> None:
+def test_a_stale_object_does_not_roll_back_transition_times() -> None:
     def ready_since(status: dict[str, Any]) -> str:
         (condition,) = (each for each in status["conditions"] if each["type"] == "Ready")
         return f"{condition['status']} {condition['lastTransitionTime'][-3:]}"
@@ -362,7 +362,7 @@ def test_a_restarted_node_counts_one_restart_more() -> None:
     assert state.restart_count == 3
 
 
-def test_a_pod_that_was_over_stays_over() -> None:
+def test_a_finished_pod_stays_finished() -> None:
     obj = make_pod(restartPolicy="Never").obj | {
         "status": {
             "phase": "Succeeded",
@@ -550,7 +550,7 @@ def test_probe_verdicts_follow_the_thresholds() -> None:
     assert tracker.has_failed()
 
 
-def test_the_node_speaks_the_real_texts() -> None:
+def test_the_node_status_has_the_upstream_messages() -> None:
     status = node_status(
         CONFIG,
         not_ready="cni plugin not initialized",
@@ -594,7 +594,7 @@ def test_node_annotations_follow_the_configuration() -> None:
     assert annotations_patch(config, known) == {"a": None}
 
 
-def test_a_volume_that_cannot_be_filled_is_tried_ever_more_rarely() -> None:
+def test_a_volume_that_cannot_be_filled_is_retried_with_backoff() -> None:
     """exponentialbackoff.go: 500 ms, doubled up to 2 min 2 s."""
     record = PodRecord("u1", NOW)
     delays = []
@@ -604,7 +604,7 @@ def test_a_volume_that_cannot_be_filled_is_tried_ever_more_rarely() -> None:
     assert delays == [0.5, 1, 2, 4, 8, 16, 32, 64, 122, 122]
 
 
-def test_a_failed_sync_comes_again_after_ten_to_fifteen_seconds() -> None:
+def test_a_failed_sync_is_retried_after_ten_to_fifteen_seconds() -> None:
     """pod_workers.go: 10 s, 1 s while only the network is not ready, half as much more at most."""
     record = PodRecord("u1", NOW)
     delays = []

@@ -41,7 +41,7 @@ def test_each_pod_sends_its_first_status_to_a_fast_api_server() -> None:
     assert told(answer_s=0.0005, start_s=0.001) == 20
 
 
-def test_a_busy_api_server_hears_of_most_pods_when_they_run() -> None:
+def test_a_busy_api_server_gets_most_pod_statuses_only_once_they_run() -> None:
     assert told(answer_s=0.2, start_s=0.3) <= 2
 
 
@@ -49,7 +49,7 @@ def test_slow_starting_pods_also_send_their_first_status_to_a_busy_api_server() 
     assert told(answer_s=0.05, start_s=60) == 20
 
 
-def test_a_pod_that_is_gone_leaves_the_turn_to_others() -> None:
+def test_a_removed_pod_does_not_block_the_queue() -> None:
     async def scenario(_: World) -> None:
         statuses = FirstStatuses()
         assert await statuses.wait(asyncio.Event())

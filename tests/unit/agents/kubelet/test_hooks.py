@@ -58,7 +58,7 @@ def play(endings: dict[str, Ending], grace_s: float, ends: dict[str, float]) -> 
         (99, {"c": 30, "c!": 32}),  # the signal does not wait for a hook beyond the grace
     ],
 )
-def test_a_hook_takes_its_time_off_the_grace(
+def test_a_hook_counts_against_the_grace_period(
     hook_s: float | None, expected: dict[str, float]
 ) -> None:
     ending = Ending(0.0, has_hook=hook_s is not None)
@@ -66,7 +66,7 @@ def test_a_hook_takes_its_time_off_the_grace(
     assert play({"c": ending}, 30, hooks) == pytest.approx(expected)
 
 
-def test_sidecars_end_last_in_reverse_order() -> None:
+def test_sidecars_stop_last_in_reverse_order() -> None:
     side = {"image": "x", "restartPolicy": "Always"}
     pod = PodSpec.parse(
         {

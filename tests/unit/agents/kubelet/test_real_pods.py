@@ -75,7 +75,7 @@ def test_host_paths_are_below_an_allowed_folder() -> None:
             host_directory(path, ["/data"])
 
 
-def test_a_program_that_is_missing_has_runcs_words() -> None:
+def test_a_missing_program_gives_the_runc_message() -> None:
     text = why_not_started("x", 2, "x: No such file or directory")
     assert text.endswith('exec: "x": executable file not found in $PATH: unknown')
     assert why_not_started("x", 13, "x: Permission denied").endswith(

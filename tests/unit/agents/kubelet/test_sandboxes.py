@@ -21,7 +21,7 @@ import pytest
 from tests.support.cluster.kubelet_world import NGINX, node
 
 
-async def test_a_deleted_pod_stops_gives_its_address_back_and_is_removed(tmp_path: Path) -> None:
+async def test_a_deleted_pod_stops_releases_its_address_and_is_removed(tmp_path: Path) -> None:
     async with node(tmp_path) as world:
         world.create("web", NGINX)
         await world.running("web")
@@ -32,7 +32,7 @@ async def test_a_deleted_pod_stops_gives_its_address_back_and_is_removed(tmp_pat
         await world.api.until(lambda: "Killing" in world.reasons("web"))
 
 
-async def test_a_pod_stays_until_the_plugin_has_given_its_address_back(
+async def test_a_pod_stays_until_the_plugin_has_released_its_address(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     delete, refused = NodeCni.delete, []

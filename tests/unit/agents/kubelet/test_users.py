@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 
-async def test_a_users_files_are_his_and_the_volumes_group(tmp_path: Path) -> None:
+async def test_files_belong_to_the_user_and_the_volume_group(tmp_path: Path) -> None:
     """The walkthrough "Configure a Security Context" of Kubernetes' documentation."""
     script = "id; ps; cd /data; ls -l; echo hello > demo/file; ls -l demo; touch /config/x"
     mounts = [{"name": "v", "mountPath": "/data/demo"}, {"name": "c", "mountPath": "/config"}]

@@ -143,7 +143,7 @@ async def test_endpoints_of_the_nodes_zone_are_preferred_and_follow_it(proxy: Pr
         task.cancel()
 
 
-async def test_endpoints_are_not_taken_for_their_service(proxy: Proxy) -> None:
+async def test_endpoint_changes_do_not_advance_the_applied_service_version(proxy: Proxy) -> None:
     all_versions, services = [0], [0]
     async with asyncio.TaskGroup() as group:
         running = proxy.run(on_applied=all_versions.append, on_services_applied=services.append)

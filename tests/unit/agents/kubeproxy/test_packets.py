@@ -159,7 +159,7 @@ def test_other_services_leave_a_services_counters_alone() -> None:
         assert [rule.counter.packets for rule in nat.chains[name].rules] == packets
 
 
-def test_vanished_services_take_their_chains_along() -> None:
+def test_chains_of_removed_services_are_deleted() -> None:
     node = Node(BALANCED, endpoints=BOTH)
     node.services, node.endpoints = [], {}
     assert node.sync() == ()

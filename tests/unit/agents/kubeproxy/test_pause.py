@@ -18,7 +18,7 @@ def test_single_changes_apply_immediately_and_rollout_changes_are_batched() -> N
     assert pause.after(0.001, at_once=False) == Rest(0.02, 0)
 
 
-def test_a_long_sync_is_followed_by_a_long_rest() -> None:
+def test_a_long_sync_is_followed_by_a_long_pause() -> None:
     pause = Pause(0.02)
     assert pause.after(0.1, at_once=False) == pytest.approx((0.1 * PER_SYNC, 0))
     assert pause.after(10, at_once=True) == (MAX_S, 0)

@@ -8,7 +8,7 @@ from podwire.agents.node.core.annotations import LINKS, POD_SUBNETS, network_ann
 from podwire.emulator.net.faults import Impairment
 
 
-def test_links_are_named_only_while_they_are_not_whole() -> None:
+def test_links_are_listed_only_while_they_are_degraded() -> None:
     said = network_annotations(["10.2.3.0/24", "10.2.9.0/24"], {}, {})
     assert said == {POD_SUBNETS: "10.2.3.0/24,10.2.9.0/24", LINKS: ""}
     cut, slow = Impairment(100, "cut"), Impairment(0, "delays", delay_s=1)

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     import pytest
 
 
-async def test_garbage_is_collected_once_after_each_time_of_work(
+async def test_garbage_is_collected_once_after_each_busy_period(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(garbage, "until_tick", lambda period_s: asyncio.sleep(0))

@@ -70,7 +70,7 @@ def silent_server() -> object:
         yield udp.getsockname()[1]
 
 
-async def test_names_outside_come_from_the_host() -> None:
+async def test_external_names_are_resolved_by_the_host() -> None:
     with outside_names() as port:
         async with name_server(HostResolver.of((HERE, port))) as network:
             assert await addresses(network, "shop.example") == ["192.0.2.7"]

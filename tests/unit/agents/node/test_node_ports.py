@@ -75,7 +75,7 @@ def ports_of(network: Silent, early: EarlyPorts | None = None) -> NodePorts:
 
 
 @pytest.mark.parametrize("opens", [True, False])
-async def test_connections_end_with_the_node_without_a_word(
+async def test_connections_close_with_the_node_without_log_messages(
     caplog: pytest.LogCaptureFixture, opens: bool
 ) -> None:
     port = free_port()
@@ -145,7 +145,7 @@ def is_open(port: int) -> bool:
         return client.connect_ex((HOST, port)) == 0
 
 
-async def test_a_port_that_only_root_may_take_is_open_higher_up(
+async def test_a_privileged_port_is_opened_at_a_higher_number(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     listen = FOR_ALL.listen

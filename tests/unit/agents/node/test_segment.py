@@ -153,7 +153,7 @@ def test_a_server_on_a_node_has_only_its_own_port_there() -> None:
     ]
 
 
-def test_a_server_is_there_also_when_the_rest_of_its_machine_is_not() -> None:
+def test_a_server_stays_reachable_when_its_machine_is_removed() -> None:
     world = World()
     world.segment.add_server(NEIGHBOUR, 6443, PEER_MAC)
     world.segment.peer_del(NEIGHBOUR)

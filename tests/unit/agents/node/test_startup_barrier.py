@@ -7,7 +7,7 @@ import asyncio
 from podwire.agents.node.startup_barrier import StartupBarrier
 
 
-async def test_the_end_waits_for_all_who_read() -> None:
+async def test_the_barrier_waits_for_all_readers() -> None:
     gathering, steps = StartupBarrier(is_over=False), []
 
     async def read(turns: int) -> None:

@@ -113,7 +113,7 @@ def test_the_event_counts_nodes_by_reason() -> None:
     assert fit_error(0, []) == "no nodes available to schedule pods"
 
 
-def test_init_containers_count_by_their_greediest() -> None:
+def test_init_containers_count_by_their_largest_request() -> None:
     spec = {
         "initContainers": [
             {"resources": {"requests": {"cpu": "3"}}},
@@ -148,7 +148,7 @@ def test_a_node_whose_taint_prefers_others_comes_last() -> None:
     assert best_node(told, [avoided, busy], random.Random(1)).name == "avoided"
 
 
-def test_pods_of_one_owner_are_spread_over_emptiness_and_chance() -> None:
+def test_owner_spreading_outranks_free_capacity_and_ties_are_random() -> None:
     def owned(uid: str, owner: str, cpu: str) -> Object:
         made = pod(uid, cpu)
         made["metadata"]["ownerReferences"] = [{"uid": owner, "controller": True}]
@@ -240,7 +240,7 @@ def rule(kind: str, key: str) -> Object:
     return {kind: {"requiredDuringSchedulingIgnoredDuringExecution": [term]}}
 
 
-def test_pods_that_stay_away_from_each_other_get_a_node_each() -> None:
+def test_pods_with_anti_affinity_get_a_node_each() -> None:
     away = rule("podAntiAffinity", "kubernetes.io/hostname")
     cluster = zoned()
     *placed, refused = place(cluster, 4, affinity=away)
@@ -250,7 +250,7 @@ def test_pods_that_stay_away_from_each_other_get_a_node_each() -> None:
     assert "3 node(s) didn't satisfy existing pods anti-affinity rules" in other
 
 
-def test_pods_that_want_company_follow_the_first_into_its_zone() -> None:
+def test_pods_with_affinity_follow_the_first_into_its_zone() -> None:
     near = rule("podAffinity", "zone")
     zones = {"n0": "a", "n1": "a", "n2": "b"}
     placed = place(zoned(), 5, affinity=near)

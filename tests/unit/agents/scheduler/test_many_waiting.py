@@ -24,7 +24,7 @@ def pod(number: int) -> dict[str, Any]:
     return {"metadata": meta, "spec": {"containers": [{"name": "c", "image": "nginx"}]}}
 
 
-async def test_they_are_spread_and_each_node_gets_its_own_together(monkeypatch) -> None:
+async def test_waiting_pods_are_spread_and_bound_in_batches_per_node(monkeypatch) -> None:
     monkeypatch.setattr(daemon, "MAX_BINDING", 1)  # so that they are stored in the order of asking
     status = {
         "allocatable": {"cpu": "2", "memory": "4Gi", "pods": "110"},

@@ -50,7 +50,7 @@ def budget(app: str, allowed: int) -> Object:
     return {"metadata": meta, "spec": spec, "status": {"disruptionsAllowed": allowed}}
 
 
-def test_the_fewest_and_least_important_leave() -> None:
+def test_the_fewest_and_least_important_pods_are_preempted() -> None:
     state = cluster({"n1": [pod("a", 5), pod("b", 1)], "n2": [pod("c", 3), pod("d", 4)]})
     decision = decide(state, pod("x", 9))
     assert victims(decision) == ("n1", ["b"])
@@ -61,7 +61,7 @@ def test_the_fewest_and_least_important_leave() -> None:
     assert victims(decide(state, pod("x", 9))) == ("n1", ["b"])
 
 
-def test_budgets_are_kept_where_another_way_is_left() -> None:
+def test_budgets_are_respected_when_there_is_an_alternative() -> None:
     state = cluster({"n1": [pod("a", 1), pod("b", 2)], "n2": [pod("c", 5), pod("d", 5)]})
     assert victims(decide(state, pod("x", 9), budget("a", 1))) == ("n1", ["a"])
     assert victims(decide(state, pod("x", 9), budget("a", 0))) == ("n1", ["b"])
@@ -84,7 +84,7 @@ def test_reasons_why_no_pod_is_preempted() -> None:
     assert elsewhere.message.endswith("1 Preemption is not helpful for scheduling.")
 
 
-def test_the_room_is_kept_for_whom_it_was_made() -> None:
+def test_freed_capacity_is_reserved_for_the_preempting_pod() -> None:
     state = cluster({"n1": [pod("a", 1, 2000)]})
     important = pod_info(pod("x", 9))
     assert state.nominate(important, "n1", ["a"]) == []
@@ -100,7 +100,7 @@ def test_the_room_is_kept_for_whom_it_was_made() -> None:
     assert decide(state, pod("y", 1, 2000)).node == "n1"
 
 
-def test_anti_affinity_is_a_reason_to_leave() -> None:
+def test_anti_affinity_causes_preemption() -> None:
     term = {"topologyKey": "kubernetes.io/hostname", "labelSelector": {"matchLabels": {"app": "b"}}}
     rule = {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [term]}}
     state = cluster({"n1": [pod("a", 1, 100), pod("b", 1, 100)]})
@@ -111,7 +111,7 @@ PODS = st.lists(st.tuples(st.integers(0, 3), st.integers(1, 4)), max_size=5)
 
 
 @given(st.lists(PODS, min_size=1, max_size=3), st.integers(0, 4), st.integers(1, 4))
-def test_the_pod_fits_once_they_left_and_all_of_them_had_to(
+def test_the_victims_are_sufficient_and_minimal(
     nodes: list[list[tuple[int, int]]], priority: int, size: int
 ) -> None:
     placed = {

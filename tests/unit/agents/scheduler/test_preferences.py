@@ -46,7 +46,7 @@ def wish(kind: str, app: str, key: str = HOST) -> Object:
     return {kind: {"preferredDuringSchedulingIgnoredDuringExecution": wishes}}
 
 
-def test_pods_go_near_those_they_like_and_away_from_others() -> None:
+def test_pods_follow_preferred_affinity_and_anti_affinity() -> None:
     state = cluster(n3=[pod("cache")], n2=[pod("noise")])
     assert chosen(state, pod("web", affinity=wish("podAffinity", "cache"))) == {"n3"}
     assert chosen(state, pod("web", affinity=wish("podAntiAffinity", "noise"))) == {"n1", "n3"}
@@ -54,7 +54,7 @@ def test_pods_go_near_those_they_like_and_away_from_others() -> None:
     assert chosen(state, near) == {"n1", "n2"}
 
 
-def test_pods_that_are_there_have_wishes_too() -> None:
+def test_preferences_of_existing_pods_count_too() -> None:
     shy = pod("shy", affinity=wish("podAntiAffinity", "web", ZONE))
     assert chosen(cluster(n1=[shy]), pod("web")) == {"n3"}
     friendly = pod("friendly", affinity=wish("podAffinity", "web"))
@@ -78,7 +78,7 @@ def test_pods_of_one_controller_are_spread_over_zones_by_default() -> None:
     assert chosen(state, pod("web-2", "owner")) == {"n3"}
 
 
-def test_a_new_revision_is_spread_for_itself() -> None:
+def test_a_new_revision_is_spread_separately() -> None:
     constraint = {
         "maxSkew": 1,
         "topologyKey": HOST,

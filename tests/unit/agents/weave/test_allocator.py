@@ -65,7 +65,7 @@ def test_nodes_that_start_together_vote() -> None:
     assert len(mesh.owned()) == 3
 
 
-def test_a_minority_makes_no_ring() -> None:
+def test_a_minority_creates_no_ring() -> None:
     mesh = Mesh()
     nodes = [mesh.add(number, quorum=2) for number in range(3)]
     mesh.part([[1], [2, 3]])
@@ -253,7 +253,7 @@ def test_malformed_messages_are_rejected(data: bytes, error: str) -> None:
     assert node.disk == disk
 
 
-def test_the_pool_is_used_up() -> None:
+def test_an_exhausted_pool() -> None:
     mesh = Mesh()
     pool = Prefix.parse("10.0.0.0/28")
     nodes = [mesh.add(number, 0 if number else 1, pool) for number in range(2)]

@@ -118,11 +118,11 @@ async def api() -> AsyncIterator[Api]:
         ("GET", "/report?format={{.Nope}}", 400, 'error: the report has no field ".Nope"\n'),
     ],
 )
-async def test_answers(api: Api, method: str, path: str, status: int, text: str) -> None:
+async def test_responses(api: Api, method: str, path: str, status: int, text: str) -> None:
     assert await api.call(method, path) == (status, text)
 
 
-async def test_the_whole_report(api: Api) -> None:
+async def test_the_full_report(api: Api) -> None:
     status, text = await api.call("GET", "/report", headers={"Accept": "application/json"})
     assert status == 200
     assert text.startswith('{\n    "Ready": true,\n    "Version": "2.8.1",\n')
@@ -155,7 +155,7 @@ async def test_a_request_waits_until_there_is_an_address(api: Api) -> None:
         assert await waiting == (200, "10.33.0.1/30")
 
 
-async def test_who_goes_away_is_forgotten(api: Api) -> None:
+async def test_a_cancelled_request_is_forgotten(api: Api) -> None:
     small = "/10.33.0.0/30"
     for ident in ("a", "b"):
         await api.call("POST", f"/ip/{ident}{small}")
@@ -168,7 +168,7 @@ async def test_who_goes_away_is_forgotten(api: Api) -> None:
             await asyncio.sleep(0)
 
 
-async def test_others_may_not_use_it() -> None:
+async def test_other_users_may_not_use_it() -> None:
     node = Mesh().add(0, quorum=1)
     app = make_app(Router(), Addresses(node.allocator, lambda: None), clients=["192.0.2.1"])
     async with TestClient(TestServer(app)) as client:

@@ -108,7 +108,7 @@ def test_a_peer_without_a_password_is_rejected_by_one_with_it() -> None:
         (b"\x09" + bytes(31), "a message cannot be decrypted: the passwords differ"),
     ],
 )
-def test_keys_that_do_not_fit(key: bytes, text: str) -> None:
+def test_invalid_keys_are_rejected(key: bytes, text: str) -> None:
     mesh = make_mesh(MeshSettings(password=b"secret"))
     connection = mesh.accept("10.0.0.2:40000", now=0.0)
     connection.receive_data(HEADER + b"\1" + key + b"\0\0\0\x20" + bytes(32), now=0.0)
@@ -124,7 +124,7 @@ def test_another_password() -> None:
     assert connection.close_reason == "a message cannot be decrypted: the passwords differ"
 
 
-def test_whom_a_peer_does_not_want() -> None:
+def test_self_connections_and_name_collisions_are_rejected() -> None:
     mesh = make_mesh()
     own = mesh.topology.own
     connection, _ = join(mesh, own)
@@ -151,7 +151,7 @@ def test_of_two_connections_to_a_peer_the_one_with_the_lower_uid_stays(
     }
 
 
-def test_a_peer_whose_name_another_one_has_too_must_show_that_it_lives() -> None:
+def test_a_name_collision_triggers_a_liveness_check_of_the_first_peer() -> None:
     mesh = make_mesh()
     first, wire = join(mesh, Peer(THEIRS, "kube-1", 1), 5)
     told(first, wire)
@@ -161,7 +161,7 @@ def test_a_peer_whose_name_another_one_has_too_must_show_that_it_lives() -> None
     assert told(first, wire) == [bytes((Tag.HEARTBEAT,))]
 
 
-def test_too_many_peers_and_too_many_strangers() -> None:
+def test_too_many_peers_and_too_many_unidentified_connections() -> None:
     mesh = make_mesh(MeshSettings(connection_limit=1))
     join(mesh, Peer(THEIRS, "kube-1", 1))
     refused, _ = join(mesh, Peer(THEIRS + 1, "kube-2", 2))
@@ -213,7 +213,7 @@ def test_a_silent_connection_times_out() -> None:
         (Gossip("x" * 256, THEIRS, b"").emit(Tag.GOSSIP), "gossip on a channel with a name of 256"),
     ],
 )
-def test_messages_that_end_a_connection_and_change_nothing(message: bytes, text: str) -> None:
+def test_messages_that_close_a_connection_and_change_nothing(message: bytes, text: str) -> None:
     mesh = make_mesh()
     connection, wire = join(mesh, Peer(THEIRS, "kube-1", 1))
     others = [peer for peer in mesh.topology.all() if peer.name != OURS]
@@ -334,7 +334,7 @@ def test_only_addresses_that_can_be_reached_are_discovered() -> None:
     assert set(mesh.targets.by_address) == {"10.0.0.3:6783", "10.0.0.4:6783"}
 
 
-def test_only_so_many_connections_are_opened_at_a_time() -> None:
+def test_concurrent_connection_attempts_are_limited() -> None:
     mesh = make_mesh()
     mesh.connect([f"10.1.{number >> 8}.{number & 255}" for number in range(400)], now=0.0)
     attempts = [event for event in iter(mesh.next_event, None) if isinstance(event, ConnectWanted)]
@@ -359,7 +359,7 @@ def test_a_peer_may_open_all_its_connections_concurrently() -> None:
     assert len(attempts) == limit
 
 
-def test_the_pace_of_accepting() -> None:
+def test_accepting_is_rate_limited() -> None:
     pace = Pace()
     assert [pace.delay(100.0) for _ in range(AT_ONCE)] == [0.0] * AT_ONCE
     assert pace.delay(100.0) == pytest.approx(EVERY_S)

@@ -130,12 +130,12 @@ def test_names(text: str, name: int) -> None:
 
 
 @pytest.mark.parametrize("text", ["", "::", "1", "1:2:3", "1::2::3", "1:2:3:4::5", "::123", "g::1"])
-def test_what_is_no_name(text: str) -> None:
+def test_invalid_names(text: str) -> None:
     with pytest.raises(MeshError, match="invalid peer name format"):
         parse_name(text)
 
 
-def test_how_people_see_a_peer() -> None:
+def test_a_peer_has_a_readable_description() -> None:
     assert describe(0xCE31E006451A, "kube-0") == "ce:31:e0:06:45:1a(kube-0)"
 
 

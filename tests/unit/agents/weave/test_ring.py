@@ -165,7 +165,7 @@ def test_other_seeds_and_ranges_are_rejected() -> None:
     )
 
 
-def test_a_range_that_was_cut_has_less_free_addresses() -> None:
+def test_a_split_range_has_fewer_free_addresses() -> None:
     ring = make_ring(Entry(START, ME, 5, 1 << 19), Entry(HALF, OTHER, 0, 0))
     ring.merge(told(Entry(START + 8, OTHER, 0, 8)), unused, {})
     assert ring.entries[0] == Entry(START, ME, 5, 8)

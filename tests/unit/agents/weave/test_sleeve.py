@@ -131,7 +131,7 @@ def test_heartbeats_establish_a_connection_and_their_absence_times_it_out() -> N
     assert far.events == ["silent"]
 
 
-def test_heartbeats_of_another_connection_mean_nothing() -> None:
+def test_heartbeats_of_another_connection_are_ignored() -> None:
     _, far = pair()
     far.link.start()
     other = A + A + B + b"\0\x16" + bytes(14) + bytes(8)
@@ -139,7 +139,7 @@ def test_heartbeats_of_another_connection_mean_nothing() -> None:
     assert (far.link.address, far.answers) == (None, [])
 
 
-def test_tests_of_size_are_answered() -> None:
+def test_mtu_probes_are_answered() -> None:
     _, far = pair()
     for size in (FRAGMENT_TEST_SIZE, 1452):
         far.link.receive_datagram(A + A + B + size.to_bytes(2, "big") + bytes(size), HERE)
@@ -183,7 +183,7 @@ def test_small_frames_share_a_datagram() -> None:
     assert max(map(len, datagrams)) + 28 <= 1500
 
 
-def test_frames_that_are_cut_off_are_ignored() -> None:
+def test_truncated_frames_are_ignored() -> None:
     whole = A + B + len(FRAME).to_bytes(2, "big") + FRAME
     assert list(parse_frames(whole + whole[:-1])) == [MeshFrame(A, B, FRAME)]
     assert list(parse_frames(A + B + b"\0\x05short")) == []
@@ -196,13 +196,13 @@ def packet(size: int, frag: int) -> bytes:
     return FRAME[:14] + ipv4.build(0x0A200001, 0x0A2C0001, 17, bytes(size - 20), frag=frag)
 
 
-def test_a_packet_that_may_be_cut_is() -> None:
+def test_a_packet_without_df_is_fragmented() -> None:
     pieces = oversize.fragment(packet(3000, 0), 1438)
     assert [len(piece) - 14 for piece in pieces] == [1436, 1436, 168]
     assert oversize.fragment(packet(3000, ipv4.DF), 1438) == []
 
 
-def test_the_sender_of_another_learns_the_mtu() -> None:
+def test_the_sender_of_a_df_packet_learns_the_mtu() -> None:
     answer = oversize.too_big_error(packet(3000, ipv4.DF), 1438)
     assert answer is not None
     assert answer[:12] == FRAME[6:12] + FRAME[:6]
@@ -253,7 +253,7 @@ def test_frames_go_where_their_addresses_are() -> None:
     assert a.receive(copy.frame, 1.0) == (True, [])
 
 
-def test_frames_that_stay_here() -> None:
+def test_local_frames_are_not_forwarded() -> None:
     a, _, _ = switches()
     a.capture(ethernet(ALL, POD_A), 0.0)
     assert a.capture(ethernet(POD_A, "020000000102"), 0.0) == []

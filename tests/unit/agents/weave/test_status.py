@@ -142,7 +142,7 @@ REPORT: dict[str, Any] = {
         ("targets", "10.10.95.206\n10.10.95.207\n"),
     ],
 )
-def test_texts(part: str, text: str) -> None:
+def test_status_output(part: str, text: str) -> None:
     assert TEXTS[part](REPORT) == text
 
 

@@ -33,7 +33,7 @@ def untouched() -> None:
     """Not in the profile."""
 
 
-def test_copied_functions_do_the_same() -> None:
+def test_copied_functions_behave_the_same() -> None:
     before, other = sums.__code__, untouched.__code__
     assert code_layout.move_code_together(Profile({__name__: frozenset({"sums"})}))
     assert sums.__code__ is not before

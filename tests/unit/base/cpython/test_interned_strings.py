@@ -38,7 +38,7 @@ def test_the_next_command_line_creates_the_names_of_its_network(
 
 
 @pytest.mark.parametrize("content", [None, b"\xff\xfe", b"x" * (interned_strings.MAX_BYTES + 1)])
-def test_without_a_good_file_there_are_none(
+def test_without_a_valid_file_no_strings_are_interned(
     tmp_path: Path, made: list[str], content: bytes | None
 ) -> None:
     if content is not None:

@@ -58,7 +58,7 @@ def test_a_file_of_another_installation_is_used_until_there_is_a_new_one(
         " " * (MAX_BYTES + 1),
     ],
 )
-def test_a_damaged_file_is_none(tmp_path: Path, text: str) -> None:
+def test_a_damaged_file_reads_as_an_empty_profile(tmp_path: Path, text: str) -> None:
     file = ProfileFile("flannel", tmp_path)
     file.path.write_text(text, errors="surrogateescape")
     assert file.read() == Profile()
@@ -66,7 +66,7 @@ def test_a_damaged_file_is_none(tmp_path: Path, text: str) -> None:
     assert file.read() == PROFILE
 
 
-def test_what_is_no_file_is_none(tmp_path: Path) -> None:
+def test_a_non_regular_file_reads_as_an_empty_profile(tmp_path: Path) -> None:
     file = ProfileFile("flannel", tmp_path)
     os.mkfifo(file.path)
     assert file.read() == Profile()
@@ -102,7 +102,7 @@ def test_a_link_in_the_way_is_not_written_through(tmp_path: Path) -> None:
     assert file.read() == PROFILE
 
 
-def test_a_folder_that_cannot_be_written_is_done_without(tmp_path: Path) -> None:
+def test_an_unwritable_directory_is_tolerated(tmp_path: Path) -> None:
     (tmp_path / "file").touch()
     file = ProfileFile("flannel", tmp_path / "file" / "podwire")
     file.write(PROFILE)
@@ -131,7 +131,7 @@ def test_readers_never_see_half_a_file(tmp_path: Path) -> None:
         writer.join()
 
 
-def test_files_of_installations_that_went_do_not_pile_up(tmp_path: Path) -> None:
+def test_files_of_removed_installations_do_not_accumulate(tmp_path: Path) -> None:
     for number in range(MAX_FILES + 5):
         old = tmp_path / f"order-{number}.json"
         old.touch()

@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     import pytest
 
 
-def test_a_folder_that_may_not_be_looked_into_is_not_the_user_s(
+def test_an_inaccessible_directory_does_not_belong_to_the_user(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     assert belongs_to_user(tmp_path / "new")

@@ -100,7 +100,7 @@ def test_common_causes_of_invalid_yaml_are_named(text: str, said: str) -> None:
     assert "\n" not in str(caught.value)
 
 
-def test_roles_started_alone_name_the_file_too(
+def test_standalone_components_also_name_the_file(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("PODWIRE_HOME", str(tmp_path))

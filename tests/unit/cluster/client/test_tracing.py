@@ -68,7 +68,7 @@ async def target(text: str, *, udp: bool = False) -> Target:
         ("gateway", "172.17.4.1", 0),
     ],
 )
-async def test_places_have_addresses(text: str, ip: str, port: int) -> None:
+async def test_targets_resolve_to_addresses(text: str, ip: str, port: int) -> None:
     found = await target(text)
     assert (found.addresses, found.destination.port) == ((ip,), port)
 
@@ -100,6 +100,6 @@ async def test_a_udp_probe_needs_a_port() -> None:
 
 
 @pytest.mark.parametrize("timeout_s", [0.0, -1.0, float("nan"), float("inf")])
-async def test_a_time_to_wait_has_an_end(timeout_s: float) -> None:
+async def test_the_timeout_must_be_positive_and_finite(timeout_s: float) -> None:
     with pytest.raises(UsageError, match="must be a positive number of seconds"):
         await _run(argparse.Namespace(timeout=timeout_s))

@@ -29,7 +29,7 @@ def found(era: str) -> dict[tuple[str, str, str], dict[str, Any]]:
 
 
 @pytest.mark.parametrize("name", NAMESPACES)
-def test_namespaces_are_furnished(name: str) -> None:
+def test_namespaces_have_their_default_objects(name: str) -> None:
     objects, namespace = found("modern"), {"metadata": {"name": name}}
     account = objects["ServiceAccount", name, DEFAULT_ACCOUNT]
     assert not plan_account(namespace, account).actions

@@ -19,7 +19,7 @@ def test_only_large_clusters_lower_the_priority_of_nodes() -> None:
     assert nodes.nodes_niceness(100, 16) == 0
 
 
-async def test_a_node_gives_way_before_it_does_anything(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_node_lowers_its_priority_before_it_starts(monkeypatch: pytest.MonkeyPatch) -> None:
     done: list[object] = []
 
     async def run_node(config: object, env: object) -> None:

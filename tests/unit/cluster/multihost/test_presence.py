@@ -50,7 +50,7 @@ async def verdicts(
     ],
     ids=["responds", "has just died", "is still starting", "never links"],
 )
-async def test_the_answer_waits_for_evidence(
+async def test_the_verdict_waits_for_evidence(
     monkeypatch: pytest.MonkeyPatch,
     is_new: bool,
     reports: list[tuple[float, str, float]],

@@ -132,7 +132,7 @@ async def test_an_edit_after_its_deadline_is_discarded(tmp_path: Path) -> None:
     assert faults.stored == {"revision": 0, "faults": []}
 
 
-def test_no_proxy_of_10000_nodes_fits_into_a_variable() -> None:
+def test_the_no_proxy_list_of_10000_nodes_fits_into_a_variable() -> None:
     nodes = [{"underlay": f"127.200.{n // 254}.{n % 254}", "remote_pid": 1} for n in range(10_000)]
     status: Any = {
         "name": "lab",

@@ -108,7 +108,7 @@ def test_nftables_of_kind_stay_nftables() -> None:
     assert "kubeProxyMode" not in said
 
 
-def test_a_kind_cluster_without_its_network_gets_one_people_install() -> None:
+def test_a_kind_cluster_without_the_default_cni_gets_calico() -> None:
     _, spec = equivalent(
         "{apiVersion: kind.x-k8s.io/v1alpha4, networking: {disableDefaultCNI: true}}"
     )
@@ -164,7 +164,7 @@ def test_a_taint_of_several_nodes_is_written_out_for_each() -> None:
         "options: 3",
     ],
 )
-def test_a_malformed_file_of_another_tool_is_no_crash(rest: str) -> None:
+def test_a_malformed_file_of_another_tool_causes_no_crash(rest: str) -> None:
     with pytest.raises(UsageError, match="here is the Podwire equivalent"):
         load_spec(f"{{apiVersion: k3d.io/v1alpha5, {rest}}}")
     with pytest.raises(UsageError, match="is for kind, and is not valid"):

@@ -195,7 +195,7 @@ def test_nodes_share_one_address_where_only_one_is_routable(
     assert len(set(places)) == len(places)
 
 
-def test_nodes_of_two_subnets_each_have_their_own_way_out() -> None:
+def test_nodes_of_two_subnets_have_separate_gateways() -> None:
     spec = load_spec(
         """
         nodeNetwork: {cidr: 10.10.64.0/19, gateway: 10.10.64.1}
@@ -224,7 +224,7 @@ def test_an_unknown_preset_names_the_known_ones() -> None:
         preset_text("cilium")
 
 
-def test_a_user_and_tls_files_go_with_an_etcd_of_one_s_own() -> None:
+def test_a_user_and_tls_files_require_an_external_etcd() -> None:
     text = "etcd: {endpoints: ['https://e:2379'], user: 'a:b', cacert: ca, cert: c, key: k}"
     assert load_spec(text).etcd_access == EtcdAccess("a", "b", "ca", "c", "k")
     flags = EtcdAccess("x", "y")
@@ -266,7 +266,7 @@ def test_a_user_and_tls_files_go_with_an_etcd_of_one_s_own() -> None:
         ("network: {type: calico, podCIDR: 192.168.0.0/25}\nnodes: 3", "2 blocks of /26, too few"),
     ],
 )
-def test_a_calico_network_that_cannot_be_is_one_line(text: str, message: str) -> None:
+def test_an_invalid_calico_network_gives_one_line(text: str, message: str) -> None:
     with pytest.raises(UsageError, match=message) as caught:
         load_spec(text)
     assert "\n" not in str(caught.value)
@@ -302,7 +302,7 @@ def test_calico_is_rejected_where_nodes_share_one_address(monkeypatch: pytest.Mo
     ("names", "added"),
     [("node-0 node-1", "node-2"), ("kube-0 kube-1", "kube-2"), ("c1 w1", "node-2"), ("a-9", "a-1")],
 )
-def test_a_node_that_joins_is_called_like_the_others(names: str, added: str) -> None:
+def test_a_node_that_joins_is_named_like_the_others(names: str, added: str) -> None:
     nodes = "".join(f"\n- name: {name}" for name in names.split())
     spec = with_node(load_spec(f"nodes:{nodes}\n"), "", "")
     assert spec.nodes[-1].name == added

@@ -56,7 +56,7 @@ def test_clusters_share_one_authority_but_have_separate_keys(home: Path) -> None
     assert one.token(ADMIN) != other.token(ADMIN)
 
 
-def test_others_have_their_own_authority(home: Path, tmp_path: Path) -> None:
+def test_other_clusters_have_separate_authorities(home: Path, tmp_path: Path) -> None:
     made = [
         write_credentials(plan)
         for plan in (

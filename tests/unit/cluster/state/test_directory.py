@@ -80,7 +80,7 @@ def test_a_removed_directory_is_noticed(
     assert not home.exists() or removed == ".c.lock" or list(home.iterdir()) == []
 
 
-def test_who_lost_its_directory_leaves_that_of_its_successor_alone(
+def test_a_cluster_that_lost_its_directory_does_not_touch_its_successor(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     home = tmp_path / "home"
@@ -122,7 +122,7 @@ def test_a_relative_home_is_the_same_from_everywhere(
 @pytest.mark.parametrize(
     "use", [ClusterDirectory.acquire, ClusterDirectory.join, ClusterDirectory.remove_leftovers]
 )
-def test_a_folder_of_a_project_is_no_clusters(
+def test_a_project_directory_is_not_treated_as_a_cluster(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, use: Callable[[ClusterDirectory], None]
 ) -> None:
     monkeypatch.setenv("PODWIRE_HOME", str(tmp_path))
@@ -142,7 +142,7 @@ def test_a_folder_of_a_project_is_no_clusters(
 @pytest.mark.parametrize(
     "file", ["pki/ca.key", "logs/app.log", "etcd/etcd.conf", "kubeconfig", "cluster.json"]
 )
-def test_familiar_names_do_not_make_a_directory_a_clusters(
+def test_familiar_file_names_do_not_make_a_directory_a_cluster(
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
     use: Callable[[ClusterDirectory], None],

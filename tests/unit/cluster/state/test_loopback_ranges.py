@@ -58,7 +58,9 @@ def test_components_share_a_loopback_range_only_within_one_directory(
 
 
 @pytest.mark.usefixtures("_underlay")
-def test_roles_leave_a_block_to_a_whole_cluster(homes: tuple[Path, Path]) -> None:
+def test_components_do_not_take_the_loopback_range_of_a_whole_cluster(
+    homes: tuple[Path, Path],
+) -> None:
     block, claim = claim_free_range(NAME)
     with pytest.raises(UsageError, match="in use by another cluster"):
         share_range(block, homes[0])
@@ -81,7 +83,7 @@ def test_a_program_bound_to_the_port_on_all_addresses_is_reported(
             share_range(preferred_range(NAME), homes[0])
 
 
-def test_two_whole_clusters_of_one_name_get_two_blocks() -> None:
+def test_two_clusters_with_one_name_get_different_loopback_ranges() -> None:
     name = name_with_free_block("two")
     first, claim = claim_free_range(name)
     second, other = claim_free_range(name)
@@ -89,7 +91,7 @@ def test_two_whole_clusters_of_one_name_get_two_blocks() -> None:
         assert first == preferred_range(name) != second
 
 
-def test_a_killed_cluster_gets_its_block_back_from_its_last_process() -> None:
+def test_a_killed_cluster_gets_its_loopback_range_back_from_its_last_process() -> None:
     name = f"again{os.getpid()}"
     block, held = loopback_ranges.claim_free_range(name)
     threading.Timer(0.2, held.close).start()

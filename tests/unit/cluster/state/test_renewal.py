@@ -126,7 +126,7 @@ def test_the_next_start_changes_nothing(pki: Pki) -> None:
     assert pki.files("*") == before
 
 
-def test_roles_started_one_by_one_trust_each_other(pki: Pki) -> None:
+def test_components_started_one_by_one_trust_each_other(pki: Pki) -> None:
     """Each keeps the authority it read when it started, and the next one may renew it."""
     now = pki.made + 2 * YEAR
     trusted = []
@@ -160,7 +160,7 @@ def _remove_authority(directory: Path) -> None:
     ],
     ids=["no CA", "no CA cert", "no cert", "half a cert", "no key", "empty key"],
 )
-def test_what_is_lost_is_made_again(pki: Pki, harm: Callable[[Path], object]) -> None:
+def test_lost_files_are_recreated(pki: Pki, harm: Callable[[Path], object]) -> None:
     """A start that was cut off, or a person who removed files, leaves nothing that cannot serve."""
     now = pki.made + 10 * DAY
     pki.start(now)
@@ -172,7 +172,7 @@ def test_what_is_lost_is_made_again(pki: Pki, harm: Callable[[Path], object]) ->
     assert b"PRIVATE KEY" in key.read_bytes()
 
 
-def test_a_clock_that_was_set_back_makes_new_ones(pki: Pki) -> None:
+def test_a_clock_that_was_set_back_causes_new_certificates(pki: Pki) -> None:
     pki.start(pki.made + 20 * YEAR)
     pki.start(pki.made)
     assert is_trusted(pki.read("ca"), pki.read("apiserver"), pki.made)

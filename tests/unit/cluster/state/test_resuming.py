@@ -69,7 +69,7 @@ def test_another_cluster_is_named_by_its_fields(text: str, differs: list[str]) -
     assert choose_start(load_spec(text), PLAIN, fresh=False) == (Start.ASIDE, tuple(differs))
 
 
-def test_a_new_password_for_etcd_is_no_other_cluster() -> None:
+def test_a_new_etcd_password_does_not_make_it_a_different_cluster() -> None:
     first, second = (
         load_spec(None, etcd_endpoints=("http://e:2379",), etcd_access=EtcdAccess("root", password))
         for password in ("old", "new")
@@ -87,7 +87,7 @@ def test_a_new_password_for_etcd_is_no_other_cluster() -> None:
         (Traces(frozenset({"node-0"}), frozenset({"calico"})), ("network", "nodes")),
     ],
 )
-def test_a_cluster_without_a_record_is_known_by_its_traces(
+def test_a_cluster_without_a_record_is_recognized_by_its_files(
     traces: Traces, differs: tuple[str, ...]
 ) -> None:
     start = Start.ASIDE if differs else Start.RESUMED
@@ -107,7 +107,7 @@ def test_a_stored_cluster_gets_an_unused_name() -> None:
 
 @pytest.mark.parametrize("end", End)
 @pytest.mark.parametrize("in_foreground", [True, False])
-def test_only_who_takes_a_cluster_down_removes_it(end: End, in_foreground: bool) -> None:
+def test_only_down_or_a_foreground_signal_removes_a_cluster(end: End, in_foreground: bool) -> None:
     keeps = RetentionPolicy(in_foreground=in_foreground).keeps(end, was_up=True)
     assert keeps == (end is not End.DOWN and not (in_foreground and end is End.SIGNAL))
 
@@ -133,7 +133,7 @@ def test_a_record_is_read_as_it_was_written(request_: Request) -> None:
 
 
 @pytest.mark.parametrize("text", ["", "{}", "[]", "null", '{"format": 1, "block": 9, "x": 1}'])
-def test_a_damaged_record_is_none(text: str) -> None:
+def test_a_damaged_record_is_ignored(text: str) -> None:
     assert Record.parse(text, "c") is None
 
 

@@ -48,7 +48,7 @@ def test_short_paths_stay_in_the_directory(monkeypatch: pytest.MonkeyPatch) -> N
 
 
 @pytest.mark.slow
-def test_long_paths_are_led_to_a_private_folder(deep: Path) -> None:
+def test_long_paths_are_redirected_to_a_private_directory(deep: Path) -> None:
     directory = ClusterDirectory("c")
     directory.acquire(["node-0"])
     folder = directory.sockets
@@ -92,7 +92,7 @@ def test_the_folder_goes_with_a_directory_that_was_removed_before(deep: Path, re
     assert not folder.exists()
 
 
-def test_roles_of_one_cluster_share_the_folder_and_make_it_again(deep: Path) -> None:
+def test_components_of_one_cluster_share_the_directory_and_recreate_it(deep: Path) -> None:
     first, second = ClusterDirectory("c"), ClusterDirectory("c")
     first.join(ROLES)
     folder = first.sockets
@@ -103,7 +103,7 @@ def test_roles_of_one_cluster_share_the_folder_and_make_it_again(deep: Path) -> 
 
 
 @pytest.mark.parametrize("removed", [False, True])
-def test_the_last_role_removes_the_folder(deep: Path, removed: bool) -> None:
+def test_the_last_component_removes_the_directory(deep: Path, removed: bool) -> None:
     first, second = ClusterDirectory("c"), ClusterDirectory("c")
     first.join()
     second.join()
@@ -148,7 +148,7 @@ def test_a_directory_owned_by_another_user_is_rejected_and_kept(deep: Path) -> N
     folder.rmdir()
 
 
-def test_single_roles_leave_the_directory_only_for_names_that_need_it(
+def test_standalone_components_use_an_outside_directory_only_for_long_names(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     with tempfile.TemporaryDirectory(prefix="pw-") as short:

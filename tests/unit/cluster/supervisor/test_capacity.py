@@ -49,7 +49,7 @@ def test_the_estimate_includes_a_full_mesh(nodes: int, network: str, *, fits: bo
     assert (shortage(nodes, Capacity(nodes * 25_000_000, None), mesh_bytes) is None) == fits
 
 
-def test_the_tightest_control_group_counts(tmp_path: Path) -> None:
+def test_the_tightest_cgroup_limit_applies(tmp_path: Path) -> None:
     files = {
         "proc/meminfo": "MemTotal: 16000000 kB\nMemAvailable: 8000000 kB\n",
         "proc/self/cgroup": "0::/user/job\n",
@@ -62,7 +62,7 @@ def test_the_tightest_control_group_counts(tmp_path: Path) -> None:
     assert find_capacity(machine(tmp_path, files)) == Capacity(1_500_000_000, 93)
 
 
-def test_without_groups_the_machine_counts(tmp_path: Path) -> None:
+def test_without_cgroups_the_host_limits_apply(tmp_path: Path) -> None:
     assert find_capacity(tmp_path).memory_bytes is None
     machine(tmp_path, {"proc/meminfo": "MemAvailable: 1000 kB\n"})
     assert find_capacity(tmp_path).memory_bytes == 1_024_000

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 
-def test_who_has_the_name_or_the_address_of_another_is_a_new_node(tmp_path: Path) -> None:
+def test_a_node_with_a_changed_name_or_address_is_a_new_node(tmp_path: Path) -> None:
     before = make_plan(load_spec("nodes: 3"), tmp_path, 7)
     assert changes(before, before) is None
     first, second, third = before.nodes

@@ -43,7 +43,7 @@ class Server(asyncio.Transport):
         ("127.0.0.1", ONE_ENDPOINT, 0),
     ],
 )
-def test_all_but_a_single_local_one_are_dropped_when_they_stop_answering(
+def test_unresponsive_servers_are_dropped_except_a_single_local_one(
     host: str, keepalive: Keepalive, pings: int
 ) -> None:
     async def wait() -> Server:

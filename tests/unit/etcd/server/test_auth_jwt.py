@@ -137,7 +137,7 @@ def test_unsuitable_keys_are_reported(tmp_path: Path) -> None:
         JwtTokens.from_options({**options, "sign-method": "RS256"}, Wall())
 
 
-async def test_any_change_of_users_makes_tokens_old_and_clients_fetch_new_ones(
+async def test_any_user_change_invalidates_tokens_and_clients_fetch_new_ones(
     tmp_path: Path,
 ) -> None:
     options = ",".join(f"{key}={value}" for key, value in _files(tmp_path, "ES256").items())

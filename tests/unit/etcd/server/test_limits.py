@@ -60,7 +60,7 @@ def ends_calm(connection: h2.Http2Connection, frames: Iterable[bytes], most: int
 
 
 @pytest.mark.slow
-def test_streams_reset_as_soon_as_they_are_opened_end_the_connection() -> None:
+def test_rapid_stream_resets_close_the_connection() -> None:
     cancel = f.ErrorCode.CANCEL.to_bytes(4, "big")
     flood = (
         headers(number) + f.frame(f.RST_STREAM, 0, number, cancel) for number in range(1, 10**6, 2)
@@ -90,7 +90,7 @@ def test_a_window_opened_byte_by_byte_closes_the_connection() -> None:
 
 
 @pytest.mark.slow
-def test_a_window_opened_in_larger_steps_does_not() -> None:
+def test_a_window_opened_in_larger_steps_keeps_the_connection() -> None:
     connection = server()
     zero = f.settings_payload({f.SETTINGS_INITIAL_WINDOW_SIZE: 0})
     connection.receive_data(f.frame(f.SETTINGS, 0, 0, zero) + headers(1), now=0.0)
@@ -115,7 +115,7 @@ def test_streams_beyond_the_limit_are_rejected_one_by_one() -> None:
     ends_calm(connection, map(headers, range(9, 10**6, 2)), h2.IDLE_FRAME_BURST + 10)
 
 
-def test_empty_frames_and_acknowledgements_end_the_connection() -> None:
+def test_floods_of_empty_frames_and_acks_close_the_connection() -> None:
     connection = server()
     connection.receive_data(headers(1), now=0.0)
     ends_calm(connection, (f.frame(f.DATA, 0, 1) for _ in range(10**6)), h2.IDLE_FRAME_BURST + 10)
@@ -160,7 +160,7 @@ def test_the_end_of_a_stream_waits_for_what_is_queued() -> None:
     assert (got, ended) == (size, True)
 
 
-def test_streams_take_turns_at_the_connections_window() -> None:
+def test_streams_share_the_connection_window_fairly() -> None:
     connection = server()
     big = (10**6).to_bytes(4, "big")
     for number in (1, 3, 5):
@@ -477,7 +477,7 @@ def _mutated(data: bytes, rng: random.Random) -> bytes:
     return bytes(out)
 
 
-async def test_any_bytes_end_at_most_their_own_connection() -> None:
+async def test_any_bytes_close_at_most_their_connection() -> None:
     seed = random.randrange(2**32)
     rng = random.Random(seed)
     sessions, count = _sessions(), examples(250)

@@ -103,7 +103,7 @@ async def test_operations_are_counted(tmp_path: Path) -> None:
     assert after["process_resident_memory_bytes"] > 1e6
 
 
-async def test_a_call_the_client_gives_up_is_counted_as_canceled(tmp_path: Path) -> None:
+async def test_a_call_that_the_client_abandons_is_counted_as_canceled(tmp_path: Path) -> None:
     async with disk_etcd(tmp_path) as server:
         async with EtcdClient([server.endpoint]) as client, client.watch(b"a"):
             pass

@@ -94,7 +94,7 @@ async def test_transactions_compare_and_nest(client: EtcdClient) -> None:
     assert deleted.prev_kvs[0].value == b"2"  # type: ignore[union-attr]
 
 
-async def test_errors_have_etcds_codes_and_texts(client: EtcdClient) -> None:
+async def test_errors_have_the_codes_and_messages_of_etcd(client: EtcdClient) -> None:
     await client.put(b"a", b"1")
     await client.put(b"a", b"2")
     await client.compact(3)
@@ -206,7 +206,7 @@ async def test_a_call_cut_short_leaves_nothing_behind(
             await asyncio.sleep(0.001)
 
 
-async def test_short_leases_last_two_seconds_and_take_their_keys_along(client: EtcdClient) -> None:
+async def test_short_leases_last_two_seconds_and_delete_their_keys(client: EtcdClient) -> None:
     lease = await client.lease_grant(1, lease_id=77)
     assert (lease.id, lease.ttl_s) == (77, 2)
     with pytest.raises(EtcdError, match="lease already exists"):

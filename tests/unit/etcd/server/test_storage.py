@@ -400,7 +400,7 @@ def test_a_sync_of_a_small_write_writes_little_to_the_disk(tmp_path: Path) -> No
 
 
 @pytest.mark.slow
-async def test_a_compaction_gives_the_disk_back(tmp_path: Path) -> None:
+async def test_a_compaction_frees_disk_space(tmp_path: Path) -> None:
     def used() -> int:
         sizes = []
         for path in tmp_path.rglob("*.*"):

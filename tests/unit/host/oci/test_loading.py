@@ -98,7 +98,9 @@ def test_an_image_that_is_just_removed_takes_no_other_with_it(
     assert all(store.layer(each).exists() for each in kept.config.layers)
 
 
-def test_an_index_leads_to_this_machines_image(store: ImageStore, tmp_path: Path) -> None:
+def test_an_index_resolves_to_the_image_for_the_host_platform(
+    store: ImageStore, tmp_path: Path
+) -> None:
     foreign = image((UPPER,), CONFIG, "s390x")
     (found,) = load(store, save_layout(tmp_path / "a", "a:1", IMAGE, [foreign]))
     assert found.digest == IMAGE.config

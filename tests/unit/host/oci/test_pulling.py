@@ -192,7 +192,9 @@ async def test_each_request_survives_a_transient_failure(fault: int | str, tmp_p
         assert await pull_shop(registry, tmp_path, {registry.host: LOGIN})
 
 
-async def test_a_lasting_rate_limit_is_reported_in_the_registrys_words(tmp_path: Path) -> None:
+async def test_a_persistent_rate_limit_is_reported_with_the_registry_message(
+    tmp_path: Path,
+) -> None:
     body = b'{"errors": [{"code": "TOOMANYREQUESTS", "message": "slow down"}]}'
     with serve_images() as registry:
         registry.intercept = lambda request: send_part(request, 429, body, len(body))

@@ -92,7 +92,7 @@ def test_two_images_under_two_spellings_both_survive(store: ImageStore) -> None:
 
 
 @pytest.mark.parametrize("content", [b"", b"\0\0\xff", b"[]", b'{"config": {}}'])
-def test_a_damaged_record_costs_only_its_image(
+def test_a_damaged_record_affects_only_its_image(
     content: bytes, store: ImageStore, capsys: pytest.CaptureFixture[str]
 ) -> None:
     add(store, "lost:1", pack(()))

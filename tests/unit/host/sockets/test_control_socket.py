@@ -71,7 +71,7 @@ async def test_a_call_returns_the_result(socket_path: str) -> None:
         assert await client.call("add", a=2, b=3) == 5
 
 
-async def test_overlapping_calls_keep_their_answers(socket_path: str) -> None:
+async def test_overlapping_calls_get_their_own_responses(socket_path: str) -> None:
     async with ControlClient(socket_path) as client:
         answers = await asyncio.gather(*(client.call("add", a=n, b=1) for n in range(50)))
         assert answers == list(range(1, 51))

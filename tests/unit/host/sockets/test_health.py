@@ -34,7 +34,7 @@ def ask(path: str, within_s: float) -> asyncio.Task[bytes]:
     return asyncio.create_task(asking)
 
 
-async def test_a_check_gets_its_answer_when_the_role_is_ready(path: str) -> None:
+async def test_a_check_gets_its_response_when_the_component_is_ready(path: str) -> None:
     is_due = asyncio.Event()
     reported: list[str] = []
 
@@ -57,7 +57,7 @@ async def test_a_check_gets_its_answer_when_the_role_is_ready(path: str) -> None
     await asyncio.wait([running])
 
 
-def test_without_the_variable_a_role_is_left_as_it_is(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_without_the_variable_a_component_is_unchanged(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv(healthcheck.VARIABLE, raising=False)
 
     async def role(env: RoleEnv) -> None:
@@ -70,7 +70,7 @@ def test_without_the_variable_a_role_is_left_as_it_is(monkeypatch: pytest.Monkey
     ("answer", "code"),
     [(b"", 1), (healthcheck.FIRST_RESPONSE, 0), (healthcheck.LATER_RESPONSE, "sleeps")],
 )
-def test_only_later_checks_last_long(
+def test_only_later_checks_are_long_running(
     path: str, monkeypatch: pytest.MonkeyPatch, answer: bytes, code: int | str
 ) -> None:
     def sleep(*argv: object) -> None:

@@ -67,7 +67,7 @@ def test_names_that_are_no_host_names() -> None:
     )
 
 
-def test_an_ingress_with_the_annotation_of_old() -> None:
+def test_an_ingress_with_the_legacy_annotation() -> None:
     (told,) = advise("Ingress", {}, annotations={"kubernetes.io/ingress.class": "nginx"})
     assert told == (
         'annotation "kubernetes.io/ingress.class" is deprecated, please use '

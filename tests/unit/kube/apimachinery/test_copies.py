@@ -24,7 +24,7 @@ documents = st.recursive(
 
 
 @given(documents)
-def test_a_copy_is_equal_and_its_own(document: object) -> None:
+def test_a_copy_is_equal_and_independent(document: object) -> None:
     before = copy.deepcopy(document)
     copied = copy_json(document)
     assert copied == document
@@ -34,7 +34,7 @@ def test_a_copy_is_equal_and_its_own(document: object) -> None:
 
 
 @given(documents, documents)
-def test_a_patched_object_can_be_taken_apart_from_the_old_one(old: object, patch: object) -> None:
+def test_a_patched_object_can_be_detached_from_the_old_one(old: object, patch: object) -> None:
     before = copy.deepcopy(old)
     patched = mergepatch.apply(old, copy.deepcopy(patch))
     own = apart(patched, old)

@@ -23,14 +23,16 @@ def nested(depth: int, opening: bytes = b"[", closing: bytes = b"]") -> bytes:
 
 @pytest.mark.parametrize("depth", DEPTHS)
 @pytest.mark.parametrize("pair", [(b"[", b"]"), (b'{"a":', b"}")])
-def test_deep_values_of_calico_are_no_values(depth: int, pair: tuple[bytes, bytes]) -> None:
+def test_calico_values_nested_too_deeply_are_treated_as_deleted(
+    depth: int, pair: tuple[bytes, bytes]
+) -> None:
     with pytest.raises(ValueError, match="nested more than 100 levels deep"):
         gojson.loads(nested(depth, *pair))
     key = resource_key("IPPool", "deep")
     assert decode_change(key, nested(depth, *pair), 7)[0] == "DELETE"
 
 
-def test_what_is_as_deep_as_it_may_be_is_read_copied_and_understood() -> None:
+def test_values_at_the_depth_limit_are_read_copied_and_parsed() -> None:
     assert gojson.loads(nested(gojson.MAX_DEPTH)) != []
     # A dozen levels fewer, to leave room for the enclosing object.
     odd = gojson.loads(nested(gojson.MAX_DEPTH - 12))
@@ -47,7 +49,7 @@ def test_many_short_lists_are_not_deep() -> None:
     assert gojson.loads(gojson.dumps(wide)) == wide
 
 
-def test_a_deep_place_in_the_underlay_map_is_no_place() -> None:
+def test_a_deeply_nested_underlay_entry_is_rejected() -> None:
     with pytest.raises(UsageError, match="underlay entry") as caught:
         UnderlayEntry.parse(nested(5000))
     assert len(str(caught.value)) < 500

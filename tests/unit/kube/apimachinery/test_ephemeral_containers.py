@@ -63,7 +63,7 @@ def test_an_invalid_ephemeral_container_is_rejected(container: dict[str, Any], t
     assert str(error.value) == f'Pod "a" is invalid: {text}'
 
 
-def test_those_that_there_are_stay() -> None:
+def test_existing_containers_cannot_be_removed_or_changed() -> None:
     before = add(DEBUGGER)
     for wanted, what in (((), "removed"), (({**DEBUGGER, "image": "x"},), "changed")):
         with pytest.raises(StatusError, match=f'containers "d" may not be {what}'):

@@ -52,7 +52,7 @@ def answer(expression: str) -> str:
         return "is refused"
 
 
-def test_answers_are_those_of_the_official_runtime() -> None:
+def test_results_match_the_official_runtime() -> None:
     found = {expression: answer(expression) for expression in LINES[::2]}
     assert (
         found
@@ -117,7 +117,7 @@ def test_errors_include_their_position() -> None:
         "'aaaaaaaaaaaaaaaa'" + ".replace('a', 'aaaaaaaaaaaaaaaa')" * 9,
     ],
 )
-def test_an_expression_cannot_work_for_ever(expression: str) -> None:
+def test_evaluation_cost_is_bounded(expression: str) -> None:
     with pytest.raises(TooMuchWorkError):
         evaluate(expression, Budget(20_000))
 
@@ -138,7 +138,7 @@ LARGE = "['x']" + ".map(x, [x, x, x, x, x, x, x, x, x, x])" * 12
         f"{{'a': {LARGE}}} != {{'a': {LARGE}}}",
     ],
 )
-def test_a_value_cannot_cost_more_than_its_parts(expression: str) -> None:
+def test_building_large_values_is_charged_to_the_budget(expression: str) -> None:
     with pytest.raises(TooMuchWorkError):
         evaluate(expression, Budget(20_000))
 

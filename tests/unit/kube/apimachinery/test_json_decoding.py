@@ -58,7 +58,7 @@ def test_a_repeated_key_is_never_missed(text: str) -> None:
     assert found.repeated == ("a",)
 
 
-def test_half_a_character_becomes_the_sign_for_an_unknown_one() -> None:
+def test_a_lone_surrogate_becomes_the_replacement_character() -> None:
     """As in Go, so that all clients can read what is stored."""
     for read in (parse_json, strict.load_json, strict.load_patch):
         value = dump_json({"metadata": read(b'{"name":"a\\ud800"}')})
@@ -99,7 +99,7 @@ def test_deeply_nested_documents_are_parsed_or_rejected(depth: int) -> None:
             assert dump_json(found) == data
 
 
-def test_a_pod_like_one_before_is_still_checked_for_what_is_wrong_with_it() -> None:
+def test_the_spec_cache_does_not_hide_errors_in_similar_pods() -> None:
     def findings(spec: str) -> list[str]:
         pod = strict.load_json(f'{{"spec":{spec}}}'.encode())
         return strict.check(pod, "core.v1.Pod", shapes(), strict=True)

@@ -24,7 +24,7 @@ from podwire.emulator.kube.apimachinery.gotext import json_error
         (r'"\x"', "invalid character 'x' in string escape code"),
     ],
 )
-def test_a_text_that_is_no_json(text: str, told: str) -> None:
+def test_invalid_json(text: str, told: str) -> None:
     with pytest.raises(json.JSONDecodeError) as caught:
         json.loads(text)
     assert json_error(caught.value) == told

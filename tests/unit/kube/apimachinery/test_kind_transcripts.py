@@ -23,5 +23,5 @@ SLOW = "refusals"
         *(each for each in sorted(TRANSCRIPTS) if each != SLOW),
     ],
 )
-async def test_kinds_answer_as_in_the_transcript(name: str) -> None:
+async def test_responses_for_kinds_match_the_transcript(name: str) -> None:
     assert await answer_all(TRANSCRIPTS[name]) == TRANSCRIPTS[name]

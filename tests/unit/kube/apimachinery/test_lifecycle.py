@@ -187,7 +187,7 @@ def test_only_a_node_is_created_with_its_status() -> None:
     assert created(PODS, given)["status"]["phase"] == "Pending"
 
 
-def test_an_update_counts_generations_only_for_intent() -> None:
+def test_only_spec_changes_increment_the_generation() -> None:
     old = created(DEPLOYMENTS, deployment())
     new = copy_json(old)
     new["metadata"]["labels"] = {"a": "b"}
@@ -226,7 +226,7 @@ def test_what_of_the_metadata_is_written_with_a_status(plural: str, written: Any
     assert (kept, out["spec"]) == (written, {"kept": True})
 
 
-def test_what_is_given_is_used_and_the_old_object_stays() -> None:
+def test_an_update_may_reuse_the_new_object_but_never_changes_the_old_one() -> None:
     old = created(PODS, pod())
     before = copy_json(old)
     status = {"phase": "Running", "reason": None, "conditions": [{"lastProbeTime": None}]}
@@ -340,7 +340,7 @@ def test_a_service_that_becomes_a_name_loses_its_ports_of_nodes() -> None:
     assert "externalTrafficPolicy" not in spec
 
 
-def test_what_was_stored_before_a_rule_may_stay_but_not_grow() -> None:
+def test_existing_violations_may_stay_but_new_ones_are_rejected() -> None:
     backend = {"service": {"name": "web", "port": {"number": 80}}}
     paths = [{"path": "/", "pathType": "Prefix", "backend": backend}]
     good = {"metadata": {"name": "i"}, "spec": {"rules": [{"http": {"paths": paths}}]}}

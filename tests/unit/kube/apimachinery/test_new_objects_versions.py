@@ -18,7 +18,7 @@ def metadata_after_creation(version: str) -> dict[str, str]:
 
 
 @pytest.mark.parametrize("version", ["v1", "0", "00", "", "-1", "1.5"])
-def test_what_is_no_revision_is_dropped(version: str) -> None:
+def test_a_resource_version_that_is_not_a_revision_is_dropped(version: str) -> None:
     assert "resourceVersion" not in metadata_after_creation(version)
 
 

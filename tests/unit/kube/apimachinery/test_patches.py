@@ -116,7 +116,7 @@ def test_a_value_that_a_json_patch_leaves_out_is_null(kind: str) -> None:
     assert found == {"labels": None}
 
 
-def test_json_patches_add_what_they_replace_and_pass_by_what_is_not_there() -> None:
+def test_json_patches_tolerate_replacing_and_testing_missing_members() -> None:
     old = {"metadata": {"labels": {"a/b": "1"}}, "items": [1, 2]}
     operations = [
         {"op": "test", "path": "/metadata/uid", "value": None},
@@ -155,7 +155,7 @@ def test_json_patches_add_what_they_replace_and_pass_by_what_is_not_there() -> N
         ({"path": "/l"}, "Operation does not contain 'op' member"),
     ],
 )
-def test_json_patches_fail_in_upstreams_words(operation: dict[str, Any], error: str) -> None:
+def test_json_patches_fail_with_upstream_messages(operation: dict[str, Any], error: str) -> None:
     with pytest.raises(jsonpatches.PatchError) as caught:
         jsonpatches.apply([operation], {"l": [1]})
     assert str(caught.value) == error

@@ -26,7 +26,7 @@ def judge(level: str, context: dict[str, Any] | None = None, minor: int = 99, **
     return describe(findings(Limit(level, minor), {}, {"containers": [container], **spec}))
 
 
-def test_the_four_of_every_tutorial() -> None:
+def test_a_plain_pod_has_the_four_usual_restricted_violations() -> None:
     assert judge("restricted") == (
         'allowPrivilegeEscalation != false (container "nginx" must set '
         "securityContext.allowPrivilegeEscalation=false), unrestricted capabilities "

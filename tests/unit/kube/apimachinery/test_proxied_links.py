@@ -49,5 +49,5 @@ def test_only_links_of_a_page_change() -> None:
     )
 
 
-def test_a_page_without_an_end_is_not_lost() -> None:
+def test_a_truncated_page_is_passed_through() -> None:
     assert BEHIND.page('<p>one <a href="/two') == '<p>one <a href="/two'

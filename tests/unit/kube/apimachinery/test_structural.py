@@ -62,7 +62,7 @@ def test_a_pattern_that_takes_too_long_rejects_the_object_with_the_reason() -> N
     assert "a in body cannot be checked by the pattern '[ab]*a[ab]{900}c'" in str(error)
 
 
-def test_the_patterns_of_a_large_object_are_no_great_effort() -> None:
+def test_the_patterns_of_a_large_object_are_checked_quickly() -> None:
     names = {
         "type": "array",
         "items": {"type": "string", "pattern": "^[a-z]([-a-z0-9]*[a-z0-9])?$"},
@@ -92,7 +92,7 @@ def test_formats(name: str, right: str, wrong: str) -> None:
     assert not FORMATS[name](wrong)
 
 
-def test_defaults_of_many_items_do_not_multiply_without_end() -> None:
+def test_defaults_of_many_items_are_bounded() -> None:
     item = {"type": "object", "properties": {"text": {"type": "string", "default": "x" * 10_000}}}
     schema = {"type": "array", "items": item}
     few: list[dict[str, str]] = [{} for _ in range(100)]

@@ -101,9 +101,7 @@ async def test_a_long_list_is_read_in_pages(api: FakeApi, client: RestClient) ->
     assert sum(1 for _, path in api.requests if "limit=3" in path) == 3
 
 
-async def test_a_server_that_asks_for_patience_gets_the_request_again(
-    api: FakeApi, client: RestClient
-) -> None:
+async def test_a_request_is_retried_after_retry_after(api: FakeApi, client: RestClient) -> None:
     api.fail_next(429, "TooManyRequests", retry_after_s=0)
     assert (await client.create(PODS, pod("a")))["metadata"]["uid"]
     assert [method for method, _ in api.requests] == ["POST", "POST"]

@@ -29,7 +29,7 @@ def test_the_tenth_different_message_and_all_after_it_are_one_event() -> None:
     assert keys == {WEB}
 
 
-def test_the_same_message_is_no_further_one() -> None:
+def test_a_repeated_message_does_not_count_as_a_new_one() -> None:
     correlator = EventCorrelator()
     for _ in range(50):
         assert correlator.aggregate(WEB._replace(message="again"), 0.0).message == "again"
@@ -63,7 +63,7 @@ def test_a_source_may_emit_25_events_per_object_and_then_one_every_five_minutes(
     assert sum(correlator.accept(WEB, 1e6) for _ in range(40)) == 25
 
 
-def test_what_is_over_is_forgotten() -> None:
+def test_expired_entries_are_removed() -> None:
     correlator = EventCorrelator()
     for number in range(5 * MAX_CACHED):
         about = WEB._replace(uid=f"uid-{number}")

@@ -258,7 +258,7 @@ async def test_a_server_takes_more_connections_than_may_wait(a: Host, b: Host) -
     server.close()
 
 
-async def test_abort_is_connection_reset_at_the_other_end(a: Host, b: Host) -> None:
+async def test_abort_resets_the_connection_at_the_peer(a: Host, b: Host) -> None:
     accepted: list[asyncio.StreamWriter] = []
     await b.network.start_server(lambda r, w: accepted.append(w), None, 80)
     reader, _ = await a.network.open_connection(B, 80)

@@ -170,7 +170,7 @@ async def test_a_stream_crosses_the_overlay_both_ways(cluster: Cluster) -> None:
 
 
 @pytest.mark.parametrize("is_captured", [False, True])
-async def test_siblings_send_whole_segments_unless_the_host_captures(
+async def test_local_peers_send_gso_packets_unless_the_host_captures(
     is_captured: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(Sniffers, "are_there", lambda self: is_captured)
@@ -226,7 +226,7 @@ async def test_two_pods_of_one_node_talk_over_the_bridge(cluster: Cluster) -> No
     assert await echoed(cluster.a.pod, "127.0.0.1", data) == data
 
 
-async def test_ping_shows_two_hops_less_and_traceroute_the_hops(cluster: Cluster) -> None:
+async def test_ping_shows_a_ttl_two_lower_and_traceroute_shows_the_hops(cluster: Cluster) -> None:
     result = await cluster.a.pod.ping(POD_B, timeout=5)
     assert result is not None
     assert result.ok
@@ -351,7 +351,7 @@ async def test_a_packet_on_an_idle_link_is_sent_immediately_and_others_are_batch
         assert [(await sock.receive()).seq for _ in range(3)] == [0, 1, 2]
 
 
-async def test_small_segments_do_not_overtake_whole_ones(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_small_segments_do_not_overtake_gso_packets(monkeypatch: pytest.MonkeyPatch) -> None:
     early: list[int] = []
     take = Receiver._take_out_of_order
 

@@ -78,7 +78,7 @@ def test_only_the_first_chain_of_a_kind_is_parsed_eagerly() -> None:
     assert len(chains.read) == 100
 
 
-def test_a_packet_reads_the_chain_it_comes_to() -> None:
+def test_a_packet_parses_the_lazy_chain_that_it_reaches() -> None:
     chains = Chains()
     chains.make(1, 2, 3)
     chains.netfilter.restore("*nat\n-A PREROUTING -d 10.0.0.8/32 -j E2\nCOMMIT\n")
@@ -90,7 +90,7 @@ def test_a_packet_reads_the_chain_it_comes_to() -> None:
     assert chains.read == [1, 2]
 
 
-def test_late_chains_are_replaced_and_deleted_unread() -> None:
+def test_lazy_chains_are_replaced_and_deleted_without_parsing() -> None:
     chains = Chains()
     chains.make(1, 2, 3)
     chains.make(2)
@@ -143,7 +143,7 @@ def test_any_command_sees_the_chains_that_a_lazy_chain_materializes(command: str
     assert late.references == made.references
 
 
-def test_chains_go_with_the_one_that_brings_them_if_their_owner_deletes_it() -> None:
+def test_deleting_a_lazy_chain_removes_the_chains_it_would_materialize() -> None:
     chains = Chains()
     chains.lead_to(1, 2)
     for _ in chains.netfilter.restore_in_steps("*nat\n:TOP - [0:0]\n-X TOP\nCOMMIT\n"):

@@ -176,7 +176,7 @@ def ends(result: Packet | Drop) -> tuple[str, int, str, int]:
     return format_ip(result.src), result.sport, format_ip(result.dst), result.dport
 
 
-def test_a_pod_reaches_a_service_and_the_answer_comes_from_the_service() -> None:
+def test_a_pod_reaches_a_service_and_the_reply_comes_from_the_service_address() -> None:
     node = Node()
     out = node.forward(tcp("10.2.1.5", 40000, "10.3.0.10", 80, SYN))
     assert ends(out) == ("10.2.1.5", 40000, "10.2.59.13", 8080)

@@ -41,7 +41,7 @@ def prepared() -> Netfilter:
         *("ipset version", "ipset create c hash:ip bucketsize 12", "nft flush ruleset"),
     ],
 )
-def test_an_unknown_word_is_rejected_in_each_position(line: str) -> None:
+def test_an_unknown_argument_is_rejected_in_each_position(line: str) -> None:
     words = line.split()
     assert run(prepared(), line).exit_code == 0
     for at in range(1, len(words) + 1):

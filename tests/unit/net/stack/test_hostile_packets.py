@@ -121,7 +121,7 @@ class TestFragments:
             self.receive(0, b"", more=True, ident=ident)
         assert dropped(self.root, DropReason.BAD_HEADER) == 100
 
-    def test_a_packet_comes_in_no_more_than_so_many_pieces(self) -> None:
+    def test_the_number_of_fragments_per_packet_is_limited(self) -> None:
         data = udp.Udp(1, 5000, bytes(8 * MAX_FRAGMENTS)).emit(
             self.src, self.dst, with_checksum=False
         )
@@ -181,7 +181,7 @@ class TestCachedFlows:
         root.device("eth0").receive_carrier(arrived[-1][:60] * 2, size)
         assert dropped(root, DropReason.BAD_HEADER) > before
 
-    def test_a_shorter_mtu_at_the_far_end_of_a_veth_holds(self) -> None:
+    def test_a_smaller_mtu_at_the_veth_peer_applies(self) -> None:
         net = Segment()
         a, b = net.pod(0, 2), net.pod(1, 2)
         b.link_set("eth0", mtu=1000)

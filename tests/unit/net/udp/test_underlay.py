@@ -244,6 +244,6 @@ async def test_a_kernels_timer_fires_and_is_armed_again() -> None:
 
 
 @pytest.mark.parametrize(("host", "is_taken"), [(HOST_A, True), ("10.29.68.222", False)])
-def test_only_this_machine_sends_segments_without_a_checksum(host: str, is_taken: bool) -> None:
+def test_only_the_local_host_sends_segments_without_a_checksum(host: str, is_taken: bool) -> None:
     payload = underlay.GSO_HEADER.pack(underlay.GSO_MARK, 1410) + bytes(3000)
     assert underlay._is_gso(Batch(payload, (host, 32768), 0)) is is_taken

@@ -48,6 +48,6 @@ def test_replies_identify_the_owner_of_a_socket() -> None:
 
 
 @pytest.mark.parametrize("data", [b"", IPV4[:80], NOT_PERMITTED, IPV4[:4] + b"\x03" + IPV4[5:]])
-def test_what_is_no_answer_is_an_error(data: bytes) -> None:
+def test_an_invalid_reply_is_an_error(data: bytes) -> None:
     with pytest.raises(WireError):
         parse_reply(data)

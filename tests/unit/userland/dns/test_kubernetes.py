@@ -26,7 +26,7 @@ def server() -> NameServer:
     return made
 
 
-def test_cluster_address_with_the_case_of_the_question(server: NameServer) -> None:
+def test_the_cluster_address_keeps_the_case_of_the_query(server: NameServer) -> None:
     found = server.ask("Web.default.svc.cluster.local")
     assert found.answer == ["Web.default.svc.cluster.local. 30 A 10.96.0.5"]
     assert found.reply.authoritative
@@ -118,7 +118,7 @@ def test_external_names_are_followed_inside_the_cluster(server: NameServer) -> N
     ]
 
 
-def test_external_names_in_a_circle(server: NameServer) -> None:
+def test_a_cycle_of_external_names(server: NameServer) -> None:
     for name, other in (("a", "b"), ("b", "a")):
         target = f"{other}.default.svc.cluster.local"
         server.add_service(name, type="ExternalName", externalName=target)
@@ -139,7 +139,7 @@ def test_deleted_service_is_forgotten(server: NameServer) -> None:
     assert server.ask("5.0.96.10.in-addr.arpa", "PTR").rcode == "NXDOMAIN"
 
 
-def test_without_the_api_server_nothing_is_denied(server: NameServer) -> None:
+def test_before_syncing_unknown_names_get_servfail(server: NameServer) -> None:
     server.synced = False
     assert server.ask("nope.default.svc.cluster.local").rcode == "SERVFAIL"
 

@@ -75,7 +75,7 @@ MALFORMED = {
 
 
 @pytest.mark.parametrize("data", MALFORMED.values(), ids=MALFORMED)
-def test_malformed_questions_get_formerr(data: bytes) -> None:
+def test_malformed_queries_get_formerr(data: bytes) -> None:
     server = NameServer()
     server.add_service("web", "10.96.0.5")
     wire = Wire(server)
@@ -99,7 +99,7 @@ def test_unusual_types_and_classes(kind: int, rdclass: int, rcode: str) -> None:
     assert wire.addresses(WEB) == ["10.96.0.5"]
 
 
-def test_answers_are_remembered_until_a_name_changes() -> None:
+def test_responses_are_cached_until_a_name_changes() -> None:
     server = NameServer()
     server.add_service("web", "10.96.0.5")
     wire = Wire(server)
@@ -113,7 +113,7 @@ def test_answers_are_remembered_until_a_name_changes() -> None:
     assert sum(wire.listener.requests.values()) == 6
 
 
-def test_what_must_differ_each_time_is_not_remembered() -> None:
+def test_responses_that_must_vary_are_not_cached() -> None:
     server = NameServer(KUBERNETES.replace(".:53 {", ".:53 {\nlog\nloadbalance\n"))
     server.add_service("web", "10.96.0.5")
     wire = Wire(server)
@@ -128,7 +128,7 @@ def test_what_must_differ_each_time_is_not_remembered() -> None:
     assert len(orders) > 5
 
 
-def test_half_messages_over_tcp_end_only_their_connection() -> None:
+def test_partial_messages_over_tcp_close_only_their_connection() -> None:
     query = dns.message.make_query(WEB, "A", id=7).to_wire()
     whole = len(query).to_bytes(2) + query
     server = NameServer()

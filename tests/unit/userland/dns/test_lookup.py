@@ -99,7 +99,7 @@ def test_names_with_enough_dots_are_complete_first() -> None:
         (dns.rcode.SERVFAIL, "musl", "Try again"),
     ],
 )
-def test_errors_in_the_words_of_the_libc(other: int, libc: str, text: str) -> None:
+def test_errors_have_the_libc_messages(other: int, libc: str, text: str) -> None:
     assert error_of("web", Zone({}, other), libc) == text
 
 
@@ -119,7 +119,7 @@ def test_silence_takes_all_attempts_and_servers() -> None:
     ] * 2
 
 
-def test_truncated_answer_is_asked_for_again_by_tcp() -> None:
+def test_a_truncated_response_is_retried_over_tcp() -> None:
     seen: list[bool] = []
 
     def server(step: Round) -> list[Reply | None]:
@@ -138,7 +138,7 @@ def test_name_with_no_address() -> None:
 
 
 @pytest.mark.parametrize("name", ["a" * 64, "a." * 130, "a..b"])
-def test_impossible_names_are_not_asked_for(name: str) -> None:
+def test_invalid_names_are_not_queried(name: str) -> None:
     zone = Zone({})
     assert error_of(name, zone, "glibc") == "Name or service not known"
     assert zone.tried == []

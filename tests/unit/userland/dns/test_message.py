@@ -61,7 +61,9 @@ def test_reply_answers_the_question() -> None:
 @pytest.mark.parametrize(
     ("payload", "client", "whole"), [(0, UDP, False), (4096, UDP, True), (0, TCP, True)]
 )
-def test_what_does_not_fit_is_marked(payload: int, client: Client, whole: bool) -> None:
+def test_oversized_responses_are_marked_as_truncated(
+    payload: int, client: Client, whole: bool
+) -> None:
     query = dns.message.make_query("db.example", "A")
     if payload:
         query.use_edns(0, payload=payload)

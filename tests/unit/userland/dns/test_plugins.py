@@ -27,7 +27,7 @@ def upstream(exchange: Exchange) -> Reply:
     return Reply(answer=[Record(exchange.request.qname, 300, address(exchange.server))])
 
 
-def test_rewritten_name_is_answered_under_the_name_that_was_asked() -> None:
+def test_a_rewritten_name_is_answered_under_the_queried_name() -> None:
     server = NameServer(
         block(f"rewrite name shop.example.com web.default.svc.cluster.local\n{KUBERNETES}")
     )
@@ -121,7 +121,7 @@ def test_forward_takes_the_next_server_when_one_is_silent() -> None:
     assert tried == ["10.0.0.1", "10.0.0.2"]
 
 
-def test_forward_without_an_answer_is_an_error_in_the_log() -> None:
+def test_forward_without_a_response_logs_an_error() -> None:
     server = NameServer(block("errors\nforward . 10.0.0.1"))
     assert server.ask("example.com").rcode == "SERVFAIL"
     assert server.log == [

@@ -68,7 +68,7 @@ async def test_output_is_that_of_the_real_tool(command: str, output: str, status
     assert (masked(said.text), code) == (masked(output), int(status))
 
 
-async def test_old_busybox_asks_with_the_whole_search_list() -> None:
+async def test_old_busybox_queries_the_whole_search_list() -> None:
     """As Kubernetes' pages on Services and StatefulSets print it, with busybox:1.28."""
     image = default_registry().resolve("busybox:1.28").image
     assert not default_registry().resolve("busybox").image.commands

@@ -103,7 +103,7 @@ def test_any_query_parses_as_a_dial_or_is_rejected(query: dict[str, str]) -> Non
 
 
 @given(st.binary(max_size=64))
-def test_any_datagram_has_an_answer_or_a_line_in_the_log(data: bytes) -> None:
+def test_any_datagram_gets_a_response_or_a_log_line(data: bytes) -> None:
     answer, said = datagram_response(data, "web-0", "10.2.59.2:1")
     assert said or not (answer or data.decode("utf-8", "replace").strip())
 
@@ -151,7 +151,7 @@ def test_options_of_runners_are_checked() -> None:
             read_options(text, ClientOptions())
 
 
-def test_the_guestbook_has_an_end() -> None:
+def test_the_guestbook_size_is_limited() -> None:
     store = GuestStore()
     for number in range(MAX_KEYS):
         store.set(str(number), "x")
@@ -191,7 +191,7 @@ def test_a_grpc_client_learns_the_health() -> None:
 
 
 @given(st.binary(max_size=64))
-def test_any_bytes_leave_the_grpc_server_whole(data: bytes) -> None:
+def test_arbitrary_bytes_do_not_crash_the_grpc_server(data: bytes) -> None:
     for start in (b"", PREFACE):
         server = HealthConnection({}.get)
         server.receive_data(start + data, now=0.0)

@@ -70,7 +70,7 @@ def test_hasher_serves_many_requests_at_a_time() -> None:
 
 
 @pytest.mark.slow
-def test_more_workers_help_until_rng_is_busy() -> None:
+def test_more_workers_increase_throughput_until_rng_is_saturated() -> None:
     async def story(pods: ImagePods) -> None:
         redis = SmallRedis()
         await redis.start(pods.client)

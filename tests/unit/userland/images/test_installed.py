@@ -102,7 +102,7 @@ async def test_its_image_runs_in_a_pod(tmp_path: Path, install: Install) -> None
         assert await world.fetch(await world.running("web")) == 200
 
 
-async def test_a_broken_one_is_named_where_its_image_is_missed(
+async def test_a_broken_entry_point_is_named_in_the_pull_error(
     tmp_path: Path, install: Install
 ) -> None:
     install("acme-broken", {"oracle": "acme_oracle:IMAGE"}, acme_oracle="import nosuch\n")

@@ -103,7 +103,7 @@ def test_ready_pods_are_behind_the_port_of_the_service() -> None:
         ("ImplementationSpecific", {("", "/foo")}),
     ],
 )
-def test_each_kind_of_path_has_its_places(kind: str, places: set[tuple[str, str]]) -> None:
+def test_each_path_type_has_its_locations(kind: str, places: set[tuple[str, str]]) -> None:
     assert names_of(loaded(ingress("/foo", kind)), "a.test") == places | {("", "/")}
 
 

@@ -157,7 +157,7 @@ def test_a_client_that_reads_nothing_is_not_answered_for_ever(pod: Pod) -> None:
     pod.loop.run_until_complete(ask(200))
 
 
-def test_aiohttp_works_for_the_server_and_not_for_who_has_sent_the_request(
+def test_aiohttp_handlers_run_in_the_context_of_the_server(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     program, handle, seen = contextvars.ContextVar("program", default=""), DefaultSite.handle, []

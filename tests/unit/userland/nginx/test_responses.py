@@ -20,7 +20,7 @@ from tests.support.programs.nginx_answers import (
 
 
 @pytest.mark.slow
-def test_answers_are_those_of_the_real_server() -> None:
+def test_responses_match_the_real_server() -> None:
     transcript = RECORDED.read_text()
     with contextlib.closing(OwnServer()) as server:
         assert answered(transcript, server) == transcript

@@ -126,7 +126,7 @@ def test_invalid_certificates_are_reported_as_by_nginx(pod: Pod, server: str, pr
 
 
 @pytest.mark.slow
-def test_an_upstream_over_tls_costs_no_look_at_the_system_s_certificates(
+def test_a_tls_upstream_does_not_load_the_system_certificates(
     pod: Pod, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Loading them takes 0.1 s, which would stall the node on each request."""

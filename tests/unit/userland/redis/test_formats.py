@@ -44,7 +44,7 @@ VALUES: st.SearchStrategy[Value] = st.one_of(
 
 
 @given(st.lists(st.lists(TEXTS, min_size=1), min_size=1), st.integers(1, 50))
-def test_requests_arrive_in_any_pieces(requests: list[list[bytes]], size: int) -> None:
+def test_requests_arrive_in_any_chunks(requests: list[list[bytes]], size: int) -> None:
     data = b"".join(map(encode_request, requests))
     parser = RequestParser()
     found = []
@@ -82,7 +82,7 @@ def test_replies_are_read_as_they_were_written(protocol: int) -> None:
 
 
 @given(st.dictionaries(TEXTS, st.tuples(VALUES, st.none() | st.integers(0, 2**62)), min_size=1))
-def test_a_file_gives_back_the_data(data: dict[bytes, tuple[Value, int | None]]) -> None:
+def test_a_file_round_trips_the_data(data: dict[bytes, tuple[Value, int | None]]) -> None:
     db = Database(5)
     db.values = {key: value for key, (value, _) in data.items()}
     db.expires = {key: time for key, (_, time) in data.items() if time is not None}

@@ -171,7 +171,7 @@ def test_shutdown_stops_the_program() -> None:
     in_virtual_time(story)
 
 
-def test_a_policy_may_spare_keys_without_an_end() -> None:
+def test_a_volatile_policy_spares_keys_without_a_ttl() -> None:
     async def story(pods: RedisPods) -> None:
         pod, value = pods.pod(), "x" * 100_000
         await pod.start("--maxmemory", "1mb", "--maxmemory-policy", "volatile-lru")
@@ -188,7 +188,7 @@ def test_a_policy_may_spare_keys_without_an_end() -> None:
     in_virtual_time(story)
 
 
-def test_an_old_version_has_its_own_words() -> None:
+def test_an_old_version_has_its_own_messages() -> None:
     async def story(pods: RedisPods) -> None:
         pod = pods.pod()
         await pod.start(version="5.0.14")

@@ -69,7 +69,7 @@ async def test_an_archive_stays_below_its_directory() -> None:
     assert target.listdir("/dst/etc") == ["group", "hosts"]
 
 
-async def test_a_name_that_climbs_is_packed_without_what_leads_there() -> None:
+async def test_leading_parent_and_root_components_are_stripped_when_packing() -> None:
     source = memory(a="one")
     code, data, err = await packed(source, "cf", "-", "-C", "/dst", "../src/a", "/src/a")
     assert (code, err) == (

@@ -13,7 +13,7 @@ from tests.support.programs.shells import place
 
 
 @pytest.mark.parametrize("style", ["busybox", "gnu"])
-async def test_errors_have_the_words_of_the_real_shell(style: str) -> None:
+async def test_errors_have_the_messages_of_the_real_shell(style: str) -> None:
     answers = []
     for command, _, _ in cases():
         context = place(MemoryFiles(lambda: 0.0, files={f"/{NAME}": (script(command).encode(), 0)}))

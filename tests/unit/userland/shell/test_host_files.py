@@ -55,7 +55,7 @@ def test_a_single_file_is_mounted(tmp_path: Path) -> None:
     ("kind", "told"),
     [("Directory", "/opt/x is not a directory"), ("File", "/opt/x is not a file")],
 )
-def test_a_type_that_has_to_be_there_is_looked_for(tmp_path: Path, kind: str, told: str) -> None:
+def test_a_host_path_type_that_must_exist_is_checked(tmp_path: Path, kind: str, told: str) -> None:
     with pytest.raises(HostPathError, match=f"hostPath type check failed: {told}"):
         make_host_path(tmp_path, "/opt/x", kind)
     make_host_path(tmp_path, "/opt/x", f"{kind}OrCreate")

@@ -145,7 +145,7 @@ def test_nginx_ignores_ranges_that_are_no_numbers() -> None:
     assert byte_range("bytes=-3", 10) == (7, 9)
 
 
-def test_a_device_with_a_tiny_mtu_cuts_packets_as_small_as_the_standard_allows() -> None:
+def test_a_device_with_a_tiny_mtu_fragments_to_the_minimum_size() -> None:
     net = Segment()
     root = net.kernels[0].root
     root.link_add("d0", "dummy")

@@ -126,7 +126,7 @@ async def raw(port: int, data: bytes) -> str:
     return answer.decode()
 
 
-async def test_nginx_answers_byte_for_byte_as_the_real_one() -> None:
+async def test_nginx_responses_match_the_real_ones_byte_for_byte() -> None:
     async with running("nginx:1.7.9") as nginx:
         answer = await raw(nginx.port(), b"GET / HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
         head, _, body = answer.partition("\r\n\r\n")
@@ -362,7 +362,7 @@ async def test_redirects_are_followed_where_they_lead(location: str) -> None:
             assert asked == [0, 1, 2, 3] * 2
 
 
-async def test_redirects_without_end_are_given_up() -> None:
+async def test_endless_redirects_are_aborted() -> None:
     async with answering(lambda _, n: f"302 Found\r\nLocation: /{n + 1}\r\n") as (port, asked):
         pod, url = Pod("nginx:1.7.9"), f"http://127.0.0.1:{port}/0"
         # Silent but for errors.

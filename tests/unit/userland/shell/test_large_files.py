@@ -99,7 +99,7 @@ async def test_a_full_host_disk_is_reported_as_no_space_left(
     assert (status, told) == (1, "tee: /tmp/f: No space left on device\n")
 
 
-def test_holes_take_no_room_and_nothing_has_a_name(tmp_path: Path) -> None:
+def test_holes_take_no_space_and_the_file_is_unlinked(tmp_path: Path) -> None:
     file = LargeFile(tmp_path)
     for _ in range(64):
         file.append(bytes(MIB))

@@ -56,7 +56,7 @@ async def test_a_trap_for_ctrl_c_decides_what_it_does() -> None:
 
 
 @pytest.mark.slow
-async def test_functions_without_end_reach_a_limit_and_deep_ones_do_not() -> None:
+async def test_endless_recursion_reaches_a_limit_and_deep_recursion_does_not() -> None:
     async with asyncio.timeout(30):
         status, _, err = await run("f() { f; }; f")
         assert (status, "more than 1000 nested function calls" in err) == (2, True)

@@ -246,7 +246,7 @@ async def test_ping_to_a_blackhole_route_fails_immediately(tmp_path: Path) -> No
         assert (status, err) == (1, "ping: sendto: Invalid argument\n")
 
 
-async def test_ping_without_an_answer(tmp_path: Path) -> None:
+async def test_ping_without_a_reply(tmp_path: Path) -> None:
     with a_node(tmp_path) as node:
         status, out, _ = await node.run("ping -c 1 -W 0.1 10.2.59.77")
         assert status == 1
@@ -281,7 +281,7 @@ async def test_traceroute_shows_the_hop_between_pods_and_beyond(tmp_path: Path) 
         assert re.fullmatch(r" 1  10\.2\.59\.3(  [\d.]+ ms){3}", out.splitlines()[1])
 
 
-async def test_verbs_change_the_kernel(tmp_path: Path) -> None:
+async def test_subcommands_change_the_kernel(tmp_path: Path) -> None:
     with a_node(tmp_path) as node:
         await node.out(
             "ip link add flannel.1 type vxlan id 1 local 172.17.4.201 dev eth0 "
@@ -345,7 +345,7 @@ async def test_nc_curl_and_ss_meet_on_the_emulated_network(tmp_path: Path) -> No
         )
 
 
-async def test_cni_is_idempotent_and_gives_back(tmp_path: Path) -> None:
+async def test_cni_is_idempotent_and_releases_addresses(tmp_path: Path) -> None:
     with a_node(tmp_path) as node:
         again = node.cni.add("p1", "cni-p1")
         assert again.ip == "10.2.59.2"
@@ -367,7 +367,7 @@ def test_a_record_whose_writer_was_killed_is_no_sandbox(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("damaged", ["", "{", "[]", "{}"])
-async def test_a_damaged_record_of_a_container_gives_its_address_back(
+async def test_a_damaged_container_record_releases_its_address(
     tmp_path: Path, damaged: str
 ) -> None:
     with a_node(tmp_path) as node:
@@ -379,7 +379,7 @@ async def test_a_damaged_record_of_a_container_gives_its_address_back(
     assert not [*(tmp_path / "var/lib/cni/results").iterdir()]
 
 
-async def test_a_damaged_result_is_made_again(tmp_path: Path) -> None:
+async def test_a_damaged_result_is_recreated(tmp_path: Path) -> None:
     with a_node(tmp_path) as node:
         (tmp_path / "var/lib/cni/results/cbr0-p1-eth0").write_text("")
         node.cni.delete("p1", "cni-p1")

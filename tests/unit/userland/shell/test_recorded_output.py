@@ -27,7 +27,7 @@ async def _answer(script: str, style: str) -> tuple[int, str]:
 @pytest.mark.slow
 @pytest.mark.parametrize("style", ["busybox", "gnu"])
 @pytest.mark.parametrize("path", FILES, ids=lambda path: path.stem)
-async def test_scripts_answer_as_in_a_real_shell(path: Path, style: str) -> None:
+async def test_scripts_behave_as_in_a_real_shell(path: Path, style: str) -> None:
     wrong = []
     for case in read_cases(path):
         # The tools in real_shells are busybox's, also for dash.

@@ -228,7 +228,7 @@ async def test_ctrl_c_interrupts_a_command_waiting_for_input_and_its_script() ->
     [("cat <<E", "E"), ("echo '", "'"), ('echo "', '"'), ("for i in 1; do", "done"), ("(", ")")],
 )
 @pytest.mark.serial
-async def test_many_lines_are_read_in_the_time_they_take(opening: str, closing: str) -> None:
+async def test_many_lines_are_read_in_linear_time(opening: str, closing: str) -> None:
     line = "x" * 60 if opening.startswith(("cat", "echo")) else "echo " + "x" * 60
     script = "\n".join([opening, *[line] * 3000, closing, "exit 3", ""])
     context, out, _ = make_context(stdin=script.encode())
@@ -238,14 +238,14 @@ async def test_many_lines_are_read_in_the_time_they_take(opening: str, closing: 
     assert out.text.count("x" * 60) == 3000
 
 
-async def test_commands_within_commands_have_an_end() -> None:
+async def test_command_nesting_is_limited() -> None:
     for script in ("(" * 3000, "{ " * 3000, "if " * 3000, "while " * 3000):
         status, _, err = await run(script)
         assert (status, "more than 20 nested commands" in err) == (2, True)
     assert await run("(" * 19 + "echo deep" + ")" * 19) == (0, "deep\n", "")
 
 
-async def test_an_escaped_end_of_line_is_none_within_quotes_either() -> None:
+async def test_an_escaped_newline_is_removed_within_quotes_too() -> None:
     assert await run('echo "a\\\nb" c\\\nd') == (0, "ab cd\n", "")
 
 

@@ -28,7 +28,7 @@ async def test_the_example_of_the_table_works(
     assert await run("printf 'abc\\nde\\n' | rev") == (0, "cba\ned\n", "")
 
 
-def test_every_command_that_is_written_has_a_line() -> None:
+def test_every_command_module_is_in_the_table() -> None:
     root = Path(commands.__path__[0])
     written = {
         f"{path.parent.name}.{path.stem}"

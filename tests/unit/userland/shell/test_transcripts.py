@@ -13,6 +13,6 @@ TRANSCRIPTS = sorted(Path(__file__).with_name("transcripts").glob("*.txt"))
 
 @pytest.mark.slow
 @pytest.mark.parametrize("path", TRANSCRIPTS, ids=lambda path: path.stem)
-def test_commands_answer_as_in_the_transcript(path: Path) -> None:
+def test_commands_behave_as_in_the_transcript(path: Path) -> None:
     transcript = path.read_text()
     assert answer_all(transcript) == transcript

@@ -147,20 +147,20 @@ async def skipped_words(name: str, arguments: str) -> list[str]:
 
 
 @pytest.mark.parametrize("name", sorted({*COMMANDS, *OTHER_COMMANDS} - ANY_WORD - WRAPPERS))
-def test_unknown_words_are_rejected(name: str) -> None:
+def test_unknown_arguments_are_rejected(name: str) -> None:
     with contextlib.closing(SimLoop()) as loop:
         skipped = loop.run_until_complete(skipped_words(name, LINES.get(name, "")))
     assert skipped == []
 
 
 @pytest.mark.parametrize("line", MORE_LINES)
-def test_subcommands_reject_unknown_words(line: str) -> None:
+def test_subcommands_reject_unknown_arguments(line: str) -> None:
     with contextlib.closing(SimLoop()) as loop:
         assert loop.run_until_complete(skipped_words(*line.split(" ", 1))) == []
 
 
 @pytest.mark.parametrize("verb", VERBS)
-async def test_every_kubectl_verb_rejects_unknown_options(verb: str) -> None:
+async def test_every_kubectl_subcommand_rejects_unknown_options(verb: str) -> None:
     for option in UNKNOWN_OPTIONS:
         status, output = await outcome("kubectl", [verb, option])
         assert (status, output.split()[:2]) == (1, ["error:", "unknown"])
@@ -188,7 +188,7 @@ def test_every_module_that_defines_a_command_is_covered() -> None:
 @pytest.mark.parametrize(
     "image", [each for each in IMAGES if each.programs], ids=lambda each: each.names[0]
 )
-def test_programs_of_images_report_unknown_words(image: Image) -> None:
+def test_programs_of_images_report_unknown_arguments(image: Image) -> None:
     """A program fails, or names the word in a warning if real manifests must still run."""
     reference = f"{image.names[0]}:{(*image.tags, 'latest')[0]}"
     default = (

@@ -15,7 +15,7 @@ def planned(account: dict[str, Any] | None) -> Plan:
     return plan_dns(account, [READY], "10.3.0.10", 0.0)
 
 
-def test_what_a_killed_control_plane_left_out_is_made() -> None:
+def test_an_interrupted_installation_is_completed() -> None:
     plan = planned(None)
     first, *others, last = plan.actions
     assert isinstance(first, Create)

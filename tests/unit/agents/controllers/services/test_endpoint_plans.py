@@ -70,11 +70,11 @@ def test_endpoints_that_fit_are_left_alone() -> None:
         {"metadata": {"name": "x", "namespace": "default", "deletionTimestamp": "now"}},
     ],
 )
-def test_pods_without_address_finished_or_going_are_no_endpoints(gone: Object) -> None:
+def test_finished_terminating_and_addressless_pods_are_not_endpoints(gone: Object) -> None:
     assert subsets(plan_endpoints(service(), [{**pod(0), **gone}], None)) == []
 
 
-def test_services_that_choose_nothing_are_left_to_others() -> None:
+def test_services_without_a_selector_are_not_managed() -> None:
     assert plan_endpoints(service(selector=None), [pod(0)], None) == Plan()
     assert plan_endpoints(service(type="ExternalName"), [pod(0)], None) == Plan()
     current = {"metadata": {"name": "web", "namespace": "default"}}

@@ -114,7 +114,7 @@ REQUESTS = st.sampled_from(["", "", "", "172.17.7.133", "10.9.0.1", "192.0.2.1"]
 
 
 @for_all(st.lists(st.tuples(st.lists(POOL_SPECS, max_size=5), FAMILIES, REQUESTS), max_size=4))
-def test_the_fallback_and_a_move_are_never_silent(
+def test_a_fallback_or_address_change_always_emits_an_event(
     steps: list[tuple[list[Object], Object, str]],
 ) -> None:
     obj = service()

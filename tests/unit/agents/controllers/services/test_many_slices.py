@@ -151,9 +151,7 @@ STEPS = st.one_of(
 
 @settings(max_examples=examples(300), deadline=None)
 @given(st.lists(STEPS, max_size=25), st.sampled_from([SERVICE, DUAL]))
-def test_in_the_end_a_look_at_all_pods_finds_nothing_to_do(
-    steps: list[tuple[Any, ...]], service: Any
-) -> None:
+def test_a_final_full_scan_finds_nothing_to_do(steps: list[tuple[Any, ...]], service: Any) -> None:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(core, "MAX_ENDPOINTS", 3)
         world = World(8, service)

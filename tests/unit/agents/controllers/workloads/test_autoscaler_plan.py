@@ -54,7 +54,7 @@ def test_replicas_follow_the_use_of_ready_pods() -> None:
     assert replicas([pod("a"), pod("b")], 2, a=0.02, b=0.02) == 1
 
 
-def test_what_is_not_known_is_no_reason_for_a_change() -> None:
+def test_missing_metrics_are_treated_conservatively() -> None:
     three = [pod("a"), pod("b"), pod("c")]
     assert replicas(three, 3, a=0.02, b=0.02) == 3, "the third may be busy"
     assert replicas(three, 3, a=0.2, b=0.2) == 4, "the third may be idle"
@@ -187,7 +187,7 @@ def test_unavailable_metrics_deactivate_scaling() -> None:
 
 
 @pytest.mark.slow
-def test_any_load_is_served_in_the_end_without_to_and_fro() -> None:
+def test_any_load_is_eventually_served_without_flapping() -> None:
     rng = random.Random(9)
     for _ in range(30):
         world = World(maxReplicas=rng.randint(2, 30))

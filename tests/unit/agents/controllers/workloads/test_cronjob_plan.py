@@ -75,7 +75,7 @@ class Cluster:
         return plan
 
 
-def test_a_job_is_made_when_it_is_due_and_named_after_its_time() -> None:
+def test_a_job_is_created_when_due_and_named_after_its_time() -> None:
     cluster = Cluster(cron(timeZone="Europe/Berlin"))
     assert cluster.step(NOON).again_s == 300.1
     assert cluster.made == []
@@ -91,7 +91,7 @@ def test_a_job_is_made_when_it_is_due_and_named_after_its_time() -> None:
     assert cluster.step(NOON + 301).due is None
 
 
-def test_only_the_last_missed_time_is_made_up_for_and_only_within_the_deadline() -> None:
+def test_only_the_last_missed_time_is_caught_up_and_only_within_the_deadline() -> None:
     late = plan_cronjob(cron(created_s_ago=3600), [], NOON + 60)
     assert late.due is not None
     assert late.due.at == NOON
@@ -156,7 +156,7 @@ def test_a_cronjob_that_cannot_run_reports_why() -> None:
     assert wrong[0] == "UnparseableSchedule"
 
 
-def test_a_new_schedule_makes_up_for_nothing() -> None:
+def test_a_new_schedule_catches_up_on_nothing() -> None:
     assert next_start_s(cron(created_s_ago=86400, schedule="0 * * * *"), NOON + 600) == 3000.1
 
 

@@ -124,11 +124,11 @@ def rolling(most: int | str, **spec: Any) -> Object:
     ("most", "goes"),
     [(1, ["on-a"]), (2, ["on-a", "on-b"]), ("30%", ["on-a", "on-b"]), (0, ["on-a"])],
 )
-def test_a_rolling_update_takes_so_many_at_a_time(most: int | str, goes: list[str]) -> None:
+def test_a_rolling_update_respects_max_unavailable(most: int | str, goes: list[str]) -> None:
     assert plan(everywhere(hash="before"), rolling(most))[1] == goes
 
 
-def test_what_does_not_run_anyway_counts_against_an_update() -> None:
+def test_unavailable_pods_count_against_an_update() -> None:
     before = everywhere(hash="before")
     new = [pod("on-a", "a", ready=False), *before[1:]]
     assert plan(new, rolling(1))[1] == []

@@ -115,7 +115,7 @@ def test_an_evicted_pod_that_stays_counts_again() -> None:
 
 
 @pytest.mark.slow
-def test_no_storm_of_evictions_breaks_a_budget() -> None:
+def test_concurrent_evictions_never_break_a_budget() -> None:
     """The controller sees pods late, and several clients evict concurrently."""
     rng = random.Random(4)
     for _ in range(40):

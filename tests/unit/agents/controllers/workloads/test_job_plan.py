@@ -148,7 +148,7 @@ def test_a_finished_job_is_deleted_in_time() -> None:
     assert plan_job(world.job, [], NOW + 10).expired
 
 
-def test_failures_wait_longer_each_time_and_end_it_at_the_limit() -> None:
+def test_failures_back_off_and_fail_the_job_at_the_limit() -> None:
     world = World(job(backoffLimit=2))
     for wait_s in (10, 20):
         world.settle()
@@ -216,7 +216,7 @@ def test_a_work_queue_job_completes_when_one_pod_succeeded_and_all_are_done() ->
     assert world.conditions()[-1] == ("Complete", "CompletionsReached")
 
 
-def test_indexes_are_runs() -> None:
+def test_indexes_are_formatted_as_ranges() -> None:
     assert format_indexes([0, 1, 2, 4, 5, 7]) == "0-2,4,5,7"
     parts = parse_indexes("0-2,4,5,7", 6)
     assert [index for part in parts for index in part] == [0, 1, 2, 4, 5]
@@ -330,7 +330,7 @@ def test_a_job_from_an_earlier_release_continues() -> None:
     assert world.conditions()[-1][0] == "Complete"
 
 
-def test_pods_that_end_and_vanish_at_random_are_all_counted() -> None:
+def test_pods_that_terminate_and_vanish_at_random_are_all_counted() -> None:
     rng = random.Random(11)
     for number in range(30):
         spec: Object = {"completions": rng.randint(1, 12), "parallelism": rng.randint(1, 5)}

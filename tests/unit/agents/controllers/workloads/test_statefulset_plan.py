@@ -49,7 +49,7 @@ def steps(owner: Object, *pods: Object) -> tuple[list[int], list[str]]:
     return list(plan.create), [each["metadata"]["name"] for each in plan.delete]
 
 
-def test_pods_are_made_in_order_each_when_those_before_it_are_ready() -> None:
+def test_pods_are_created_in_order_once_their_predecessors_are_ready() -> None:
     owner = stateful_set()
     assert steps(owner) == ([0], [])
     assert steps(owner, pod(0, ready=False)) == ([], [])
@@ -65,7 +65,7 @@ def test_parallel_pods_are_created_and_deleted_concurrently() -> None:
     assert steps(stateful_set(0, **parallel), pod(0), pod(1)) == ([], ["web-1", "web-0"])
 
 
-def test_pods_too_many_go_one_by_one_from_the_highest() -> None:
+def test_excess_pods_are_deleted_one_by_one_from_the_highest() -> None:
     owner = stateful_set(1)
     assert steps(owner, pod(0), pod(1), pod(2)) == ([], ["web-2"])
     assert steps(owner, pod(0), pod(1), pod(2, deletionTimestamp="now")) == ([], [])
@@ -82,7 +82,7 @@ def test_scaling_down_halts_while_pods_are_not_ready() -> None:
     assert steps(all_at_once, first, second) == ([], ["web-1", "web-0"])
 
 
-def test_failed_pods_are_deleted_and_made_again() -> None:
+def test_failed_pods_are_deleted_and_recreated() -> None:
     failed = pod(0) | {"status": {"phase": "Failed"}}
     assert steps(stateful_set(1), failed) == ([], ["web-0"])
 

@@ -128,7 +128,7 @@ async def receive(sock):
     return batch
 
 
-async def test_a_batch_keeps_its_source_and_stays_whole_in_both_directions(lab):
+async def test_a_batch_keeps_its_source_and_stays_intact_in_both_directions(lab):
     link, node = await lab.link("b"), lab.udp(HOST["a"], VXLAN)
     sender, data = lab.udp(HOST["a"]), random.Random(1).randbytes(30_000)
     sender.send((HOST["b"], VXLAN), data, 1000)
@@ -248,7 +248,7 @@ def test_the_network_decides_on_ports_and_sockets(tmp_path):
         stand_ins.check_files(layout, 10**9)
 
 
-def test_nodes_send_whole_gso_packets_to_nodes_that_join_later(tmp_path):
+def test_nodes_send_unsegmented_gso_packets_to_nodes_that_join_later(tmp_path):
     plan = make_plan(load_spec(None), tmp_path, RANGE)
     now, later = datetime.datetime.now(datetime.UTC), f"127.{RANGE}.7.7"
     credentials = Credentials.make(

@@ -81,7 +81,7 @@ def cut(*names: str, one_way: bool = False, **fields: float) -> LinkFault:
     return LinkFault((near,), tuple(far), Impairment(**{"loss": 100, **fields}), one_way)
 
 
-def test_a_cut_between_two_pods_breaks_their_services_too(pods: Pods) -> None:
+def test_a_link_fault_between_two_pods_also_breaks_their_services(pods: Pods) -> None:
     assert pods.reaches(pods.a, SERVICE)
     pods.fail(cut("a", "b"))
     assert not pods.reaches(pods.a, B)
@@ -95,7 +95,7 @@ def test_a_cut_between_two_pods_breaks_their_services_too(pods: Pods) -> None:
     assert pods.reaches(pods.a, SERVICE)
 
 
-def test_answers_through_a_service_get_lost_where_only_they_do(pods: Pods) -> None:
+def test_a_one_way_fault_drops_only_the_replies_through_a_service(pods: Pods) -> None:
     pods.fail(cut("b", "a", one_way=True))
     sent = pods.b.sockets.tcp_listen(0, 80, 1)
     client = pods.a.sockets.tcp_connect(Endpoint(parse_ip(SERVICE), 80))
@@ -115,7 +115,7 @@ def test_a_pod_alone_is_cut_off_from_all_and_its_node(pods: Pods) -> None:
     assert pods.reaches(pods.a, C)
 
 
-def test_packets_come_late_once_in_each_direction(pods: Pods) -> None:
+def test_packets_are_delayed_once_in_each_direction(pods: Pods) -> None:
     assert pods.round_trip(pods.a, SERVICE) < 0.002
     pods.fail(cut("a", "b", loss=0, delay_s=0.1))
     assert 0.2 <= pods.round_trip(pods.a, B) < 0.21

@@ -48,7 +48,7 @@ def test_a_neighbour_in_use_is_probed_and_stays() -> None:
     assert NeighState.INCOMPLETE not in seen
 
 
-def test_a_question_reaches_also_those_whom_it_does_not_concern() -> None:
+def test_an_arp_request_also_reaches_uninvolved_hosts() -> None:
     net = Segment()
     asking, asked, other, watched = (net.pod(0, number) for number in (2, 3, 4, 5))
     seen = arp_frames(net, watched, "eth0")

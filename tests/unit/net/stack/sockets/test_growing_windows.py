@@ -35,10 +35,10 @@ def stream(*, reads: bool) -> tuple[int, int]:
     return most, receiver.rcv.limit
 
 
-def test_a_long_line_carries_more_than_the_first_window() -> None:
+def test_a_high_latency_link_grows_the_window_beyond_its_initial_size() -> None:
     most, limit = stream(reads=True)
     assert 1.5 * INITIAL_BUFFER < most <= limit <= SocketSettings().max_receive_buffer
 
 
-def test_a_program_that_does_not_read_gets_no_more_room() -> None:
+def test_the_window_does_not_grow_for_a_program_that_does_not_read() -> None:
     assert stream(reads=False) == (0, INITIAL_BUFFER)

@@ -114,7 +114,7 @@ def test_an_established_child_is_accepted_with_its_addresses(ns: Namespace) -> N
     assert listener.half_open == 0
 
 
-def test_only_connections_with_a_dead_host_of_before_its_death_are_reset(ns: Namespace) -> None:
+def test_only_connections_opened_before_a_host_died_are_reset(ns: Namespace) -> None:
     ns.table.tcp_listen(0, 80)
     accept_one(ns, 5000)
     opening = ns.table.tcp_connect(Endpoint(THEM, 80))
@@ -153,7 +153,7 @@ def test_closing_a_listener_resets_unaccepted_connections(ns: Namespace) -> None
     assert ns.table.get_timer() is None
 
 
-def test_half_open_connections_end_after_the_synack_retries(ns: Namespace) -> None:
+def test_half_open_connections_time_out_after_the_synack_retries(ns: Namespace) -> None:
     listener = ns.table.tcp_listen(0, 80)
     ns.tcp(5000, 80, Segment(0, 0, SYN, 1000))
     answers = 0

@@ -118,7 +118,7 @@ def test_every_state_is_reached(state: State) -> None:
     assert in_state(state).state is state
 
 
-def test_the_table_names_every_state_and_every_end() -> None:
+def test_the_table_covers_every_state_and_its_deletion() -> None:
     assert {state for state, _ in TRANSITIONS} == set(State)
     assert all(TRANSITIONS[state, Input.DELETE] is State.CLOSED for state in State)
 
@@ -521,7 +521,7 @@ def test_challenge_acks_are_limited() -> None:
         ((11, 0), errno.EHOSTUNREACH),
     ],
 )
-def test_icmp_errors_end_only_connections_that_are_being_established(icmp, error) -> None:
+def test_icmp_errors_abort_only_connections_that_are_being_established(icmp, error) -> None:
     c = in_state(State.SYN_SENT)
     c.receive_icmp(*icmp, 0, ISS + 99)
     assert c.state is State.SYN_SENT, "quotes a number that was never sent"

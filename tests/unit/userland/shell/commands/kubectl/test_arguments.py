@@ -27,13 +27,13 @@ def test_options_may_appear_anywhere_before_the_double_dash() -> None:
 @pytest.mark.parametrize(
     "words", [["-it", "-nx"], ["-ti", "-n=x"], ["-itnx"], ["--tty", "-in", "x"]]
 )
-def test_letters_may_be_joined(words: list[str]) -> None:
+def test_short_options_may_be_combined(words: list[str]) -> None:
     args = parse(words, OPTIONS)
     assert args.on("tty")
     assert args.text("namespace") == "x"
 
 
-def test_a_value_may_be_left_out_where_there_is_one_for_that() -> None:
+def test_an_optional_value_has_a_default() -> None:
     assert parse(["--dry-run", "web"], OPTIONS).text("dry-run") == "client"
     assert parse(["--dry-run=server"], OPTIONS).text("dry-run") == "server"
 
@@ -57,7 +57,7 @@ def test_the_command_of_exec_keeps_its_options() -> None:
         (["--tty=maybe"], 'invalid argument "maybe" for "--tty" flag'),
     ],
 )
-def test_mistakes_are_named_in_kubectl_s_words(words: list[str], error: str) -> None:
+def test_errors_have_the_kubectl_messages(words: list[str], error: str) -> None:
     with pytest.raises(UsageError, match=error):
         parse(words, OPTIONS)
 

@@ -118,7 +118,7 @@ def test_a_pod_in_2017() -> None:
     assert text.expandtabs() == IN_2017
 
 
-def test_a_pod_in_2018_has_more_lines_and_other_words() -> None:
+def test_a_pod_in_2018_has_more_lines_and_different_wording() -> None:
     text = describe(RELEASES["1.11"], pod(), Related(events=()))
     for line in (
         "Priority:           0\n",

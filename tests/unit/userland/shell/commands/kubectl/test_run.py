@@ -23,7 +23,7 @@ from podwire.emulator.userland.shell.commands.kubectl.verbs.run import VERB
         ("--schedule=0/5", "CronJob", "Pod"),
     ],
 )
-def test_old_releases_made_workloads(options: str, old: str, now: str) -> None:
+def test_old_releases_create_workloads(options: str, old: str, now: str) -> None:
     args = parse(["web", "--image=nginx", *options.split()], VERB.options)
     assert made.run(args, makes_workloads=True)["kind"] == old
     assert made.run(args, makes_workloads=False)["kind"] == now

@@ -43,7 +43,7 @@ def printed(era: str, kind: str, *objects: dict[str, Any], **style: Any) -> str:
     return tables.TablePrinter(tables.Style(**style), release.min_width).print(table)
 
 
-def test_pods_of_2018_are_the_tutorial_s_to_the_byte() -> None:
+def test_pods_of_2018_match_the_tutorial_exactly() -> None:
     assert printed("2018", "Pod", pod("rng-d94d56d4f-twlwz"), wide=True) == (
         "NAME                  READY     STATUS    RESTARTS   AGE       IP          NODE\n"
         "rng-d94d56d4f-twlwz   1/1       Running   0          32m       10.36.0.1   kube-1\n"
