@@ -122,6 +122,8 @@ def pytest_configure(config: pytest.Config) -> None:
 
 def _replace_default_paths(kind_cluster: Any, program: str) -> None:
     """Let those who make a KindCluster themselves have our kind, and the user's kubectl."""
+    from podwire.emulator.testing.patches.installer import assign
+
     paths = {"kind_path": program, "kubectl_path": shutil.which("kubectl")}
     start = kind_cluster.__init__
 
@@ -131,7 +133,7 @@ def _replace_default_paths(kind_cluster: Any, program: str) -> None:
         found = {name: Path(path) for name, path in paths.items() if path and not given.get(name)}
         start(**{**given, **found})
 
-    kind_cluster.__init__ = with_paths
+    assign("pytest_kind.KindCluster: __init__", kind_cluster, with_paths)
 
 
 @pytest.hookimpl(trylast=True)
@@ -447,8 +449,14 @@ def _observe_teardown(request: Any) -> None:
     """Describe the cluster when the teardown of a fixture fails: pytest reports that too late."""
     item = request.node
     if _uses_cluster(item):
+        from podwire.emulator.testing.patches.installer import assign
+
         add = request.addfinalizer
-        request.addfinalizer = lambda finalizer: add(functools.partial(_finalize, item, finalizer))
+        assign(
+            "pytest.FixtureRequest: addfinalizer",
+            request,
+            lambda finalizer: add(functools.partial(_finalize, item, finalizer)),
+        )
 
 
 def _finalize(item: pytest.Item, finalizer: Callable[[], object]) -> None:

@@ -9,7 +9,8 @@ from typing import Final
 from podwire.emulator.base.errors import UsageError
 
 VARIABLE: Final = "PODWIRE_CPYTHON_TUNING"
-# Before adding a version, run tests/e2e/cluster/test_immortal.py and test_second_start.py with it.
+# Before adding a version, run tests/e2e/cluster/test_immortal.py and test_second_start.py with it,
+# and the tests of testing/patches: tests/e2e/testing/test_served_*.py and tests/sim/testing.
 TESTED_VERSIONS: Final = ((3, 11), (3, 12), (3, 13))
 _ON: Final = ("on", "")
 
@@ -25,6 +26,11 @@ def reason_disabled() -> str:
     """Return why the optimizations are off, or an empty string if they are on."""
     if (value := os.environ.get(VARIABLE, "")) not in _ON:
         return f"{VARIABLE}={value}"
+    return reason_untested()
+
+
+def reason_untested() -> str:
+    """Return how this interpreter differs from the tested ones, or an empty string."""
     # Debug, free-threaded, 32-bit and big-endian builds lay out objects differently.
     is_standard = sys.maxsize > 1 << 32 and sys.byteorder == "little" and not sys.abiflags
     if sys.implementation.name != "cpython" or not is_standard:

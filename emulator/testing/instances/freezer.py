@@ -14,6 +14,8 @@ import warnings
 from collections import deque
 from typing import TYPE_CHECKING, Any
 
+from podwire.emulator.testing.patches.installer import assign
+
 if TYPE_CHECKING:
     from collections.abc import Hashable
 
@@ -97,5 +99,6 @@ def tasks(loop: Any, variable: contextvars.ContextVar[Any], owner: Hashable) -> 
 
 def _replace_queue(loop: Any, new: deque[asyncio.Handle]) -> None:
     # In this order, so that a callback that another thread adds in between is kept.
-    old, loop._ready = loop._ready, new
+    old = loop._ready
+    assign("asyncio.BaseEventLoop: _ready", loop, new)
     new.extendleft(reversed(old))

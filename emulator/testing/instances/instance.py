@@ -101,6 +101,23 @@ def current_pod() -> str | None:
     return None if instance is None else instance.pod
 
 
+def instance_on(loop: object) -> Instance | None:
+    """Return the instance of the calling code, if ``loop`` is its event loop."""
+    instance = CURRENT.get()
+    return instance if instance is not None and instance.loop is loop else None
+
+
+def in_pods(hook: Callable[..., Any]) -> Callable[..., Any]:
+    """Limit a patch to served code; ``hook`` receives the instance before the original."""
+
+    def dispatch(original: Callable[..., Any], /, *args: Any, **options: Any) -> Any:
+        if (instance := CURRENT.get()) is None:
+            return original(*args, **options)
+        return hook(instance, original, *args, **options)
+
+    return dispatch
+
+
 def is_dead() -> bool:
     """Return whether the calling code belongs to an instance that has been killed."""
     instance = CURRENT.get()

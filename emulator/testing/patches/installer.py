@@ -1,99 +1,178 @@
-"""Attributes that are replaced while code is served."""
+"""Installs and removes the patches that ``table`` lists."""
 
 from __future__ import annotations
 
+import contextlib
 import functools
+import gc
+import pkgutil
 import sys
+import threading
+import warnings
+from collections import Counter
+from collections.abc import Callable
+from types import BuiltinFunctionType, ClassMethodDescriptorType
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.emulator.base.cpython import redirects, tuning
+from podwire.emulator.testing.patches.import_hook import ImportHook
+from podwire.emulator.testing.patches.table import ADDED_IN, TARGETS, split
+
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection
-    from importlib.machinery import ModuleSpec
-    from types import ModuleType
+    from collections.abc import Generator, Mapping
+
+# Receives the original function, and then the arguments of the call.
+Hook = Callable[..., Any]
 
 _INHERITED: Final = object()
 
 
-class _Finder:
-    """Reports the import of some modules; the other finders locate them."""
-
-    def __init__(self, names: Collection[str], hook: Callable[[str, Any], None]) -> None:
-        self._names = names
-        self._hook = hook
-
-    def find_spec(self, name: str, path: Any = None, target: Any = None) -> ModuleSpec | None:
-        if name not in self._names:
-            return None
-        for finder in sys.meta_path[sys.meta_path.index(self) + 1 :]:
-            spec = finder.find_spec(name, path, target) if hasattr(finder, "find_spec") else None
-            if spec is not None:
-                if hasattr(spec.loader, "exec_module"):
-                    loader: Any = _Loader(spec, functools.partial(self._imported, name))
-                    spec.loader = loader
-                return spec
-        return None
-
-    def _imported(self, name: str, module: ModuleType) -> None:
-        if self in sys.meta_path:
-            self._hook(name, module)
+def assign(target: str, instance: object, value: object) -> None:
+    """Set an attribute of one object of a library; ``target`` names its class and attribute."""
+    name = _listed(target).partition(": ")[2]
+    if not hasattr(instance, name):
+        _warn_missing(target)
+    setattr(instance, name, value)
 
 
-class _Loader:
-    """Stands in for a module's loader until the module runs."""
+class PatchSet:
+    """Hooks that are in place while at least one ``installed`` block is open.
 
-    def __init__(self, spec: ModuleSpec, imported: Callable[[ModuleType], None]) -> None:
-        self._spec = spec
-        self._loader: Any = spec.loader
-        self._imported = imported
+    ``hooks`` has keys like those of the table.  A later hook wraps an earlier one of the same
+    target, and None clears a variable.  A package is patched now, or else when it is imported.
+    With ``redirect_builtins``, a hook also applies to the references to a built-in function that
+    were taken earlier.  ``prepare`` runs before each installation.
+    """
 
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self._loader, name)
+    def __init__(
+        self,
+        hooks: Mapping[str, Hook | None],
+        *,
+        redirect_builtins: bool = False,
+        prepare: Callable[[], None] = lambda: None,
+    ) -> None:
+        self._redirect_builtins = redirect_builtins
+        self._prepare = prepare
+        self._by_package: dict[str, list[tuple[str, Hook | None]]] = {}
+        for key, hook in hooks.items():
+            rows = self._by_package.setdefault(_package(key), [])
+            rows += [(_listed(target), hook) for target in split(key)]
+        self._lock = threading.Lock()
+        self._users: Counter[object] = Counter()
+        self._undo: dict[object, contextlib.ExitStack] = {}
 
-    def exec_module(self, module: ModuleType) -> None:
-        module.__loader__ = self._spec.loader = self._loader
-        self._loader.exec_module(module)
-        self._imported(module)
+    @contextlib.contextmanager
+    def installed(self, instance: object = None) -> Generator[None]:
+        """Keep the hooks in place during the block: in ``instance``, or else in the process."""
+        try:
+            with self._lock:
+                self._users[instance] += 1
+                if instance not in self._undo:
+                    self._install(instance, self._undo.setdefault(instance, contextlib.ExitStack()))
+            yield
+        finally:
+            with self._lock:
+                self._users[instance] -= 1
+                if not self._users[instance]:
+                    del self._users[instance]
+                    self._undo.pop(instance).close()
 
-
-class Patches:
-    """Wraps functions, and restores them later."""
-
-    def __init__(self) -> None:
-        self._saved: list[tuple[Any, str, Any, Any]] = []
-        self._finders: list[_Finder] = []
-
-    def wrap(self, owner: Any, name: str, hook: Callable[..., Any]) -> None:
-        """Replace a function or method with ``hook``, whose first argument is the original."""
-        saved = vars(owner).get(name, _INHERITED)
-        is_class_method = isinstance(saved, classmethod)
-        original = saved.__func__ if is_class_method else getattr(owner, name)
-
-        @functools.wraps(original)
-        def replacement(*args: Any, **options: Any) -> Any:
-            return hook(original, *args, **options)
-
-        installed = classmethod(replacement) if is_class_method else replacement
-        self._saved.append((owner, name, saved, installed))
-        setattr(owner, name, installed)
-
-    def when_imported(self, names: Collection[str], hook: Callable[[str, Any], None]) -> None:
-        """Call ``hook`` with each of these modules, now or when it is imported."""
-        self._finders.append(_Finder(names, hook))
-        sys.meta_path.insert(0, self._finders[-1])
-        for name in names:
-            if (module := sys.modules.get(name)) is not None:
-                hook(name, module)
-
-    def restore(self) -> None:
-        """Restore each function, unless other code has replaced it in the meantime."""
-        while self._finders:
-            if (finder := self._finders.pop()) in sys.meta_path:
-                sys.meta_path.remove(finder)
-        while self._saved:
-            owner, name, saved, replacement = self._saved.pop()
-            if vars(owner).get(name) is not replacement:
-                continue
-            if saved is _INHERITED:
-                delattr(owner, name)
+    def _install(self, instance: object, undo: contextlib.ExitStack) -> None:
+        if untested := tuning.reason_untested():
+            risk = "code may escape its pod or virtual time"
+            warnings.warn(f"Podwire is {untested}: {risk}", RuntimeWarning, stacklevel=1)
+        self._prepare()
+        later: dict[str, Callable[[], None]] = {}
+        for package in self._by_package:
+            patch = functools.partial(self._patch_package, package, instance, undo)
+            if sys.modules.get(package) is None:
+                later[package] = patch
             else:
-                setattr(owner, name, saved)
+                patch()
+        if later:
+            import_hook = ImportHook(later)
+            sys.meta_path.insert(0, import_hook)
+            undo.callback(import_hook.remove)
+
+    def _patch_package(self, package: str, instance: object, undo: contextlib.ExitStack) -> None:
+        class_methods: dict[type, list[str]] = {}
+        for target, hook in self._by_package[package]:
+            path, _, name = target.partition(": ")
+            try:
+                owner = instance or pkgutil.resolve_name(path)
+                original = getattr(owner, name)
+            except (ImportError, AttributeError):
+                _warn_missing(target)
+                continue
+            saved = vars(owner).get(name, _INHERITED)
+            if hook is None:
+                undo.callback(setattr, owner, name, original)
+                setattr(owner, name, None)
+            elif isinstance(saved, property):
+                _replace(owner, name, property(_hooked(hook, saved.__get__)), undo)
+            elif isinstance(saved, ClassMethodDescriptorType):
+                _replace(owner, name, classmethod(_hooked(hook, saved)), undo)
+                class_methods.setdefault(owner, []).append(name)
+            elif isinstance(saved, classmethod):
+                _replace(owner, name, classmethod(_hooked(hook, saved.__func__)), undo)
+            elif self._redirect_builtins and type(original) is BuiltinFunctionType:
+                undo.callback(redirects.redirect(original, functools.partial(_hooked, hook)))
+            elif callable(original):
+                _replace(owner, name, _hooked(hook, original), undo)
+            else:
+                _warn_missing(target)
+        for cls, names in class_methods.items():
+            _redirect_bound(cls, names, undo)
+
+
+def _hooked(hook: Hook, original: Any) -> Callable[..., Any]:
+    @functools.wraps(original)
+    def replacement(*args: Any, **options: Any) -> Any:
+        return hook(original, *args, **options)
+
+    return replacement
+
+
+def _replace(owner: Any, name: str, replacement: object, undo: contextlib.ExitStack) -> None:
+    saved = vars(owner).get(name, _INHERITED)
+
+    def restore() -> None:
+        if vars(owner).get(name) is not replacement:  # other code has replaced it since
+            return
+        if saved is _INHERITED:
+            delattr(owner, name)
+        else:
+            redirects.set_attribute(owner, name, saved)
+
+    redirects.set_attribute(owner, name, replacement)
+    undo.callback(restore)
+
+
+def _redirect_bound(cls: type, names: list[str], undo: contextlib.ExitStack) -> None:
+    """Redirect class methods that were bound earlier, as in ``default_factory=datetime.now``."""
+    for each in gc.get_referrers(cls):
+        if type(each) is BuiltinFunctionType and each.__name__ in names:
+            undo.callback(redirects.redirect(each, lambda real: getattr(cls, real.__name__)))
+
+
+def _package(key: str) -> str:
+    return key.partition(":")[0].partition(".")[0]
+
+
+def _listed(target: str) -> str:
+    if target not in TARGETS:
+        raise LookupError(f"cannot patch {target!r}: list it in emulator/testing/patches/table.py")
+    return target
+
+
+def _warn_missing(target: str) -> None:
+    library, reason = TARGETS[target]
+    major = str(getattr(sys.modules.get(_package(target)), "__version__", "")).partition(".")[0]
+    if major.isdigit() and int(major) < ADDED_IN.get(target, 0):
+        return
+    warnings.warn(
+        f"Podwire cannot patch {target.replace(': ', '.')}, which this version of {library.name} "
+        f"lacks. The patch {reason}. Use a tested version: {library.tested}",
+        RuntimeWarning,
+        stacklevel=1,
+    )

@@ -12,6 +12,8 @@ from typing import TYPE_CHECKING, Any, NoReturn
 
 import pytest
 
+from podwire.emulator.testing.patches.installer import assign
+
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator, Mapping
 
@@ -60,11 +62,11 @@ class DeferredFixtures:
             self._deferred.append(Deferred(definition, function, arguments))
             return self._deferred[-1]
 
-        definition.func = placeholder
+        assign("pytest.FixtureDef: func", definition, placeholder)
         try:
             yield
         finally:
-            definition.func = original
+            assign("pytest.FixtureDef: func", definition, original)
 
     def _must_defer(self, definition: Any, function: Any, request: pytest.FixtureRequest) -> bool:
         if _is_async(function):
@@ -89,7 +91,8 @@ class DeferredFixtures:
                 value = await value
             self._values[each] = value
             # For request.getfixturevalue().
-            each.definition.cached_result = (value, *each.definition.cached_result[1:])
+            result = (value, *each.definition.cached_result[1:])
+            assign("pytest.FixtureDef: cached_result", each.definition, result)
 
     def resolve(self, arguments: Mapping[str, Any]) -> dict[str, Any]:
         """Replace the placeholders among arguments with the fixtures' values."""

@@ -10,6 +10,8 @@ from typing import TYPE_CHECKING, Any
 import httpcore
 import httpx
 
+from podwire.emulator.testing.patches.installer import assign
+
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
@@ -20,9 +22,10 @@ def pod_transport(network: AsyncioNetwork) -> httpx.AsyncHTTPTransport:
     """For ``httpx.AsyncClient(transport=…)``."""
     transport = httpx.AsyncHTTPTransport()
     # There is no argument for it, and httpx translates the errors of any pool.
-    transport._pool = httpcore.AsyncConnectionPool(
+    pool = httpcore.AsyncConnectionPool(
         ssl_context=ssl.create_default_context(), network_backend=_Backend(network)
     )
+    assign("httpx.AsyncHTTPTransport: _pool", transport, pool)
     return transport
 
 

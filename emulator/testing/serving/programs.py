@@ -14,6 +14,7 @@ from aiohttp import web
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.testing.instances.instance import is_dead
+from podwire.emulator.testing.patches.installer import assign
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Generator
@@ -91,7 +92,7 @@ async def started(program: Program) -> AsyncGenerator[Callable[[], asyncio.Proto
             await _discard([context for contexts in entered for context in contexts])
         else:
             for each, contexts in zip(parts, entered, strict=True):
-                each.cleanup_ctx._exits = contexts
+                assign("aiohttp.web_app.CleanupContext: _exits", each.cleanup_ctx, contexts)
             await runner.cleanup()
 
 
@@ -104,14 +105,14 @@ def _reopened(applications: list[web.Application]) -> Generator[None]:
     """Let aiohttp applications start as if they had not run before."""
     frozen = [each for each in applications if each.frozen]
     for each in frozen:
-        each._frozen = False
+        assign("aiohttp.web.Application: _frozen", each, False)
     for each in applications:
-        each.cleanup_ctx._exits = []
+        assign("aiohttp.web_app.CleanupContext: _exits", each.cleanup_ctx, [])
     try:
         yield
     finally:
         for each in frozen:
-            each._frozen = True
+            assign("aiohttp.web.Application: _frozen", each, True)
 
 
 async def _discard(contexts: list[Any]) -> None:

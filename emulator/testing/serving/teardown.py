@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.testing.instances import freezer
 from podwire.emulator.testing.instances.instance import CURRENT
+from podwire.emulator.testing.patches.installer import assign
 from podwire.emulator.testing.serving.threads import end_threads
 
 if TYPE_CHECKING:
@@ -60,7 +61,7 @@ async def unwind(instance: Instance, spare: Collection[str] = ()) -> None:
         task.cancel()  # the callback is held back, and keeps the task from being collected
         # Otherwise, closing the loop would wait for it forever.
         asyncio.tasks._unregister_task(task)
-        task._log_destroy_pending = False  # type: ignore[attr-defined]
+        assign("asyncio.Task: _log_destroy_pending", task, False)
 
 
 def _drop_callbacks(instance: Instance) -> None:

@@ -10,84 +10,39 @@ import asyncio
 import contextlib
 import contextvars
 import functools
-import importlib
-import threading
-import warnings
 from concurrent.futures import ThreadPoolExecutor
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
-from podwire.emulator.testing.instances.instance import CURRENT, Killed, outside_pods
-from podwire.emulator.testing.serving.thread_pauses import pause_if_stopped, pausing
+from podwire.emulator.testing.instances.instance import (
+    CURRENT,
+    Killed,
+    in_pods,
+    instance_on,
+    outside_pods,
+)
+from podwire.emulator.testing.patches.installer import Hook, PatchSet, assign
+from podwire.emulator.testing.serving.thread_pauses import PAUSES, pause_if_stopped
 from podwire.emulator.testing.simulation.membership import THREAD
-from podwire.emulator.testing.simulation.simulation import ThreadedLoop
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator
 
     from podwire.emulator.testing.instances.instance import Instance
 
-_lock = threading.Lock()
-_blocks = 0
-_restore = contextlib.ExitStack()
-
 
 @contextlib.contextmanager
 def threads_in_pods() -> Generator[None]:
     """Pass the pod on to new threads and to jobs of thread pools; blocks may overlap."""
-    global _blocks
-    with _lock:
-        if not _blocks:
-            _replace(threading.Thread, "start", _start)
-            _replace(ThreadPoolExecutor, "submit", _submit)
-            _replace(ThreadPoolExecutor, "shutdown", _shutdown)
-            for loop in (asyncio.BaseEventLoop, ThreadedLoop):
-                _replace(loop, "set_default_executor", _set_default_executor)
-                _replace(loop, "run_in_executor", _run_in_executor)
-            _separate_anyio()
-        _blocks += 1
-    try:
-        with pausing():
-            yield
-    finally:
-        with _lock:
-            _blocks -= 1
-            if not _blocks:
-                _restore.close()
+    pauses = PAUSES.installed() if THREAD.simulation is None else contextlib.nullcontext()
+    with _PATCHES.installed(), pauses:
+        yield
 
 
-def _replace(owner: type, name: str, wrapper: Callable[..., Any]) -> None:
-    original = getattr(owner, name)
-
-    @functools.wraps(original)
-    def method(self: object, /, *args: Any, **options: Any) -> Any:
-        if CURRENT.get() is None:
-            return original(self, *args, **options)
-        return wrapper(original, self, *args, **options)
-
-    setattr(owner, name, method)
-    _restore.callback(setattr, owner, name, original)
-
-
-def _separate_anyio() -> None:
+def _anyio_state(instance: Instance, shared: Hook, variable: object) -> Any:
     """Give each instance the state that anyio has once for each event loop."""
-    try:
-        variable = importlib.import_module("anyio.lowlevel").RunVar
-    except ImportError:
-        return
-    shared = vars(variable).get("_current_vars")
-    if not isinstance(shared, property):
-        message = "pods share the thread limiter of this version of anyio; install anyio 4"
-        warnings.warn(message, RuntimeWarning, stacklevel=1)
-        return
-
-    def current(self: object) -> Any:
-        instance = CURRENT.get()
-        if instance is None or asyncio._get_running_loop() not in (instance.loop, None):
-            return shared.__get__(self)
+    if asyncio._get_running_loop() in (instance.loop, None):
         return instance.anyio_state
-
-    variable._current_vars = property(current)
-    _restore.callback(setattr, variable, "_current_vars", shared)
+    return shared(variable)
 
 
 def _in_pod(job: Callable[[], Any]) -> Callable[[], Any]:
@@ -102,21 +57,19 @@ def _in_pod(job: Callable[[], Any]) -> Callable[[], Any]:
     return functools.partial(context.run, run)
 
 
-def _start(start: Callable[..., None], thread: Any) -> None:
+def _start(_: Instance, start: Hook, thread: Any) -> None:
     job = _in_pod(thread.run)
 
     def run() -> None:
         with contextlib.suppress(Killed):
             job()
 
-    thread.run = run
+    assign("threading.Thread: run", thread, run)
     start(thread)
 
 
-def _own(pool: Any) -> ThreadPoolExecutor:
-    """Return the calling instance's copy of a pool, which may be the loop's default executor."""
-    instance = CURRENT.get()
-    assert instance is not None
+def _own(instance: Instance, pool: Any) -> ThreadPoolExecutor:
+    """Return an instance's copy of a pool, which may be the loop's default executor."""
     if (own := instance.pools.get(pool)) is None:
         setup = getattr(pool, "_initializer", None), getattr(pool, "_initargs", ())
         own = ThreadPoolExecutor(pool._max_workers, pool._thread_name_prefix, *setup)
@@ -125,32 +78,40 @@ def _own(pool: Any) -> ThreadPoolExecutor:
 
 
 def _submit(
-    submit: Callable[..., Any], pool: Any, job: Callable[..., Any], /, *args: Any, **options: Any
+    instance: Instance, submit: Hook, pool: Any, job: Any, /, *args: Any, **options: Any
 ) -> Any:
     call = _in_pod(functools.partial(job, *args, **options))
     # Between jobs, a pool's threads belong to no pod, so that they can exit.
-    return outside_pods().run(submit, pool if pool._shutdown else _own(pool), call)
+    return outside_pods().run(submit, pool if pool._shutdown else _own(instance, pool), call)
 
 
-def _shutdown(shutdown: Callable[..., None], pool: Any, /, *args: Any, **options: Any) -> None:
-    shutdown(_own(pool), *args, **options)
+def _shutdown(instance: Instance, shutdown: Hook, pool: Any, /, *args: Any, **options: Any) -> None:
+    shutdown(_own(instance, pool), *args, **options)
 
 
-def _set_default_executor(choose: Callable[..., None], loop: object, executor: object) -> None:
-    instance = CURRENT.get()
-    if instance and loop is instance.loop and isinstance(executor, ThreadPoolExecutor):
+def _set_default_executor(choose: Hook, loop: object, executor: object) -> None:
+    if (instance := instance_on(loop)) and isinstance(executor, ThreadPoolExecutor):
         instance.default_executor = executor
     else:
         choose(loop, executor)
 
 
-def _run_in_executor(
-    run: Callable[..., Any], loop: object, executor: object, func: object, *args: Any
-) -> Any:
-    instance = CURRENT.get()
-    if instance and loop is instance.loop and executor is None:
+def _run_in_executor(run: Hook, loop: object, executor: object, func: object, *args: Any) -> Any:
+    if (instance := instance_on(loop)) and executor is None:
         executor = instance.default_executor
     return run(loop, executor, func, *args)
+
+
+_PATCHES: Final = PatchSet(
+    {
+        "threading.Thread: start": in_pods(_start),
+        "concurrent.futures.ThreadPoolExecutor: submit": in_pods(_submit),
+        "concurrent.futures.ThreadPoolExecutor: shutdown": in_pods(_shutdown),
+        "asyncio.BaseEventLoop: set_default_executor": _set_default_executor,
+        "asyncio.BaseEventLoop: run_in_executor": _run_in_executor,
+        "anyio.lowlevel.RunVar: _current_vars": in_pods(_anyio_state),
+    }
+)
 
 
 def end_threads(instance: Instance) -> None:

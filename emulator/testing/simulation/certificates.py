@@ -7,14 +7,10 @@ from __future__ import annotations
 
 import ssl
 import time
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
+from podwire.emulator.testing.patches.installer import PatchSet
 from podwire.emulator.testing.simulation.membership import THREAD, member_of
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from podwire.emulator.base.cpython.redirects import Redirects
 
 # OpenSSL's X509_V_FLAG_NO_CHECK_TIME, X509_V_ERR_CERT_NOT_YET_VALID and …_HAS_EXPIRED.
 _NO_CHECK_TIME: Final = 0x200000
@@ -22,31 +18,25 @@ _NOT_YET_VALID: Final = (9, "certificate is not yet valid")
 _EXPIRED: Final = (10, "certificate has expired")
 
 
-def _wrap_bio(real: Any) -> Callable[..., Any]:
-    def wrap_bio(context: Any, *args: Any, **options: Any) -> Any:
-        simulation, flags = THREAD.simulation, int(context.verify_flags)
-        if simulation is None or flags & _NO_CHECK_TIME:
-            return real(context, *args, **options)
-        context.verify_flags = flags | _NO_CHECK_TIME  # the connection copies them
-        try:
-            connection = real(context, *args, **options)
-        finally:
-            context.verify_flags = flags
-        connection._podwire_clock = simulation.world.clock
-        return connection
-
-    return wrap_bio
+def _wrap_bio(real: Any, /, context: Any, *args: Any, **options: Any) -> Any:
+    simulation, flags = THREAD.simulation, int(context.verify_flags)
+    if simulation is None or flags & _NO_CHECK_TIME:
+        return real(context, *args, **options)
+    context.verify_flags = flags | _NO_CHECK_TIME  # the connection copies them
+    try:
+        connection = real(context, *args, **options)
+    finally:
+        context.verify_flags = flags
+    connection._podwire_clock = simulation.world.clock
+    return connection
 
 
-def _do_handshake(real: Any) -> Callable[..., None]:
-    def do_handshake(connection: Any) -> None:
-        real(connection)
-        clock = getattr(connection, "_podwire_clock", None)
-        # Empty if the certificate is not verified.
-        if clock is not None and connection.getpeercert():
-            _check_dates(connection, clock.time())
-
-    return do_handshake
+def _do_handshake(real: Any, connection: Any) -> None:
+    real(connection)
+    clock = getattr(connection, "_podwire_clock", None)
+    # Empty if the certificate is not verified.
+    if clock is not None and connection.getpeercert():
+        _check_dates(connection, clock.time())
 
 
 def _check_dates(connection: Any, virtual: float) -> None:
@@ -66,7 +56,6 @@ def _check_dates(connection: Any, virtual: float) -> None:
             raise error
 
 
-def install(redirects: Redirects) -> None:
-    """Check the dates of certificates in Python, for the connections of a simulation."""
-    redirects.method(ssl.SSLContext, "wrap_bio", _wrap_bio)
-    redirects.method(ssl.SSLObject, "do_handshake", _do_handshake)
+PATCHES: Final = PatchSet(
+    {"ssl.SSLContext: wrap_bio": _wrap_bio, "ssl.SSLObject: do_handshake": _do_handshake}
+)

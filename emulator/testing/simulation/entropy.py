@@ -3,18 +3,16 @@
 from __future__ import annotations
 
 import contextlib
-import os
 import random
 import sys
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.emulator.testing.patches.installer import PatchSet
 from podwire.emulator.testing.simulation.membership import THREAD
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Generator
+    from collections.abc import Generator
     from types import FrameType
-
-    from podwire.emulator.base.cpython.redirects import Redirects
 
 # Modules that pass entropy on to their callers.
 _RELAYS: Final = ("random", "secrets", "uuid")
@@ -34,11 +32,11 @@ def seeded_random(seed: int) -> Generator[None]:
 
 
 def _source() -> random.Random | None:
-    """Return the generator for the caller of the calling function; None for real entropy."""
+    """Return the generator for the caller of the patched function; None for real entropy."""
     simulation = THREAD.simulation
     if simulation is None:
         return None
-    frame: FrameType | None = sys._getframe(2)
+    frame: FrameType | None = sys._getframe(3)
     while frame is not None and frame.f_globals.get("__name__") in _RELAYS:
         frame = frame.f_back
     if frame is not None and str(frame.f_globals.get("__name__")).startswith(_REAL_ENTROPY):
@@ -51,23 +49,17 @@ def _source() -> random.Random | None:
     return simulation.entropy
 
 
-def _urandom(real: Any) -> Callable[..., bytes]:
-    def urandom(size: int, /) -> bytes:
-        source = _source()
-        return bytes(real(size)) if source is None or size < 0 else source.randbytes(size)
-
-    return urandom
+def _urandom(real: Any, size: int, /) -> bytes:
+    source = _source()
+    return bytes(real(size)) if source is None or size < 0 else source.randbytes(size)
 
 
-def _seed(real: Any) -> Callable[..., None]:
-    def seed(self: random.Random, a: Any = None, version: int = 2) -> None:
-        source = _source() if a is None else None
-        real(self, a if source is None else source.getrandbits(256), version)
-
-    return seed
+def _seed(real: Any, rng: random.Random, a: Any = None, version: int = 2) -> None:
+    source = _source() if a is None else None
+    real(rng, a if source is None else source.getrandbits(256), version)
 
 
-def install(redirects: Redirects) -> None:
-    """Redirect ``os.urandom``, which ``uuid4`` and ``secrets`` use, and ``random.Random()``."""
-    redirects.function(os, "urandom", _urandom)
-    redirects.method(random.Random, "seed", _seed)
+# ``uuid4`` and ``secrets`` use the first, and ``random.Random()`` the second.
+PATCHES: Final = PatchSet(
+    {"os: urandom": _urandom, "random.Random: seed": _seed}, redirect_builtins=True
+)

@@ -8,12 +8,12 @@ import random
 import signal
 import threading
 from concurrent.futures import Executor, ThreadPoolExecutor
-from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Self, TypeVar
 
-from podwire.emulator.base.cpython.redirects import SharedRedirects
 from podwire.emulator.base.rng import seeded_rng
 from podwire.emulator.net.sim.loop import NotSimulatedError, SimLoop
 from podwire.emulator.net.sim.world import World
+from podwire.emulator.testing.instances.instance import instance_on
 from podwire.emulator.testing.simulation import certificates, clocks, entropy, thread_hooks
 from podwire.emulator.testing.simulation.membership import member_of
 from podwire.emulator.testing.simulation.threads import Threads
@@ -22,10 +22,6 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine, Generator
 
 T = TypeVar("T")
-
-_REDIRECTS: Final = SharedRedirects(
-    clocks.install, entropy.install, thread_hooks.install, certificates.install
-)
 
 
 class ThreadedLoop(SimLoop):
@@ -37,11 +33,16 @@ class ThreadedLoop(SimLoop):
     def set_default_executor(self, executor: Executor) -> None:
         if not isinstance(executor, ThreadPoolExecutor):
             raise TypeError("executor must be ThreadPoolExecutor instance")
-        self._chosen_executor = executor
+        if (instance := instance_on(self)) is not None:
+            instance.default_executor = executor
+        else:
+            self._chosen_executor = executor
 
     def run_in_executor(  # type: ignore[override]
         self, executor: Any, func: Callable[..., Any], *args: Any
     ) -> Any:
+        if (instance := instance_on(self)) is not None:
+            executor = executor or instance.default_executor
         executor = executor or self._chosen_executor or self.threads.pool(None)
         if type(executor).__name__ == "ProcessPoolExecutor":
             raise NotSimulatedError("a process pool is not available in virtual time")
@@ -55,6 +56,10 @@ class Simulation:
     """
 
     def __init__(self, seed: int) -> None:
+        with contextlib.ExitStack() as patches:
+            for module in (clocks, entropy, thread_hooks, certificates):
+                patches.enter_context(module.PATCHES.installed())
+            self.until_closed = patches.pop_all()
         self.loop = ThreadedLoop()
         self.world = World(self.loop, seed)
         self.threads = self.loop.threads = Threads(self)
@@ -63,8 +68,6 @@ class Simulation:
         self.entropy = seeded_rng(seed, "entropy")
         self._interruption: BaseException | None = None
         self._runner = asyncio.Runner(loop_factory=lambda: self.loop)
-        self.until_closed = contextlib.ExitStack()
-        self.until_closed.enter_context(_REDIRECTS.installed())
         self.until_closed.enter_context(entropy.seeded_random(seed))
 
     def __enter__(self) -> Self:

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.emulator.base.cpython.interrupts import request_exit
 from podwire.emulator.net.sim.loop import StalledError
 from podwire.emulator.testing.instances.instance import CURRENT, Killed, State
+from podwire.emulator.testing.patches.installer import assign
 from podwire.emulator.testing.simulation.membership import THREAD, member_of
 
 if TYPE_CHECKING:
@@ -101,7 +102,7 @@ class Threads:
                     worker.paused.release()
 
         self.is_used = True
-        thread.run = run_in_turn  # type: ignore[method-assign]
+        assign("threading.Thread: run", thread, run_in_turn)
         with member_of(None):
             start(thread)
         self._workers[thread] = worker
@@ -261,7 +262,7 @@ class Threads:
 
 def _stalled(worker: Worker, what: str) -> StalledError:
     frames = traceback.extract_stack(worker.frame())
-    own = __file__.rpartition("/")[0]
+    own = (__file__.rpartition("/")[0], assign.__code__.co_filename)
     stack = "".join(traceback.format_list([f for f in frames if not f.filename.startswith(own)]))
     return StalledError(
         f"thread {worker.thread.name!r} {what} without finishing. In virtual time, a thread must "

@@ -5,10 +5,11 @@ from __future__ import annotations
 import asyncio
 import functools
 import socket
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.net.aio.asyncio_network import of_family
-from podwire.emulator.testing.instances.instance import CURRENT, outside_pods
+from podwire.emulator.testing.instances.instance import in_pods, outside_pods
+from podwire.emulator.testing.patches.installer import Hook, PatchSet
 from podwire.emulator.testing.serving.network import endpoints
 from podwire.emulator.testing.serving.network.errors import rejected
 from podwire.emulator.testing.serving.network.guard import is_entrance, is_internet
@@ -24,35 +25,15 @@ from podwire.emulator.testing.serving.network.raw import RAW, RawConnection
 from podwire.emulator.testing.serving.network.transports import PodTransport
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
     from podwire.emulator.testing.instances.instance import Instance
-    from podwire.emulator.testing.patches.installer import Patches
-
-    Original = Callable[..., Any]
 
 
-def hook_loop(patches: Patches, loop: asyncio.AbstractEventLoop) -> None:
-    """Make a loop's network methods depend on who calls them."""
-    for name, hook in _IN_PODS.items():
-        patches.wrap(loop, name, functools.partial(_dispatch, hook))
-    for name in ("sock_recv", "sock_recv_into", "sock_sendall"):
-        patches.wrap(loop, name, functools.partial(_raw_io, name))
-    patches.wrap(loop, "start_tls", _start_tls)
-
-
-def _dispatch(hook: Original, original: Original, /, *args: Any, **options: Any) -> Any:
-    if (instance := CURRENT.get()) is None:
-        return original(*args, **options)
-    return hook(instance, original, *args, **options)
-
-
-def _raw_io(name: str, original: Original, sock: socket.socket, *args: Any) -> Any:
+def _raw_io(name: str, original: Hook, sock: socket.socket, *args: Any) -> Any:
     raw = RAW.get(sock) if RAW and isinstance(sock, socket.socket) else None
     return original(sock, *args) if raw is None else getattr(raw, name)(*args)
 
 
-def _start_tls(original: Original, transport: Any, *args: Any, **options: Any) -> Any:
+def _start_tls(original: Hook, transport: Any, *args: Any, **options: Any) -> Any:
     if not isinstance(transport, PodTransport):
         return original(transport, *args, **options)
     # uvloop's method accepts only its own transports.
@@ -65,21 +46,21 @@ async def _on_host(call: Any) -> Any:
 
 
 async def _getaddrinfo(
-    instance: Instance, _: Original, host: Any, port: Any, *, flags: int = 0, **hints: int
+    instance: Instance, _: Hook, host: Any, port: Any, *, flags: int = 0, **hints: int
 ) -> Any:
     name, family = lookup_name(host, flags), hints.get("family", 0)
     addresses = unnamed_addresses(instance, name, family, flags) or await resolve(instance, name)
     return address_infos(addresses, port, family, hints.get("type", 0))
 
 
-async def _getnameinfo(instance: Instance, _: Original, sockaddr: Any, flags: int = 0) -> Any:
+async def _getnameinfo(instance: Instance, _: Hook, sockaddr: Any, flags: int = 0) -> Any:
     if not flags & socket.NI_NUMERICHOST:
         raise rejected(instance, "a reverse name lookup", "")
     return sockaddr[0], str(sockaddr[1])
 
 
 async def _sock_connect(
-    instance: Instance, original: Original, sock: socket.socket, address: Any
+    instance: Instance, original: Hook, sock: socket.socket, address: Any
 ) -> None:
     if not is_internet(sock) or is_entrance(address):
         await _on_host(original(sock, address))
@@ -92,7 +73,7 @@ async def _sock_connect(
 
 async def _create_connection(
     instance: Instance,
-    original: Original,
+    original: Hook,
     protocol_factory: Any,
     host: Any = None,
     port: Any = None,
@@ -119,7 +100,7 @@ async def _create_connection(
 
 async def _create_server(
     instance: Instance,
-    original: Original,
+    original: Hook,
     protocol_factory: Any,
     host: Any = None,
     port: Any = None,
@@ -140,7 +121,7 @@ async def _create_server(
 
 async def _create_datagram_endpoint(
     instance: Instance,
-    original: Original,
+    original: Hook,
     protocol_factory: Any,
     local_addr: Any = None,
     remote_addr: Any = None,
@@ -156,11 +137,17 @@ async def _create_datagram_endpoint(
     )
 
 
-_IN_PODS: dict[str, Original] = {
-    "getaddrinfo": _getaddrinfo,
-    "getnameinfo": _getnameinfo,
-    "sock_connect": _sock_connect,
-    "create_connection": _create_connection,
-    "create_server": _create_server,
-    "create_datagram_endpoint": _create_datagram_endpoint,
-}
+LOOP: Final = PatchSet(
+    {
+        "asyncio.BaseEventLoop: getaddrinfo": in_pods(_getaddrinfo),
+        "asyncio.BaseEventLoop: getnameinfo": in_pods(_getnameinfo),
+        "asyncio.BaseEventLoop: sock_connect": in_pods(_sock_connect),
+        "asyncio.BaseEventLoop: create_connection": in_pods(_create_connection),
+        "asyncio.BaseEventLoop: create_server": in_pods(_create_server),
+        "asyncio.BaseEventLoop: create_datagram_endpoint": in_pods(_create_datagram_endpoint),
+        "asyncio.BaseEventLoop: sock_recv": functools.partial(_raw_io, "sock_recv"),
+        "asyncio.BaseEventLoop: sock_recv_into": functools.partial(_raw_io, "sock_recv_into"),
+        "asyncio.BaseEventLoop: sock_sendall": functools.partial(_raw_io, "sock_sendall"),
+        "asyncio.BaseEventLoop: start_tls": _start_tls,
+    }
+)

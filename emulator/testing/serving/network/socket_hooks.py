@@ -5,11 +5,11 @@ from __future__ import annotations
 import errno
 import functools
 import socket
-import ssl
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.testing.instances.instance import CURRENT
+from podwire.emulator.testing.instances.instance import CURRENT, in_pods
+from podwire.emulator.testing.patches.installer import Hook, PatchSet
 from podwire.emulator.testing.serving.network import blocking_sockets
 from podwire.emulator.testing.serving.network.blocking_sockets import BRIDGES, inode
 from podwire.emulator.testing.serving.network.errors import crossed
@@ -23,44 +23,11 @@ from podwire.emulator.testing.serving.network.pod import (
 from podwire.emulator.testing.serving.network.raw import RAW
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
     from podwire.emulator.testing.instances.instance import Instance
-    from podwire.emulator.testing.patches.installer import Patches
     from podwire.emulator.testing.serving.network.virtual_bridge import VirtualBridge
 
-    Original = Callable[..., Any]
 
-
-def hook_sockets(patches: Patches) -> None:
-    """Make the socket module depend on who calls it."""
-    BRIDGES.clear()  # of sockets that outlived the previous hooks
-    patches.wrap(socket, "getaddrinfo", _getaddrinfo)
-    patches.wrap(socket, "gethostbyname", _gethostbyname)
-    patches.wrap(socket, "gethostbyname_ex", _gethostbyname_ex)
-    patches.wrap(socket, "gethostname", _gethostname)
-    patches.wrap(socket, "gethostbyaddr", _gethostbyaddr)
-    patches.wrap(socket.socket, "connect", _connect)
-    patches.wrap(socket.socket, "connect_ex", _connect_ex)
-    patches.wrap(socket.socket, "_real_close", _close)
-    for name in ("sockname", "peername"):
-        patches.wrap(socket.socket, f"get{name}", functools.partial(_address, name))
-    for name in ("recv", "recv_into", "recvfrom", "recvmsg", "send", "sendmsg", "shutdown"):
-        patches.wrap(socket.socket, name, _in_virtual_time)
-    for name in ("read", "write", "send", "do_handshake", "unwrap"):
-        patches.wrap(ssl.SSLSocket, name, _in_virtual_time)
-    patches.wrap(socket.socket, "sendall", _sendall)
-    patches.wrap(socket.socket, "sendfile", _sendfile)
-    patches.wrap(socket.socket, "setsockopt", _setsockopt)
-    for name in ("send", "sendall", "sendmsg", "sendfile"):
-        patches.wrap(socket.socket, name, _send)
-    for name in ("send", "write"):
-        patches.wrap(ssl.SSLSocket, name, _send)
-
-
-def _getaddrinfo(original: Original, *args: Any, **options: Any) -> Any:
-    if (instance := CURRENT.get()) is None:
-        return original(*args, **options)
+def _getaddrinfo(instance: Instance, _: Hook, *args: Any, **options: Any) -> Any:
     names = ("host", "port", "family", "type", "proto", "flags")
     given = {**dict.fromkeys(names[2:], 0), **dict(zip(names, args, strict=False)), **options}
     name = lookup_name(given["host"], given["flags"])
@@ -76,29 +43,20 @@ def _ipv4_addresses(instance: Instance, host: str) -> list[str]:
     return [address[0] for *_, address in found]
 
 
-def _gethostbyname(original: Original, host: str) -> Any:
-    if (instance := CURRENT.get()) is None:
-        return original(host)
+def _gethostbyname(instance: Instance, _: Hook, host: str) -> Any:
     return _ipv4_addresses(instance, host_text(host) or "0.0.0.0")[0]
 
 
-def _gethostbyname_ex(original: Original, host: str) -> Any:
-    if (instance := CURRENT.get()) is None:
-        return original(host)
+def _gethostbyname_ex(instance: Instance, _: Hook, host: str) -> Any:
     return host, [], _ipv4_addresses(instance, host_text(host))
 
 
-def _gethostname(original: Original) -> Any:
-    return original() if (instance := CURRENT.get()) is None else instance.pod
-
-
-def _gethostbyaddr(original: Original, host: str) -> Any:
+def _gethostbyaddr(instance: Instance, original: Hook, host: str) -> Any:
     """Answer for the pod's own entries in /etc/hosts; the audit hook rejects other lookups."""
-    if (instance := CURRENT.get()) is not None:
-        own = [(instance.pod, address) for address in instance.addresses]
-        for name, address in (*own, ("localhost", "127.0.0.1"), ("localhost", "::1")):
-            if host in (name, address):
-                return name, [], [address]
+    own = [(instance.pod, address) for address in instance.addresses]
+    for name, address in (*own, ("localhost", "127.0.0.1"), ("localhost", "::1")):
+        if host in (name, address):
+            return name, [], [address]
     return original(host)
 
 
@@ -109,7 +67,7 @@ def _dialing_pod(sock: socket.socket, address: Any) -> Instance | None:
     return None if is_entrance(address) else instance
 
 
-def _connect(original: Original, sock: socket.socket, address: Any) -> None:
+def _connect(original: Hook, sock: socket.socket, address: Any) -> None:
     if (instance := _dialing_pod(sock, address)) is None:
         original(sock, address)
         return
@@ -120,7 +78,7 @@ def _connect(original: Original, sock: socket.socket, address: Any) -> None:
         raise
 
 
-def _connect_ex(original: Original, sock: socket.socket, address: Any) -> Any:
+def _connect_ex(original: Hook, sock: socket.socket, address: Any) -> Any:
     if _dialing_pod(sock, address) is None:
         return original(sock, address)
     try:
@@ -132,7 +90,7 @@ def _connect_ex(original: Original, sock: socket.socket, address: Any) -> Any:
     return 0
 
 
-def _close(original: Original, sock: socket.socket, *args: Any) -> None:
+def _close(original: Hook, sock: socket.socket, *args: Any) -> None:
     if RAW and (raw := RAW.pop(sock, None)) is not None:
         raw.transport.close()
     bridge = BRIDGES.pop(inode(sock), None) if BRIDGES else None
@@ -146,13 +104,13 @@ def _virtual(sock: socket.socket) -> VirtualBridge | None:
     return None if bridge is None else bridge.virtual
 
 
-def _in_virtual_time(original: Original, sock: socket.socket, *args: Any, **options: Any) -> Any:
+def _in_virtual_time(original: Hook, sock: socket.socket, *args: Any, **options: Any) -> Any:
     if (virtual := _virtual(sock)) is None:
         return original(sock, *args, **options)
     return virtual.call(functools.partial(original, **options), sock, *args)
 
 
-def _sendall(original: Original, sock: socket.socket, data: Any, *flags: int) -> None:
+def _sendall(original: Hook, sock: socket.socket, data: Any, *flags: int) -> None:
     if _virtual(sock) is None:
         original(sock, data, *flags)
         return
@@ -161,19 +119,19 @@ def _sendall(original: Original, sock: socket.socket, data: Any, *flags: int) ->
         rest = rest[sock.send(rest, *flags) :]
 
 
-def _sendfile(original: Original, sock: Any, *args: Any, **options: Any) -> Any:
+def _sendfile(original: Hook, sock: Any, *args: Any, **options: Any) -> Any:
     if _virtual(sock) is None:
         return original(sock, *args, **options)
     return sock._sendfile_use_send(*args, **options)
 
 
-def _setsockopt(original: Original, sock: socket.socket, level: int, *args: Any) -> None:
+def _setsockopt(original: Hook, sock: socket.socket, level: int, *args: Any) -> None:
     # A Unix socket has no TCP options.
     if level == socket.SOL_SOCKET or _virtual(sock) is None:
         original(sock, level, *args)
 
 
-def _address(name: str, original: Original, sock: socket.socket) -> Any:
+def _address(name: str, original: Hook, sock: socket.socket) -> Any:
     if RAW and (raw := RAW.get(sock)) is not None:
         return raw.transport.get_extra_info(name)
     if BRIDGES and (bridge := BRIDGES.get(inode(sock))) is not None:
@@ -181,7 +139,7 @@ def _address(name: str, original: Original, sock: socket.socket) -> Any:
     return original(sock)
 
 
-def _send(original: Original, sock: socket.socket, *args: Any, **options: Any) -> Any:
+def _send(original: Hook, sock: socket.socket, *args: Any, **options: Any) -> Any:
     if is_foreign(sock):
         raise crossed(_owner(sock), CURRENT.get())
     return original(sock, *args, **options)
@@ -206,3 +164,27 @@ def _reaches_host(sock: socket.socket) -> bool:
         return not is_entrance(sock.getpeername())
     except OSError:  # not connected: sending fails, or the audit hook sees its address
         return False
+
+
+SOCKETS: Final = PatchSet(
+    {
+        "socket: getaddrinfo": in_pods(_getaddrinfo),
+        "socket: gethostbyname": in_pods(_gethostbyname),
+        "socket: gethostbyname_ex": in_pods(_gethostbyname_ex),
+        "socket: gethostbyaddr": in_pods(_gethostbyaddr),
+        "socket: gethostname": in_pods(lambda instance, _: instance.pod),
+        "socket.socket: connect": _connect,
+        "socket.socket: connect_ex": _connect_ex,
+        "socket.socket: _real_close": _close,
+        "socket.socket: getsockname": functools.partial(_address, "sockname"),
+        "socket.socket: getpeername": functools.partial(_address, "peername"),
+        "socket.socket: recv recv_into recvfrom recvmsg send sendmsg shutdown": _in_virtual_time,
+        "socket.socket: sendall": _sendall,
+        "socket.socket: sendfile": _sendfile,
+        "socket.socket: setsockopt": _setsockopt,
+        "socket.socket: send sendall sendmsg sendfile": _send,
+        "ssl.SSLSocket: read write send do_handshake unwrap": _in_virtual_time,
+        "ssl.SSLSocket: send write": _send,
+    },
+    prepare=BRIDGES.clear,  # of sockets that outlived the previous hooks
+)

@@ -1,9 +1,11 @@
-"""Interpreter tricks stay in base/cpython, aiohttp's private parts in one adapter, and one switch
-turns the tricks off.  An import contract in pyproject.toml covers ctypes."""
+"""Interpreter tricks stay in base/cpython, and one switch turns them off.  All other patches are in
+the table of testing/patches, and aiohttp's other private parts in one adapter.  Import contracts
+in pyproject.toml cover ctypes and redirects.py."""
 
 from __future__ import annotations
 
 import ast
+import re
 import sys
 from asyncio import sslproto
 from typing import TYPE_CHECKING
@@ -13,6 +15,7 @@ import pytest
 from podwire.emulator.base.cpython import code_layout, immortal, memory, tuning
 from podwire.emulator.cli.main import main
 from podwire.emulator.cluster.client import machine_checks
+from podwire.emulator.testing.patches import table
 from tests.support.paths import ROOT
 
 if TYPE_CHECKING:
@@ -24,6 +27,18 @@ ADAPTER = "emulator/net/aio/stack_http.py"
 SETTINGS = {
     *("sys.stdout", "sys.stderr", "sys.pycache_prefix", "sys.dont_write_bytecode"),
     *("tempfile.tempdir", "logging.lastResort"),
+}
+
+# The code that handles the objects of a user's libraries.
+TEST_API = (
+    *(f"emulator/testing/{each}/" for each in ("instances", "plugin", "serving", "simulation")),
+    "podwire/pytest_plugin.py",
+)
+# Attributes that libraries let their users set, and two private ones that are Podwire's.
+OPEN_ATTRIBUTES = {
+    *("verify_flags", "verify_code", "verify_message", "library", "reason"),  # ssl
+    *("obj", "sections", "kind_bin", "inner_test"),  # pytest, its options and Hypothesis
+    *("_podwire_clock", "_chaos"),
 }
 
 
@@ -56,11 +71,78 @@ def private_uses(tree: ast.AST) -> Iterator[str]:
                     yield ast.unparse(node)
 
 
+def declared_fields(tree: ast.AST) -> set[str]:
+    """Return the names of the data attributes that the classes of a module declare."""
+    fields = set()
+    for node in ast.walk(tree):
+        match node:
+            case ast.Attribute(ast.Name("self"), name, ast.Store()):
+                fields.add(name)
+            case ast.ClassDef(body=body):
+                rows = (each for each in body if isinstance(each, ast.Assign | ast.AnnAssign))
+                fields |= {re.split(r"\W", ast.unparse(row))[0] for row in rows}
+    return fields
+
+
+def object_patches(tree: ast.AST, public_fields: set[str]) -> Iterator[str]:
+    """Yield calls of setattr, and assignments to attributes that Podwire does not declare."""
+    allowed = OPEN_ATTRIBUTES | public_fields | declared_fields(tree)
+    for node in ast.walk(tree):
+        match node:
+            case ast.Attribute(attr=name, ctx=ast.Store()) if name not in allowed:
+                yield ast.unparse(node)
+            case ast.Call(func=ast.Name("setattr" | "delattr")):
+                yield ast.unparse(node)
+
+
+def requested_targets(tree: ast.AST) -> Iterator[str]:
+    """Yield the targets that are passed to the installer; one that is no literal as its code."""
+    for node in ast.walk(tree):
+        match node:
+            case ast.Call(func=ast.Name("PatchSet"), args=[ast.Dict(keys), *_]):
+                pass
+            case ast.Call(func=ast.Name("PatchSet" | "assign"), args=[key, *_]):
+                keys = [key]
+            case _:
+                continue
+        for key in keys:
+            is_literal = isinstance(key, ast.Constant)
+            yield from table.split(key.value) if is_literal else [ast.unparse(node)]
+
+
+def parse_all(*tops: str) -> dict[str, ast.AST]:
+    paths = (path for top in tops for path in ROOT.glob(top))
+    return {str(path.relative_to(ROOT)): ast.parse(path.read_text()) for path in paths}
+
+
 def test_the_checks_find_violations() -> None:
     code = "import a.b\nfrom c import D\na.b.x = own.y = 1\ndel D.z\nsetattr(a, 'w', 1)"
     assert sorted(patches(ast.parse(code))) == ["D.z", "a", "a.b.x"]
     code = "class R(web.Response): request._version"
     assert list(private_uses(ast.parse(code))) == ["web.Response", "request._version"]
+    code = "class A:\n  own: int\nx.own = x.known = loop._ready = thread.run = 1\nsetattr(x, y, 1)"
+    found = object_patches(ast.parse(code), {"known"})
+    assert sorted(found) == ["loop._ready", "setattr(x, y, 1)", "thread.run"]
+    code = "PatchSet({'a.B: c d': f})\nassign('e: f', x, 1)\nassign(name, x, 1)"
+    assert list(requested_targets(ast.parse(code))) == [
+        *("a.B: c", "a.B: d", "e: f", "assign(name, x, 1)")
+    ]
+
+
+def test_the_table_lists_exactly_the_patches_of_the_source() -> None:
+    trees = parse_all("emulator/testing/**/*.py", "podwire/*.py")
+    used = {target for tree in trees.values() for target in requested_targets(tree)}
+    rows = [key for rows in table.TABLE.values() for key in rows]
+    assert sorted(used) == sorted(target for key in rows for target in table.split(key))
+
+
+@pytest.mark.slow
+def test_the_test_api_patches_objects_only_through_the_table() -> None:
+    trees = parse_all("emulator/testing/**/*.py", "emulator/net/sim/*.py", "podwire/*.py")
+    fields = {name for tree in trees.values() for name in declared_fields(tree)}
+    public = {name for name in fields if not name.startswith("_")}
+    checked = (name for name in trees if name.startswith(TEST_API))
+    assert not [(name, each) for name in checked for each in object_patches(trees[name], public)]
 
 
 @pytest.mark.slow

@@ -1,0 +1,124 @@
+"""Every attribute of the interpreter or of a library that Podwire replaces, and why.
+
+A key is the dotted name of a module or class, a colon, and the names of attributes.  Documented
+extension points (import and audit hooks, the log record factory) are not patches.
+"""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+from podwire.emulator.base.cpython.tuning import TESTED_VERSIONS
+
+
+class Library(NamedTuple):
+    """The owner of some targets, and the versions with which their patches were tested."""
+
+    name: str
+    tested: str
+
+
+PYTHON: Final = Library("Python", ", ".join("{}.{}".format(*each) for each in TESTED_VERSIONS))
+
+_LOOKUPS: Final = "resolves the names of served code in its pod"
+_CONNECTIONS: Final = "opens the connections of served code in its pod"
+_SOCKET_IO: Final = "waits in virtual time, and rejects sending on another pod's connection"
+_THREADS: Final = "passes the pod and the simulation on to threads"
+_POOLS: Final = "gives each pod separate thread pools"
+_PAUSES: Final = "stops the threads of frozen and killed pods"
+_CLOCKS: Final = "makes simulated code read the virtual clock"
+_WAITS: Final = "lets virtual time advance while a thread waits"
+_ENTROPY: Final = "derives randomness from the seed"
+_CERTIFICATES: Final = "checks the dates of certificates by the virtual clock too"
+_SHARED: Final = "makes a shared client replace the pooled connection of another pod"
+_NATIVE: Final = "rejects a client whose C code would use the host's network"
+_RESTARTS: Final = "lets an application start again after its pod restarts"
+
+TABLE: Final[dict[Library, dict[str, str]]] = {
+    PYTHON: {
+        # While a serve block is open.
+        "socket: getaddrinfo gethostbyname gethostbyname_ex gethostbyaddr gethostname": _LOOKUPS,
+        "socket.socket: connect connect_ex _real_close getsockname getpeername": _CONNECTIONS,
+        "socket.socket: setsockopt": "ignores TCP options on the Unix sockets of virtual time",
+        "socket.socket: recv recv_into recvfrom recvmsg shutdown": _WAITS,
+        "socket.socket: send sendall sendmsg sendfile": _SOCKET_IO,
+        "ssl.SSLSocket: read do_handshake unwrap": _WAITS,
+        "ssl.SSLSocket: send write": _SOCKET_IO,
+        "asyncio.BaseEventLoop: getaddrinfo getnameinfo": _LOOKUPS,
+        "asyncio.BaseEventLoop: create_connection start_tls": _CONNECTIONS,
+        "asyncio.BaseEventLoop: sock_connect sock_recv sock_recv_into sock_sendall": _CONNECTIONS,
+        "asyncio.BaseEventLoop: create_server create_datagram_endpoint": "listens in the pod",
+        "asyncio.BaseEventLoop: set_default_executor run_in_executor": _POOLS,
+        "asyncio.BaseEventLoop: _ready": "holds back the callbacks of frozen and killed pods",
+        "asyncio.Task: _log_destroy_pending": "abandons a killed task that ignores cancellation",
+        "concurrent.futures.ThreadPoolExecutor: shutdown": _POOLS,
+        "multiprocessing.pool.Pool: apply_async _map_async imap imap_unordered": _THREADS,
+        "multiprocessing.process.BaseProcess: start": "warns that a process is not in the pod",
+        "queue.Queue: get put": _PAUSES,
+        "threading.Event: wait": _PAUSES,
+        # While a serve block or a simulation is open.
+        "threading.Thread: start run": _THREADS,
+        "concurrent.futures.ThreadPoolExecutor: submit": _THREADS,
+        "time: sleep": f"{_WAITS}, and {_PAUSES}",
+        # While a simulation is open.
+        "time: time time_ns monotonic monotonic_ns perf_counter perf_counter_ns": _CLOCKS,
+        "time: clock_gettime clock_gettime_ns gmtime localtime ctime asctime strftime": _CLOCKS,
+        "_datetime.datetime: now utcnow": _CLOCKS,
+        "uuid: _generate_time_safe _last_timestamp": _CLOCKS,
+        "os: urandom": _ENTROPY,
+        "random.Random: seed": _ENTROPY,
+        "ssl.SSLContext: wrap_bio": _CERTIFICATES,
+        "ssl.SSLObject: do_handshake": _CERTIFICATES,
+        "_thread.LockType: acquire __enter__": _WAITS,
+        "_thread.RLock: acquire __enter__ _acquire_restore": _WAITS,
+        "queue.SimpleQueue: get": _WAITS,
+        "threading.Thread: join": _WAITS,
+    },
+    Library("aiohttp", "3.11, 3.14"): {
+        "aiohttp.AsyncResolver: resolve": f"{_LOOKUPS}, although aiodns is installed",
+        "aiohttp.TCPConnector: _resolve_host": "keeps the DNS cache of a shared session to one pod",
+        "aiohttp.web.Application: _frozen": _RESTARTS,
+        "aiohttp.web_app.CleanupContext: _exits": _RESTARTS,
+    },
+    Library("anyio", "4.16"): {"anyio.lowlevel.RunVar: _current_vars": _POOLS},
+    Library("httpx", "0.29"): {"httpx.AsyncHTTPTransport: _pool": "connects from a chosen pod"},
+    # Without these three, the socket's hook keeps the pods apart, but fails the request.
+    Library("httpcore", "1.0"): {"httpcore._backends.sync.SyncStream: get_extra_info": _SHARED},
+    Library("redis", "8.2"): {"redis.connection.AbstractConnection: connect": _SHARED},
+    Library("urllib3", "2.8"): {"urllib3.connectionpool: is_connection_dropped": _SHARED},
+    Library("aiodns", "3.5, 4.0"): {
+        "aiodns.DNSResolver: getaddrinfo gethostbyname gethostbyaddr query query_dns": _NATIVE
+    },
+    Library("grpcio", "1.85, 1.86"): {
+        "grpc._channel.Channel: __init__": _NATIVE,
+        "grpc.aio._channel.Channel: __init__": _NATIVE,
+    },
+    Library("psycopg", "3.1, 3.2, 3.3"): {
+        "psycopg.Connection: _get_connection_params": _NATIVE,
+        "psycopg.AsyncConnection: _get_connection_params": _NATIVE,
+    },
+    Library("psycopg2", "2.9"): {"psycopg2: _connect": _NATIVE},
+    Library("pytest", "6.2, 9.2"): {
+        "pytest.FixtureDef: func cached_result": "moves fixtures onto the simulated event loop",
+        "pytest.FixtureRequest: addfinalizer": "describes the cluster when a teardown fails",
+    },
+    Library("pytest-kind", "22.11"): {"pytest_kind.KindCluster: __init__": "runs podwire kind"},
+}
+
+# The first major version that has a target; older ones need no patch for it.
+ADDED_IN: Final = {"aiodns.DNSResolver: query_dns": 4}
+
+
+def split(key: str) -> list[str]:
+    """Return the targets of a key, each with a single attribute."""
+    owner, _, names = key.partition(": ")
+    return [f"{owner}: {name}" for name in names.split()]
+
+
+# The library and the reason of each target.
+TARGETS: Final = {
+    target: (library, reason)
+    for library, rows in TABLE.items()
+    for key, reason in rows.items()
+    for target in split(key)
+}
