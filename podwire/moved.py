@@ -380,4 +380,7 @@ LATER: Final = (
     ("emulator.cluster.spec.clients", "emulator.cluster.spec.machines"),
     ("emulator.cluster.spec.external_dns", "emulator.cluster.spec.addons"),
     ("emulator.cluster.spec.proxy_mode", "emulator.cluster.spec.addons"),
+    ("agents.kubelet.core.sandbox", "agents.kubelet.sandbox"),
+    ("agents.kubelet.core.content", "agents.kubelet.pod_content"),
+    ("emulator.testing.serving.chosen_network", "emulator.testing.backends.chosen_network"),
 )

@@ -12,7 +12,7 @@ from podwire.exports import lazy
 
 if TYPE_CHECKING:
     from podwire.agents.cni.runtime import bridged_pods
-    from podwire.agents.kubelet.core.sandbox import PodAttachment, PodNetwork, Sandbox
+    from podwire.agents.kubelet.sandbox import PodAttachment, PodNetwork, Sandbox
     from podwire.agents.node.underlay_map import UnderlayEntry
     from podwire.agents.pod_network import (
         Cluster,
@@ -96,7 +96,7 @@ __all__ = [
 
 _SOURCES = {
     "agents.cni.runtime": "bridged_pods",
-    "agents.kubelet.core.sandbox": "PodAttachment PodNetwork Sandbox",
+    "agents.kubelet.sandbox": "PodAttachment PodNetwork Sandbox",
     "agents.node.underlay_map": "UnderlayEntry",
     "agents.pod_network": (
         "Cluster ControlPlane ControlPlaneNetwork DaemonEnv Demo Machine "

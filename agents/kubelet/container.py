@@ -26,9 +26,9 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Coroutine, Sequence
 
     from podwire.agents.kubelet.api.exec_stream import Window
-    from podwire.agents.kubelet.core.sandbox import Sandbox
     from podwire.agents.kubelet.core.spec import ContainerSpec, PodSpec
     from podwire.agents.kubelet.logs import ContainerLog
+    from podwire.agents.kubelet.sandbox import Sandbox
     from podwire.emulator.base.eras import Tools
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.net.aio.stack import StackNetwork

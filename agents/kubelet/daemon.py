@@ -12,9 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 from podwire.agents.kubelet.api.server import KubeletServer
 from podwire.agents.kubelet.container import Containers
-from podwire.agents.kubelet.core.content import PodContent
 from podwire.agents.kubelet.core.recover import recover_record
-from podwire.agents.kubelet.core.sandbox import complaint_of
 from podwire.agents.kubelet.core.spec import PodSpec
 from podwire.agents.kubelet.core.status import pod_phase
 from podwire.agents.kubelet.core.sysctls import FORBIDDEN, forbidden
@@ -23,6 +21,8 @@ from podwire.agents.kubelet.logs import drop_other_logs
 from podwire.agents.kubelet.meter import Meter
 from podwire.agents.kubelet.node_runtime import NodeRuntime
 from podwire.agents.kubelet.own_node import READY_POLL_S, OwnNode
+from podwire.agents.kubelet.pod_content import PodContent
+from podwire.agents.kubelet.sandbox import complaint_of
 from podwire.agents.kubelet.worker import PodWorker
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.notices import API_SERVER
@@ -46,7 +46,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.kubelet.config import KubeletConfig
     from podwire.agents.kubelet.core.record import PodRecord
-    from podwire.agents.kubelet.core.sandbox import PodNetwork
+    from podwire.agents.kubelet.sandbox import PodNetwork
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.rest import RestClient

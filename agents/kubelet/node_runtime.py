@@ -14,9 +14,9 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from podwire.agents.kubelet.config import KubeletConfig
-    from podwire.agents.kubelet.core.content import PodContent
-    from podwire.agents.kubelet.core.sandbox import PodNetwork
     from podwire.agents.kubelet.core.spec import PodSpec
+    from podwire.agents.kubelet.pod_content import PodContent
+    from podwire.agents.kubelet.sandbox import PodNetwork
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.kube.client.events import EventRecorder
     from podwire.emulator.kube.client.rest import RestClient

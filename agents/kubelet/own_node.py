@@ -17,8 +17,8 @@ from podwire.agents.kubelet.core.node import (
     node_status,
     readiness,
 )
-from podwire.agents.kubelet.core.sandbox import complaint_of
 from podwire.agents.kubelet.core.texts import STARTING
+from podwire.agents.kubelet.sandbox import complaint_of
 from podwire.emulator.base.backoff import Backoff, BackoffPolicy
 from podwire.emulator.base.notices import level_of
 from podwire.emulator.base.ticks import next_tick, until_tick
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
     from podwire.agents.kubelet.config import KubeletConfig
-    from podwire.agents.kubelet.core.sandbox import PodNetwork
+    from podwire.agents.kubelet.sandbox import PodNetwork
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.events import EventRecorder

@@ -17,7 +17,6 @@ from podwire.agents.kubelet.core.environment import ContainerConfigError
 from podwire.agents.kubelet.core.messages import MAX_LOG_LINES, termination_message
 from podwire.agents.kubelet.core.record import PodRecord, State
 from podwire.agents.kubelet.core.resolv_conf import resolv_conf
-from podwire.agents.kubelet.core.sandbox import complaint_of, create_sandbox, delete_sandbox
 from podwire.agents.kubelet.core.status import pod_phase
 from podwire.agents.kubelet.core.sysctls import NOT_EMULATED, InvalidSysctlError
 from podwire.agents.kubelet.core.termination import stop_order
@@ -27,6 +26,7 @@ from podwire.agents.kubelet.image_puller import image_id, pull_image
 from podwire.agents.kubelet.logs import PodLogs, last_output
 from podwire.agents.kubelet.pod_notices import PodNotices
 from podwire.agents.kubelet.prober import Prober
+from podwire.agents.kubelet.sandbox import complaint_of, create_sandbox, delete_sandbox
 from podwire.agents.kubelet.stand_ins import as_run
 from podwire.agents.kubelet.status_sender import API_RETRY_S, StatusSender
 from podwire.agents.kubelet.termination import Stopper
@@ -44,9 +44,9 @@ if TYPE_CHECKING:
 
     from podwire.agents.kubelet.container import Container
     from podwire.agents.kubelet.core.actions import BackOff
-    from podwire.agents.kubelet.core.sandbox import Sandbox
     from podwire.agents.kubelet.core.spec import ContainerSpec, HookSpec, PodSpec
     from podwire.agents.kubelet.node_runtime import NodeRuntime
+    from podwire.agents.kubelet.sandbox import Sandbox
 
 T = TypeVar("T")
 

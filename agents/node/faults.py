@@ -37,8 +37,8 @@ from podwire.emulator.net.topology import Machine
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
-    from podwire.agents.kubelet.core.sandbox import Sandbox
     from podwire.agents.kubelet.daemon import Kubelet
+    from podwire.agents.kubelet.sandbox import Sandbox
     from podwire.agents.node.config import NodeConfig
     from podwire.agents.node.fault_store import Faults
     from podwire.agents.node.links import Links

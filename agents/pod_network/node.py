@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from collections.abc import Coroutine, Iterable, Mapping, Sequence
     from contextlib import AbstractAsyncContextManager
 
-    from podwire.agents.kubelet.core.sandbox import PodNetwork
+    from podwire.agents.kubelet.sandbox import PodNetwork
     from podwire.agents.node.config import NodeConfig
     from podwire.agents.node.links import Links
     from podwire.agents.node.underlay_map import UnderlayEntry

@@ -30,7 +30,7 @@ from podwire.emulator.testing.backends.machines import Machines
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection
 
-    from podwire.agents.kubelet.core.sandbox import Sandbox
+    from podwire.agents.kubelet.sandbox import Sandbox
     from podwire.emulator.cluster.virtual.hosts import Component
     from podwire.emulator.cluster.virtual.simulated import SimulatedNode
     from podwire.emulator.compare.scenario import Pace, Values

@@ -20,9 +20,9 @@ from podwire.emulator.kube.client.pod_references import locate_pod
 from podwire.emulator.kube.client.resource import NODES, PODS, SERVICES
 from podwire.emulator.net.aio.stack_http import StackConnector
 from podwire.emulator.testing.advice import advised
+from podwire.emulator.testing.backends.chosen_network import ChosenNetwork
 from podwire.emulator.testing.blocks import block
 from podwire.emulator.testing.cluster_objects import TIMEOUT_S, ClusterObjects
-from podwire.emulator.testing.serving.chosen_network import ChosenNetwork
 from podwire.emulator.testing.serving.host_access import Forwarder
 from podwire.emulator.testing.serving.network.hooks import intercepting
 from podwire.emulator.testing.serving.programs import check_program

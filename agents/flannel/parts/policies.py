@@ -10,8 +10,8 @@ from podwire.agents.networkpolicy.core.policies import Layout
 from podwire.agents.networkpolicy.keeper import PolicyKeeper
 
 if TYPE_CHECKING:
-    from podwire.agents.kubelet.core.sandbox import PodAttachment, PodNetwork
     from podwire.agents.kubelet.core.spec import PodSpec
+    from podwire.agents.kubelet.sandbox import PodAttachment, PodNetwork
     from podwire.agents.pod_network import DaemonEnv, Machine
 
 LAYOUT: Final = Layout("network-policies", "cni0", "POD-POLICY", "policy-")

@@ -19,7 +19,7 @@ from podwire.agents.kubelet.core.texts import forward_failed
 from podwire.emulator.userland.shell.context import os_error_text
 
 if TYPE_CHECKING:
-    from podwire.agents.kubelet.core.sandbox import Sandbox
+    from podwire.agents.kubelet.sandbox import Sandbox
 
 PROTOCOLS: Final = ("v4.channel.k8s.io", "portforward.k8s.io")
 READ_BYTES: Final = 32 * 1024

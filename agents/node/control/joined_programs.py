@@ -14,7 +14,7 @@ import struct
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.agents.kubelet.core.resolv_conf import resolv_conf
-from podwire.agents.kubelet.core.sandbox import hosts_file
+from podwire.agents.kubelet.sandbox import hosts_file
 from podwire.agents.node.control.host_containers import Keeper
 from podwire.emulator.base.control_frames import frame
 from podwire.emulator.base.errors import PodwireError, UsageError

@@ -21,8 +21,8 @@ import itertools
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.kubelet.config import KubeletConfig
-from podwire.agents.kubelet.core.sandbox import create_sandbox, delete_sandbox
 from podwire.agents.kubelet.core.spec import PodSpec
+from podwire.agents.kubelet.sandbox import create_sandbox, delete_sandbox
 from podwire.agents.pod_network import ControlPlane
 from podwire.emulator.cluster.components.control_plane_process import kubeconfig
 from podwire.emulator.cluster.components.nodes import node_config, node_configs, nodes_of
@@ -40,7 +40,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
     from pathlib import Path
 
-    from podwire.agents.kubelet.core.sandbox import Sandbox
+    from podwire.agents.kubelet.sandbox import Sandbox
     from podwire.agents.node.config import NodeConfig
     from podwire.agents.node.underlay_map import UnderlayEntry
     from podwire.agents.pod_network import Network, NodeNetwork

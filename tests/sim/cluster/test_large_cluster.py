@@ -29,7 +29,7 @@ from podwire.etcd.core.txn import MAX_TXN_OPS
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from podwire.agents.kubelet.core.sandbox import Sandbox
+    from podwire.agents.kubelet.sandbox import Sandbox
     from podwire.emulator.cluster.virtual.simulated import SimulatedNode
 
 NODES = 1000

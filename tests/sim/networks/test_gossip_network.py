@@ -17,7 +17,7 @@ from podwire.emulator.net.sim.world import World, simulate
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from podwire.agents.kubelet.core.sandbox import Sandbox
+    from podwire.agents.kubelet.sandbox import Sandbox
     from podwire.emulator.cluster.virtual.simulated import SimulatedNode
 
 NETWORK = load_spec("network: {type: gossip}").network

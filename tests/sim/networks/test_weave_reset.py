@@ -13,7 +13,7 @@ from podwire.emulator.net.sim.world import World, simulate
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from podwire.agents.kubelet.core.sandbox import Sandbox
+    from podwire.agents.kubelet.sandbox import Sandbox
 
 
 async def until_reached(pod: Sandbox, ip: str) -> None:

@@ -32,8 +32,8 @@ from typing import TYPE_CHECKING, Any, Final, cast
 
 from podwire.agents.kubelet.container import Container, ContainerStartError
 from podwire.agents.kubelet.core.environment import command_line
-from podwire.agents.kubelet.core.sandbox import Sandbox
 from podwire.agents.kubelet.core.spec import ContainerSpec
+from podwire.agents.kubelet.sandbox import Sandbox
 from podwire.emulator.base.clock import loop_clock
 from podwire.emulator.base.eras import ERAS
 from podwire.emulator.base.errors import PodwireError

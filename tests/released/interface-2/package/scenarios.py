@@ -13,7 +13,7 @@ from podwire.emulator.sim.world import World, simulate
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from podwire.agents.kubelet.core.sandbox import Sandbox
+    from podwire.agents.kubelet.sandbox import Sandbox
 
 NETWORK = StaticRoutes(Prefix.parse("10.244.0.0/16"))
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from types import SimpleNamespace
 from typing import Any
 
-from podwire.agents.kubelet.core.sandbox import hosts_file
+from podwire.agents.kubelet.sandbox import hosts_file
 
 
 def test_a_pod_in_the_nodes_network_has_the_nodes_hosts() -> None:

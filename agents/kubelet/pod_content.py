@@ -18,7 +18,6 @@ from podwire.agents.kubelet.core.environment import (
 )
 from podwire.agents.kubelet.core.real_pods import host_directory
 from podwire.agents.kubelet.core.resolv_conf import resolv_conf
-from podwire.agents.kubelet.core.sandbox import hosts_file
 from podwire.agents.kubelet.core.volumes import (
     VolumeError,
     build_volumes,
@@ -27,6 +26,7 @@ from podwire.agents.kubelet.core.volumes import (
     token_audiences,
     volume_sources,
 )
+from podwire.agents.kubelet.sandbox import hosts_file
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.meta import pod_ips
 from podwire.emulator.kube.client.resource import (
@@ -44,9 +44,9 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
     from podwire.agents.kubelet.config import KubeletConfig
-    from podwire.agents.kubelet.core.sandbox import Sandbox
     from podwire.agents.kubelet.core.spec import ContainerSpec, PodSpec
     from podwire.agents.kubelet.core.volumes import VolumeFiles
+    from podwire.agents.kubelet.sandbox import Sandbox
     from podwire.emulator.base.clock import Clock
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.rest import RestClient
