@@ -132,7 +132,7 @@ lint: setup wording
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 
-# User-facing text uses the standard terms.
+# User-facing text and test names use the standard terms.
 wording: setup
 	$(BIN)/python -m docs.tools.wording
 

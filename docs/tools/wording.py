@@ -1,11 +1,11 @@
-"""Checks user-facing text for words that have a standard term.
+"""Checks user-facing text and test names for words that have a standard term.
 
     python -m docs.tools.wording [FILE_OR_DIRECTORY...]
 
 User-facing text is all Markdown, the examples, the dashboard, string literals in the source (help
 texts, errors, log messages) and the docstrings of the public API.  Comments, internal docstrings
-and `code spans` are not checked.  To keep a line that imitates a real program, put
-``wording: allow`` in a comment on that line.
+and `code spans` are not checked.  In tests/, only the names of test functions are checked.  To keep
+a line that imitates a real program, put ``wording: allow`` in a comment on that line.
 """
 
 from __future__ import annotations
@@ -46,9 +46,20 @@ TERMS: Final = {
     "says? so": "reports it",
     "whoever": "the caller, the user or the client",
 }
+# Prose has correct uses for the additional words; in a test's name they hide what it checks.
+TEST_NAME_TERMS: Final = TERMS | {
+    "(?:no|some|any|every)bodys?": "a specific subject, such as no client or another user",
+    "told": "reported or notified",
+    "goes on": "continues or resumes",
+    "meanwhile": "concurrently",
+    "processors?": "CPU",
+}
 ALLOW: Final = "wording: allow"
 
 SOURCE: Final = ("podwire", "emulator", "agents", "etcd")
+TESTS: Final = "tests/"
+# Programs that were written for earlier releases must not change.
+FROZEN_TESTS: Final = "tests/released/interface-"
 OLD_MODULE_NAMES: Final = "podwire/moved.py"
 DASHBOARD: Final = "agents/apiserver/dashboard/"
 # Modules whose public docstrings users read in the reference or with help().
@@ -71,6 +82,10 @@ _WORDS: Final = re.compile(
     ),
     re.IGNORECASE,
 )
+_TEST_NAME: Final = re.compile(r"^ *(?:async )?def (test_\w+)")
+_TEST_NAME_WORDS: Final = re.compile(
+    r"\b(?:{})\b".format("|".join(f"({each})" for each in TEST_NAME_TERMS))
+)
 _CODE_SPAN: Final = re.compile(r"(?<!`)(`{1,2})[^`\n]+\1(?!`)")
 _JS_COMMENT: Final = re.compile(r"/\*.*?\*/|(?:^|(?<=\s))//[^\n]*", re.DOTALL)
 
@@ -91,7 +106,9 @@ def check(path: str, text: str) -> list[Finding]:
     """Check one file; ``path`` is relative to the repository and decides which text counts."""
     name = Path(path)
     lines = text.split("\n")
-    if name.suffix == ".md" or path.startswith("examples/"):
+    if path.startswith(TESTS):
+        found = _in_test_names(path, lines)
+    elif name.suffix == ".md" or path.startswith("examples/"):
         found = _in_text(path, _blank(_CODE_SPAN, text))
     elif name.suffix == ".py":
         found = _in_python(path, text, lines)
@@ -107,15 +124,22 @@ def _blank(pattern: re.Pattern[str], text: str) -> str:
     return pattern.sub(lambda match: "_" + "\n" * match[0].count("\n"), text)
 
 
-def _finding(path: str, line: int, match: re.Match[str]) -> Finding:
+def _finding(path: str, line: int, match: re.Match[str], terms: dict[str, str] = TERMS) -> Finding:
     assert match.lastindex is not None
-    standard = list(TERMS.values())[match.lastindex - 1]
+    standard = list(terms.values())[match.lastindex - 1]
     return Finding(path, line, " ".join(match[0].split()), standard)
 
 
 def _in_text(path: str, text: str) -> Iterator[Finding]:
     for match in _WORDS.finditer(text):
         yield _finding(path, text.count("\n", 0, match.start()) + 1, match)
+
+
+def _in_test_names(path: str, lines: list[str]) -> Iterator[Finding]:
+    for number, line in enumerate(lines, 1):
+        if definition := _TEST_NAME.match(line):
+            for match in _TEST_NAME_WORDS.finditer(definition[1].replace("_", " ")):
+                yield _finding(path, number, match, TEST_NAME_TERMS)
 
 
 def _in_python(path: str, text: str, lines: list[str]) -> Iterator[Finding]:
@@ -178,15 +202,21 @@ def user_facing_files(root: Path) -> Iterator[str]:
                     yield path
 
 
+def files_with_tests(root: Path) -> list[str]:
+    """Return the paths, relative to ``root``, of the files whose test names are checked."""
+    paths = (each.relative_to(root).as_posix() for each in (root / TESTS).rglob("*.py"))
+    return sorted(path for path in paths if not path.startswith(FROZEN_TESTS))
+
+
 def main(arguments: Iterable[str], root: Path = ROOT) -> int:
     """Print the findings in the given files and directories, or in all; return the exit code."""
-    files = list(user_facing_files(root))
+    files = [*user_facing_files(root), *files_with_tests(root)]
     selected: list[str] = []
     for argument in arguments:
         wanted = Path(argument).resolve()
         below = [path for path in files if (root / path).is_relative_to(wanted)]
         if not below:
-            print(f"{argument}: no file with user-facing text", file=sys.stderr)
+            print(f"{argument}: no file with user-facing text or tests", file=sys.stderr)
             return 2
         selected += below
     findings = [

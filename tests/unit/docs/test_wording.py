@@ -76,6 +76,33 @@ def test_comments_are_checked_in_examples_but_not_in_the_dashboard() -> None:
     assert found(f"{wording.DASHBOARD}app/a.js", script) == [(4, "links whole")]
 
 
+def test_only_test_names_are_checked_in_tests() -> None:
+    lines = [
+        "# A story.",
+        "def test_nobody_is_asked_at_once(): ...",
+        "    async def test_a_link_is_mended(self): ...",
+        "def story_of_somebody(): ...",
+        "def test_the_history_is_recommended(crowd): ...",
+        "def test_user_nobody_is_rejected(): ...  # wording: allow",
+    ]
+    assert found("tests/unit/test_a.py", "\n".join(lines)) == [
+        (2, "at once"),
+        (2, "nobody"),
+        (3, "mended"),
+    ]
+
+
+def test_the_command_checks_test_names_except_in_frozen_programs(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    for directory in ("tests/unit", "tests/released/interface-1"):
+        (tmp_path / directory).mkdir(parents=True)
+        (tmp_path / directory / "test_a.py").write_text("def test_it_is_told(): ...\n")
+
+    assert wording.main([], tmp_path) == 1
+    assert capsys.readouterr().out == "tests/unit/test_a.py:1: 'told': use reported or notified\n"
+
+
 def test_the_command_reports_file_line_and_standard_term(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
