@@ -23,11 +23,12 @@ if TYPE_CHECKING:
 ONE_PROCESS = ("unit", "property", "sim")
 STARTS = {"subprocess.Popen", "os.fork", "os.forkpty", "os.posix_spawn", "os.exec", "os.system"}
 
-# A busy machine is no wrong answer: no deadlines.  The same code gets the same examples each time.
+# No deadlines, because a busy host is not a failure.  The same code gets the same examples each
+# time.
 settings.register_profile(
     "whole", deadline=None, suppress_health_check=[HealthCheck.too_slow], derandomize=True
 )
-# What `make test` runs, for it is to end within minutes; `make thorough` has all examples.
+# What `make test` runs, because it must finish within minutes; `make thorough` has all examples.
 settings.register_profile("brief", settings.get_profile("whole"), max_examples=25)
 settings.register_profile("quick", settings.get_profile("whole"), max_examples=7)
 # The scheduled CI run: new examples each time, and a failure prints how to reproduce it.

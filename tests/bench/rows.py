@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 class Row(NamedTuple):
-    """One figure of ours, and the same of others in the same run, by their names."""
+    """One result of ours, and those of others in the same run, by their names."""
 
     what: str
     value: float
@@ -30,22 +30,22 @@ class Row(NamedTuple):
 
 
 def amount(value: float, unit: str) -> str:
-    """Format a figure with its unit."""
+    """Format a result with its unit."""
     return f"{rounded(value)}{'' if unit.startswith('/') else ' '}{unit}"
 
 
 def rounded(value: float) -> str:
-    """Format a figure with two or three digits."""
+    """Format a result with two or three digits."""
     return f"{value:,.0f}" if value >= 100 else f"{value:.3g}" if value >= 1 else f"{value:.2g}"
 
 
 def left_out(what: str, why: str) -> None:
-    """Explain a missing figure, outside the table."""
+    """Explain a missing result, outside the table."""
     print(f"left out: {what}: {why}", file=sys.stderr, flush=True)
 
 
 def machine() -> str:
-    """What the figures are of."""
+    """Describe the host that produced the results."""
     lines = Path("/proc/cpuinfo").read_text().splitlines()
     names = [line.partition(":")[2].strip() for line in lines if line.startswith("model name")]
     processor = names[0] if names else platform.machine()

@@ -1,6 +1,6 @@
-"""The table of docs/benchmarks.md: what users wait for, beside its peers.
+"""The table of docs/benchmarks.md: user-visible latencies, compared with peers.
 
-Standard output is Markdown for that page; the reasons for missing figures go to standard error.
+Standard output is Markdown for that page; the reasons for missing results go to standard error.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ TRAFFIC: Final = (
 
 
 class Line(NamedTuple):
-    """Podwire's figures and one peer's; None is a figure that was not measured."""
+    """Podwire's results and one peer's; None is a result that was not measured."""
 
     what: str
     unit: str

@@ -74,7 +74,7 @@ class Tree:
             podwire.run([*self._program, "down", "--name", name], check=False, timeout_s=WITHIN_S)
 
     def up_and_down(self, nodes: int = 3, name: str = "bench") -> None:
-        """Start a cluster and end it."""
+        """Start a cluster and take it down."""
         with self.cluster(nodes, name=name):
             pass
 

@@ -22,7 +22,7 @@ GO_FILES: Final = Path(__file__).with_name("go")
 # What tests/e2e/e2e_test.go imports, of the folders with tests.
 TESTS: Final = ("apimachinery", "apps", "common", "network")
 
-# Files of ours in the tree, and what they take the place of: a file, or a folder as a whole.
+# Our files in the tree, and what they replace: a file, or an entire directory.
 STAND_INS: Final = {
     "results.go": "test/e2e/reporters/progress.go",
     "assets.go": "test/e2e/generated/bindata.go",
@@ -121,7 +121,7 @@ def _go_environment(cache: Path) -> dict[str, str]:
 
 
 def _fetch(cache: Path, tree: Path) -> None:
-    """Sources and compiler, each whole or not at all."""
+    """Fetch the sources and the compiler, each atomically."""
     wanted = {"apt-get": "apt", "dpkg": "dpkg", "dpkg-source": "dpkg-dev", "patch": "patch"}
     if missing := [program for program in wanted if shutil.which(program) is None]:
         raise MissingError("".join(f"\n{each}, of Debian's {wanted[each]}" for each in missing))

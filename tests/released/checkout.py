@@ -83,7 +83,7 @@ class Checkout:
         return self._python("import sys; sys.exit(main())", *words)
 
     def podwire(self, *words: str) -> str:
-        """Run a verb to its end; its output."""
+        """Run a subcommand to completion, and return its output."""
         return self.run(*self.argv(*words))
 
     def run(self, *argv: str, stdin: str | None = None) -> str:
@@ -97,7 +97,7 @@ class Checkout:
 
     @contextlib.contextmanager
     def running(self, *words: str) -> Iterator[subprocess.Popen[bytes]]:
-        """Run a verb during the ``with`` block, then end it by SIGTERM."""
+        """Run a subcommand during the ``with`` block, then stop it with SIGTERM."""
         with (self.room / f"{words[0]}.screen").open("ab") as screen:
             process = subprocess.Popen(
                 self.argv(*words), env=self.env, stdout=screen, stderr=subprocess.STDOUT

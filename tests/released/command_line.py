@@ -59,13 +59,13 @@ print(json.dumps(found))
 
 
 def command_line(checkout: Checkout) -> dict[str, dict[str, Any]]:
-    """Every verb's options and arguments: number of values, choices, whether they are required."""
+    """Return each subcommand's options and arguments: value count, choices, and if required."""
     found: dict[str, dict[str, Any]] = json.loads(checkout.python(_PROGRAM))
     return found
 
 
 def no_longer_works(now: dict[str, Any], before: dict[str, Any]) -> Iterator[str]:
-    """What breaks older command lines: removed verbs, options and choices, new required options."""
+    """Yield what breaks older command lines: removals, and new required options."""
     for verb, options in before.items():
         if verb not in now:
             yield f"podwire {verb}"

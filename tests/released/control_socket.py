@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 def ask(path: str, method: str) -> dict[str, Any]:
-    """The first answer of a control socket to a call without parameters."""
+    """Return a control socket's first response to a call without parameters."""
     body = msgpack.packb({"id": 1, "method": method, "params": {}})
     with socket.socket(socket.AF_UNIX) as connection:
         connection.settimeout(DEADLINE_S)
@@ -28,7 +28,7 @@ def ask(path: str, method: str) -> dict[str, Any]:
 
 
 def unknown(path: str, methods: Iterable[str]) -> list[str]:
-    """The methods that a socket does not know: it answers them like one that never existed."""
+    """Return the methods that a socket rejects like one that never existed."""
     refusal = ask(path, "sideways")["error"]
     return [
         each

@@ -37,7 +37,7 @@ class EtcdReader:
         return found
 
     def _ask(self, method: str, path: str, body: str = "") -> tuple[int, str]:
-        """Status and text of an answer."""
+        """Return the status and text of a response."""
         connection = http.client.HTTPConnection(self._address, timeout=TIMEOUT_S)
         try:
             connection.request(method, path, body, self._headers)
@@ -58,7 +58,7 @@ class EtcdReader:
         return int(first.get("compact_revision", 1)), newest
 
     def _watch(self, start: int) -> Iterator[dict[str, Any]]:
-        """The answers to a watch of all keys, without the confirmation that it was created."""
+        """Return the responses to a watch of all keys, without the creation confirmation."""
         connection = http.client.HTTPConnection(self._address, timeout=TIMEOUT_S)
         request = {"create_request": {**_ALL, "start_revision": str(start)}}
         try:

@@ -56,7 +56,7 @@ CHANGING = (
 
 
 class Reopened:
-    """Runs the roles of this version on a stored home, and keeps what they found in it."""
+    """Runs this version's components on a stored home, and keeps what they found in it."""
 
     def __init__(self, folder: Path, room: Path) -> None:
         self.checkout = Checkout(THIS, room)
@@ -84,7 +84,7 @@ class Reopened:
 
     @contextlib.contextmanager
     def running(self) -> Iterator[None]:
-        """Start the roles one by one; read what is there before the next one changes it."""
+        """Start the components one by one; read the state before the next one changes it."""
         url = f"http://{ETCD}"
         shared = (str(self.folder / "cluster.yaml"), "--cluster", self.name)
         shared += ("--etcd-endpoints", url, "--server", f"{BLOCK}.0.101")
@@ -153,7 +153,7 @@ def test_pods_run_again_behind_their_service(home: Reopened) -> None:
     home.kubectl("wait", "-n", "shop", "--for=condition=Ready", "pod", "-l", "app", "--timeout=60s")
     for number in range(1, len(NODES) + 1):
         url = f"http://{BLOCK}.1.{number}:{NODE_PORT}"
-        # One pod may answer before the node has a route to the other.
+        # One pod may respond before the node has a route to the other.
         wait_until(f"{url} answers", lambda url=url: WELCOME in home.page(url))
 
 
@@ -170,7 +170,7 @@ def test_nodes_have_the_pod_addresses_they_had(home: Reopened) -> None:
     held = [key for key in home.stored("etcd.json")["keys"] if key.startswith(prefix[home.name])]
     assert held
 
-    # A block without addresses is given back, and taken again when its pod has started.
+    # A block without addresses is released, and claimed again when its pod has started.
     def are_there() -> bool:
         now = home.reader.keys()
         return [key for key in now if key.startswith(prefix[home.name])] == held
@@ -190,7 +190,7 @@ def test_an_expired_ca_is_renewed_and_reported(home: Reopened) -> None:
 
 
 def test_standalone_components_have_their_control_sockets(home: Reopened) -> None:
-    """A control plane without a supervisor answers for the cluster."""
+    """A control plane without a supervisor reports the cluster's status."""
     run = home.directory / "run"
     for methods in Path(__file__).parent.glob("interface-*/control-sockets.json"):
         known = json.loads(methods.read_text())

@@ -87,7 +87,7 @@ def test_up_resumes_a_stored_cluster(folder: Path, tmp_path: Path) -> None:
             wait_until(f"{url} answers", lambda: WELCOME in page())
         if "racks" in folder.name:
             assert "spine-0" in cluster.podwire("trace", "node-0", "node-1").out
-        # From now on it is known how it was made.
+        # From now on, the cluster's options are recorded.
         cluster.podwire("stop")
         assert "resumes with all" in cluster.podwire("start").out
     finally:

@@ -80,7 +80,7 @@ FIND: Final = """[...document.querySelectorAll(%s)].filter((each) => each.checkV
 
 
 class Page:
-    """One tab.  ``requests`` has all addresses it asked for, ``errors`` what its console showed."""
+    """One tab.  ``requests`` has all URLs that it requested, ``errors`` its console errors."""
 
     def __init__(self, socket: aiohttp.ClientWebSocketResponse) -> None:
         self._socket = socket
@@ -91,7 +91,7 @@ class Page:
         self.errors: list[str] = []
 
     async def open(self) -> None:
-        """Make the tab."""
+        """Create the tab."""
         target = await self.call("Target.createTarget", url="about:blank")
         attached = await self.call(
             "Target.attachToTarget", targetId=target["targetId"], flatten=True

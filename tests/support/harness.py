@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 COMMAND_TIMEOUT_S = 120.0
-# How many times as long as a condition takes is waited before it is asked again.
+# The maximum pause before a condition is polled again, as a multiple of the time that it takes.
 MAX_RESTS = 4.0
 WARM_PODWIRE = WarmPodwire()
 
@@ -83,7 +83,7 @@ class Podwire:
         return result
 
     def podwire(self, verb: str, *argv: str, check: bool = True, stdin: str | None = None) -> Done:
-        """A verb of podwire on this cluster, which has no DNS unless ``dns`` is set."""
+        """Run a subcommand on this cluster, which has no DNS unless ``dns`` is set."""
         without = ["--no-dns"] if verb == "up" and not self.dns else []
         words = [verb, "--name", self.name, *without, *argv]
         imports_others = self.env.get("PYTHONPATH") != os.environ.get("PYTHONPATH")

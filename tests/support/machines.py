@@ -130,7 +130,7 @@ class Host(Podwire):
         )
 
     def kill(self) -> None:
-        """Cut the power: all processes end, and other hosts are not notified."""
+        """Cut the power: all processes die, and other hosts are not notified."""
         if self._init is not None:
             _ip(self._hosts.pid, f"link delete {self._port}")
             self._init.communicate()
@@ -236,7 +236,7 @@ class Hosts:
         return self._boots
 
     def close(self) -> None:
-        """End all hosts and delete their disks."""
+        """Stop all hosts and delete their disks."""
         for host in self.by_name.values():
             host.kill()
         self._switch.communicate()

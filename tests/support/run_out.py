@@ -11,7 +11,7 @@ T = TypeVar("T")
 
 
 def run_out(work: Generator[None, None, T]) -> T:
-    """Resume a generator to its end; return what it returns."""
+    """Run a generator to completion, and return its return value."""
     while True:
         try:
             next(work)

@@ -26,7 +26,7 @@ STOP_WITHIN_S = 10.0
 
 
 class Terminals:
-    """Roles in the foreground, each with a log of what its terminal would show."""
+    """Components in the foreground, each with a log of what its terminal would show."""
 
     def __init__(self, podwire: Podwire) -> None:
         self.podwire = podwire
@@ -45,7 +45,7 @@ class Terminals:
             )
 
     def role(self, name: str, *argv: str) -> None:
-        """Start a role of podwire."""
+        """Start a component of podwire."""
         with self.screen(name).open("wb") as screen, open(os.devnull, "rb") as nothing:
             self.running[name] = WARM_PODWIRE.start(
                 argv, self.podwire.env, nothing.fileno(), screen.fileno(), screen.fileno()

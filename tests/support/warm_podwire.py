@@ -222,7 +222,7 @@ def _enter_namespaces(pid: int) -> None:
 
 
 def _run(connection: socket.socket) -> None:
-    """Be the command, and end."""
+    """Run the command in this process, and exit."""
     code = 1
     try:
         # First, or the client would take the exit code of an early failure for a process ID.
@@ -263,7 +263,7 @@ if __name__ == "__main__":
     import podwire
     from podwire.emulator.cli.main import main
 
-    # All of it: `up` and the roles that it starts import nearly everything.
+    # All of it: `up` and the components that it starts import nearly everything.
     for module in pkgutil.walk_packages(podwire.__path__, f"{podwire.__name__}."):
         if not module.name.endswith(".__main__"):
             importlib.import_module(module.name)

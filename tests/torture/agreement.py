@@ -59,7 +59,7 @@ def disagreements(
     for node, state in nodes.items():
         found += _differences(f"{node}: pod address", state.pod_addresses, addresses[node])
         found += _differences(f"{node}: Service address", state.service_addresses, wanted.values())
-        # Each pod has a way, and each way to a single address leads to a pod.
+        # Each pod has a route, and each host route leads to a pod.
         for ip in counted:
             if not any(IPv4Address(ip) in route for route in state.routes):
                 found.append(f"{node}: no route to pod address {ip}")

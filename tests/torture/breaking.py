@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 # A process with a running event loop responds within milliseconds.
 ANSWER_S: Final = 10.0
-# A role starts in a second, and in much more on a busy machine while other faults hit it.
+# A component starts in a second, but takes much longer on a busy host during other faults.
 START_S: Final = 180.0
 CHUNK: Final = bytes(1 << 16)
 # So many syncs does a slow disk do, one after the other, in the time of its fault.
@@ -47,7 +47,7 @@ class Breaker:
         try:
             done = await asyncio.to_thread(run, name, *argv, check=False)
         except subprocess.TimeoutExpired as error:
-            self._note(f"{error}")  # a start waits as long as that for a role that others disturb
+            self._note(f"{error}")  # a start waits that long for a disrupted component
             return ""
         if done.code:
             self._note(f"podwire {' '.join((name, *argv))}: exit {done.code}: {done.err.strip()}")
@@ -81,17 +81,17 @@ class Breaker:
         return {role["name"]: role for role in roles}
 
     async def pids(self) -> dict[str, int]:
-        """The process of each role; 0 if it is not running."""
+        """Return the PID of each component; 0 if it is not running."""
         return {name: role["pid"] for name, role in (await self._roles()).items()}
 
     async def open_files(self) -> dict[str, int]:
-        """How many files and sockets each role has open."""
+        """Return the number of files and sockets that each component has open."""
         return {
             role: len(os.listdir(f"/proc/{pid}/fd")) for role, pid in (await self.pids()).items()
         }
 
     async def play(self, fault: Fault) -> None:
-        """Let a fault begin, last, and end."""
+        """Inject a fault, wait for its duration, and repair it."""
         self._note(f"{fault.kind} {fault.target}")
         match fault.kind:
             case "kill":
@@ -179,7 +179,7 @@ class Breaker:
         filler.unlink()
 
     async def _kill_all(self) -> None:
-        """End the supervisor, and with it all, as a crash of the machine does."""
+        """Kill the supervisor, and with it all processes, as a crash of the host does."""
         pid = (await self.status())["supervisor"]["pid"]
         _send(pid, signal.SIGKILL)
         await until(lambda: not Path(f"/proc/{pid}").exists(), "the supervisor has ended")

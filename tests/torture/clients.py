@@ -24,7 +24,7 @@ SHOWN_EVENTS: Final = 12
 
 
 class Request(NamedTuple):
-    """One HTTP request: when it began, whom it asked, how long it took, and what was wrong."""
+    """One HTTP request: its start time, target, duration and error."""
 
     at: float
     asked: str
@@ -104,7 +104,7 @@ class Asker:
         self.requests: list[Request] = []
 
     async def run(self, every_s: float) -> None:
-        """Ask all of them at the same time until cancelled, each once in ``every_s``."""
+        """Request all URLs concurrently until cancelled, each once per ``every_s``."""
         connector = aiohttp.TCPConnector(force_close=True)
         async with (
             aiohttp.ClientSession(connector=connector, timeout=REQUEST_TIMEOUT) as session,

@@ -18,7 +18,7 @@ FAULTS: Final = ("SIGKILL", "SIGSTOP", "SIGTERM", "crash", "poweroff", "hang", "
 
 
 def draw(rng: random.Random) -> tuple[str, str]:
-    """A fault, and the role it hits."""
+    """Draw a fault, and the component that it hits."""
     fault = rng.choice(FAULTS)
     roles = ["node-0"] if fault == "cut" else [*SERVERS, "node-0"]
     if fault.startswith("SIG"):

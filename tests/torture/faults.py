@@ -10,14 +10,17 @@ if TYPE_CHECKING:
 
 SERVERS: Final = ("etcd", "controlplane")
 CLUSTER: Final = "cluster"
-# What a cluster needs after a fault: a role's start, pods that run again, rules that know it.
+# Recovery time after a fault: components start, pods run again, and rules are updated.
 SETTLE_S: Final = 10.0
 # The pause between the beginnings of two faults; faults of several machines overlap.
 PAUSE_S: Final = (0.2, 3.0)
 
 
 class Fault(NamedTuple):
-    """``at`` and ``lasts`` are seconds; ``target`` is a role, two with a comma, or the cluster."""
+    """A fault; ``at`` and ``lasts`` are seconds.
+
+    ``target`` is a component, two components separated by a comma, or the cluster.
+    """
 
     at: float
     kind: str
@@ -58,7 +61,7 @@ KINDS: Final = {
 }
 # These hit the machine that all components share, which keeps running.
 DISK: Final = ("full disk", "slow disk")
-# These end and start all processes.
+# These stop and start all processes.
 RESTARTS: Final = ("kill all", "stop and start")
 
 

@@ -46,7 +46,7 @@ class History:
     _pending: set[str | None] = field(default_factory=set)
 
     def wrote(self, at: float, value: str | None, answer: Answer) -> None:
-        """Record a write and its answer."""
+        """Record a write and its response."""
         self.events.append(Event(at, value, answer))
         if answer is Answer.DONE:
             self._settle(value)
@@ -54,10 +54,10 @@ class History:
             self._pending.add(value)
 
     def read(self, at: float, value: str | None) -> None:
-        """Record an answer; it is a problem if no write explains it."""
+        """Record a read; it is a problem if no write explains it."""
         self.events.append(Event(at, value, READ))
         if value == self._base:
-            return  # what is pending may still come
+            return  # a pending write may still take effect
         if value not in self._pending:
             allowed = " or ".join(map(str, (self._base, *self._pending)))
             self.problems.append(f"{self.name} is {value} at {at:.2f} s, not {allowed}")

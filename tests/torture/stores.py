@@ -15,10 +15,10 @@ from tests.torture.histories import Answer
 if TYPE_CHECKING:
     from pathlib import Path
 
-# A machine that hangs answers nothing; clients try again then.
+# A hung machine does not respond; clients then retry.
 TIMEOUT: Final = aiohttp.ClientTimeout(total=4.0)
 VALUE: Final = "torture/value"
-# Answers that nothing was written for.
+# Statuses that mean that nothing was written.
 REFUSALS: Final = (400, 403, 404, 409, 422)
 DELETE: Final = {"kind": "DeleteOptions", "apiVersion": "v1"}
 
@@ -31,7 +31,7 @@ class Seen(NamedTuple):
 
 
 class Store(Protocol):
-    """Each method raises OSError if it gets no clear answer."""
+    """Each method raises OSError if it gets no definite response."""
 
     async def read(self, name: str) -> Seen: ...
 

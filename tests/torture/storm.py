@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 NODES: Final = ("node-0", "node-1", "node-2")
 NETWORKS: Final = ("flannel", "calico", "gossip", "weave")
 UP: Final = ("--nodes", "3", "--no-dns", "--detach")
-# What a cluster needs to come to rest after the last fault, on a busy machine.
+# The time that a cluster needs to converge after the last fault, on a busy host.
 REST_S: Final = 90.0
 # Enough for a storm's state and logs, and soon filled.
 DISK: Final = ("-o", "size=64m", "tmpfs")
@@ -100,7 +100,7 @@ class Storm:
         self.logs = Path(tempfile.gettempdir()) / f"{self._podwire.name}-logs"
         self._since = time.monotonic()
         self.events: list[str] = []
-        # What Services answered.
+        # The requests to Services, and their results.
         self.requests: list[Request] = []
         # With the times they really had.
         self._played: list[Fault] = []
@@ -175,7 +175,7 @@ class Storm:
             return problems
 
     async def _serve_pages(self, api: ApiServer) -> int:
-        """Make what lasts the whole storm; the port of the Service on each node."""
+        """Create the objects that last the whole storm; return the Service's port on each node."""
         await Objects(api, DEPLOYMENTS, deployment("web", 3)).create("web")
         await Objects(api, POLICIES, POLICY).create("other")
         document = await Objects(api, SERVICES, service("NodePort")).create("web")
@@ -205,7 +205,7 @@ class Storm:
                 task.cancel()
 
     async def _play_all(self, breaker: Breaker) -> None:
-        """A start of the whole cluster waits for the other faults to end, and they for it."""
+        """Run the faults; a restart of the whole cluster never overlaps with other faults."""
         playing: list[asyncio.Task[None]] = []
         late_s = 0.0
         for fault in self._faults:
@@ -255,7 +255,7 @@ async def _succeeds(*argv: str) -> bool:
 
 
 async def _until_nothing(find: Callable[[], Awaitable[list[str]]]) -> list[str]:
-    """Ask until nothing is found; what is found after REST_S."""
+    """Poll until nothing is found; return what is still found after REST_S."""
     deadline = time.monotonic() + REST_S
     while True:
         try:

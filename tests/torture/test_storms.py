@@ -31,5 +31,5 @@ async def test_acknowledged_writes_survive_random_faults(network: str, seed: int
 
 
 def test_cycles_of_up_fault_and_down_leave_nothing() -> None:
-    # The first seed that draws every fault and every role.
+    # The first seed that draws every fault and every component.
     assert cycles.run(seed=30, cycles=10) == []

@@ -26,8 +26,8 @@ TIMEOUT_S = 120.0
 # New blocks, and withdrawals, of one run.
 CHANGES = 5
 
-# One node: argv is number and count.  Commands come as lines: "go", "add", "del"; it answers "all"
-# when it has every block, "more" and "less" when the extra one came and went.
+# One node: argv is number and count.  Commands arrive as lines: "go", "add", "del". It prints "all"
+# when it has every block, and "more" and "less" when the extra one is added and removed.
 NODE = """
 import asyncio, gc, logging, random, sys, time
 from dataclasses import replace

@@ -134,7 +134,7 @@ class Endpoint:
             self.announced += (len(body) - 4 - gone - attributes) // 5
 
     def close(self) -> None:
-        """End it."""
+        """Close the connection."""
         self.sock.close()
 
 

@@ -32,7 +32,7 @@ DEFAULTS = (10_000, 100)
 CHANGES = 200
 CHANGES_A_S = 20
 LISTS = 5
-# As kubectl asks for its table.
+# As kubectl requests its table.
 PAGE = 500
 TABLE = "application/json;as=Table;v=v1;g=meta.k8s.io,application/json"
 SPEC = {
@@ -56,7 +56,7 @@ async def create(api: RestClient, pods: int) -> None:
 
 
 async def table(api: RestClient) -> int:
-    """What ``kubectl get pods`` asks; returns the number of rows."""
+    """Request what ``kubectl get pods`` does; return the number of rows."""
     rows, rest = 0, ""
     while True:
         params = {"limit": str(PAGE)} | ({"continue": rest} if rest else {})
@@ -100,7 +100,7 @@ async def changes(api: RestClient, config: ApiAccess, watchers: int) -> list[flo
 
 
 async def measure(status: dict[str, Any], pods: int, watchers: int) -> None:
-    """Print all figures."""
+    """Print all results."""
     config, pid = KubeConfig.from_file(status["kubeconfig"]), status["controlplane"]["pid"]
     async with RestClient(config, max_inflight=CREATORS + CHANGES) as api:
         before, began = pss_kib(pid), time.monotonic()
@@ -123,7 +123,7 @@ async def measure(status: dict[str, Any], pods: int, watchers: int) -> None:
 
 
 def main() -> None:
-    """Print the figures."""
+    """Print the results."""
     pods, watchers = (*map(int, sys.argv[1:]), *DEFAULTS[len(sys.argv) - 1 :])
     bytecode = Path(tempfile.mkdtemp(prefix="pw-bench-pyc-"))
     try:

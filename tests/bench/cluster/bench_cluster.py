@@ -88,7 +88,7 @@ def running(nodes: int, bytecode: Path, network: str = "flannel") -> Iterator[Po
 
 
 def status_of(podwire: Podwire) -> dict[str, Any]:
-    """What the supervisor knows; ``podwire status`` asks every role, which is work for them."""
+    """Return the supervisor's status; ``podwire status`` would put load on every component."""
 
     async def ask() -> dict[str, Any]:
         async with ControlClient(
@@ -155,10 +155,10 @@ def mb(kib: float) -> str:
 
 
 def node_memory(bytecode: Path) -> None:
-    """What a node costs: what the whole cluster grows by with one more, and its own PSS.
+    """Return a node's cost: the cluster's growth with one more node, and the node's PSS.
 
-    Its own PSS has a share of what all processes have in common, which is the larger the fewer they
-    are; it is no node's cost.
+    The PSS includes a share of the memory common to all processes, which is larger the fewer they
+    are; it is not a per-node cost.
     """
     sizes = (3, 20, 40)
     measured = [with_pods(nodes, bytecode) for nodes in sizes]
@@ -207,7 +207,7 @@ def large_cluster(bytecode: Path) -> None:
 
 
 def main() -> None:
-    """Print the figures."""
+    """Print the results."""
     bytecode = Path(tempfile.mkdtemp(prefix="pw-bench-pyc-"))
     try:
         with_pods(3, bytecode)

@@ -221,7 +221,7 @@ def death_of_a_node() -> None:
 
 
 def main() -> None:
-    """Print the figures."""
+    """Print the results."""
     adopt_orphans()
     tests = int(sys.argv[1]) if sys.argv[1:] and sys.argv[1].isdigit() else DEFAULT_TESTS
     with tree(FIRST_RELEASE) as first:

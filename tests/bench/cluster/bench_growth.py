@@ -157,7 +157,7 @@ class Growth:
             spec = {"ports": [{"port": 8000 + number, "targetPort": 80}]}
             began = time.monotonic()
             changed = await self._api.patch(SERVICES, "default", "many", {"spec": spec})
-            # One change at a time, not a roll-out; and questions would only keep nodes from it.
+            # One change at a time, not a rollout; polling would only slow the nodes down.
             await asyncio.sleep(BETWEEN_CHANGES_S)
             took += await in_all_nodes(self._nodes, resource_version(changed), began)
         return [1e3 * each for each in took]
@@ -172,12 +172,12 @@ def deployment(pods: int) -> Object:
 async def measure(
     status: dict[str, Any], pods: int, services: int = 0, *, changes: bool = True
 ) -> list[Row]:
-    """All figures of one cluster."""
+    """Measure one cluster."""
     async with (
         RestClient(KubeConfig.from_file(status["kubeconfig"])) as api,
         contextlib.AsyncExitStack() as stack,
     ):
-        # Asked often, they would else be busy with new connections.
+        # They are polled often, and would otherwise be busy with new connections.
         clients = [ControlClient(node["control"]) for node in status["nodes"]]
         growth = Growth(api, [await stack.enter_async_context(client) for client in clients])
         roles = Roles(status)
@@ -212,7 +212,7 @@ def rows(
 
 
 def main() -> None:
-    """Print the figures."""
+    """Print the results."""
     given = [int(word) for word in sys.argv[1:] if word.isdigit()]
     with tree() as ours:
         show(rows(ours, *given, *DEFAULTS[len(given) :]))

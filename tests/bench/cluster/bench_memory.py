@@ -43,7 +43,7 @@ def rows(ours: Tree) -> Iterator[Row]:
 
 
 def main() -> None:
-    """Print the figures."""
+    """Print the results."""
     with tree() as ours:
         show(rows(ours))
 

@@ -38,7 +38,7 @@ def line(days: float, took_s: float, size: Size) -> str:
 
 
 async def run(podwire: Podwire, days: float) -> None:
-    """Live, and print a line every so often, and in the end how much each process has grown."""
+    """Run, printing a line periodically, and finally how much each process has grown."""
     months = Months(podwire)
     began_at = time.monotonic()
     lived, step = 0.0, max(LEAST_STEP_DAYS, days / STEPS)
@@ -60,7 +60,7 @@ async def run(podwire: Podwire, days: float) -> None:
 
 
 def main() -> None:
-    """Print the figures."""
+    """Print the results."""
     days = float(sys.argv[1]) if len(sys.argv) > 1 else DEFAULT_DAYS
     home = Path(tempfile.mkdtemp(prefix="pw-months-"))
     podwire = Podwire(home, "months")

@@ -72,7 +72,7 @@ def rows(ours: Tree, nodes: int, *, idle: bool = False) -> Iterator[Row]:
 
 
 def main() -> None:
-    """Print the figures."""
+    """Print the results."""
     sizes = [int(word) for word in sys.argv[1:] if word.isdigit()] or [100, 300]
     with tree() as ours:
         show(row for nodes in sizes for row in rows(ours, nodes, idle=nodes == IDLE_NODES))

@@ -88,7 +88,7 @@ def row(ours: Tree, starts: int = STARTS) -> Row:
 
 
 def main() -> None:
-    """Print the figures."""
+    """Print the results."""
     with tree() as ours:
         show([row(ours)])
 

@@ -44,7 +44,7 @@ os._exit(0)
 
 
 class UnavailableError(Exception):
-    """Mininet does not run on this machine."""
+    """Mininet does not run on this host."""
 
 
 def start_s(hosts: int) -> float:

@@ -56,7 +56,7 @@ Process = asyncio.subprocess.Process
 
 
 class Goal(NamedTuple):
-    """What a figure must and should reach; ``ratio``: to the real etcd, else absolute."""
+    """The required and desired value of a result; ``ratio``: to the real etcd, else absolute."""
 
     must: float
     aim: float
@@ -77,7 +77,7 @@ GOALS = {
 
 
 class Report:
-    """Prints each figure as soon as both sides have it."""
+    """Prints each result as soon as both sides have it."""
 
     def __init__(self) -> None:
         self._theirs: dict[str, float] = {}
@@ -214,7 +214,7 @@ Starter = tuple[str, "Callable[[Path], AbstractAsyncContextManager[tuple[Process
 
 @contextlib.asynccontextmanager
 async def real_without_limit(data_dir: Path) -> AsyncIterator[tuple[Process, str]]:
-    """The real etcd as it comes: its quota of 2 GB holds every load of this program."""
+    """Run the real etcd with its defaults: its quota of 2 GB fits every load of this program."""
     async with real_etcd_process(data_dir) as server:
         yield server
 
@@ -306,7 +306,7 @@ async def million(report: Report, base: Path, starters: Sequence[Starter]) -> No
 async def start_ms(
     start: Callable[[Path], AbstractAsyncContextManager[object]], base: Path
 ) -> float:
-    """Return the best time from starting a process to its first answer."""
+    """Return the best time from starting a process to its first response."""
     times = []
     for number in range(START_RUNS):
         begun = time.monotonic()

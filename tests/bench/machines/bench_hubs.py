@@ -182,7 +182,7 @@ async def measure(status: dict[str, Any], options: argparse.Namespace) -> None:
 
 
 def main(argv: list[str] | None = None) -> None:
-    """Print the figures."""
+    """Print the results."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--machines", type=int, default=100)
     parser.add_argument("--nodes", type=int, default=100, help="nodes per machine")

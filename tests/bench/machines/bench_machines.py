@@ -119,7 +119,7 @@ def rows(nodes: int, machines: int) -> Iterator[Row]:
 
 
 def main() -> None:
-    """Print the figures."""
+    """Print the results."""
     given = [int(word) for word in sys.argv[1:] if word.isdigit()]
     show(rows(*given, *DEFAULTS[len(given) :]))
 

@@ -48,7 +48,7 @@ def rows(count: int) -> Iterator[Row]:
 
 
 def main() -> None:
-    """Print the figures."""
+    """Print the results."""
     show(rows(next((int(word) for word in sys.argv[1:] if word.isdigit()), 10_000)))
 
 

@@ -118,7 +118,7 @@ def measure(name: str, seconds: float, packets: int, turn: Callable[[], None]) -
 
 
 def main(argv: Sequence[str] | None = None) -> None:
-    """Print the figures."""
+    """Print the results."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("seconds", nargs="?", type=float, default=1.0)
     seconds = parser.parse_args([] if argv is None else argv).seconds

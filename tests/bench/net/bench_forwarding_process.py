@@ -111,7 +111,7 @@ async def forward(channel: Connection) -> tuple[int, float, float]:
 
 
 def main(argv: Sequence[str] | None = None) -> None:
-    """Print the figure."""
+    """Print the result."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("seconds", nargs="?", type=float, default=2.0)
     seconds = parser.parse_args([] if argv is None else argv).seconds

@@ -55,7 +55,7 @@ def show(what: str, first: tuple[float, float], changes: list[tuple[float, float
 
 
 def main() -> None:
-    """Print the figures."""
+    """Print the results."""
     gc.collect()
     gc.freeze()
     for size in SIZES:

@@ -104,7 +104,7 @@ def _median_ms(pings: str) -> float:
 
 
 def of_podwire(version: Tree, seconds: int = SECONDS) -> Figures:
-    """nginx is on the node whose port is asked, and a client on another."""
+    """nginx is on the node whose port is requested, and a client on another."""
     here = MANIFEST.replace("replicas: 3", "replicas: 1").replace(
         "      containers:", "      nodeName: node-0\n      containers:"
     )
@@ -171,7 +171,7 @@ def rows(ours: Tree) -> Iterator[Row]:
 
 
 def main() -> None:
-    """Print the figures."""
+    """Print the results."""
     with tree() as ours:
         show(rows(ours))
 

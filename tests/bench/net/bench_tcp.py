@@ -149,7 +149,7 @@ class Sink(asyncio.Protocol):
 
 
 class Source(asyncio.Protocol):
-    """Knows when there is room to write."""
+    """Tracks when there is room to write."""
 
     def __init__(self) -> None:
         self.room = asyncio.Event()
@@ -163,7 +163,7 @@ class Source(asyncio.Protocol):
 
 
 async def serve(node: Node, ready: int) -> float:
-    """Receive one stream, print the figure and return it in Mbit/s."""
+    """Receive one stream, print the throughput and return it in Mbit/s."""
     sink = Sink()
     await node.network.create_server(lambda: sink, None, 5001)
     os.write(ready, b"r")
@@ -236,7 +236,7 @@ def measure(seconds: float, offload: bool, network: str) -> float:
 
 
 def main(argv: Sequence[str] = ()) -> None:
-    """Print the figures."""
+    """Print the results."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("seconds", nargs="?", type=float, default=5.0)
     parser.add_argument("--plain", action="store_true", help="without UDP_SEGMENT and UDP_GRO")

@@ -57,7 +57,7 @@ def why_not() -> str:
 
 
 class Pods(NamedTuple):
-    """The words that run a command in the client's and in the server's namespace."""
+    """The argv prefixes that run a command in the client's and in the server's namespace."""
 
     client: tuple[str, ...]
     server: tuple[str, ...]

@@ -116,8 +116,8 @@ class Cluster:
     async def all_blocks(self) -> float:
         """Seconds from the start until every node was seen with a route to every other's block.
 
-        A few nodes at a time are asked until they have them: to ask all of some hundred again and
-        again would be most of the work.
+        A few nodes at a time are polled until they have them: polling hundreds would dominate the
+        load.
         """
         others = len(self.nodes) - 1
 
@@ -171,7 +171,7 @@ async def running(nodes: int, bytecode: Path, more: str = "") -> AsyncIterator[C
 
 
 def load() -> str:
-    """What else the machine does: figures of a busy one are not the code's."""
+    """Describe the host's load: results from a busy host do not reflect the code."""
     return f"load {os.getloadavg()[0]:.1f} on {os.cpu_count()} processors"
 
 

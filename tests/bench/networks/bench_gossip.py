@@ -115,7 +115,7 @@ def print_delays(what: str, delays: list[float]) -> None:
 
 
 def dead() -> None:
-    """From power-off to failed, and who is wrongly taken for failed while others are starved."""
+    """Measure the time from power-off to failed, and false failures while others are starved."""
     for profile in ("lan", "fast"):
         for count in (5, 50):
             first, last = [], []
@@ -151,7 +151,7 @@ def false_alarms(profile: str, seed: int) -> int:
 
 
 def links() -> None:
-    """From a cut between two nodes whose pods exchange packets until these arrive again."""
+    """Measure the time from a link fault between two nodes until their pods' packets arrive."""
     for count in (3, 50):
         took = cut_links(count, 20)
         print(

@@ -63,7 +63,7 @@ def start(bytecode: Path) -> None:
 
 
 def changes(nodes: list[dict[str, Any]]) -> None:
-    """How long news of one node takes to all others."""
+    """Measure how long one node's update takes to reach all others."""
     clients = [watch(node, "member-update") for node in nodes]
     delays = []
     for number in range(CHANGES):
@@ -76,7 +76,7 @@ def changes(nodes: list[dict[str, Any]]) -> None:
 
 
 def watch(node: dict[str, Any], kind: str) -> socket.socket:
-    """Connect to serf's RPC and ask for events."""
+    """Connect to serf's RPC and subscribe to events."""
     client = socket.create_connection((node["underlay"], 7373), timeout=30)
     for value in (
         {"Command": "handshake", "Seq": 0},

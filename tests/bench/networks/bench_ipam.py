@@ -61,7 +61,7 @@ def quantile(samples: list[float], part: float) -> float:
 
 
 def show(what: str, samples: list[float]) -> None:
-    """One line of figures."""
+    """Print one line of results."""
     print(
         f"{what:<28} {len(samples):5d} samples  median {statistics.median(samples):6.1f} ms  "
         f"p99 {quantile(samples, 0.99):6.1f} ms  max {max(samples):6.1f} ms"

@@ -92,7 +92,7 @@ def speed(podwire: UserPodwire) -> None:
 
 
 def starts(podwire: UserPodwire) -> None:
-    """Print the time from ``kubectl create`` to Ready; kubectl's own is in both figures."""
+    """Print the time from ``kubectl create`` to Ready; both results include kubectl's time."""
     took: dict[str, list[float]] = {kind: [] for kind in IMAGES}
     for number in range(STARTS):
         for kind, times in took.items():

@@ -138,7 +138,7 @@ async def test_an_extension_server_is_a_part_of_the_cluster(tmp_path: Path) -> N
 
 
 async def check_kubectl(kubectl: Kubectl) -> None:
-    """Each release asks for other documents."""
+    """Each release requests different documents."""
     programs = {KUBECTLS[each] for each in ("1.27", "bundled") if each in KUBECTLS}
     for program in sorted(programs):
         listed = await kubectl("api-resources", "--api-group", GROUP, program=program)

@@ -93,7 +93,7 @@ DEVELOPER = ("--as", "dora", "--as-group", "developers", "-n", "shop")
 
 @pytest.fixture(scope="module")
 def cluster(home: Path) -> Iterator[Podwire]:
-    """Calico's daemons ask the API server, and so does cluster DNS."""
+    """Calico's daemons call the API server, and so does cluster DNS."""
     podwire = Podwire(home, f"r{os.getpid()}")
     podwire.dns = True
     options = ("--rbac", "--network", "calico", "--nodes", "2", "--detach", "--with-parent")
@@ -131,7 +131,7 @@ def test_a_pod_gets_what_its_account_is_granted(cluster: Podwire) -> None:
     view = ("--clusterrole=view", "--serviceaccount=shop:robot", "-n", "shop")
     cluster.kubectl("create", "rolebinding", "robot", *view)
     assert json.loads(ask(cluster, pods))["items"][0]["metadata"]["name"] == "robot"
-    # It came there by a rule of nftables.
+    # An nftables rule sent it there.
     rules = cluster.node("node-0", "nft", "list", "map", "ip", "kube-proxy", "service-ips").out
     assert ". tcp . 443 : goto service-2QRHZV4L-default/kubernetes/tcp/https" in rules
     assert "KUBE-SERVICES" not in cluster.node("node-0", "iptables-save").out
@@ -199,7 +199,7 @@ def test_a_developer_can_work_only_in_their_namespace(cluster: Podwire) -> None:
 
 def test_a_policy_gives_every_pod_of_a_namespace_a_sidecar(cluster: Podwire) -> None:
     def pods(namespace: str) -> list[tuple[int, str | None]]:
-        """The sidecars of each pod, and who made it."""
+        """Return the sidecars of each pod, and its creator."""
         found = cluster.get("pods", "-l", "app=mesh", "-n", namespace)["items"]
         return [
             (len(pod["spec"].get("initContainers", ())), pod["metadata"]["labels"].get(label))
@@ -250,7 +250,7 @@ def test_system_components_have_the_permissions_they_need(cluster: Podwire) -> N
     kubectl("rollout", "status", "deployment/coredns", "-n", "kube-system", "--timeout=60s")
     logs = "".join(path.read_text() for path in (cluster.home / cluster.name / "logs").iterdir())
     assert re.findall(r".*forbidden: User \"system:.*", logs) == []
-    # Cluster DNS asks as its own account: without its binding it knows no Services.
+    # Cluster DNS uses its service account: without its binding it sees no Services.
     kubectl("delete", "clusterrolebinding", "system:coredns")
     kubectl("rollout", "restart", "deployment/coredns", "-n", "kube-system")
     refusal = 'User "system:serviceaccount:kube-system:coredns" cannot list resource "services"'

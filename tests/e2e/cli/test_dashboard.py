@@ -61,7 +61,7 @@ def address(cluster: Podwire) -> Iterator[str]:
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def page(address: str, tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Page]:
-    """The dashboard, open.  No test may ask another host, or leave an error in the console."""
+    """The open dashboard.  No test may contact another host, or leave an error in the console."""
     async with browser(tmp_path_factory.mktemp("browser")) as page:
         await page.go(address)
         await page.shows("Workloads", "No workloads found")
@@ -152,7 +152,7 @@ async def test_api_errors_are_shown_next_to_the_action_that_failed(page: Page) -
         refusal = "document.querySelector('dialog .bad.notice')?.textContent"
         await page.until(f"{refusal}.includes({json.dumps(words)})")
     await page.click("dialog button", "Cancel")
-    # The browser itself notes each answer of 4xx.
+    # The browser itself logs each 4xx response.
     assert all("Failed to load resource" in error for error in page.errors)
     page.errors.clear()
 
@@ -221,7 +221,7 @@ async def test_views_recover_after_an_api_server_outage(page: Page, cluster: Pod
     page.errors.clear()
 
 
-# Texts with less contrast than WCAG's level AA asks, and what has no name for screen readers.
+# Text with less contrast than WCAG level AA requires, and elements with no name for screen readers.
 UNREADABLE = r"""(() => {
   const light = (colour) => {
     const parts = colour.match(/[\d.]+/g).slice(0, 3).map((each) => each / 255);
@@ -318,7 +318,7 @@ async def call(page: Page, module: str, name: str, *arguments: object) -> Any:
 
 
 def objects_of(text: str) -> list[list[str]]:
-    """What a whole YAML parser finds."""
+    """Return the objects that a full YAML parser finds."""
     found: list[list[str]] = []
     for document in filter(None, yaml.safe_load_all(text)):
         for each in document["items"] if document["kind"] == "List" else [document]:

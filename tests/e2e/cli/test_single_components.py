@@ -54,7 +54,7 @@ def terminals(home: Path) -> Iterator[Terminals]:
 
 
 def web(podwire: Podwire) -> list[dict[str, Any]]:
-    """Two nginx pods behind a NodePort, one a node."""
+    """Start two nginx pods behind a NodePort, one per node."""
     podwire.kubectl("create", "deployment", "web", "--image=nginx:1.7.9", "--replicas=2")
     podwire.kubectl("expose", "deployment", "web", "--port=80", "--type=NodePort")
     podwire.kubectl("rollout", "status", "deployment/web", "--timeout=60s")
@@ -267,7 +267,7 @@ def test_a_node_waits_for_the_control_plane_and_can_be_interrupted(home: Path) -
 
 @pytest.fixture
 def lonely(home: Path) -> Iterator[Terminals]:
-    """A control plane whose etcd never answers."""
+    """A control plane whose etcd never responds."""
     opened = Terminals(Podwire(home / "one", name_with_free_block("l")))
     opened.podwire.home.mkdir()
     opened.role("controlplane", *alone(opened.podwire))
@@ -295,7 +295,7 @@ def test_a_cluster_name_in_use_in_another_home_is_rejected_with_a_hint(
         assert "is in use by another cluster, perhaps one with the same name in" in done.err
         assert "choose another name with --cluster" in done.err
         assert len(done.err.splitlines()) == 1
-    # As a whole it takes other addresses by itself.
+    # A whole cluster picks other addresses automatically.
     other.podwire("up", "--nodes", "1", "--detach")
     taken = lonely.podwire.status()["controlplane"]["underlay"]
     assert other.status()["controlplane"]["underlay"] != taken

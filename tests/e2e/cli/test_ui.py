@@ -197,7 +197,7 @@ def test_ctrl_c_stops_the_ui_while_a_page_is_open(cluster: Podwire) -> None:
 
 
 def test_a_published_server_hands_its_url_to_later_commands(cluster: Podwire) -> None:
-    """The test plays the port forwarder, by sending the published address as the Host."""
+    """The test acts as the port forwarder, by sending the published address as the Host."""
     with socket.create_server(("127.0.0.2", 0)) as free:
         port = free.getsockname()[1]
     options = ("--address=127.0.0.2", f"--port={port}", "--published=127.0.0.3:81")

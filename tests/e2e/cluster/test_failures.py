@@ -313,7 +313,7 @@ def test_garbage_on_any_socket_closes_only_that_connection(cluster: Podwire, por
         b"GET " + b"a" * 100_000,
         b"\x16\x03\x01\x00\xff" + rng.randbytes(50),
         preface + rng.randbytes(500),
-        # A gRPC message cut in the middle: of its length, of its body, of the frame it is in.
+        # A gRPC message truncated in the middle of its length, of its body, or of its frame.
         preface + call + http2_frame(0, 0, 1, b"\0\0\0"),
         preface + call + http2_frame(0, 1, 1, b"\0\0\0\0\x20abc"),
         preface + call + http2_frame(0, 0, 1, b"\0\0\0\0\x20abc")[:12],

@@ -110,7 +110,7 @@ def test_other_users_reach_services_but_not_etcd_or_the_underlay(shared: Podwire
     )
     assert REFUSED in shared.podwire("logs", "etcd").out
 
-    # The API server knows its users: without a token there are health and version.
+    # The API server authenticates its users: without a token, only health and version are served.
     server = status["nodes"][0]["underlay"].replace(".1.1", ".0.101")
     curl = ["curl", "-sk", "-m5", f"https://{server}:6443/api/v1/secrets"]
     assert json.loads(shared.run(curl).out)["reason"] == "Forbidden"

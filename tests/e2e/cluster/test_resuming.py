@@ -57,7 +57,7 @@ class Stored:
         return pid
 
     def kill(self, number: signal.Signals) -> None:
-        """End the supervisor; the other processes may take a little longer."""
+        """Signal the supervisor and wait for its exit; other processes may take a little longer."""
         pid = self.supervisor()
         os.kill(pid, number)
         wait_for("it has ended", lambda: not is_alive(pid))
@@ -111,7 +111,7 @@ def test_a_log_out_keeps_a_detached_cluster(stored: Stored) -> None:
     done = stored.podwire.podwire("status", check=False)
     assert done.code == 2
     assert f"'podwire start --name {stored.podwire.name}' resumes it" in done.err
-    # As with '| head -1': who has read enough still wants the cluster.
+    # As with '| head -1': a reader that has closed the pipe still wants the cluster.
     reader, writer = os.pipe()
     os.close(reader)
     start = [sys.executable, "-m", "podwire", "start", "--name", stored.podwire.name]
@@ -155,7 +155,7 @@ def test_other_options_start_empty_and_leave_the_old_one(stored: Stored) -> None
     other.env["KUBECONFIG"] = other.podwire("kubeconfig").out.strip()
     assert [item["metadata"]["name"] for item in other.get("deployments")["items"]] == ["web"]
     other.podwire("stop")
-    # It is not touched by the end of the one that has its name.
+    # It is unaffected by taking down the cluster that now has its name.
     (podwire.home / old).rename(podwire.home / podwire.name)
     podwire.podwire("start")
     stored.works_as_before()

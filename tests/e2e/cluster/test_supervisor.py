@@ -436,7 +436,7 @@ def test_each_component_is_forked_after_its_preparation_steps(tmp_path: Path) ->
         return idle_child(child)
 
     supervise(tmp_path, child, idle_story, preparations)
-    assert done == []  # they are made in the zygote
+    assert done == []  # they run in the zygote
     assert (tmp_path / "etcd").read_text() == "etcd"
     assert (tmp_path / "controlplane").read_text() == "etcd controlplane"
     assert (tmp_path / "node-1").read_text() == "etcd controlplane "

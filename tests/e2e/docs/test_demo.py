@@ -33,7 +33,7 @@ def test_every_step_of_the_demo_passes(network: str, line: str, home: Path) -> N
     podwire = Podwire(home, f"de{os.getpid()}")
     if shutil.which("kubectl", path=podwire.env["PATH"]) is None:
         pytest.skip("kubectl is not installed")
-    # Weave gives up a silent link after a minute.
+    # Weave drops a silent link after a minute.
     out = podwire.run([*DEMO, podwire.name, "--network", network], timeout_s=240).out
     assert re.search(r"✓ 1\d steps passed", out), out
     assert line in out

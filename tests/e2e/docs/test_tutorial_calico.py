@@ -73,7 +73,7 @@ def pod(name: str, node: str, namespace: str = "default") -> str:
 
 
 def create(cluster: Podwire, name: str, node: str, namespace: str = "default") -> str:
-    """Make a pod and return its address; the next one gets the next."""
+    """Create a pod and return its address; addresses are assigned in sequence."""
     cluster.kubectl("create", "-f", "-", stdin=pod(name, node, namespace))
     return str(
         wait_for(
@@ -196,7 +196,7 @@ def test_routing_traffic_and_services_step_by_step(cluster: Podwire) -> None:
     port = int(found.group(1))
     assert 30000 <= port <= 32767
     for node in cluster.status()["nodes"]:
-        # Any machine answers, also the one without a pod.
+        # Every machine responds, including the one without a pod.
         url = f"http://{node['underlay']}:{port}"
         page = wait_for(
             f"{url} answers",

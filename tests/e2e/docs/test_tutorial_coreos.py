@@ -1,8 +1,7 @@
 """The Guestbook's tutorial of 2017, typed line by line into terminals of its machines.
 
-``tutorials/guestbook.txt`` has its commands with what they printed.  What must differ is replaced
-on both sides: times, counters, and names that are drawn.  What differs otherwise is listed in
-docs/lessons.md#tutorials.
+``tutorials/guestbook.txt`` has its commands with what they printed.  Times, counters and random
+names are masked on both sides.  The other differences are listed in docs/lessons.md#tutorials.
 """
 
 from __future__ import annotations
@@ -103,7 +102,7 @@ def coreos(home: Path) -> Iterator[Podwire]:
 
 
 def log_in(podwire: Podwire, machine: str) -> TypedTerminal:
-    """A terminal on a machine; to those of Vagrant the way leads over the laptop."""
+    """Open a terminal on a machine; the Vagrant machines are reached through the laptop."""
     terminal = TypedTerminal(["podwire", "shell", "--name", podwire.name, "laptop"], podwire.env)
     if machine != "laptop":
         assert terminal.type(f"vagrant ssh {machine}") == ""

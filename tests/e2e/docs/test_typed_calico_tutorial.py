@@ -1,8 +1,7 @@
 """The Calico and DockerCoins tutorial of 2018, typed line by line on the preset's machines.
 
-What the tutorial prints stands here as it does there, but for blanks at the ends of lines, and for
-lines that its author had wrapped.
-docs/lessons.md#tutorials lists what differs, which ``masked`` makes equal.
+The expected output is the tutorial's, except for trailing spaces and lines that its author wrapped.
+docs/lessons.md#tutorials lists the differences, which ``masked`` hides.
 """
 
 from __future__ import annotations
@@ -198,7 +197,7 @@ def log_in(cluster: Podwire, node: str) -> TypedTerminal:
 
 
 def until_printed(shell: TypedTerminal, line: str, printed: str) -> None:
-    """Type a line again until it prints what the tutorial shows, as a person does who waits."""
+    """Repeat a command until it prints what the tutorial shows, as a waiting user does."""
     shown: list[str] = []
 
     def is_same() -> bool:

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 pytestmark = pytest.mark.e2e
 KILLS = int(os.environ.get("PODWIRE_CRASH_KILLS", "25"))
 WRITERS = 3
-# So small that most lives of the server take a snapshot, and some die in the middle of one.
+# So small that most runs of the server take a snapshot, and some are killed in the middle of one.
 SNAPSHOT_BYTES = 20_000
 DEADLINE_S = 60.0
 LEASE_TTL_S = 3600
@@ -51,14 +51,14 @@ class History:
         self.reads = self.rereads = 0
 
     def progress(self, life: int) -> int:
-        """Count what this life of the server has to do once, so that no kind of call starves.
+        """Count what this run of the server must do once, so that no kind of call starves.
 
-        Calls that failed pause before they try again, some for longer than a life lasts.
+        Failed calls pause before they retry, some for longer than a run lasts.
         """
         return (self.revision, self.reads, self.revision, self.rereads)[life % 4]
 
     def saw(self, revision: int, sent_at: int) -> None:
-        """An answer came whose request was sent when ``sent_at`` was known."""
+        """Check a response whose request was sent when ``sent_at`` was known."""
         assert revision >= sent_at, f"revision went back from {sent_at} to {revision}"
         self.revision = max(self.revision, revision)
 
@@ -129,7 +129,7 @@ async def _compact(client: EtcdClient, history: History) -> None:
 
 
 async def _follow(client: EtcdClient, history: History) -> None:
-    """One watch over all lives of the server."""
+    """Keep one watch across all restarts of the server."""
     async with client.watch(b"", prefix=True, start_revision=1) as batches:
         async for batch in batches:
             for event in batch.events:
@@ -199,7 +199,7 @@ async def test_kill_nine_loses_nothing_that_was_acknowledged(tmp_path: Path) -> 
         follower = group.create_task(_follow(other, history))
         for number in range(KILLS):
             await server.start()
-            # Most lives get to answer; some end while they recover.
+            # Most runs get as far as responding; some are killed during recovery.
             before = history.progress(number)
             if number == 0 or rng.random() < 0.85:
                 async with asyncio.timeout(DEADLINE_S):
@@ -245,7 +245,7 @@ async def _check(client: EtcdClient, history: History) -> None:
     assert {kv.key: kv for kv in found.kvs} == {k: kv for k, kv in state.items() if kv is not None}
     for lease, key in history.leases.items():
         status = await client.lease_time_to_live(lease, keys=True)
-        # A revocation that was cut off may have been applied: then its key is gone as well.
+        # An interrupted revocation may have been applied: then its key is gone as well.
         if status.ttl_s < 0:
             assert state[key] is None
         else:

@@ -32,7 +32,7 @@ def _environment(**more: str) -> dict[str, str]:
 async def podwire_etcd(
     folder: Path, *flags: str, **variables: str
 ) -> AsyncIterator[tuple[asyncio.subprocess.Process, list[str]]]:
-    """Run the verb; yield the process and the lines of its log until it was ready."""
+    """Run the subcommand; yield the process and its log lines until it was ready."""
     process = await asyncio.create_subprocess_exec(
         *(sys.executable, "-m", "podwire.emulator.cli.main", "etcd", *flags),
         cwd=folder,
@@ -100,7 +100,7 @@ async def test_an_invalid_start_gives_one_line_and_exit_code_2(tmp_path: Path) -
 
 async def test_acknowledged_v2_keys_survive_kill_9(tmp_path: Path) -> None:
     url = f"http://127.0.0.1:{free_port()}"
-    # A small snapshot count, so that snapshots are taken and cut off as well.
+    # A small snapshot count, so that snapshots are taken and interrupted as well.
     flags = ("--listen-client-urls", url, "--enable-v2", "--snapshot-count=20")
     acknowledged: dict[str, str] = {}
     index = 0

@@ -131,7 +131,7 @@ def test_a_redis_replica_finds_its_master_by_name(cluster: Podwire) -> None:
 def test_external_names_are_resolved_by_the_chosen_server(cluster: Podwire) -> None:
     assert in_pod(cluster, "tools", "dig", "+short", "shop.example") == "192.0.2.7\n"
     assert cluster.node("node-0", "getent", "hosts", "shop.example").out.startswith("192.0.2.7 ")
-    # The answer is too long for UDP.
+    # The response is too long for UDP.
     said = in_pod(cluster, "tools", "dig", "long.example")
     assert said.startswith(";; Truncated, retrying in TCP mode.\n")
     assert f"ANSWER: {len(LONG)}," in said

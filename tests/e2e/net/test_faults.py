@@ -195,7 +195,7 @@ def test_a_hung_node_resumes_and_a_powered_off_node_restarts(cluster: Podwire) -
     wait_for("node-1 answers", lambda: pings(cluster, "node-0", before["ip"]))
     cluster.podwire("poweroff", "node-1")
     assert not pings(cluster, "node-0", before["ip"])
-    # With its link cut as well it could not become ready: both end.
+    # With its link cut as well it could not become ready, so both faults are healed.
     cluster.podwire("cut", "node-1")
     healed = cluster.podwire("heal", "node-1").out
     assert healed == "healed: node-1 ↔ all others is cut\nhealed: node-1\n"

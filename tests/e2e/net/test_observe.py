@@ -152,7 +152,7 @@ def test_each_interface_shows_the_packet_as_it_is_there(
         source, destination, ttl = seen[at - 1]
         assert source.startswith("172.17.4.201.")
         assert (destination, ttl) == ("172.17.4.202.8472", 64)
-    # The way back: the server's address until conntrack gives it the service's again.
+    # The return path: the server's address, until conntrack restores the Service's.
     reply = "tcp[tcpflags] & (tcp-syn|tcp-ack) == (tcp-syn|tcp-ack)"
     (back,) = hops(decoded(cluster, tmp_path / "far-pod.pcapng", "-v", reply))
     assert (back[0], back[2]) == (theirs, 64)
@@ -345,7 +345,7 @@ def test_a_node_s_command_reads_what_it_is_given(cluster: Podwire) -> None:
     assert run("-i", CLIENT, "--", "wc", "-c", stdin=text) == (0, f"{len(text)}\n")
     rules = cluster.node(CLIENT, "iptables-save", "-t", "filter").out
     assert run("-i", CLIENT, "--", "iptables-restore", stdin=rules) == (0, "")
-    # What a command does not want is not sent without end.
+    # Input that a command does not read is not sent indefinitely.
     with open("/dev/zero", "rb") as endless:
         done = subprocess.run(
             [*command, "-i", CLIENT, "--", "sh", "-c", "head -c 2; sleep 0.5; echo done"],
@@ -419,7 +419,8 @@ def test_ctrl_c_interrupts_the_command_but_not_the_shell(cluster: Podwire) -> No
         until("1:typed\r\n")
         os.write(ours, b"\x03")
         until(f"root@{CLIENT}:/# ")
-        # It is one shell, which waits for the end of what was begun and forgets it at Ctrl-C.
+        # It is one shell, which waits for the rest of an unfinished command and discards it at
+        # Ctrl-C.
         for line in (b"cd /etc; N=40\n", b'echo "never\n', b"\x03", b"for i in 2; do\n"):
             os.write(ours, line)
             until("> " if line.endswith((b"never\n", b"do\n")) else f"root@{CLIENT}:/etc# ")

@@ -96,7 +96,7 @@ def underlay(cluster: Podwire, node: str) -> str:
 
 
 def often(url: str, times: int) -> str:
-    """A script for a node's or pod's shell: one line for each answer."""
+    """Return a script for a node's or pod's shell that prints one line per response."""
     return f"for i in $(seq {times}); do curl -s -m 2 {url}; echo; done"
 
 
@@ -143,7 +143,8 @@ def test_a_pod_reaches_itself_through_its_service(
             "exec", name, "--", "sh", "-c", script.format(ip, "clientip")
         ).out.split()
     }
-    # To itself it comes from the bridge's address: its own would never leave the pod again.
+    # Traffic to itself comes from the bridge's address: replies to its own would never leave the
+    # pod.
     own = ipaddress.ip_address(pod["status"]["podIP"])
     bridge = ipaddress.ip_network(f"{own}/24", strict=False)[1]
     assert clients == {str(own), str(bridge)}
@@ -194,7 +195,7 @@ def test_a_node_port_answers_nodes_pods_and_the_host_from_any_node(
     seen = names(cluster.kubectl("exec", pod, "--", "sh", "-c", often(url, 12)).out)
     assert sum(seen.values()) == 12
     assert set(seen) <= expected
-    # The node on the way masquerades, or the answer would take another way back.
+    # The intermediate node masquerades, or the reply would take a different path back.
     url = f"http://{underlay(cluster, 'node-0')}:{HTTP}/clientip"
     client = host_curl(cluster, url).rsplit(":", 1)[0]
     own = ipaddress.ip_network(f"{pods['node-0']['status']['podIP']}/24", strict=False)

@@ -120,7 +120,7 @@ def test_a_real_linux_joins_the_cluster_as_a_flannel_node() -> None:
     able = subprocess.run(["unshare", "-n", *vxlan], capture_output=True, text=True, check=False)
     if able.returncode:
         pytest.skip(f"vxlan devices do not work here: {able.stderr.strip()}")
-    # A namespace of processes, too: they all end with the first one.
+    # A PID namespace too, so that all processes exit with the first one.
     alone = ["unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
     done = subprocess.run(
         [*alone, sys.executable, "-m", "tests.support.net.real_linux_node"],

@@ -51,7 +51,7 @@ def until_ready_at_once(cluster: Calico, name: str) -> None:
 
 
 def until_clean(cluster: Calico, within_s: float = 30.0) -> None:
-    """``ipam check`` finds nothing; it sees what is under way, too."""
+    """Wait until ``ipam check`` finds nothing; it also sees operations in progress."""
     said = ""
 
     def clean() -> bool:
@@ -138,7 +138,7 @@ def test_nodes_borrow_addresses_until_the_pool_is_exhausted(cluster: Calico) -> 
     )
     held = [*first.values(), *second.values(), address, *rest.values()]
     assert len({*held}) == 8
-    # One that goes makes room for the one that waits.
+    # A deleted pod frees an address for the waiting one.
     cluster.kubectl("delete", "pod", "a0", "--now")
     until_ready_at_once(cluster, "none")
     assert cluster.get("pod", "none")["status"]["podIP"] == first["a0"]

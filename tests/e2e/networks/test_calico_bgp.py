@@ -58,7 +58,7 @@ def cluster(home: Path) -> Iterator[Calico]:
 
 @pytest.fixture(scope="module")
 def pods(cluster: Calico) -> dict[str, str]:
-    """nginx on a and d, and who asks on a."""
+    """Start nginx on a and d, and a client on a."""
     web = {"app": "web"}
     return cluster.pods(
         pod("web-a", "a", labels=web), pod("web-d", "d", labels=web), pod("asks", "a", "busybox:1")
@@ -244,12 +244,12 @@ def test_a_router_learns_the_services_and_routes_that_filters_and_pools_export(
         other = cluster.get("service", "anywhere")["spec"]["clusterIP"]
         assert router.has(f"{other}/32") == set()
         wait_for("d's block", lambda: router.has(block) == {"d"})
-        # The same service by several ways: what a router balances over.
+        # The same Service by several paths, over which a router balances.
         shown = router.show("route", "for", f"{address}/32", "all")
         assert {f"BGP.next_hop: {ADDRESS[node]}" in shown for node in "ad"} == {True}
         since = {name: entry[1] for name, entry in cluster.protocols("a").items()}
         wait_for("the outside", lambda: outside(cluster, "a", "10.200.0.0/16"))
-        # An endpoint that goes takes its node's announcement with it.
+        # Removing an endpoint withdraws its node's announcement.
         cluster.kubectl("delete", "pod", "web-d", "--now")
         wait_for("d has no endpoint", lambda: router.has(f"{address}/32") == {"a"})
         cluster.pods(pod("web-d", "d", labels={"app": "web"}))

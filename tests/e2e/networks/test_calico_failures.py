@@ -55,7 +55,7 @@ def pods(cluster: Calico) -> dict[str, str]:
 
 
 class Watch:
-    """Looks at a node's routes all the time; ``missed`` is in how many looks one was not there."""
+    """Polls a node's routes continuously; ``missed`` counts the polls that lacked a route."""
 
     LOOK = "while :; do ip route; echo --; sleep 0.01; done"
 

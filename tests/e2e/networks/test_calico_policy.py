@@ -44,7 +44,7 @@ def cluster(home: Path) -> Iterator[Calico]:
 
 @pytest.fixture(scope="module")
 def pods(cluster: Calico) -> dict[str, str]:
-    """Servers on both nodes; those who ask are on a, one in another namespace."""
+    """Start servers on both nodes, and clients on a, one of them in another namespace."""
     foe = pod("foe", "a", NETSHOOT, labels={"run": "foe"})
     foe["spec"]["containers"][0]["securityContext"] = {"capabilities": {"add": ["NET_ADMIN"]}}
     team = {"apiVersion": "v1", "kind": "Namespace"}
@@ -134,7 +134,7 @@ def test_an_ip_block_admits_external_clients_at_a_node_port_except_its_exclusion
     url = f"http://{cluster.underlay('a')}:{port}/"
 
     def served() -> int:
-        """How many of four requests from this host are answered: both pods are tried."""
+        """Count the successes of four requests from this host: both pods are tried."""
         with ThreadPoolExecutor(4) as threads:
             asked = [
                 threads.submit(cluster.run, ["curl", "-s", "-m", "1", url], check=False)
@@ -153,7 +153,7 @@ def test_an_ip_block_admits_external_clients_at_a_node_port_except_its_exclusion
     wait_for("nobody of this host is let in", lambda: served() == 0)
     until(cluster, "friend", cluster_ip, False)
     cluster.apply(block("10.10.65.0/24"))
-    # On the way to node c the request is the tunnel's: policies there see its address.
+    # On its way to node c, the request has the tunnel's address, which policies there see.
     tunnel = re.findall(r"inet ([\d.]+/32)", cluster.node("a", "ip", "addr", "show", "tunl0").out)
     wait_for("the pod of this node is served", lambda: served() > 0)
     whole = block()
@@ -239,7 +239,7 @@ def test_outgoing_pod_traffic_is_masqueraded_if_the_pool_sets_nat_outgoing(
         pytest.skip("tcpdump is not installed")
 
     def sources(name: str) -> set[str]:
-        """Whom the wire shows asking the gateway."""
+        """Return the source addresses of captured packets to the gateway."""
         with captures(cluster, {name: ("a", "eth0")}, tmp_path):
             ping = ("exec", "friend", "--", "ping", "-c", "2", "-i", "0.2", "-W", "1", GATEWAY)
             cluster.kubectl(*ping, check=False)

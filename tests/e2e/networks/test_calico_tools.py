@@ -120,7 +120,7 @@ def test_disabling_a_session_withdraws_its_route_and_bird_restarts(calico: Podwi
     before = sessions()
     assert before[-2:] == ["down", "up"]
     assert birdc(calico, 1, "down") == ["Shutdown requested"]
-    # Away for a second, which is shorter than one look at the routes can take: the log has it.
+    # It is down for a second, which one poll of the routes can miss, so check the log.
     wait_for("bird was away and is back", lambda: sessions() == [*before, "down", "up"])
     wait_for("the route again", lambda: "192.168.126.64/26 via 10.10.95.205" in routes("kube-0"))
 

@@ -92,7 +92,7 @@ def test_nodes_keep_their_routes_without_etcd_and_report_failed_members(podwire:
 
 
 def test_a_node_that_is_cut_off_from_etcd_alone_stays_reachable(podwire: Podwire) -> None:
-    """For longer than what nodes write to etcd about themselves lives."""
+    """The partition outlasts the TTL of the nodes' entries in etcd."""
     podwire.kubectl("create", "deployment", "web", "--image=nginx", "--replicas=3")
     podwire.kubectl("rollout", "status", "deployment/web", "--timeout=60s")
     pods = {pod["spec"]["nodeName"]: pod for pod in podwire.get("pods")["items"]}
@@ -148,7 +148,7 @@ def test_packets_take_a_detour_while_a_firewall_stops_those_of_a_node(podwire: P
     wait_for("the link is used again", lambda: reason not in podwire.podwire("status").out)
     assert answers()
 
-    # Cut the cable while the pods exchange ten packets a second: those of two seconds are lost.
+    # Cut the link while the pods exchange ten packets a second: those of two seconds are lost.
     ping = ("exec", here, "--", "ping", "-c", "60", "-i", "0.1", there)
     with ThreadPoolExecutor() as executor:
         pinging = executor.submit(podwire.kubectl, *ping)

@@ -31,7 +31,7 @@ spec:
 
 @pytest.fixture(scope="module")
 def cluster(home: Path) -> Iterator[Podwire]:
-    """Two nodes of a Calico network; a web server and two who ask it."""
+    """Two nodes of a Calico network, with a web server and two clients."""
     if shutil.which("kubectl", path=f"{Path(sys.executable).parent}:{os.environ['PATH']}") is None:
         pytest.skip("kubectl is not installed")
     podwire = Podwire(home, f"p{os.getpid()}")
@@ -60,7 +60,7 @@ def asks(cluster: Podwire, who: str, address: str) -> bool:
 def test_a_policy_admits_the_selected_pods_and_the_trace_names_it(cluster: Podwire) -> None:
     web = cluster.get("pod", "web")
     address, node = web["status"]["podIP"], web["spec"]["nodeName"]
-    # A pod is Ready before the other node has heard of its block.
+    # A pod is Ready before the other node has learned its block.
     wait_for("everybody is let in", lambda: asks(cluster, "friend", address))
     wait_for("everybody is let in", lambda: asks(cluster, "foe", address))
     cluster.kubectl("apply", "-f", "-", stdin=POLICY)

@@ -130,7 +130,7 @@ def stopped(pid: int) -> Iterator[None]:
 
 
 def answer_of(host: str) -> list[str]:
-    """Whom a node knows, asked from this host at its real address."""
+    """Query a node's known peers from this host, at its real address."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
         sock.settimeout(1.0)
         deadline = time.monotonic() + 60

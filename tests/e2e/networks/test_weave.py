@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 pytestmark = pytest.mark.e2e
 
-# With this seed each node asks the one for addresses that it is most likely to ask.
+# With this seed, each node requests addresses from its most likely donor.
 CLUSTER = """
 apiVersion: podwire.dev/v1alpha1
 kind: Cluster

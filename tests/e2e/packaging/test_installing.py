@@ -23,7 +23,7 @@ SITE = next(Path(each) for each in sys.path if each.endswith("site-packages"))
 
 
 def run(*command: str | Path, cwd: Path, **env: str) -> str:
-    """What a command prints, without a way to the repository's own folders."""
+    """Return a command's output, without access to the repository's directories."""
     clean = {name: value for name, value in os.environ.items() if name != "PYTHONPATH"}
     done = subprocess.run(
         command, cwd=cwd, env=clean | env, capture_output=True, text=True, check=False

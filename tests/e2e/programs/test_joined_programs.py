@@ -31,7 +31,7 @@ metadata: {name: closed}
 spec: {podSelector: {matchLabels: {run: api}}, policyTypes: [Ingress]}
 """
 GET = ("curl", "-sS", "--max-time", "5", "-o", "/dev/null", "-w", "%{http_code}")
-# A way that is cut stays silent.
+# A cut path drops packets silently.
 TRY = ("curl", "-s", "--connect-timeout", "1", "-o", "/dev/null")
 
 

@@ -143,7 +143,7 @@ def cluster(home: Path, registry: AnyRegistry) -> Iterator[UserPodwire]:
         os.chown(folder / "data", user, user)
         home.chmod(0o755)
         os.chown(folder, user, user)
-    # All of Docker Hub's names lead to this registry: nothing outside is asked.
+    # All Docker Hub names lead to this registry: nothing external is contacted.
     hosts = folder / "certs.d" / "docker.io" / "hosts.toml"
     hosts.parent.mkdir(parents=True)
     hosts.write_text(f'server = "http://{registry.host}"\n')

@@ -55,7 +55,7 @@ def program(name: str) -> str:
 
 
 class Images:
-    """Loads images of programs of this machine, and starts pods of them."""
+    """Loads images of host programs, and starts pods from them."""
 
     def __init__(self, podwire: UserPodwire) -> None:
         self.podwire = podwire

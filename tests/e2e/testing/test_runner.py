@@ -217,7 +217,7 @@ def children() -> set[str]:
 
 
 async def test_cancelled_network_setup_leaves_no_runner_process() -> None:
-    """Whenever its making is given up; the next one is made as ever."""
+    """Setup is cancelled at various points; the next one works as usual."""
     skip_without_namespaces()
     before = children()
     kernel = Kernel("node", clock=asyncio.get_running_loop().time, rng=random.Random(1))

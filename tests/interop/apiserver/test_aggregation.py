@@ -248,7 +248,7 @@ async def test_deleting_an_api_service_frees_its_group(place: Place) -> None:
     await place.condition("Local")
     code, listed = await place.ask("GET", FLUNDERS)
     assert (code, listed["items"], len(place.wardle.asked)) == (200, [], asked)
-    # Its own APIServices come back.
+    # The built-in APIServices are recreated.
     assert (await place.ask("DELETE", f"{SERVICES}/v1.apps"))[0] == 200
     async with asyncio.timeout(60):
         while (await place.ask("GET", f"{SERVICES}/v1.apps"))[0] != 200:

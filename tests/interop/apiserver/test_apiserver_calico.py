@@ -164,7 +164,7 @@ async def test_a_patch_cannot_change_the_range_of_a_pool(tmp_path: Path, etcd: E
         code, _, err = await world.kubectl(*patch, '{"spec":{"natoutgoing":true}}')
         assert (code, err) == (0, 'Warning: unknown field "spec.natoutgoing"\n')
         assert "natoutgoing" not in await world.ok("get", "ippool", "extra", "-o", "yaml")
-        # What is the same in other words is no change.
+        # An equivalent value is not a change.
         await world.ok(*patch, '{"spec":{"blockSize":26,"disabled":true}}')
         await world.ok("delete", "ippool", "extra")
 
@@ -210,7 +210,7 @@ async def test_garbage_under_the_calico_prefix_hides_no_valid_resources(
         assert await world.ok("get", "ippools", "-o", "name") == (
             "ippool.crd.projectcalico.org/extra\n"
         )
-        # One that was an object and is no more is gone; it may be one again.
+        # A value that is no longer an object disappears; it can become one again.
         key = resources.resource_key("IPPool", "extra").encode()
         (kv,) = (await etcd.get(key)).kvs
         await etcd.put(key, deep)

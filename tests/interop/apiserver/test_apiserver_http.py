@@ -233,7 +233,7 @@ async def test_too_old_and_too_new_resource_versions_are_reported(client: Client
 
 
 async def test_a_watch_closes_cleanly_when_the_server_stops(tmp_path: Path) -> None:
-    """It would otherwise be waited for, and then be cut off."""
+    """Otherwise shutdown would wait for it, and then abort it."""
     async with contextlib.AsyncExitStack() as stack:
         async with api_server(tmp_path) as world:
             session = await stack.enter_async_context(session_with(world))

@@ -184,7 +184,7 @@ async def test_many_events_come_with_one_request(tmp_path: Path, etcd: EtcdClien
             return (await c.post(url, data=body, headers=headers)).status
 
         assert await send(url, "a", "b") == 201
-        # One exists already: the others are made all the same.
+        # One exists already: the others are still created.
         assert await send(url, "b", "c") == 201
         listed = await (await c.get(url)).json()
         events = {event["involvedObject"]["name"]: event for event in listed["items"]}

@@ -181,7 +181,7 @@ class Lines:
 async def test_a_bookmark_never_overtakes_an_event(
     setup: Setup, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Its time may be up in the same turn of the loop in which a change comes."""
+    """Its timer may expire in the same event loop iteration in which a change arrives."""
     monkeypatch.setattr(watch_stream, "next_tick", lambda now, period_s: now)
     lines, loop = Lines(), asyncio.get_running_loop()
     asked = WatchRequest({"allowWatchBookmarks": "true"}, seeded_rng(1, "bookmarks"))
@@ -258,7 +258,7 @@ async def test_a_client_that_leaves_is_soon_forgotten(
 
 
 async def test_the_address_of_an_interrupted_write_is_not_assigned_twice(setup: Setup) -> None:
-    """The write was applied, but its answer got lost: the address had been given back."""
+    """The write was applied, but its response was lost, and the address had been released."""
     services = Registry(load_kinds()).get("", "v1", "services")
     spec = {"clusterIP": "10.96.0.10", "ports": [{"port": 80}]}
     create = setup.store.create_all

@@ -26,7 +26,7 @@ TEMPLATE_SPEC = {"spec": TEMPLATE["spec"]}
 
 
 class Client:
-    """Asks one API server."""
+    """A client of one API server."""
 
     def __init__(self, session: aiohttp.ClientSession) -> None:
         self._session = session

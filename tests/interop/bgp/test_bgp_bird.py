@@ -292,7 +292,7 @@ async def test_ttl_security_works_whichever_side_connects(
 
 @needs_bird2
 async def test_a_peer_without_ttl_security_is_ignored(bird: Bird) -> None:
-    """It sends 64 where 254 is asked for: it hears our OPEN, we do not hear its."""
+    """It sends TTL 64 where 254 is required: it receives our OPEN, and we drop its."""
     bird.config.write_text(their_config("passive on; multihop 64;"))
     bird.start()
     async with running(config(peer(ttl_security=True, multihop=2))) as daemon:

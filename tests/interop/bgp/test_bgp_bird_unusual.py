@@ -106,7 +106,7 @@ async def learned(daemon: BirdDaemon, text: str = HIS) -> Route:
 
 
 async def shown(bird: Bird, text: str) -> str:
-    """BIRD's words on our route, once they have ``text`` in them."""
+    """Return BIRD's output for our route, once it contains ``text``."""
     command = f"show route {MINE} all"
     await until(lambda: text in bird.ask(command), f"{text!r} in {command!r}")
     return bird.ask(command)

@@ -54,7 +54,7 @@ def lines(text: str) -> list[str]:
 
 
 def machines(hops: list[list[str]]) -> Hops:
-    """A router with several paths back answers from an address that its hash chooses."""
+    """A router with several return paths replies from an address that its hash chooses."""
     return [{linux_racks.OWNERS.get(address, address) for address in hop} for hop in hops]
 
 

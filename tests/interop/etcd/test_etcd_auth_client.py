@@ -51,7 +51,7 @@ async def test_an_invalidated_token_is_renewed_transparently(peer: Peer) -> None
         lease = (await client.lease_grant(60)).id
         await client.put(b"w1", b"x", lease=lease)
         for _ in range(2):
-            # The same password again: the tokens end all the same.
+            # Setting the same password again still invalidates the tokens.
             await root("Auth/UserChangePassword", name="alice", password=ALICE.password)
             many = (client.put(b"w%d" % number, b"y") for number in range(20))
             await asyncio.gather(*many)

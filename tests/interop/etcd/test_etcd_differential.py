@@ -55,7 +55,7 @@ class Both:
     async def call(
         self, path: str, request: Message, response: type[Message]
     ) -> tuple[tuple[str, Any], tuple[str, Any]]:
-        """Return (text, answer) of the real one and of ours."""
+        """Return (text, response) from the real server and from ours."""
         theirs, ours = await asyncio.gather(
             _call(self.theirs, path, request, response), _call(self.ours, path, request, response)
         )
@@ -76,7 +76,7 @@ class Both:
         return int(re.findall(rb"\netcd_debugging_mvcc_slow_watcher_total (\d+)", text)[0])
 
     async def same(self, path: str, request: Message, response: type[Message], what: str) -> Any:
-        """Make a call that must be answered alike; return the answer."""
+        """Make a call that must get the same response from both; return the response."""
         (want, _), (got, answer) = await self.call(path, request, response)
         assert got == want, what
         return answer
@@ -260,7 +260,7 @@ async def test_random_operations_give_the_same_responses_as_real_etcd(
         if not has_tied(request):
             assert got == want, what
         elif getattr(request, "limit", 1) == 0:
-            # Equal sort keys come (and are cut) in any order.
+            # Equal sort keys are returned (and truncated) in any order.
             assert sorted(got.splitlines()) == sorted(want.splitlines()), what
         if answer is not None:
             generator.revision = max(generator.revision, answer.header.revision)

@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 needs_real = pytest.mark.skipif(real_etcd_binary() is None, reason=NO_REAL_ETCD)
 DEADLINE_S = 60.0
 TEST_TIMEOUT_S = 180.0
-# Short enough that the outage would end it, were it not kept through another member.
+# Short enough to expire during the outage, unless it is renewed through another member.
 LEASE_TTL_S = 8
 # flannel waits a minute after a renewal that failed: its leases must be longer, as its 24 h are.
 AGENT_TTL_S = 120
@@ -102,7 +102,7 @@ class Traffic:
                 self._hand_over.clear()
 
     async def another_lease(self) -> None:
-        """See that the lease is alive, then keep one that is made only now."""
+        """Check that the lease is alive, then keep a newly created one alive instead."""
         await self.check_lease()
         before = self.lease
         self._hand_over.set()

@@ -101,7 +101,7 @@ def mutated(rng: random.Random, data: bytes) -> bytes:
 
 
 def random_bytes(rng: random.Random) -> bytes:
-    """Noise, alone or behind a beginning that some protocol has."""
+    """Return random bytes, alone or after the prefix of some protocol."""
     heads = (
         b"",
         PREFACE,
@@ -115,7 +115,7 @@ def random_bytes(rng: random.Random) -> bytes:
 
 
 async def attack(endpoint: str, data: bytes, rng: random.Random) -> None:
-    """Send bytes in pieces, read what comes, go away in one of three ways."""
+    """Send bytes in chunks, read any response, and disconnect in one of three ways."""
     host, port = endpoint.split(":")
     reader, writer = await asyncio.open_connection(host, int(port))
     try:

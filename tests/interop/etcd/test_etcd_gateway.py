@@ -117,7 +117,7 @@ def _without_ids(message: Any) -> Any:
 
 
 async def _streams(endpoint: str) -> list[Any]:
-    """Watch, keepalive and observe; return what came."""
+    """Watch, keepalive and observe; return the responses."""
     seen: list[Any] = []
     async with Client(endpoint) as client:
         watch = client.lines(

@@ -145,6 +145,6 @@ async def test_etcdutl_takes_our_snapshot(tmp_path: Path) -> None:
     assert f" {revision}, " in await tool(etcdutl, "snapshot", "status", saved)
     to = str(tmp_path / "restored")
     await tool(etcdutl, "snapshot", "restore", saved, "--data-dir", to)
-    # What 3.5 made of it, ours reads again.
+    # Ours reads the snapshot as 3.5 rewrote it.
     said = restore_snapshot(to, str(tmp_path / "ours"), skip_hash_check=False)
     assert f"at revision {revision} and 1 leases" in said

@@ -361,7 +361,7 @@ class FlannelRegistry:
 
 
 async def _flannel_story(v2: V2) -> list[object]:
-    """Two nodes take subnets, renew, one goes; return what a third that watches sees."""
+    """Two nodes take subnets and renew, one leaves; return what a third one watches."""
     await v2.ask("PUT", "/coreos.com/network/config", value='{"Network":"10.2.0.0/16"}')
     registry = FlannelRegistry(v2)
     seen: list[object] = [await registry.config()]

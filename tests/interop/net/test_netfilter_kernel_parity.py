@@ -263,7 +263,7 @@ class Router:
 def scenario(packets: Packets) -> Iterable[tuple[str, bytes]]:
     """Yield packets as (wire, bytes)."""
     tcp, udp, icmp = packets.tcp, packets.udp, packets.icmp
-    # A client outside through the service: DNAT and masquerade, a whole life.
+    # An external client through the Service: DNAT and masquerade, for a full connection.
     yield "b", tcp(CLIENT, 40000, WEB, 80, SYN)
     yield "a", tcp(POD, 8080, "10.2.59.1", 40000, SYNACK)
     yield "b", tcp(CLIENT, 40000, WEB, 80, ACK)
@@ -292,7 +292,7 @@ def scenario(packets: Packets) -> Iterable[tuple[str, bytes]]:
     yield "b", tcp(REMOTE, 50003, POD, 8080, 0)
     # A RST that starts nothing.
     yield "b", tcp(REMOTE, 50004, WEB, 80, RST)
-    # UDP service, with and without checksum, and answers.
+    # UDP service, with and without checksum, and replies.
     yield "b", udp(REMOTE, 4000, "10.3.0.11", 53)
     yield "a", udp(DNS, 5353, REMOTE, 4000)
     yield "b", udp(REMOTE, 4001, "10.3.0.11", 53, summed=False)
@@ -303,12 +303,13 @@ def scenario(packets: Packets) -> Iterable[tuple[str, bytes]]:
     sent = decrement_ttl(udp(NODE, 6000, "8.8.8.8", 53))
     yield "b", icmp("8.8.8.8", NODE, 3, 3, bytes(4) + sent)
     yield "b", icmp("198.51.100.1", NODE, 11, 0, bytes(4) + quote(sent))
-    # An error about an answer of the service's endpoint travels from the client to the endpoint.
+    # An error about a reply from the Service's endpoint travels from the client to the endpoint.
     answered = tcp(NODE, 30080, CLIENT, 40001, SYNACK)
     yield "b", icmp("198.51.100.1", NODE, 3, 1, bytes(4) + quote(answered))
     dnat = decrement_ttl(tcp("10.2.59.1", 40001, POD, 8080, ACK))
     yield "a", icmp(POD, "10.2.59.1", 3, 4, b"\0\0\5\0" + quote(dnat))
-    # Echo: masqueraded by identifier, answered; a stray answer; an error about nothing known.
+    # Echo: masqueraded by identifier, with its reply; a stray reply; an error about an unknown
+    # flow.
     yield "a", icmp(POD, "8.8.8.8", 8, 0, b"\0\7\0\1payload!")
     yield "b", icmp("8.8.8.8", NODE, 0, 0, b"\0\7\0\1payload!")
     yield "b", icmp("8.8.8.8", POD, 0, 0, b"\0\x63\0\1payload!")
@@ -320,7 +321,7 @@ def scenario(packets: Packets) -> Iterable[tuple[str, bytes]]:
 
 
 def comparable(text: str) -> str:
-    """Cut dates, and the policies' counters: nf_tables keeps none, x_tables and we do."""
+    """Remove dates, and the policies' counters: nf_tables keeps none, x_tables and we do."""
     text = re.sub(r" on \w+ \w+ .*\d{4}$", "", text, flags=re.M)
     return re.sub(r"^(:\w+ (?:ACCEPT|DROP)) \[\d+:\d+\]$", r"\1", text, flags=re.M)
 

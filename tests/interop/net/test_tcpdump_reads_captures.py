@@ -23,7 +23,7 @@ from tests.support.networks.calico_kernels import CalicoSegment
 
 
 def tcpdump(data: bytes, *options: str, numbers: str = "-S") -> list[str]:
-    """What tcpdump prints of a capture file, with whole sequence numbers."""
+    """Return what tcpdump prints for a capture file, with absolute sequence numbers."""
     if shutil.which("tcpdump") is None:
         pytest.skip("tcpdump is not installed")
     result = subprocess.run(
@@ -74,7 +74,7 @@ def test_a_capture_of_pod_traffic_is_described_as_by_tcpdump(version: int) -> No
     a.sockets.tcp_connect(Endpoint(net.ip("10.2.2.2"), 5002))
     net.advance(1)
     theirs = tcpdump(bytes(record.data))
-    # A super-segment inside the host has no checksum yet; tcpdump does not look without -v.
+    # A GSO packet inside the host has no checksum yet; tcpdump does not check without -v.
     assert record.lines == theirs
     assert len(theirs) > 20
 
@@ -229,7 +229,7 @@ def test_tcpdump_decodes_ip_in_ip() -> None:
     # The device itself has no Ethernet: bare packets.
     assert tunnel.lines
 
-    # A stream through it: super-segments are cut at the NIC, each piece wrapped for itself.
+    # A stream through it: GSO packets are segmented at the NIC, and each segment is encapsulated.
     stream = Recorder(net, 0, "root", "eth0")
     listener = b.sockets.tcp_listen(0, 5001)
     connection = a.sockets.tcp_connect(Endpoint(parse_ip("192.168.0.67"), 5001))

@@ -67,7 +67,7 @@ async def test_serf_and_a_member_see_each_other(key: bytes | None, tmp_path: Pat
             expected = (f"{ours}:7946", "alive", {"role=test"})
             await in_serf(serf, lambda rows: rows.get("podwire") == expected, "we are a member")
 
-            # News of both: tags here, tags there.
+            # Updates in both directions: each side changes its tags.
             here.do("set_meta", emit_tags({"role": "new"}))
             await asyncio.to_thread(serf.run, "tags", "-set", "role=db")
             await until(lambda: b"db" in tags_of_serf(), "serf has new tags")

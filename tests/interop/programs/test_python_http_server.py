@@ -68,7 +68,7 @@ REQUESTS = (
 
 
 def masked(answer: bytes) -> str:
-    """An answer without its date and the version."""
+    """Mask the date and the version in a response."""
     text = re.sub(r"(?m)^(Date|Server): .*\r$", r"\1", answer.decode("latin-1"))
     return re.sub(r"(?m)^\S+ - - \[[^]]*\] ", "", text)
 

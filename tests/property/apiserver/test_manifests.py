@@ -143,7 +143,7 @@ PIECES: Final = (
 
 
 def damaged(originals: tuple[bytes, ...], pieces: tuple[bytes, ...]) -> st.SearchStrategy[bytes]:
-    """Texts of which parts were cut out, repeated, or replaced."""
+    """Draw strings in which parts were removed, repeated, or replaced."""
 
     def damage(text: bytes, cuts: list[tuple[int, int, bytes]]) -> bytes:
         for at, length, piece in cuts:

@@ -83,7 +83,7 @@ class Internet:
         self.world.configure(self.config(name))
 
     def updates(self) -> int:
-        """Routes heard so far, by all."""
+        """Return the total number of routes received so far."""
         return sum(
             channel.stats.imp_updates_received
             for speaker in self.world.speakers.values()

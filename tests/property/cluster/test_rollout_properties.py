@@ -104,7 +104,7 @@ def test_a_rollout_keeps_its_bounds_at_every_step_and_converges(
     most, least = fenceposts(cluster.deployment, replicas)
 
     def check() -> None:
-        # The bound is on what is asked for: pods may take their time to end.
+        # The bound applies to desired replicas: pods may take time to terminate.
         assert cluster.asked <= replicas + most
         assert cluster.available >= replicas - least
 

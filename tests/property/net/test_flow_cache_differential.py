@@ -182,7 +182,7 @@ def flows(draw, version: int) -> list[bytes]:
 
 @st.composite
 def replies(draw, version: int) -> list[bytes]:
-    """What the pod answers."""
+    """Draw the pod's replies."""
     src, dst = address("10.2.1.2", version), address(draw(hosts), version)
     sport = draw(st.sampled_from([53, 5353]))
     body = udp.Udp(sport, 5000, bytes(draw(st.integers(0, 100)))).emit(src, dst)

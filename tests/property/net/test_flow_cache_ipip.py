@@ -130,7 +130,7 @@ def flows(draw) -> list[bytes]:
 
 @st.composite
 def replies(draw) -> list[bytes]:
-    """What the pod answers, through the tunnel."""
+    """Draw the pod's replies through the tunnel."""
     src, dst = parse_ip(HERE), parse_ip(draw(st.sampled_from([THERE, ONWARD])))
     body = udp.Udp(53, 5000, bytes(draw(st.integers(0, 100)))).emit(src, dst)
     return [ipv4.build(src, dst, 17, body, ident=draw(st.integers(0, 65535)))] * 2

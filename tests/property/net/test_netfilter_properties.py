@@ -81,7 +81,7 @@ def packets(draw: st.DrawFn) -> bytes:
 
 
 def swap_ends(data: bytes) -> bytes:
-    """The answer a peer gives: addresses and ports the other way round, echo turned to reply."""
+    """Return a peer's reply: addresses and ports swapped, echo turned into echo reply."""
     src, dst = (int.from_bytes(data[at : at + 4], "big") for at in (12, 16))
     body = data[20:]
     if data[9] == 1:

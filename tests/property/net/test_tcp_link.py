@@ -20,7 +20,7 @@ A, B = Endpoint(0x0A020101, 40000), Endpoint(0x0A020202, 80)
 
 
 def cut(segment: Segment) -> list[Segment]:
-    """Cut a super-segment as the edge of a host does: FIN and PSH only on the last piece."""
+    """Segment a GSO packet as a host's NIC does: FIN and PSH only on the last segment."""
     size = segment.gso_size
     if not size:
         return [segment]

@@ -21,7 +21,7 @@ ORDINALS = st.integers(0, CIDR.size - 1)
 
 
 class BlockMachine(RuleBasedStateMachine):
-    """``held`` maps ordinals to (handle, secondary, sequence number), ``line`` is who is next."""
+    """``held`` maps ordinals to (handle, secondary, sequence number); ``line`` is the queue."""
 
     def __init__(self) -> None:
         super().__init__()

@@ -48,7 +48,7 @@ def topology(number: int) -> Topology:
 
 
 def consistent(records: list[Peer]) -> list[Peer]:
-    """As real peers make them: one version of one life is always the same record."""
+    """Make records consistent, as real peers do: one UID and version always has one record."""
     first: dict[tuple[int, int, int], Peer] = {}
     return [first.setdefault((peer.name, peer.version, peer.uid), peer) for peer in records]
 

@@ -62,7 +62,7 @@ class Node:
         return sorted(str(Net.from_key(Afi.IPV4, key)) for key in table.routes)
 
     def lose_all(self) -> None:
-        """Cut the wire in the direction from this node."""
+        """Cut the link in the direction from this node."""
         self.eth0.impairments = LinkImpairments(
             lambda _: (Impairment(100, "cut"),), random.Random(0)
         )

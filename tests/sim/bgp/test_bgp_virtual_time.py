@@ -103,7 +103,7 @@ def test_a_silent_peer_is_dropped_after_the_hold_time() -> None:
         nodes[0].daemon.set_silent({"10.0.0.3"})
         await world.until(lambda: nodes[0].nets == BLOCKS[:2], within_s=245)
         assert world.loop.time() - began > 160
-        # Heard again in time, it stays.
+        # If the peer is heard again in time, the session stays.
         await world.until(lambda: all(n.nets == BLOCKS for n in nodes), within_s=300)
         session = nodes[0].speaker.peers["Mesh_2"].session
         nodes[0].daemon.set_silent({"10.0.0.2"})

@@ -43,7 +43,7 @@ class Node:
 
 
 def start(folder: Path, roles: tuple[str, ...], steps: list[startup.Step]) -> float:
-    """Let roles of three nodes become ready, one in 100 s; returns how long the start took."""
+    """Let components of three nodes become ready, one per 100 s; return the startup time."""
 
     async def story(world: World) -> float:
         ours, zygote = socket.socketpair()

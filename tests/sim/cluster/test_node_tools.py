@@ -37,7 +37,7 @@ async def test_nsenter_enters_namespaces_by_path(podwire_cluster: Cluster) -> No
     blue = "nsenter --net=/run/netns/blue"
     assert "only" in await sh(cluster, f"{blue} ip link")
     assert "cni0" in await sh(cluster, f"{blue} nsenter -t 1 -n ip link")
-    # A path overrides the target for its namespace only; the command's words stay as they are.
+    # A path overrides the target for its namespace only; the command's arguments are unchanged.
     both = await sh(cluster, f"{blue} -t {pid} -u sh -c 'hostname; ip link'")
     assert both.startswith("web\n")
     assert "only" in both

@@ -123,7 +123,7 @@ def test_streams_carry_bytes_with_the_links_latency() -> None:
 
     answer, took = simulate(main)
     assert answer == b"x" * 300_000
-    # Handshake, then request and answer.
+    # Handshake, then request and response.
     assert 1.0 <= took < 5.0
 
 

@@ -65,7 +65,7 @@ class Wanted(NamedTuple):
 
 
 class EtcdLife(RuleBasedStateMachine):
-    """One server over a random life."""
+    """One server over a random history."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -161,7 +161,7 @@ class EtcdLife(RuleBasedStateMachine):
 
     @rule(seconds=st.sampled_from([0.4, 1.0, 59.0, 3600.0, 1.5 * DAY_S, 4.0 * DAY_S]))
     def time_passes(self, seconds: float) -> None:
-        """The server looks when the next lease is due and twice a second while some are."""
+        """The server checks when the next lease is due, and twice a second while some are."""
         until = self.now + seconds
         while True:
             due = self.engine.leases.get_timer()

@@ -127,7 +127,7 @@ def test_a_token_unused_for_an_hour_is_replaced_when_it_is_needed() -> None:
 
 @pytest.mark.slow
 def test_fifty_leases_expire_as_their_renewals_stop_over_two_days() -> None:
-    """Each key goes within a second of its lease's end, and never before it."""
+    """Each key is deleted within a second of its lease's expiry, and never before it."""
 
     async def main(world: World) -> None:
         world.host("etcd", "10.0.0.1").spawn(serve_etcd(), name="etcd")
@@ -170,7 +170,7 @@ def test_fifty_leases_expire_as_their_renewals_stop_over_two_days() -> None:
         )
         await asyncio.sleep(DAY_S // 2)
         assert gone.keys() == ends.keys()
-        # A server looks every half second; a link adds its latency.
+        # A server checks every half second; a link adds its latency.
         assert all(-0.1 <= gone[key] - ends[key] <= 1.0 for key in ends)
         watching.cancel()
         await asyncio.gather(watching, return_exceptions=True)

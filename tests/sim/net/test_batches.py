@@ -30,7 +30,7 @@ MERGE = "application/merge-patch+json"
 
 
 class Recording(BatchingClient):
-    """Notes what goes over the wire, and when; ``server`` answers in place of the real one."""
+    """Records the requests and their times; ``server`` responds instead of the real one."""
 
     def __init__(self, config: KubeConfig = NO_SERVER, server: Any = None) -> None:
         super().__init__(config, max_inflight=2)

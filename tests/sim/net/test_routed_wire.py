@@ -166,7 +166,7 @@ def test_equal_paths_and_a_control_plane_behind_routers(tmp_path: Path) -> None:
     async def run() -> None:
         async with podwire.Cluster(file, time="virtual", dns=False) as cluster:
             sh = Shells(cluster).sh
-            # A router answers from the interface that the hash selects.
+            # A router replies from the interface that the hash selects.
             texts = [await sh("node-0", "sleep 6; traceroute -n 172.20.1.11") for _ in range(4)]
             uplinks = {*re.findall(r"172\.23\.[01]\.\d", "".join(texts))}
             assert uplinks == {"172.23.0.0", "172.23.1.0", "172.23.0.3", "172.23.1.3"}

@@ -57,7 +57,7 @@ seeds = pytest.mark.parametrize("seed", range(examples(3)))
 
 
 def racing_store(world: World) -> MemoryDatastore:
-    """A datastore that answers after a random moment."""
+    """Return a datastore that responds after a random delay."""
     rng = world.rng("latency")
 
     async def before(_verb: str, _keys: tuple[str, ...]) -> None:
@@ -193,7 +193,7 @@ def test_one_block_claimed_by_all_has_one_owner(seed: int) -> None:
         (block,) = await assert_consistent(store)
         assert block.host in hosts
         assert len(block.held()) == 2 * len(hosts)
-        # Who came too late leaves a pending claim, as libcalico does; it owns nothing.
+        # A host that lost the race leaves a pending claim, as libcalico does; it owns nothing.
         claims = [json.loads(store.raw(key)) for key in store.keys(f"{IPAM_PREFIX}host/")]
         assert [claim["state"] for claim in claims].count("confirmed") == 1
 
@@ -291,7 +291,7 @@ class Kubernetes:
 
 
 class StormNode:
-    """One node: its pods, and on disk what they may hold, which outlives its lives."""
+    """One node: its pods, and an on-disk record of their addresses that survives restarts."""
 
     def __init__(self, storm: Storm, name: str) -> None:
         self.storm = storm
@@ -367,7 +367,7 @@ class StormNode:
 
 
 class Storm:
-    """Fifty nodes and who holds what, as the nodes believe."""
+    """Fifty nodes, and the addresses that each believes it holds."""
 
     def __init__(self, world: World, count: int) -> None:
         self.world = world
@@ -431,7 +431,7 @@ def test_random_faults_on_fifty_nodes_leak_nothing() -> None:
                     await hosts[victim.name].crash()
                     await asyncio.sleep(rng.random() * 3)
                     hosts[victim.name].spawn(victim.run(), name="node")
-            # Five die for good; the others come to rest.
+            # Five die permanently; the others converge.
             dead = storm.nodes[:5]
             for node in dead:
                 await hosts[node.name].crash()

@@ -83,7 +83,7 @@ class Cluster:
 
 
 class Node:
-    """One machine with flannel on it; each life has a new kernel and so a new VTEP MAC."""
+    """One machine running flannel; each boot has a new kernel and so a new VTEP MAC."""
 
     def __init__(self, cluster: Cluster, name: str, ip: str, options: dict[str, Any]) -> None:
         self.cluster = cluster
@@ -98,7 +98,7 @@ class Node:
         self.config = FlannelConfig((f"{ETCD}:2379",), ip, str(path), rules_resync_s=600, **options)
 
     def boot(self) -> None:
-        """Start the machine's next life."""
+        """Boot the machine."""
         self.lives += 1
         self.ready = False
         seed = f"{self.cluster.world.seed} {self.host.name} {self.lives}".encode()
@@ -187,7 +187,7 @@ def test_a_dead_nodes_lease_expires_after_a_day_and_its_routes_go(tmp_path: Path
         gone_after = world.loop.time() - died_at
         leases = await cluster.leases()
         assert before not in leases
-        # The others' leases were renewed on the way, an hour before their end.
+        # The others' leases were renewed in between, an hour before their expiry.
         assert len(leases) == 2
         await cluster.stop()
         return gone_after, [line for line in world.trace.lines if "Lease renewed" in line]

@@ -86,7 +86,7 @@ class Node:
         root.link_set("cni0", up=True)
         root.addr_add("cni0", self.subnet.host(1), 24)
         root.link_add("veth0", "veth", mtu=1450, peer="eth0", peer_ns="pod")
-        # With br_netfilter a pod's way to itself goes back out of the port it came in by.
+        # With br_netfilter, a pod's traffic to itself leaves by the port on which it arrived.
         root.link_set("veth0", up=True, master="cni0", hairpin=True)
         pod.link_set("eth0", up=True)
         pod.addr_add("eth0", self.subnet.host(2), 24)
@@ -163,7 +163,7 @@ def in_cluster(
 
 
 async def ping(source: Node, destination: str, namespace: str = "pod") -> int:
-    """The TTL of the answer, 0 if there was none."""
+    """Return the TTL of the reply, or 0 if there was none."""
     result = await source.network(namespace).ping(destination, timeout=2.0)
     return result.answer.ttl if result is not None and result.ok else 0
 
@@ -353,7 +353,7 @@ def test_a_pod_reaches_itself_through_its_service(tmp_path: Path) -> None:
 
     node, client = in_cluster(scenario, tmp_path).split()
     assert node == "w1"
-    # Masqueraded to the bridge's address, or the answer would never leave the pod.
+    # Masqueraded to the bridge's address, or the reply would never leave the pod.
     assert client.endswith(".1")
 
 

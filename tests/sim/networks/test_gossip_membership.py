@@ -61,7 +61,7 @@ def test_members_with_a_preconfigured_member_list_send_little_traffic() -> None:
     assert world.agree()
     assert told(world, MemberChanged) == []
     assert all(host.member.is_informed for host in world.hosts)
-    # Each has news of itself for the others only if that is new.
+    # Each member broadcasts its state only if the others do not have it.
     assert octets_sent(world) / 15 / 30 < 300
 
 
@@ -125,7 +125,7 @@ def test_a_silent_member_is_suspected_within_three_intervals_whatever_the_size()
             since = world.now
             world.power_off(world.hosts[1])
             world.until(lambda world=world: world.changes(SUSPECT), 5)
-            # The probe that its neighbour sends every other second, and the wait for an answer.
+            # The probe that its neighbour sends every other second, and the wait for an ack.
             assert world.now - since <= 3.01
 
 
@@ -159,7 +159,7 @@ def test_a_suspended_member_suspects_no_others_after_resuming(seconds: float) ->
     host = world.hosts[0]
     for _ in range(2):
         world.run(7.3)
-        # The answer to its ping is not read in time.
+        # The ack of its ping is not read in time.
         world.until(lambda sent=host.packets: host.packets > sent, 3)
         world.stop(host)
         world.run(seconds)
@@ -200,7 +200,7 @@ def test_a_helper_relays_around_a_link_fault_until_it_is_repaired() -> None:
     one.member.probe(other.name, now=world.now)
     world.settle(one)
     world.until(lambda: other.name in one.member.helpers, 0.5)
-    # The other one has not asked, and learns of it when it probes in turn.
+    # The other member has not probed yet, and finds out when it does.
     world.until(lambda: one.name in other.member.helpers, 20)
     assert [host.name for host in world.hosts if host.member.helpers] == [one.name, other.name]
     helper = next(h for h in world.hosts if h.name == one.member.helpers[other.name])
@@ -233,7 +233,7 @@ def test_packets_detour_around_a_link_fault_through_nodes_not_agents() -> None:
 
 
 def test_both_sides_of_a_link_fault_choose_the_same_helper() -> None:
-    """Firewalls on the way would drop the answers of connections they have not seen begin."""
+    """Firewalls on the path would drop replies of connections whose start they have not seen."""
     world = joined(12)
     world.run(5)
     pairs = [world.hosts[at : at + 2] for at in range(0, 8, 2)]

@@ -163,7 +163,7 @@ def test_of_two_nodes_with_one_subnet_the_first_keeps_it(tmp_path: Path) -> None
             remember(root, name, "10.244.77.0/24")
         nodes = await start_nodes(world, NETWORK, root, count=3)
         if any("previous subnet" in fault for node in nodes for fault in node.network.faults()):
-            return False  # with this seed, one node heard of the other before it took the subnet
+            return False  # with this seed, one node learned of the other before claiming
         await world.until(lambda: all(not node.network.faults() for node in nodes), within_s=5)
         await world.until(lambda: len({subnets_of(node)[0] for node in nodes}) == 3, within_s=5)
         assert subnets_of(nodes[1]) == ["10.244.77.0/24"]
@@ -211,7 +211,7 @@ def test_a_returning_node_leaves_its_old_subnet_to_the_current_owner(tmp_path: P
     async def story(world: World) -> None:
         remember(tmp_path, "node-0", "10.244.2.0/24", "10.244.9.0/24")
         nodes = await start_nodes(world, NETWORK, tmp_path, count=3)
-        # The subnet of node-2 from the start: without the question node-0 would have kept it.
+        # The subnet of node-2 from the start: without the query, node-0 would have kept it.
         assert subnets_of(nodes[0]) == ["10.244.9.0/24"]
         assert subnets_of(nodes[2]) == ["10.244.2.0/24"]
         assert any("10.244.2.0/24, this node's previous subnet" in x for x in world.trace.lines)
@@ -343,7 +343,7 @@ def test_both_sides_of_any_broken_link_find_a_detour_within_two_seconds(
         pods = {node.name: await node.add_pod() for pair in pairs for node in pair}
 
         async def exchange(number: int, end: SimulatedNode, other: SimulatedNode) -> float:
-            """Exchange packets, with a cut in the middle; returns how long they got lost."""
+            """Exchange packets, with a link fault in the middle; return how long they were lost."""
             here, there, cut_at = pods[end.name], pods[other.name], 5 + number * 0.3
             while world.loop.time() < cut_at:
                 assert await reaches(here, there)

@@ -26,7 +26,7 @@ FRAME = b"\xff" * 6 + bytes.fromhex("0200000001010806") + b"who has"
 
 @dataclass
 class Words:
-    """A channel whose state is a set of words; everything it hears is kept."""
+    """A channel whose state is a set of words; everything it receives is kept."""
 
     known: set[bytes] = field(default_factory=set)
     heard: list[tuple[str, int, bytes]] = field(default_factory=list)

@@ -26,7 +26,7 @@ PODS = "/api/v1/namespaces/default/pods"
 
 
 class Client:
-    """Asks the API server; notes the warnings of the last answer."""
+    """A client of the API server that records the warnings of the last response."""
 
     def __init__(self, session: aiohttp.ClientSession) -> None:
         self.session = session

@@ -58,7 +58,7 @@ def path_of(*argv: str) -> str | None:
 
 
 def read(kubeconfig: str, path: str) -> tuple[int, Any]:
-    """The status and the JSON that the cluster of a kubeconfig answers with."""
+    """Return the status and the JSON with which a kubeconfig's cluster responds."""
     config = KubeConfig.from_file(kubeconfig)
     server = urlsplit(config.server)
     assert server.hostname is not None

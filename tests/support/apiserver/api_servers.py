@@ -296,7 +296,7 @@ class World:
         )
 
     async def kubectl(self, *args: str, stdin: str = "") -> Result:
-        """Run kubectl to its end."""
+        """Run kubectl to completion."""
         process = await self.spawn(*args)
         async with asyncio.timeout(60):
             out, err = await process.communicate(stdin.encode())

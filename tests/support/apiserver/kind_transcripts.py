@@ -62,7 +62,7 @@ _STEP: Final = re.compile(r"([^.\[\]=]+)|\[(\d+)\]|\['([^']+)'\]")
 
 
 async def answer_all(transcript: str, **settings: Any) -> str:
-    """The transcript with the answers of today; ``settings`` are the API server's."""
+    """Return the transcript with the current responses; ``settings`` are the API server's."""
     with tempfile.TemporaryDirectory() as folder:
         clock = Clock(lambda: 0.0, EPOCH_S)
         async with (
@@ -77,7 +77,7 @@ async def answer_all(transcript: str, **settings: Any) -> str:
 
 
 class _Client:
-    """Speaks of one object at a time."""
+    """A client that works on one object at a time."""
 
     def __init__(self, session: aiohttp.ClientSession) -> None:
         self._session = session

@@ -37,7 +37,7 @@ def why_missing() -> str:
 
 
 class Response(NamedTuple):
-    """What an API server has answered."""
+    """A response of an API server."""
 
     status: int
     body: Any

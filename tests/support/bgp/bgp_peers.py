@@ -48,7 +48,7 @@ class Program:
     env: dict[str, str]
 
     def run(self, *arguments: str) -> str:
-        """Run to the end; its output."""
+        """Run it to completion, and return its output."""
         done = subprocess.run(
             [self.path, *arguments], env=self.env, capture_output=True, text=True, timeout=WAIT_S
         )
@@ -158,7 +158,7 @@ def exabgp_settings(address: str) -> dict[str, str]:
 
 @contextlib.contextmanager
 def process(program: Program, arguments: list[str], log: Path, **more: str) -> Iterator[int]:
-    """Run a daemon; its process id.  It is killed if it does not end by itself."""
+    """Run a daemon and yield its process id.  It is killed if it does not exit by itself."""
     with log.open("ab") as output:
         child = subprocess.Popen(
             [program.path, *arguments],
@@ -192,7 +192,7 @@ class Bird:
         self._child: subprocess.Popen[bytes] | None = None
 
     def start(self, *arguments: str) -> None:
-        """Run it until it answers."""
+        """Start it and wait until it responds."""
         socket_path = self.directory / "bird.ctl"
         with self.log.open("ab") as output:
             self._child = subprocess.Popen(
@@ -237,7 +237,7 @@ class Bird:
         self._child.send_signal(number)
 
     def stop(self) -> None:
-        """End it as an init system does."""
+        """Stop it as an init system does."""
         if self._child is not None:
             self._child.terminate()
             try:

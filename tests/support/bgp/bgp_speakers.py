@@ -38,7 +38,7 @@ if TYPE_CHECKING:
     from podwire.agents.bird.core.machine.kernel import KernelPort
     from podwire.agents.bird.core.messages.capabilities import Capabilities
 
-# A sender tries again so often while the wire is cut.
+# A sender retransmits at this interval while the link is cut.
 RETRANSMIT_S = 0.2
 FAST = Timers(connect_delay_s=1.0, connect_retry_s=5.0, error_wait_min_s=5.0, error_wait_max_s=30.0)
 
@@ -198,7 +198,7 @@ class World:
         self._at(self.latency_s, arrive)
 
     def _deliver(self, end: _End, data: bytes | str, sender: str) -> None:
-        """Bytes, or as a text the reason of an end; a cut wire holds both, as TCP does."""
+        """Deliver bytes, or a close reason as a string; a cut link delays both, as in TCP."""
 
         def arrive() -> None:
             if end.backlog or self._cut(sender, end.speaker):
@@ -312,9 +312,10 @@ class World:
 
 
 class HandPeer:
-    """The other end of one connection of a speaker, played by a test.
+    """The remote side of one connection of a speaker, scripted by a test.
 
-    The speaker listens; ``send`` passes whole messages, ``received`` are the (type, body) it sent.
+    The speaker listens; ``send`` passes complete messages, ``received`` are the (type, body) it
+    sent.
     """
 
     def __init__(
@@ -336,7 +337,7 @@ class HandPeer:
         self.connect()
 
     def connect(self) -> None:
-        """Come (again) as the neighbour."""
+        """Connect (again) as the neighbour."""
         self.received.clear()
         self.closed = False
         self._framer = Framer()

@@ -30,7 +30,7 @@ LO = Interface(
 )
 _END = re.compile(r"\d{4} ")
 _TIMES = re.compile(r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d(\.\d{3})?|\d\d:\d\d:\d\d(\.\d{3})?")
-# How often a route was looked at depends on what came in which turn.
+# How often a route was examined depends on the order of arrival.
 _EXPORTS = re.compile(r"Export updates: +\d+ +\d+")
 _BETWEEN = re.compile(r"\d+ of |Table |$")
 _TIMERS = re.compile(r"(timer|delay|wait):(\s+)[\d.]+/")
@@ -112,7 +112,7 @@ def comparable(lines: list[str], *, same: dict[str, str] | None = None) -> list[
 
 
 def _sort_networks(lines: list[str]) -> list[str]:
-    """Whole networks in order; BIRD shows them in that of its hash."""
+    """Sort the networks; BIRD shows them in hash order."""
     if not lines or not lines[0].startswith("1007-"):
         return lines
     head, groups, tail = [], [], []

@@ -36,7 +36,7 @@ class Bmp(NamedTuple):
 
     @property
     def bgp(self) -> list[bytes]:
-        """The BGP messages it carries, whole."""
+        """Return the complete BGP messages that it carries."""
         at = {PEER_UP: 20, ROUTE_MONITORING: 0, PEER_DOWN: 1}[self.kind]
         found = []
         while at < len(self.body):
@@ -70,7 +70,7 @@ def _nets(block: bytes) -> list[str]:
 
 
 def parse(stream: bytes) -> tuple[list[Bmp], bytes]:
-    """The whole messages of a stream, and what is left."""
+    """Return the complete messages of a stream, and the remainder."""
     found = []
     while len(stream) >= _HEADER:
         version, size, kind = struct.unpack_from(">BIB", stream)

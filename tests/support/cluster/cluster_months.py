@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 # A busy development cluster: 30,000 pods and 1,000,000 revisions a month.
 PODS_A_DAY: Final = 1000
 REVISIONS_A_DAY: Final = 33_333
-# Pods that are made and deleted at the same time.
+# Pods that are created and deleted concurrently.
 WORKERS: Final = 32
 # Every nth pod has a dedicated Service, and every nth pod is created by a Deployment.
 PODS_PER_SERVICE: Final = 5
@@ -112,7 +112,7 @@ class Months:
         self._news = asyncio.Condition()
 
     async def live(self, pods: int, revisions: int) -> None:
-        """Make and delete so many pods, and write objects until there were so many revisions."""
+        """Create and delete that many pods, and write objects up to that many revisions."""
         self._news = asyncio.Condition()
         async with (
             RestClient(self._config, max_inflight=64) as api,
@@ -230,7 +230,7 @@ class Months:
                 compacted = revision
 
     async def _keep_expiring(self, etcd: EtcdClient) -> None:
-        """Remove Events that are an hour old, by the pods that were made since."""
+        """Remove Events that are an hour old, measured in pods created since."""
         expiring: list[bytes] = []
         due = self._pods_made + PODS_AN_HOUR
         while True:

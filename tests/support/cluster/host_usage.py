@@ -26,7 +26,7 @@ class Usage(NamedTuple):
 
 
 def usage_of(hosts: Iterable[Host]) -> Usage:
-    """The totals of the running processes of each role."""
+    """Return the totals of the running processes of each component."""
     cpu_ns, memory_kib = Counter[str](), Counter[str]()
     for host in hosts:
         report = host.run(["sh", "-c", _REPORT], check=False).out

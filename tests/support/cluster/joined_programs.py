@@ -25,7 +25,7 @@ END_WITHIN_S = 10.0
 
 
 def skip_without_namespaces() -> None:
-    """Skip the test with the reason where this machine allows no user namespaces."""
+    """Skip the test with the reason if the host allows no user namespaces."""
     refusal = attempt(use_user_namespace)
     if refusal is not None:
         pytest.skip(f"cannot run real programs: {explain(read_machine(), *refusal)}")
@@ -83,11 +83,11 @@ class UserPodwire(Podwire):
         return self.run(self.words(verb, *argv), check=check, stdin=stdin)
 
     def words(self, verb: str, *argv: str) -> list[str]:
-        """The command line of a verb."""
+        """Return the command line of a subcommand."""
         return [self.python, "-m", "podwire", verb, "--name", self.name, *argv]
 
     def join(self, target: str, *argv: str, check: bool = True) -> Done:
-        """Run a program of this machine in a pod's or node's network."""
+        """Run a host program in a pod's or node's network."""
         return self.podwire("join", target, "--", *argv, check=check)
 
     @contextlib.contextmanager

@@ -48,7 +48,7 @@ class Peer(Protocol):
         """Kill it and start it again, with its data and on its port."""
 
     async def stop(self) -> None:
-        """End it."""
+        """Stop it."""
 
 
 class Ours:

@@ -200,7 +200,7 @@ def strip(message: Message) -> None:
 
 
 def _tied(request: Message) -> bool:
-    """Whether equal sort keys may come (and be cut) in any order."""
+    """Return whether equal sort keys may be returned (and truncated) in any order."""
     return isinstance(request, pb.RangeRequest) and request.sort_target != pb.RangeRequest.KEY
 
 

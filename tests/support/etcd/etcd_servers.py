@@ -102,7 +102,7 @@ class ForkedEtcd:
         await kill(self._parent)
 
     async def start(self) -> None:
-        """Start a server; it may not answer yet."""
+        """Start a server; it may not respond yet."""
         assert self._parent is not None
         assert self._parent.stdin is not None
         assert self._parent.stdout is not None
@@ -119,7 +119,7 @@ class ForkedEtcd:
 
     @property
     def alive(self) -> bool:
-        """Whether the server did not end by itself."""
+        """Return True unless the server has exited by itself."""
         with open(f"/proc/{self._pid}/stat") as file:
             return file.read().rpartition(")")[2].split()[0] != "Z"
 
@@ -286,7 +286,7 @@ class RealCluster:
         await kill(self._processes.pop(number))
 
     def pause(self, number: int) -> None:
-        """SIGSTOP: its sockets stay open and nothing answers."""
+        """Send SIGSTOP: its sockets stay open and nothing responds."""
         self._processes[number].send_signal(signal.SIGSTOP)
 
     def resume(self, number: int) -> None:

@@ -30,7 +30,7 @@ class RealEtcd:
         return self._client
 
     def start(self) -> None:
-        """Start it and wait until it answers."""
+        """Start it and wait until it responds."""
         self.launch()
         wait_for("etcd answers", lambda: self.ctl("endpoint", "health", check=False)[0] == 0)
 

@@ -60,7 +60,7 @@ class BridgedPods:
         return StackNetwork(space, resolver=resolver)
 
     def unplug(self, host: int) -> None:
-        """Cut a pod's cable."""
+        """Take a pod's link down."""
         self._kernel.root.link_set(f"veth{host}", up=False)
 
     async def until(self, condition: Callable[[], object]) -> None:

@@ -35,7 +35,7 @@ def _no_file(path: str) -> str:
 
 
 class Asked:
-    """What a question got: ``text`` has a line for each record, as dig prints them."""
+    """The response to a query: ``text`` has a line for each record, as dig prints them."""
 
     def __init__(self, reply: Reply) -> None:
         self.reply = reply
@@ -62,7 +62,7 @@ def _lines(records: list[Any]) -> list[str]:
 
 
 class NameServer:
-    """The plugins of a Corefile; ``elsewhere`` answers what they ask of other servers."""
+    """The plugins of a Corefile; ``elsewhere`` handles their queries to other servers."""
 
     def __init__(
         self,
@@ -97,7 +97,7 @@ class NameServer:
         )
 
     def ask(self, name: str, kind: str = "A", *, port: int = 53) -> Asked:
-        """Ask for a complete name."""
+        """Query a fully qualified name."""
         asked = name if name.endswith(".") else f"{name}."
         number = int(dns.rdatatype.from_text(kind))
         request = Request(asked.lower(), asked, number, 1, CLIENT, self.now, id=7)

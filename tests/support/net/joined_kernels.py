@@ -27,7 +27,7 @@ class Segment:
     def __init__(
         self, nodes: int = 2, *, whole: bool = False, version: int = 4, outer: int = 0
     ) -> None:
-        """``whole``: they send each other super-segments uncut.
+        """``whole``: they send each other GSO packets without segmenting them.
 
         ``version`` is the IP version of pods, and ``outer`` that of the tunnel if it differs.  The
         methods translate IPv4 addresses in text to the pods' version.

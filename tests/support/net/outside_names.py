@@ -21,7 +21,7 @@ ADDRESSES = {"shop.example.": ["192.0.2.7"], "long.example.": LONG}
 
 
 def answer_of(data: bytes, protocol: str) -> bytes:
-    """The answer to a question; by UDP, TC alone for what does not fit."""
+    """Return the response to a query; over UDP, only TC if it does not fit."""
     query = dns.message.from_wire(data)
     reply = dns.message.make_response(query, recursion_available=True)
     name = query.question[0].name

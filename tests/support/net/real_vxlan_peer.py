@@ -135,7 +135,7 @@ class Node:
         self.selector.register(self.sock, selectors.EVENT_READ)
 
     def turn(self) -> None:
-        """Send what waits, wait a moment, take what came."""
+        """Send pending packets, wait a moment, and receive what arrived."""
         at = self.kernel.get_timer()
         if at is not None and at <= time.monotonic():
             self.kernel.handle_timer()

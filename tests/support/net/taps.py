@@ -46,7 +46,7 @@ def running(podwire: Podwire, argv: list[str], ready: str) -> Iterator[None]:
 
 @contextlib.contextmanager
 def _ending(what: str, process: subprocess.Popen[bytes] | Running) -> Iterator[None]:
-    """End a capture with the ``with`` block."""
+    """Stop a capture when the ``with`` block exits."""
     try:
         yield
     finally:
@@ -106,7 +106,7 @@ def captures(
 
 
 def decoded(podwire: Podwire, path: Path, *argv: str) -> str:
-    """What tcpdump makes of a capture file."""
+    """Return tcpdump's decoding of a capture file."""
     return podwire.run(["tcpdump", *argv, "-nr", str(path)]).out
 
 

@@ -73,7 +73,7 @@ class Cluster:
         return await self.ipam.auto_assign(AssignRequest(host, count, pools=pools, **request))
 
     async def ips(self, host: str, count: int = 1, **request: Any) -> list[str]:
-        """Take and give the addresses' texts."""
+        """Assign addresses, and return them as strings."""
         return [format_ip(ip) for ip in (await self.take(host, count, **request)).ips]
 
     async def free(self, *ips: str) -> Sequence[Addr]:

@@ -113,7 +113,7 @@ class Calico(Podwire):
                                                            "items": list(objects)}))  # fmt: skip
 
     def pods(self, *objects: dict[str, Any], namespace: str = "default") -> dict[str, str]:
-        """Make pods and wait until they run; their addresses by name."""
+        """Create pods and wait until they run; return their addresses by name."""
         self.apply(*objects)
         names = [each["metadata"]["name"] for each in objects]
         self.kubectl(
@@ -191,7 +191,7 @@ class Calico(Podwire):
         self.podwire("down")
 
     def refused(self, who: str, url: str, *, namespace: str = "default") -> bool:
-        """Whether a pod that asks twice gets nothing."""
+        """Return whether two requests from a pod both fail."""
         ask = f"curl -s -m 0.4 http://{url}/"
         # The commands of a pipeline run at the same time.
         return WELCOME not in self.in_pod(who, f"{ask} | {{ {ask}; cat; }}", namespace)
@@ -259,9 +259,9 @@ class PodShell:
 
 
 class Conversation:
-    """One TCP connection of a pod with an nginx, asked ten times a second until closed.
+    """One TCP connection from a pod to an nginx, with ten requests a second until closed.
 
-    ``longest_s`` is the longest time between two answers, ``answers`` how many there were.
+    ``longest_s`` is the longest time between two responses, ``answers`` their number.
     """
 
     def __init__(self, cluster: Podwire, who: str, address: str) -> None:
@@ -306,11 +306,11 @@ class Conversation:
                 self.answers += found
 
     def silent_s(self) -> float:
-        """How long ago the last answer came."""
+        """Return the time since the last response."""
         return time.monotonic() - self._last
 
     def until_answered(self, what: str, within_s: float = 60.0) -> None:
-        """Wait for an answer to something asked from now on."""
+        """Wait for the response to a request that is sent from now on."""
         before = self.answers + 2
         wait_for(f"answers {what}", lambda: self.answers >= before, within_s)
 

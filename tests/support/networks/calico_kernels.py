@@ -36,7 +36,7 @@ class CalicoSegment(Segment):
         root.link_add("eth0", "underlay")
         root.link_set("eth0", up=True)
         root.addr_add("eth0", self.node_ip(number), 24)
-        # A pod asks for 169.254.1.1; a node answers for what it has a route to.
+        # A pod sends ARP for 169.254.1.1; a node replies for any address that it has a route to.
         root.route_add(Route(Prefix(0, 0), gateway=parse_ip("172.17.4.1"), dev="eth0"))
         if self.tunnel:
             root.link_add("tunl0", "ipip", mtu=1480)

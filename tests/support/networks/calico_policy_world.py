@@ -143,7 +143,7 @@ class World:
         else:
             number, body = 1, icmpv4.echo_request(self.port, 1, b"x").emit()
         sender = self.root if src == "host" else self.pods[src]
-        # The kernel takes a ping itself, and policies let its answer pass.
+        # The kernel handles a ping itself, and policies let its reply pass.
         sink = self.sinks[src if number == 1 else dst]
         sink.got.clear()
         # Without the connections of earlier packets, policies decide on this one.

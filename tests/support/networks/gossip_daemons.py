@@ -61,7 +61,7 @@ class HostNetwork:
 
 
 class CountingDaemon(GossipDaemon):
-    """Counts what it hears."""
+    """Counts the packets that it receives."""
 
     heard = 0
 

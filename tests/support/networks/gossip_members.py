@@ -168,7 +168,7 @@ class GossipWorld:
             act()
 
     def cut(self, ones: Iterable[Host], others: Iterable[Host]) -> None:
-        """Cut every cable between two groups."""
+        """Cut every link between two groups."""
         pairs = itertools.product(ones, others)
         self._cuts |= {frozenset((one.number, other.number)) for one, other in pairs}
 

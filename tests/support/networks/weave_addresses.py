@@ -17,7 +17,7 @@ POOL = Prefix.parse("10.32.0.0/12")
 
 
 class Message(NamedTuple):
-    """A message on its way; ``kind`` is broadcast, unicast or gossip."""
+    """A message in flight; ``kind`` is broadcast, unicast or gossip."""
 
     sender: int
     receiver: int
@@ -88,11 +88,11 @@ class Node:
     # What a test does with it.
 
     def allocate(self, ident: str, subnet: Prefix | None = None) -> None:
-        """Ask for an address; the answer may come later."""
+        """Request an address; the response may come later."""
         self.allocator.allocate(ident, subnet or self.pool, self.answer)
 
     def answer(self, error: Exception | None) -> None:
-        """Note the answer to a request."""
+        """Record the response to a request."""
         self.answers.append(str(error or "ok"))
 
     def addresses(self, ident: str) -> str:
@@ -127,7 +127,7 @@ class Mesh:
         )
 
     def send(self, message: Message) -> bool:
-        """Send a message; False if there is no way."""
+        """Send a message; return False if there is no path."""
         if not self.is_connected(message.sender, message.receiver):
             return False
         self.messages.append(message)
@@ -160,7 +160,7 @@ class Mesh:
         self.run()
 
     def owned(self) -> dict[int, str]:
-        """Who has each address; fails if two have the same."""
+        """Return the holder of each address; fail if two hold the same."""
         found: dict[int, str] = {}
         for node in self.nodes.values():
             for ident, addresses in node.allocator.owned.items():

@@ -44,7 +44,7 @@ class Machine:
 
 @dataclass(eq=False)
 class Cable:
-    """One end of a TCP connection: who is here, and the other end."""
+    """One side of a TCP connection: the local machine, and the other side."""
 
     machine: Machine
     connection: Connection
@@ -128,7 +128,7 @@ class MeshWorld:
         self.settle(machine)
 
     def cut(self, ones: Iterable[Machine], others: Iterable[Machine]) -> None:
-        """Cut every cable between two groups."""
+        """Cut every link between two groups."""
         pairs = itertools.product(ones, others)
         self._cuts |= {frozenset((one.number, other.number)) for one, other in pairs}
 

@@ -61,7 +61,7 @@ def pack(entries: Iterable[tuple[tarfile.TarInfo, bytes]]) -> bytes:
 def program_files(
     path: str, env: Mapping[str, str] | None = None
 ) -> list[tuple[tarfile.TarInfo, bytes]]:
-    """The libraries of a program of this machine, which finds them with ``env``."""
+    """Return the libraries of a host program, which finds them with ``env``."""
     said = subprocess.run(["ldd", path], capture_output=True, text=True, check=False, env=env)
     names = re.findall(r"(/\S+) \(0x", said.stdout)
     return [entry(name.lstrip("/"), Path(name).read_bytes()) for name in names]
@@ -70,7 +70,7 @@ def program_files(
 def installed(
     *paths: str, env: Mapping[str, str] | None = None
 ) -> list[tuple[tarfile.TarInfo, bytes]]:
-    """Programs and libraries of this machine, with all that they need, where they are here."""
+    """Return host programs and libraries, with their dependencies, at their host paths."""
     found = {path.lstrip("/"): entry(path.lstrip("/"), Path(path).read_bytes()) for path in paths}
     for path in paths:
         found |= {info.name: (info, data) for info, data in program_files(path, env)}
@@ -78,7 +78,7 @@ def installed(
 
 
 def busybox_layer(*more: tuple[tarfile.TarInfo, bytes]) -> bytes:
-    """This machine's busybox, the commands that tests use, and /etc/passwd."""
+    """Return a layer with the host's busybox, the commands that tests use, and /etc/passwd."""
     program = Path(BUSYBOX).read_bytes()
     commands = (
         "cat chown echo env grep head hostname httpd id kill ls mount ps pwd "

@@ -36,7 +36,7 @@ class ImagePod:
         return cast("Buffer", self._ctx.stdout).text
 
     async def ended(self) -> int:
-        """Wait for the program's own end; the exit code."""
+        """Wait for the program to exit by itself, and return its exit code."""
         async with asyncio.timeout(LIMIT_S):
             return await self._task
 
@@ -100,7 +100,7 @@ class ImagePods(BridgedPods):
     async def ask(
         self, pod: ImagePod, target: str, method: str = "GET", body: bytes = b"", port: int = 80
     ) -> tuple[Head, bytes]:
-        """A request from another pod: the head of the answer, and its body."""
+        """Send a request from another pod; return the response's head and body."""
         async with asyncio.timeout(LIMIT_S), Exchange(self.client, pod.ip, port) as exchange:
             await exchange.connect()
             headers = [("Host", pod.ip), ("Content-Length", str(len(body)))]
@@ -113,7 +113,7 @@ class ImagePods(BridgedPods):
         for pod in self._pods:
             if not pod._task.done():
                 await pod.stop()
-        await asyncio.sleep(0.1)  # their connections end
+        await asyncio.sleep(0.1)  # their connections close
 
 
 def in_virtual_time(story: Callable[[ImagePods], Coroutine[Any, Any, None]]) -> None:

@@ -24,7 +24,7 @@ SLOW = "slow"
 
 
 class Registry:
-    """What it has, and what it was asked for; with ``login`` only who has a token gets it."""
+    """The registry's content and request log; with ``login``, requests need a token."""
 
     def __init__(self, login: str = "") -> None:
         self.login = login

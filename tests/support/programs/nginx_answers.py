@@ -50,7 +50,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
 RECORDED: Final = ROOT / "tests/unit/userland/nginx/answers.txt"
-# The version of which the answers are.
+# The version that produced the recorded responses.
 VERSION: Final = "1.22.1"
 NGINX: Final = (
     shutil.which("nginx")
@@ -107,7 +107,7 @@ def request_bytes(line: str) -> tuple[str, bytes]:
 
 
 def shown(data: bytes) -> str:
-    """An answer as the file has it: without what depends on the time."""
+    """Return a response in the file's format, without time-dependent parts."""
     text = data.decode("utf-8", "backslashreplace")
     return _TIMES.sub(r"\1: …", text).replace("\r\n", "\n")
 
@@ -134,7 +134,7 @@ class Server:
 
 
 def answered(transcript: str, server: Server) -> str:
-    """The transcript with the answers of a server."""
+    """Return the transcript with a server's responses."""
     text, config, kind = "", "", ""
     try:
         for line in transcript.splitlines():
@@ -350,7 +350,7 @@ class OwnServer(Server):
         return self.err.text
 
     def stop(self) -> None:
-        """End nginx."""
+        """Stop nginx."""
         if self._run is not None:
             self._stop.set()
             self._loop.run_until_complete(self._run)

@@ -27,7 +27,7 @@ _START: Final = re.compile(r"(busybox)?\$ (.*)")
 
 
 class Case(NamedTuple):
-    """A script with its answer; ``only_busybox`` if dash has another."""
+    """A script with its output; ``only_busybox`` if dash's output differs."""
 
     script: str
     status: int
@@ -51,7 +51,7 @@ def read_cases(path: Path) -> list[Case]:
 
 
 def write_cases(path: Path, tools: Path) -> None:
-    """Ask the real shells, and write their answers."""
+    """Run the real shells, and record their output."""
     text = "".join(f"{line}\n" for line in path.read_text().splitlines() if line.startswith("#"))
     shells = shells_of(path)
     for case in read_cases(path):
@@ -66,7 +66,7 @@ def write_cases(path: Path, tools: Path) -> None:
 
 
 def shells_of(path: Path) -> list[list[str]]:
-    """The shells that answer a file's scripts."""
+    """Return the shells that run a file's scripts."""
     return [["bash"]] if path.stem == "bash" else [["busybox", "sh"], ["dash"]]
 
 
@@ -77,7 +77,7 @@ def install_tools(directory: Path) -> Path:
 
 
 def ask(shell: list[str], script: str, tools: Path) -> tuple[int, str]:
-    """The status and output of a script in an empty directory; the last line gets its end."""
+    """Return a script's status and newline-terminated output, run in an empty directory."""
     with tempfile.TemporaryDirectory() as directory:
         real = subprocess.run(
             [str(shutil.which(shell[0])), *shell[1:], "-c", script],

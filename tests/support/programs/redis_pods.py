@@ -113,7 +113,7 @@ class RedisPods(BridgedPods):
         return self.pods[-1]
 
     async def until_reply(self, pod: Pod, wanted: str, *words: str) -> None:
-        """Ask again until the reply has this text."""
+        """Repeat a command until the reply contains this text."""
         async with asyncio.timeout(LIMIT_S):
             while wanted not in await pod.ask(*words):
                 await asyncio.sleep(0.05)

@@ -44,7 +44,7 @@ DEADLINE_S: Final = 60.0
 
 
 def answered(transcript: str, ask: Callable[[str], str], restart: Callable[[], None]) -> str:
-    """The transcript with the answers of ``ask``."""
+    """Return the transcript with the replies from ``ask``."""
     text = ""
     restart()
     for line in transcript.splitlines():
@@ -82,7 +82,7 @@ class OwnServer:
     def ask(self, line: str) -> str:
         """The reply to a typed command."""
         self._server.receive_data(self._client, line.encode() + b"\r\n", now_s=NOW_S)
-        # A command that waits is answered when its time is over.
+        # A blocking command gets its reply when it times out.
         if not self._client.out and (timer := self._server.get_timer()) is not None:
             self._server.handle_timer(now_s=timer)
         parser = ReplyParser()

@@ -19,7 +19,7 @@ NAME: Final = "x.sh"
 
 
 def cases() -> list[tuple[str, str, str]]:
-    """Each command with the words of ash and dash."""
+    """Return each command with the messages of ash and dash."""
     lines = (line.split(" → ") for line in RECORDED.read_text().splitlines())
     return [(command, ash, dash) for command, ash, dash in lines]
 

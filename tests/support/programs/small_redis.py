@@ -25,7 +25,7 @@ class SmallRedis:
         self._server = await network.start_server(self._serve, None, 6379)
 
     def stop(self) -> None:
-        """End, with all connections."""
+        """Stop, closing all connections."""
         assert self._server is not None
         self._server.close()
         for writer in self._writers:

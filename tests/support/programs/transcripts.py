@@ -68,7 +68,7 @@ _OF_TODAY: Final = re.compile(r"(?m)^(  |! < )(Date: (?!Wed, 09 May 2018)|Server
 
 
 def answer_all(transcript: str) -> str:
-    """The transcript with the answers of today."""
+    """Return the transcript with the current output."""
     loop = SimLoop()
     with contextlib.closing(loop), tempfile.TemporaryDirectory() as root:
         asyncio.set_event_loop(loop)
@@ -79,7 +79,7 @@ def answer_all(transcript: str) -> str:
 
 
 def commands(transcript: str) -> Iterator[str]:
-    """Comments, blank lines and prompts; the answers are left out."""
+    """Yield comments, blank lines and prompts, omitting the output."""
     for line in transcript.splitlines():
         if not line.startswith(("  ", "! ", "? ", "!")):
             yield line

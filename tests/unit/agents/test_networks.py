@@ -100,7 +100,7 @@ def test_the_example_is_found_by_its_metadata(
 
 @pytest.fixture
 def foreign(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
-    """A package whose networks and verbs are right and wrong in several ways."""
+    """A package with valid and variously invalid networks and subcommands."""
     (tmp_path / "foreign_networks.py").write_text(FOREIGN)
     (tmp_path / "foreign_broken.py").write_text("import no_such_module")
     (tmp_path / "foreign_verb.py").write_text(VERB)

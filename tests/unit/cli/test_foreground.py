@@ -44,7 +44,7 @@ def short_home(monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
 
 
 def complaint(capsys: pytest.CaptureFixture[str], argv: list[str]) -> str:
-    """The one line a wrong command line is answered with."""
+    """Return the one-line error for an invalid command line."""
     try:
         code = main(argv)
     except SystemExit as exit_:

@@ -17,7 +17,7 @@ async def test_webhooks_change_and_reject_objects(tmp_path: Path) -> None:
         label = {"op": "add", "path": "/metadata/labels", "value": {"by": "a"}}
         hooks.answers = {
             "/label": lambda request: patch(label) if request["operation"] == "CREATE" else {},
-            # It is asked again, as the second one changes the object after it.
+            # It is called again, as the second one changes the object after it.
             "/count": lambda request: (
                 patch({"op": "add", "path": "/data", "value": {"n": str(len(hooks.asked))}})
                 if request["object"]
@@ -51,7 +51,7 @@ async def test_webhooks_change_and_reject_objects(tmp_path: Path) -> None:
             assert hooks.asked[-1][1]["object"] is None
             assert client.warnings == ["DELETE tester"]
 
-            # Without effects on others it can be asked for a dry run, too.
+            # Without side effects, it can be called for a dry run too.
             await client.ask("POST", MAPS, {"metadata": {"name": "dry"}}, dryRun="All")
             assert hooks.asked[-1][1]["dryRun"] is True
             asked = len(hooks.asked)

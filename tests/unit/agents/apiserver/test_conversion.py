@@ -130,7 +130,7 @@ async def test_each_version_has_its_own_fields(tmp_path: Path) -> None:
         assert (seen["apiVersion"], seen["kind"]) == ("example.com/v2", "Link")
         assert seen["metadata"]["uid"] == made["metadata"]["uid"]
         assert seen["metadata"]["labels"] == {"by": "webhook"}
-        # One answer serves all who read that version.
+        # One conversion serves all readers of that version.
         assert (await ask("GET", "v2"))["items"][0]["spec"] == seen["spec"]
         table = await ask("GET", "v2", headers=TABLE)
         assert table["rows"][0]["cells"] == ["a", "db", "1"]

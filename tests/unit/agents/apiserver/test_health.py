@@ -12,7 +12,7 @@ from podwire.agents.apiserver.protocol.request import Request
 
 
 class Etcd:
-    """A store that answers, or not."""
+    """A store that responds or fails."""
 
     def __init__(self, error: Exception | None) -> None:
         self.error = error

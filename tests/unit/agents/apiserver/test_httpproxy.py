@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 @contextlib.asynccontextmanager
 async def breaking_off(kind: str) -> AsyncIterator[URL]:
-    """A server that closes the connection in the middle of its answer."""
+    """Run a server that closes the connection in the middle of its response."""
 
     async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.readuntil(b"\r\n\r\n")
@@ -37,7 +37,7 @@ async def breaking_off(kind: str) -> AsyncIterator[URL]:
 
 @pytest.mark.parametrize("kind", ["text/html", "text/plain"])
 async def test_a_truncated_response_is_an_error_if_nothing_was_sent_yet(kind: str) -> None:
-    """Pages are read whole first, for their links; all else is passed on as it comes."""
+    """Pages are buffered first, for their links; everything else is streamed."""
     async with breaking_off(kind) as url, aiohttp.ClientSession() as session:
 
         async def serve(request: web.BaseRequest) -> web.StreamResponse:

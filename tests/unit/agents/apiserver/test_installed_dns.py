@@ -60,7 +60,7 @@ async def test_the_new_service_is_there_whenever_the_watch_reports_it(tmp_path: 
     wanted = service("kube-dns", "kube-system") | {"spec": {"ports": [{"port": 53}]}}
     async with api_server(tmp_path, inside=inside), inside.client(config) as client:
         old = await client.create(SERVICES, wanted)
-        # The store answers before its watch reports that the old one is deleted.
+        # The store responds before its watch reports that the old one is deleted.
         new = await client.create(SERVICES, wanted)
         assert new["metadata"]["uid"] != old["metadata"]["uid"]
         assert new["spec"]["clusterIP"] == old["spec"]["clusterIP"]

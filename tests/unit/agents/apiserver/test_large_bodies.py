@@ -126,7 +126,7 @@ class Client:
         return await self.send(path, json.dumps(obj).encode(), 201)
 
     async def time(self, name: str, path: str, body: bytes, code: int, media: str = JSON) -> None:
-        """Caches that others fill make the same work longer, so the shortest of some counts."""
+        """Other processes evict CPU caches, so the best of several tries counts."""
         for _ in range(TRIES):
             self.stretches[name] = await self.send(path, body, code, media)
             if self.stretches[name] < MAX_STRETCH_S:

@@ -121,7 +121,7 @@ class Node:
         return render_ip_route(ns.routes())
 
     def ping(self, netns: str, dst: str) -> int | None:
-        """The TTL of the answer, None without one."""
+        """Return the TTL of the reply, or None without one."""
         sock = self.kernel.netns(netns).sockets.ping_open()
         sock.send(parse_ip(dst), 1, bytes(56))
         for _ in range(50):
@@ -620,7 +620,7 @@ async def test_no_pod_is_connected_before_felix_has_programmed_the_kernel(node: 
 
 
 async def test_an_address_is_free_only_when_no_endpoint_names_it(node: Node) -> None:
-    """Else another pod may get it while rules still take it for the one that goes."""
+    """Otherwise another pod may get it while rules still treat it as the deleted pod."""
     await node.add(Pod("one"))
     seen: list[bool] = []
 

@@ -182,7 +182,7 @@ async def test_an_impossible_session_does_not_affect_others(
     reflector = {"ipv4Address": "10.0.0.1/24", "routeReflectorClusterID": "244.0.0.1"}
     async with confd(tmp_path) as running:
         running.put("Node", "own", {"bgp": reflector})
-        # As the AS of a session is another than the node's, the peer is no client of it.
+        # As the session's AS differs from the node's, the peer is not its client.
         odd = {"peerIP": "10.9.0.1", "asNumber": 64512, "localASNumber": 65001}
         running.put("BGPPeer", "odd", odd)
         running.put("BGPPeer", "sound", {"peerIP": "10.9.0.2", "asNumber": 65001})

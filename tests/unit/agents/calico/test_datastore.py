@@ -61,7 +61,7 @@ async def list_prefix(datastore: Datastore, prefix: str) -> tuple[KVPair, ...]:
 
 
 async def create(datastore: Datastore, key: str, value: Any) -> KVPair:
-    """Make a key; AlreadyExistsError if it is there."""
+    """Create a key; raise AlreadyExistsError if it exists."""
     return KVPair(key, value, await datastore.commit(Create(key, value)))
 
 

@@ -43,7 +43,7 @@ class Running:
             self.put(resource)
 
     async def resync(self) -> None:
-        """Open the way to web that a policy closed, and wait until felix has closed it again."""
+        """Flush a policy's rules for web, and wait until felix has restored them."""
         world = self.world
         world.root.netfilter.restore("*filter\n-F FORWARD\nCOMMIT\n")
         assert world.passes("api", "web", "UDP", 53)

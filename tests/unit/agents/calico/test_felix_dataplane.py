@@ -149,7 +149,7 @@ def test_a_policy_drops_what_it_does_not_allow_and_replies_still_pass() -> None:
     world = World()
     world.apply(policies=(policy("default/knp.default.closed", "app == 'web'", ("Ingress",)),))
     assert world.net.ping(world.client, "192.168.0.2") is None
-    # The closed one may ask, and is answered; its own node always reaches it.
+    # The isolated pod may send requests and gets replies; its node always reaches it.
     assert world.net.ping(world.web, "192.168.0.3") is not None
     assert world.net.ping(world.root, "192.168.0.2") is not None
 
@@ -298,7 +298,7 @@ def test_removing_a_workload_removes_its_routes_and_connections() -> None:
     world.apply(endpoints=world.state.endpoints[:1])
     assert [r for r in world.root.routes() if r.dev == "cali00000000003"] == []
     assert all(c.original.src != parse_ip("192.168.0.3") for c in world.root.netfilter.conntrack)
-    # What felix never heard of is the CNI plugin's.
+    # Interfaces that felix does not know belong to the CNI plugin.
     world.net.pod(0, 5)
     world.apply()
     assert [str(r.dst) for r in world.root.routes() if r.dev == "cali00000000005"] == [

@@ -185,7 +185,7 @@ async def test_requested_pools_must_exist_and_be_enabled(calico: Cluster) -> Non
     await calico.pool("q", "10.0.1.0/24", disabled=True)
     await calico.pool("r", "10.0.2.0/24", nodeSelector="rack == 'none'")
     assert inside(await calico.ips("a", pools=["10.0.0.0/24"]), "10.0.0.0/24")
-    # What is asked for by name is given, whatever it selects.
+    # A pool that is requested by name is used, regardless of its selector.
     assert inside(await calico.ips("a", pools=["10.0.2.0/24"]), "10.0.2.0/24")
     for cidr in ("10.0.1.0/24", "10.0.0.0/25"):
         with pytest.raises(NoPoolError) as caught:
@@ -239,12 +239,12 @@ async def test_an_empty_block_is_released_when_its_pool_no_longer_selects_the_no
     await calico.node("n", rack="2")
     await calico.take("n")
     assert len([key for key in await calico.keys() if key.startswith("host/n/")]) == 2
-    # With its last address the block goes.
+    # The block is deleted with its last address.
     await calico.free(ip)
     left = [key for key in await calico.keys() if "block" in key]
     assert [key for key in left if "10.0.0." in key] == []
     assert len(left) == 2
-    # Already empty when the labels change: given up by the next assignment.
+    # Already empty when the labels change: released by the next assignment.
     await calico.node("n", rack="1")
     (ip,) = await calico.ips("n")
     await calico.free(ip)
@@ -467,7 +467,7 @@ async def test_another_host_s_empty_block_is_taken_back_after_a_minute(calico: C
     assert (await calico.take("a")).ips == []
 
 
-# Asking ----------------------------------------------------------------------------------------
+# Requested addresses ---------------------------------------------------------------------------
 
 
 async def test_the_configuration_is_stored_only_when_it_is_set(calico: Cluster) -> None:
@@ -565,7 +565,7 @@ async def test_the_first_block_with_room_is_used_again_when_it_has_room_again() 
         first = sorted(await calico.ips("a", 8))
         await calico.ips("a")
         await calico.ips("a")
-        # Released by another process of the host: this one has not heard of it.
+        # Released by another process of the host, without this one being notified.
         await Cluster(calico.store).free(first[0])
         assert await calico.ips("a") == [first[0]]
 

@@ -21,7 +21,7 @@ def simulated(story: Coroutine[object, object, float]) -> float:
 
 
 async def rest(took_s: float, changes_s: float, every_s: float, nodes: int = 1) -> float:
-    """Seconds a round of ``took_s`` is rested after while changes come so long, so often."""
+    """Return the pause after a round of ``took_s``, with changes for so long and so often."""
     loop = asyncio.get_running_loop()
     changed = asyncio.Event()
     began = loop.time()
@@ -35,7 +35,7 @@ async def rest(took_s: float, changes_s: float, every_s: float, nodes: int = 1) 
         group.create_task(change(), name="changes")
         await Pace(loop.time).rest(took_s, changed, nodes)
         waited = loop.time() - began
-        # What was heard while resting is not forgotten.
+        # Changes during the pause are not forgotten.
         assert changed.is_set() == (changes_s > 0)
     return waited
 

@@ -31,7 +31,7 @@ def test_the_last_address_is_known_also_after_a_longer_one(tmp_path: Path) -> No
 
 
 def test_reassigning_an_old_address_does_not_move_the_allocation_cursor(tmp_path: Path) -> None:
-    """Else new pods get those that were given back a moment ago, which others still remember."""
+    """Otherwise new pods get just-released addresses, which others still remember."""
     pods = HostLocal(tmp_path, "net")
     first, second = (pods.add(SOME, name, "eth0")[0].ip for name in ("first", "second"))
     for name in ("first", "second"):

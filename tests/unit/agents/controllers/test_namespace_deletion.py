@@ -13,7 +13,7 @@ from podwire.emulator.kube.client.resource import PODS
 
 
 class Client:
-    """An API server that goes away after its first answer."""
+    """An API server that becomes unreachable after its first response."""
 
     answered = False
 

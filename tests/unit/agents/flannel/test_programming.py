@@ -79,7 +79,7 @@ def test_incremental_changes_match_full_programming(
 
 
 def cost_of_a_node(others: int) -> tuple[int, int]:
-    """Lines executed when a node comes and goes in a cluster of so many."""
+    """Count the lines executed when a node joins and leaves a cluster of this size."""
     node = Node()
     node.view.reset([lease(number, number) for number in range(1, others)])
     node.programmer.program(node.view)

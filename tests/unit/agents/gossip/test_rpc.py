@@ -42,13 +42,13 @@ class Client:
             host.events.clear()
 
     def wait(self, seconds: float) -> list[Any]:
-        """Let time pass; returns what came."""
+        """Let time pass, and return the received messages."""
         self.world.run(seconds)
         self.session.handle_timer(now=self.world.now)
         return self.read()
 
     def ask(self, command: str, arguments: dict[str, Any] | None = None) -> list[Any]:
-        """Send a request; returns all that came back."""
+        """Send a request, and return all responses."""
         self._seq += 1
         data = msgpack.packb({"Command": command, "Seq": self._seq})
         if arguments is not None:

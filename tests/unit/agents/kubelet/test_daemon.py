@@ -424,7 +424,7 @@ async def test_exec_uses_the_channel_protocol(tmp_path: Path) -> None:
 
 
 async def attach(world: World, pod: str, stdin: bytes) -> bytes:
-    """Send all input and its end; returns the first answer."""
+    """Send all input and EOF; return the first response."""
     params = dict.fromkeys(("stdin", "stdout"), "true")
     async with (
         aiohttp.ClientSession(headers={"Authorization": "Bearer secret"}) as session,

@@ -81,7 +81,7 @@ def test_sidecars_stop_last_in_reverse_order() -> None:
     endings = {name: Ending(0.0, waits_for=order.get(name, ())) for name in ("c", "s1", "s2")}
     assert play(endings, 30, {"c": 3, "s1": 1, "s2": 2}) == {"c": 0, "s2": 3, "s1": 5}
     endings = {name: Ending(0.0, waits_for=order.get(name, ())) for name in ("c", "s1", "s2")}
-    # A program that does not end takes the turn of all others with it.
+    # A program that does not exit uses up the grace period of all later ones.
     late = {"c": 0, "c!": 10, "s1": 10, "s2": 10, "s1!": 12, "s2!": 12}
     assert play(endings, 10, {}) == late
 

@@ -53,7 +53,7 @@ async def addresses(network: StackNetwork, name: str) -> list[str]:
 
 
 async def rcode(network: StackNetwork, name: str = "shop.com", *, tcp: bool = False) -> int:
-    """What a question without an answer gets."""
+    """Return the rcode of a query that has no answer records."""
     labels = b"".join(bytes([len(label)]) + label.encode() for label in name.split("."))
     query = b"\0\7\1\0\0\1" + bytes(6) + labels + b"\0\0\1\0\1"
     (answer,) = await send_queries(network, (HERE, 53), [query], tcp=tcp, timeout_s=5)
@@ -64,7 +64,7 @@ async def rcode(network: StackNetwork, name: str = "shop.com", *, tcp: bool = Fa
 
 @contextlib.contextmanager
 def silent_server() -> object:
-    """The port of a server that takes questions and never answers."""
+    """Yield the port of a server that receives queries and never responds."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as udp:
         udp.bind((HERE, 0))
         yield udp.getsockname()[1]
@@ -120,7 +120,7 @@ async def test_the_next_server_answers_for_a_silent_one(monkeypatch: pytest.Monk
         servers = [(HERE, silent), (HERE, port)]
         async with name_server(HostResolver(lambda: servers)) as network:
             assert await addresses(network, "shop.example") == ["192.0.2.7"]
-            # From then on, it is asked first.
+            # From then on, it is queried first.
             began = asyncio.get_running_loop().time()
             assert await addresses(network, "shop.example") == ["192.0.2.7"]
             assert asyncio.get_running_loop().time() - began < 0.1

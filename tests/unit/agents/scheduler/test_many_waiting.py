@@ -25,7 +25,7 @@ def pod(number: int) -> dict[str, Any]:
 
 
 async def test_waiting_pods_are_spread_and_bound_in_batches_per_node(monkeypatch) -> None:
-    monkeypatch.setattr(daemon, "MAX_BINDING", 1)  # so that they are stored in the order of asking
+    monkeypatch.setattr(daemon, "MAX_BINDING", 1)  # so that they are stored in request order
     status = {
         "allocatable": {"cpu": "2", "memory": "4Gi", "pods": "110"},
         "conditions": [{"type": "Ready", "status": "True"}],

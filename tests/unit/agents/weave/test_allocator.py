@@ -24,7 +24,7 @@ def joined(count: int, seed: int) -> Mesh:
     return mesh
 
 
-# With this seed each node asks the first one that the most likely draw has.
+# With this seed, each node first requests space from its most likely donor.
 LIKELY = 25
 
 

@@ -54,7 +54,7 @@ def join(mesh: Mesh, peer: Peer, uid: int = 5) -> tuple[Connection, Wire]:
 
 
 def told(connection: Connection, wire: Wire) -> list[bytes]:
-    """All messages that wait for the other end."""
+    """Return all messages that are queued for the other side."""
     messages = []
     while data := connection.data_to_send():
         messages += wire.receive_data(data)
@@ -350,7 +350,7 @@ def test_concurrent_connection_attempts_are_limited() -> None:
 
 
 def test_a_peer_may_open_all_its_connections_concurrently() -> None:
-    """Else the peers of a large mesh begin with a part of it, and their votes go round in it."""
+    """Otherwise a large mesh starts partly connected, and votes must be relayed through it."""
     limit = MeshSettings().connection_limit
     assert limit
     mesh = make_mesh()

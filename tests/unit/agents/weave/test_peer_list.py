@@ -29,7 +29,7 @@ def test_the_list_is_written_as_upstream_does() -> None:
 def test_the_first_one_writes_the_whole_cluster() -> None:
     cluster = {ONE: "node-a", TWO: "node-b", THREE: "node-c"}
     assert nodes_of(add({}, TWO, cluster)) == cluster
-    # Who is missing later was taken over.
+    # A peer that is missing later was taken over.
     assert nodes_of(add(listed(ONE), TWO, cluster)) == {ONE: "node-a", TWO: "node-b"}
 
 

@@ -16,7 +16,7 @@ UP, DOWN = "direct", "down"
 async def verdicts(
     monkeypatch: pytest.MonkeyPatch, reports: list[tuple[float, str, float]], *, is_new: bool
 ) -> list[bool | None]:
-    """Ask at 100 s; return the answer after each report of a time, a route and a silence."""
+    """Query at 100 s; return the verdict after each report of a time, a route and a silence."""
     clock = SimpleNamespace(now=0.0, monotonic=lambda: clock.now)
     monkeypatch.setattr(presence, "time", clock)
     watcher = presence.Presence(Path("unused"))

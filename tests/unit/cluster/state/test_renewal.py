@@ -29,7 +29,7 @@ YEAR = 365 * DAY
 
 
 class Pki:
-    """The certificates of a cluster, and the day they were made."""
+    """The certificates of a cluster, and the day they were issued."""
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
@@ -60,7 +60,7 @@ def pki(tmp_path: Path) -> Pki:
 
 
 def is_trusted(ca: x509.Certificate, cert: x509.Certificate, at: datetime.datetime) -> bool:
-    """Whether who trusts only this authority lets a server or a client in at an instant."""
+    """Return whether a peer that trusts only this authority accepts a certificate at a time."""
     policy = PolicyBuilder().store(Store([ca])).time(at.replace(tzinfo=None))
     try:
         usage = cert.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value
@@ -161,7 +161,7 @@ def _remove_authority(directory: Path) -> None:
     ids=["no CA", "no CA cert", "no cert", "half a cert", "no key", "empty key"],
 )
 def test_lost_files_are_recreated(pki: Pki, harm: Callable[[Path], object]) -> None:
-    """A start that was cut off, or a person who removed files, leaves nothing that cannot serve."""
+    """After an interrupted start or removed files, the credentials are still usable."""
     now = pki.made + 10 * DAY
     pki.start(now)
     harm(pki.directory)

@@ -155,7 +155,7 @@ def test_standalone_components_use_an_outside_directory_only_for_long_names(
         monkeypatch.setenv("PODWIRE_HOME", str(Path(short, "d" * 30)))
         role = ClusterDirectory("c")
         role.join(["node-0", *ROLES])
-        # Roles in other containers find it in the shared directory.
+        # Components in other containers find it in the shared directory.
         assert role.sockets == role.path / "run"
         assert not role.sockets.is_symlink()
         # Where no directory can be created, as in a read-only container, a long name is rejected.

@@ -12,7 +12,7 @@ from podwire.etcd.core.http2.connection import Http2Connection
 
 
 class Silent(asyncio.Protocol):
-    """Speaks HTTP/2, and answers no call."""
+    """An HTTP/2 server that responds to no call."""
 
     def __init__(self) -> None:
         self._h2 = Http2Connection(client=False)

@@ -25,7 +25,8 @@ def drive(mode: Compactor, until: float, revision_at_s: float) -> list[tuple[flo
 
 
 def test_an_hour_is_kept_and_compacted_hourly() -> None:
-    # As upstream (TestPeriodicHourly) a look more than the retention is kept; a revision a minute.
+    # As upstream (TestPeriodicHourly), one check more than the retention is kept; a revision a
+    # minute.
     done = drive(Periodic(HOUR_S, 1, now=0.0), 3 * HOUR_S, 60.0)
     assert done == [(3600.0, 1), (7200.0, 55), (10800.0, 115)]
 

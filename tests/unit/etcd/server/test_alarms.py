@@ -21,7 +21,7 @@ ALARM = "/etcdserverpb.Maintenance/Alarm"
 
 
 async def alarm(client: EtcdClient, action: int, number: int, member: int = 5) -> list[int]:
-    """Ask for an alarm; return the kinds of those answered."""
+    """Send an alarm request; return the kinds of alarms in the response."""
     request = pb.AlarmRequest(action=action, memberID=member, alarm=number)  # type: ignore[arg-type]
     answer = await client._channel.call(ALARM, request, pb.AlarmResponse, read=False)
     return [int(member.alarm) for member in answer.alarms]

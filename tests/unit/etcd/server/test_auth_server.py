@@ -188,7 +188,7 @@ def _request(services: Services, path: str) -> object:
         case "/etcdserverpb.Lease/LeaseKeepAlive":
             return pb.LeaseKeepAliveRequest()
         case "/etcdserverpb.KV/Txn":
-            # Without any key there is nothing to ask a permission for.
+            # Without any key, there is no permission to check.
             return pb.TxnRequest(compare=[pb.Compare(key=b"r")])
         case _ if path in METHODS:
             return METHODS[path].request()
@@ -205,7 +205,7 @@ async def test_a_watch_needs_the_right_to_read_all_it_watches(server: EtcdServer
     ):
         await root.put(b"r1", b"x")
         assert (await anext(batches)).events[0].kv.key == b"r1"
-        # A watch without end that began with a key that may be read.
+        # An unbounded watch that starts at a readable key.
         await refused(DENIED, alice.watch(b"r1", range_end=b"\0").__aenter__())
         await refused(DENIED, alice.watch(b"s").__aenter__())
         await refused(ANONYMOUS, nobody.watch(b"r").__aenter__())
@@ -251,7 +251,7 @@ async def test_guessing_passwords_does_not_block_other_calls(
                     for password in ("right", "wrong", "right", "too much")
                 ]
                 await tasks[3]
-                # The thread is busy with the first; others are answered all the same.
+                # The thread is busy with the first; other calls are still served.
                 await refused(ANONYMOUS, call("KV/Range", key=b"r"))
                 assert not any(task.done() for task in tasks[:3])
                 gate.set()
@@ -324,7 +324,7 @@ async def test_without_auth_everything_is_permitted_and_clients_with_a_user_work
         async with caller(server.endpoint, ALICE) as fresh:
             await fresh("KV/Put", key=b"secret")
             await fresh("Auth/AuthEnable")
-            # "user name is empty" makes it ask for the token there was none of before.
+            # "user name is empty" makes it request a token, which it did not need before.
             await fresh("KV/Put", key=b"w1")
             await refused(DENIED, fresh("KV/Put", key=b"secret"))
 

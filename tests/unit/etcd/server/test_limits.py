@@ -437,7 +437,7 @@ async def test_a_connection_that_sends_nothing_is_closed(monkeypatch: pytest.Mon
 
 
 def _sessions() -> list[bytes]:
-    """Whole conversations of honest clients, as bytes."""
+    """Return complete sessions of well-behaved clients, as bytes."""
     found = []
     create = pb.WatchRequest(create_request=pb.WatchCreateRequest(key=b"a"))
     calls = (

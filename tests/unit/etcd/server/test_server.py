@@ -233,7 +233,7 @@ async def test_a_renewal_is_answered_although_its_sender_closed_its_side(
 ) -> None:
     lease = await client.lease_grant(60)
     for number in range(20):
-        # Its answer has to wait until the other change is durable.
+        # Its response has to wait until the other change is durable.
         _, renewed = await asyncio.gather(
             client.put(b"key", b"%d" % number), client.lease_keep_alive_once(lease.id)
         )

@@ -27,7 +27,7 @@ MAC = b"\x02\0\0\0\0\x01"
 
 
 class Wire:
-    """A pod with a cable, and the end at which real programs are."""
+    """A pod with a host link, and the link's side for real programs."""
 
     def __init__(self) -> None:
         loop = asyncio.get_running_loop()

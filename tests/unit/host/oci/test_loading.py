@@ -90,7 +90,7 @@ def test_an_image_that_is_just_removed_takes_no_other_with_it(
     store: ImageStore, tmp_path: Path
 ) -> None:
     (kept,) = load(store, save_docker(tmp_path / "a", "a", IMAGE))
-    # As it is for who has listed the names before another process removes one.
+    # The state after listing the names, if another process then removes one.
     (store.folder / "names" / "gone").symlink_to(tmp_path / "nowhere")
     assert store.images() == [kept]
     with store.changing():

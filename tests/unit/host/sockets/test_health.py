@@ -45,7 +45,7 @@ async def test_a_check_gets_its_response_when_the_component_is_ready(path: str) 
 
     env = RoleEnv(real_clock(), random.Random(0), on_ready=reported.append)
     running = asyncio.create_task(answering_health_checks(role)(env))
-    # One that gives up does not count as answered.
+    # A check that gives up does not count as answered.
     assert await ask(path, 0.3) == b""
     early = ask(path, 30.0)
     await asyncio.sleep(0)

@@ -42,7 +42,7 @@ class Wire:
         self.sent.append(data)
 
     def ask(self, data: bytes) -> bytes:
-        """The answer to a datagram; empty if there is none."""
+        """Return the response to a datagram; empty if there is none."""
         self.sent.clear()
         self.listener.receive(self._port, data, CLIENT, cast("asyncio.DatagramTransport", self))
         return b"".join(self.sent)

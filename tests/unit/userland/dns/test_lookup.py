@@ -27,7 +27,7 @@ NXDOMAIN = dns.rcode.NXDOMAIN
 
 
 class Zone:
-    """A name server with some addresses; ``tried`` has the names it was asked for."""
+    """A name server with some addresses; ``tried`` has the queried names."""
 
     def __init__(self, known: dict[str, str], other: int = NXDOMAIN) -> None:
         self.known = known

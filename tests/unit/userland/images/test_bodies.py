@@ -22,7 +22,7 @@ ProxyPass / http://echo:8080/
 
 
 async def post(pods: ImagePods, pod: ImagePod, port: int) -> bytes:
-    """The answer to a request whose body comes in three parts."""
+    """Send a request whose body arrives in three parts, and return the response."""
     reader, writer = await pods.client.open_connection(pod.ip, port)
     head = f"POST / HTTP/1.1\r\nHost: x\r\nContent-Length: {len(BODY)}\r\nConnection: close\r\n\r\n"
     for part in (head.encode(), BODY[:5000], BODY[5000:12000], BODY[12000:]):

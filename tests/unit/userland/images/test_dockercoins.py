@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 async def speed(pods: ImagePods, webui: ImagePod, seconds: float) -> float:
-    """Hashes a second between two answers of /json."""
+    """Return the hashes per second between two responses of /json."""
     first = json.loads((await pods.ask(webui, "/json"))[1])
     await asyncio.sleep(seconds)
     last = json.loads((await pods.ask(webui, "/json"))[1])

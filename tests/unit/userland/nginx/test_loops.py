@@ -108,7 +108,7 @@ def test_retries_stop_when_the_client_is_gone() -> None:
 
 def test_a_branching_loop_stops_when_its_client_disconnects() -> None:
     async def scenario(pods: ImagePods) -> None:
-        # Each hop asks twice, so 30 hops would make a billion requests.
+        # Each hop sends two requests, so 30 hops would make a billion.
         again = "error_page 502 500 = @again; proxy_intercept_errors on; location @again"
         server = f"{TO_ITSELF} {again} {{ proxy_pass http://127.0.0.1; }}"
         pod = await nginx(pods, server, 64)

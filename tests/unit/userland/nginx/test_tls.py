@@ -56,7 +56,7 @@ def certificates(*names: str) -> dict[str, str]:
 
 
 def ask(pod: Pod, name: str, path: str = "/") -> tuple[list[str], str]:
-    """The names in the certificate that a client gets, and the answer."""
+    """Return the names in the certificate that a client gets, and the response."""
 
     async def asked() -> tuple[list[str], str]:
         reader, writer = await pod.network.open_connection(

@@ -323,7 +323,7 @@ async def test_servers_that_misbehave(behaviour: str, code: int) -> None:
 
 @contextlib.asynccontextmanager
 async def answering(answer: Callable[[int, int], str]) -> AsyncIterator[tuple[int, list[int]]]:
-    """A server that answers ``(port, number)`` to ``/<number>``: its port, what it was asked."""
+    """Serve ``(port, number)`` for ``/<number>``; yield the port and the received requests."""
     asked: list[int] = []
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

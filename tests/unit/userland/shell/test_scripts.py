@@ -167,7 +167,7 @@ async def test_the_shell_prompts_for_continuation_lines_and_reports_unterminated
 
 
 class Typing:
-    """A shell whose lines are edited elsewhere: what it asks for, and a way to answer."""
+    """A shell with an external line editor: the prompts that it sends, and a way to reply."""
 
     def __init__(self) -> None:
         self.context, self.out, self.err = make_context()
@@ -176,7 +176,7 @@ class Typing:
         self.context.stdin, self.context.send_prompt = self.pipe.reader, self.asked.put
 
     async def say(self, line: str) -> str:
-        """Answer; return what is asked for next."""
+        """Send a line, and return the next prompt."""
         self.pipe.write(f"{line}\n".encode())
         return await self.asked.get()
 

@@ -316,7 +316,7 @@ def condition(status: Object, kind: str) -> Object:
 
 
 def told(owner: Object, sets: list[Object], now: float) -> Object:
-    """The status after one look, kept in the Deployment."""
+    """Return the status after one pass, and keep it in the Deployment."""
     for action in deployment_status(owner, sets, sets[-1], now).actions:
         assert isinstance(action, Patch)
         owner["status"] = mergepatch.apply(owner.get("status") or {}, action.body["status"])

@@ -41,7 +41,7 @@ class World:
         self.most_active = 0
 
     def step(self, after_s: float = 0.0) -> JobPlan:
-        """Let time pass, and look once."""
+        """Let time pass, and reconcile once."""
         self.now += after_s
         plan = plan_job(self.job, [*self.pods.values()], self.now)
         for pod in plan.track:
@@ -60,7 +60,7 @@ class World:
         return plan
 
     def settle(self) -> None:
-        """Look until nothing changes at this moment."""
+        """Reconcile until nothing changes at this moment."""
         while True:
             plan = self.step()
             before = (plan.create, plan.delete, plan.drop, plan.release)
