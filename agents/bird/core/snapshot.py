@@ -6,7 +6,7 @@ routes are made one by one, so ask only for those you need.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from podwire.agents.bird.core.net import Afi, Net
@@ -241,58 +241,50 @@ def _left(at: float | None, now: float) -> float:
     return 0.0 if at is None else max(0.0, at - now)
 
 
+def _bgp_channel(peer: Peer, afi: Afi, restart_left_s: float | None) -> ChannelInfo:
+    channel, config = peer.exchange.channels[afi], peer.config.channel(afi)
+    assert config is not None
+    exporter = peer.exchange.exporters.get(afi)
+    if exporter is not None:
+        exporter.count_skipped()
+    return replace(
+        _channel(channel, str(peer.proto_state), config.preference),
+        export_filter=config.export_filter.label,
+        exported=len(exporter.sent) if exporter is not None else 0,
+        next_hop=exporter.context.next_hop if exporter is not None else b"",
+        restart_active=bool(channel.stale),
+        restart_left_s=restart_left_s,
+    )
+
+
+def _connect_delay(peer: Peer, now: float) -> tuple[float, float] | None:
+    """Return the remaining and the total delay before a peer without a session connects."""
+    connection = peer.connections.outgoing or peer.connections.incoming
+    if peer.session is not None or connection is None or connection.timers.delay_at is None:
+        return None
+    return _left(connection.timers.delay_at, now), peer.config.timers.connect_delay_s
+
+
 def _bgp(speaker: Speaker, peer: Peer, now: float) -> ProtocolInfo:
     config = peer.config
     words = "".join(peer.last_error)
     state = peer_state(peer)
     info = words if peer.proto_state is ProtoState.DOWN else f"{state:<14}{words}"
-    session, timers = peer.session, config.timers
+    session = peer.session
     negotiated = session.negotiated if session is not None else None
     opened = session.peer_open if session is not None else None
-    connecting = next(
-        (c for c in (peer.connections.outgoing, peer.connections.incoming) if c is not None), None
-    )
-    hold = keepalive = delay = None
+    hold = keepalive = None
     if session is not None and negotiated is not None and negotiated.hold_s:
         hold = (_left(session.timers.hold_at, now), float(negotiated.hold_s))
         keepalive = (_left(session.timers.keepalive_at, now), float(negotiated.keepalive_s))
-    if session is None and connecting is not None and connecting.timers.delay_at is not None:
-        delay = (_left(connecting.timers.delay_at, now), timers.connect_delay_s)
     proto_state = (
         "wait"
         if peer.proto_state is ProtoState.UP and speaker.recovering
         else str(peer.proto_state)
     )
-    channels = []
-    for afi, channel in peer.exchange.channels.items():
-        channel_config = config.channel(afi)
-        assert channel_config is not None
-        exporter = peer.exchange.exporters.get(afi)
-        if exporter is not None:
-            exporter.count_skipped()
-        plain = _channel(channel, str(peer.proto_state), channel_config.preference)
-        restart_left = (
-            None
-            if peer.exchange.neighbor_restart.until is None
-            else _left(peer.exchange.neighbor_restart.until, now)
-        )
-        channels.append(
-            ChannelInfo(
-                afi,
-                str(peer.proto_state),
-                channel_config.preference,
-                plain.import_filter,
-                channel_config.export_filter.label,
-                plain.imported,
-                plain.filtered,
-                len(exporter.sent) if exporter is not None else 0,
-                plain.preferred,
-                plain.stats,
-                exporter.context.next_hop if exporter is not None else b"",
-                restart_active=bool(channel.stale),
-                restart_left_s=restart_left,
-            )
-        )
+    restart_until = peer.exchange.neighbor_restart.until
+    restart_left_s = None if restart_until is None else _left(restart_until, now)
+    channels = tuple(_bgp_channel(peer, afi, restart_left_s) for afi in peer.exchange.channels)
     bgp = BgpInfo(
         state=state,
         neighbor=config.neighbor,
@@ -319,15 +311,13 @@ def _bgp(speaker: Speaker, peer: Peer, now: float) -> ProtocolInfo:
         add_path_tx=negotiated.add_path_tx if negotiated is not None else (),
         hold_timer=hold,
         keepalive_timer=keepalive,
-        connect_delay=delay,
+        connect_delay=_connect_delay(peer, now),
         error_wait=(
             (_left(peer.error_wait.until, now), peer.error_wait.delay_s)
             if peer.error_wait.until is not None
             else None
         ),
-        restart_timer=_left(peer.exchange.neighbor_restart.until, now)
-        if peer.exchange.neighbor_restart.until is not None
-        else None,
+        restart_timer=restart_left_s,
         last_error=peer.last_error,
         established_at=peer.connections.established_at if session is not None else None,
         outgoing=session.outgoing if session is not None else None,
@@ -340,7 +330,7 @@ def _bgp(speaker: Speaker, peer: Peer, now: float) -> ProtocolInfo:
         info.rstrip() if not words and peer.proto_state is ProtoState.DOWN else info,
         config.description,
         peer.enabled,
-        tuple(channels),
+        channels,
         bgp,
     )
 

@@ -19,7 +19,7 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import format_ip, ip_version
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping, Sequence
+    from collections.abc import Container, Iterator, Mapping, Sequence
 
     from podwire.agents.calico.store.datastore import KVPair
     from podwire.agents.node.config import NodeConfig
@@ -46,13 +46,7 @@ def misconfigurations(
         stated = str(bgp.get(f"ipv{version}Address") or address).partition("/")[0]
         addresses[version] = stated if stated in own else address
         if stated not in own:
-            yield Misconfiguration(
-                "wrong-bgp-address",
-                f"Calico has the BGP address {stated} for {name}, whose address is {address}, so "
-                "other nodes cannot peer with it or route to its pods.",
-                "Correct the detected address",
-                command=patch_command("node", name, bgp={f"ipv{version}Address": str(each)}),
-            )
+            yield _wrong_address(name, stated, each)
         elif version == 4:
             yield from _wrong_interface(config, own[stated])
     settings = _spec(items.get(resource_key("BGPConfiguration", "default")))
@@ -97,10 +91,37 @@ def misconfigurations(
         yield from rack_misconfigurations(
             config, labels, own_as, peers, needs_routers=needs_routers
         )
+    yield from _wrong_as_numbers(name, addresses.values(), own_as, peers)
+    only_routers = peers and all(_is_router(config, spec) for spec in peers.values())
+    for pool, spec in routed.items():
+        version = version_of(str(spec.get("cidr")))
+        mode, ip = spec.get("ipipMode", "Never"), own[addresses[version]]
+        if mode == "Always" and only_routers and not has_mesh:
+            yield from _tunnel_to_router(config, pool, ip)
+        # A BGPPeer may advertise the pods to the router.
+        if mode == "Never" and not (peers or needs_routers):
+            yield from _no_tunnel_across_router(config, pool, ip)
+
+
+def _wrong_address(name: str, stated: str, detected: Address) -> Misconfiguration:
+    field = f"ipv{ip_version(detected.ip)}Address"
+    return Misconfiguration(
+        "wrong-bgp-address",
+        f"Calico has the BGP address {stated} for {name}, whose address is "
+        f"{format_ip(detected.ip)}, so other nodes cannot peer with it or route to its pods.",
+        "Correct the detected address",
+        command=patch_command("node", name, bgp={field: str(detected)}),
+    )
+
+
+def _wrong_as_numbers(
+    name: str, addresses: Container[str], own_as: int, peers: Mapping[str, Mapping[str, Any]]
+) -> Iterator[Misconfiguration]:
+    """Yield the BGPPeers that expect another AS at one of the node's addresses."""
     for peer, spec in peers.items():
         wanted = parse_as(spec.get("asNumber"))
         address = str(spec.get("peerIP"))
-        if address in addresses.values() and wanted and wanted != own_as:
+        if address in addresses and wanted and wanted != own_as:
             yield Misconfiguration(
                 "wrong-as-number",
                 f"BGPPeer {peer} expects AS {wanted} at {address}, but {name} is in AS {own_as}, "
@@ -109,34 +130,33 @@ def misconfigurations(
                 command=patch_command("bgppeer", peer, asNumber=own_as),
                 needs_failed_session=True,
             )
-    only_routers = peers and all(_is_router(config, spec) for spec in peers.values())
-    for pool, spec in routed.items():
-        version = version_of(str(spec.get("cidr")))
-        address, tunnel = addresses[version], "ipipMode" if version == 4 else "vxlanMode"
-        is_tunneled = spec.get("ipipMode") == "Always" and only_routers and not has_mesh
-        if is_tunneled and (far := nodes_off_link(config.topology, config.name, own[address])):
-            yield Misconfiguration(
-                "tunnel-to-router",
-                f"IPPool {pool} has ipipMode Always, but a router is the next hop of the routes to "
-                "other subnets' pods, so the tunnel ends at the router, which drops its packets.",
-                "Remove the tunnel",
-                far,
-                command=patch_command("ippool", pool, ipipMode="Never"),
-                is_local=False,
-            )
-        # A BGPPeer may tell the router about the pods.
-        if spec.get("ipipMode", "Never") == "Never" and not (peers or needs_routers):
-            far = nodes_off_link(config.topology, config.name, own[address])
-            if far:
-                yield Misconfiguration(
-                    "no-tunnel-across-router",
-                    f"IPPool {pool} has {tunnel} Never, but the nodes are in different subnets: "
-                    "without a tunnel, the router between them gets pods' packets and drops them.",
-                    "Use a tunnel between subnets",
-                    far,
-                    command=patch_command("ippool", pool, **{tunnel: "CrossSubnet"}),
-                    is_local=False,
-                )
+
+
+def _tunnel_to_router(config: NodeConfig, pool: str, ip: int) -> Iterator[Misconfiguration]:
+    if far := nodes_off_link(config.topology, config.name, ip):
+        yield Misconfiguration(
+            "tunnel-to-router",
+            f"IPPool {pool} has ipipMode Always, but a router is the next hop of the routes to "
+            "other subnets' pods, so the tunnel ends at the router, which drops its packets.",
+            "Remove the tunnel",
+            far,
+            command=patch_command("ippool", pool, ipipMode="Never"),
+            is_local=False,
+        )
+
+
+def _no_tunnel_across_router(config: NodeConfig, pool: str, ip: int) -> Iterator[Misconfiguration]:
+    if far := nodes_off_link(config.topology, config.name, ip):
+        tunnel = "ipipMode" if ip_version(ip) == 4 else "vxlanMode"
+        yield Misconfiguration(
+            "no-tunnel-across-router",
+            f"IPPool {pool} has {tunnel} Never, but the nodes are in different subnets: "
+            "without a tunnel, the router between them gets pods' packets and drops them.",
+            "Use a tunnel between subnets",
+            far,
+            command=patch_command("ippool", pool, **{tunnel: "CrossSubnet"}),
+            is_local=False,
+        )
 
 
 def _is_router(config: NodeConfig, peer: Mapping[str, Any]) -> bool:

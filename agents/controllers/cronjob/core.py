@@ -103,71 +103,84 @@ def _times(cron: Object) -> _Times:
     return _Times(parse_schedule(cron["spec"].get("schedule") or ""), zone)
 
 
+class _Draft:
+    """The actions and the status of a plan that is being computed."""
+
+    def __init__(self, cron: Object, jobs: Sequence[Object]) -> None:
+        self.jobs = {uid_of(job): job for job in jobs}
+        self.status: Object = copy.deepcopy(cron.get("status") or {})
+        self._spec = cron["spec"]
+        self._reference = object_reference(cron, CRONJOBS)
+        self._actions: list[Action] = []
+
+    def emit(self, type_: str, reason: str, message: str) -> None:
+        self._actions.append(Emit(self._reference, type_, reason, message))
+
+    def forget(self, uid: str) -> None:
+        active = self.status.get("active") or ()
+        self.status["active"] = [ref for ref in active if ref.get("uid") != uid]
+
+    def delete(self, job: Object) -> None:
+        name = name_of(job)
+        self._actions.append(Delete(JOBS, namespace_of(job), name, uid_of(job), "Background"))
+        self.emit("Normal", "SuccessfulDelete", f"Deleted job {name}")
+        self.forget(uid_of(job))
+
+    def update_status(self) -> None:
+        """Record the Jobs that have finished or disappeared."""
+        active = {ref.get("uid"): ref for ref in self.status.get("active") or ()}
+        for uid, job in self.jobs.items():
+            ended = end_of(job)
+            if ended is None:
+                if uid not in active:
+                    text = f"Saw a job that the controller did not create or forgot: {name_of(job)}"
+                    self.emit("Warning", "UnexpectedJob", text)
+                continue
+            if uid in active:
+                self.forget(uid)
+                text = f"Saw completed job: {name_of(job)}, condition: {ended}"
+                self.emit("Normal", "SawCompletedJob", text)
+            done = (job.get("status") or {}).get("completionTime")
+            if done and parse_time(done) > parse_time(self.status.get("lastSuccessfulTime")):
+                self.status["lastSuccessfulTime"] = done
+        for uid, ref in active.items():
+            if uid not in self.jobs:
+                self.emit("Normal", "MissingJob", f"Active job went missing: {ref['name']}")
+                self.forget(uid)
+
+    def finish(self, due: DueJob | None = None, again_s: float | None = None) -> CronPlan:
+        """Delete the Jobs beyond the history limits, and return the plan."""
+        for job in _outdated(self._spec, [*self.jobs.values()]):
+            self.delete(job)
+        if not self.status.get("active"):
+            self.status.pop("active", None)
+        return CronPlan(tuple(self._actions), due, self.status, again_s)
+
+
 def plan_cronjob(cron: Object, jobs: Sequence[Object], now: float) -> CronPlan:
     """The next step of a CronJob that controls ``jobs``; those of its status must be among them.
 
     A Job that is in the status and not in ``jobs`` does not exist any more.
     """
-    reference = object_reference(cron, CRONJOBS)
-    actions: list[Action] = []
-    status = copy.deepcopy(cron.get("status") or {})
-
-    def emit(type_: str, reason: str, message: str) -> None:
-        actions.append(Emit(reference, type_, reason, message))
-
-    def forget(uid: str) -> None:
-        status["active"] = [ref for ref in status.get("active") or () if ref.get("uid") != uid]
-
-    def delete(job: Object) -> None:
-        name = name_of(job)
-        actions.append(Delete(JOBS, namespace_of(job), name, uid_of(job), "Background"))
-        emit("Normal", "SuccessfulDelete", f"Deleted job {name}")
-        forget(uid_of(job))
-
-    def plan(due: DueJob | None = None, again_s: float | None = None) -> CronPlan:
-        for job in _outdated(cron["spec"], jobs):
-            delete(job)
-        if not status.get("active"):
-            status.pop("active", None)
-        return CronPlan(tuple(actions), due, status, again_s)
-
-    known = {uid_of(job): job for job in jobs}
-    active = {ref.get("uid"): ref for ref in status.get("active") or ()}
-    for uid, job in known.items():
-        ended = end_of(job)
-        if ended is None:
-            if uid not in active:
-                text = f"Saw a job that the controller did not create or forgot: {name_of(job)}"
-                emit("Warning", "UnexpectedJob", text)
-            continue
-        if uid in active:
-            forget(uid)
-            text = f"Saw completed job: {name_of(job)}, condition: {ended}"
-            emit("Normal", "SawCompletedJob", text)
-        done = (job.get("status") or {}).get("completionTime")
-        if done and parse_time(done) > parse_time(status.get("lastSuccessfulTime")):
-            status["lastSuccessfulTime"] = done
-    for uid, ref in active.items():
-        if uid not in known:
-            emit("Normal", "MissingJob", f"Active job went missing: {ref['name']}")
-            forget(uid)
+    draft = _Draft(cron, jobs)
+    draft.update_status()
     if is_deleting(cron):
-        return plan()
+        return draft.finish()
     spec = cron["spec"]
     try:
         zone = time_zone(spec.get("timeZone") or "")
     except ScheduleError as error:
         text = f"invalid timeZone: {quote(spec['timeZone'])}: {error}"
-        emit("Warning", "UnknownTimeZone", text)
-        return plan()
+        draft.emit("Warning", "UnknownTimeZone", text)
+        return draft.finish()
     if spec.get("suspend"):
-        return plan()
+        return draft.finish()
     try:
         times = _Times(parse_schedule(spec.get("schedule") or ""), zone)
     except ScheduleError as error:
         text = f"unparseable schedule: {quote(spec.get('schedule') or '')} : {error}"
-        emit("Warning", "UnparseableSchedule", text)
-        return plan()
+        draft.emit("Warning", "UnparseableSchedule", text)
+        return draft.finish()
     again_s = times.next_s(cron, now)
     at = times.last_due(cron, now, deadline=True)
     if at is None:
@@ -175,28 +188,28 @@ def plan_cronjob(cron: Object, jobs: Sequence[Object], now: float) -> CronPlan:
         if missed is not None:
             when = datetime.datetime.fromtimestamp(missed, datetime.UTC)
             text = f"{when:%a, %d %b %Y %H:%M:%S %z}"
-            emit("Warning", "MissSchedule", f"Missed scheduled time to start a job: {text}")
-        return plan(again_s=again_s)
+            draft.emit("Warning", "MissSchedule", f"Missed scheduled time to start a job: {text}")
+        return draft.finish(again_s=again_s)
     if times.has_too_many_missed(cron, now):
         text = (
             "too many missed start times. Set or decrease .spec.startingDeadlineSeconds or check "
             "clock skew"
         )
-        emit("Warning", "TooManyMissedTimes", text)
-    running = status.get("active") or []
+        draft.emit("Warning", "TooManyMissedTimes", text)
+    running = draft.status.get("active") or []
     if any(ref["name"] == job_name(cron, at) for ref in running):
-        return plan(again_s=again_s)
+        return draft.finish(again_s=again_s)
     policy = spec.get("concurrencyPolicy")
     if policy == "Forbid" and running:
         text = (
             "Not starting job because prior execution is running and concurrency policy is Forbid"
         )
-        emit("Normal", "JobAlreadyActive", text)
-        return plan(again_s=again_s)
+        draft.emit("Normal", "JobAlreadyActive", text)
+        return draft.finish(again_s=again_s)
     if policy == "Replace":
         for ref in list(running):
-            delete(known[ref["uid"]])
-    return plan(DueJob(make_job(cron, at, zone), at), again_s)
+            draft.delete(draft.jobs[ref["uid"]])
+    return draft.finish(DueJob(make_job(cron, at, zone), at), again_s)
 
 
 def end_of(job: Mapping[str, Any]) -> str | None:

@@ -189,6 +189,20 @@ def nodes_of(plan: ClusterPlan, *, kubelets: bool = True) -> tuple[UnderlayEntry
     )
 
 
+def _relays(plan: ClusterPlan) -> tuple[Relay, ...]:
+    """Return the relays from the emulated addresses of the API server and etcd to the real ones."""
+    api_server = Relay(
+        plan.spec.control_plane_ip,
+        plan.api_port,
+        plan.api_host,
+        plan.api_port,
+        "controlplane",
+        str(plan.api_socket),
+        ip6=plan.spec.control_plane_ip6,
+    )
+    return (api_server, *etcd_relays(plan.spec.etcd_ip, plan.etcd_endpoints))
+
+
 def node_config(
     plan: ClusterPlan,
     node: NodePlan,
@@ -196,18 +210,6 @@ def node_config(
     nodes: tuple[UnderlayEntry, ...],
 ) -> NodeConfig:
     """The configuration of a node; pass the same ``nodes_of`` tuple to all, to share its memory."""
-    relays = [
-        Relay(
-            plan.spec.control_plane_ip,
-            plan.api_port,
-            plan.api_host,
-            plan.api_port,
-            "controlplane",
-            str(plan.api_socket),
-            ip6=plan.spec.control_plane_ip6,
-        ),
-    ]
-    relays += etcd_relays(plan.spec.etcd_ip, plan.etcd_endpoints)
     bridge = plan.spec.docker_bridge
     config = NodeConfig(
         name=node.spec.name,
@@ -238,7 +240,7 @@ def node_config(
         balancer_pool=plan.spec.balancer_pool,
         balancer_pool6=plan.spec.balancer_pool6,
         families=plan.spec.families,
-        relays=tuple(relays),
+        relays=_relays(plan),
         labels=node.spec.labels,
         taints=node.spec.taints,
         is_schedulable=node.spec.is_schedulable,

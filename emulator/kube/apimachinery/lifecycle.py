@@ -32,6 +32,18 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.resources import Immutable, ResourceType
 
 _SERVER_OWNED = ("selfLink", "resourceVersion", "deletionTimestamp", "deletionGracePeriodSeconds")
+# The metadata that an update takes from the stored object.
+_KEPT_IN_UPDATES = (
+    "name",
+    "namespace",
+    "uid",
+    "creationTimestamp",
+    "deletionTimestamp",
+    "deletionGracePeriodSeconds",
+    "generation",
+    "generateName",
+    "resourceVersion",
+)
 FOREGROUND = "foregroundDeletion"
 ORPHAN = "orphan"
 
@@ -170,36 +182,12 @@ def prepare_update(
         out = copied(new)
     meta, had = sub(out, "metadata"), old["metadata"]
     drop_nulls(meta)
-    name = name_of(old)
-    if meta.get("uid") and meta["uid"] != had.get("uid"):
-        raise errors.conflict(
-            resource.plural,
-            resource.group,
-            name,
-            f"Precondition failed: UID in precondition: {meta['uid']}, "
-            f"UID in object meta: {had.get('uid')}",
-        )
-    if meta.get("resourceVersion") not in (None, "", had.get("resourceVersion")):
-        raise errors.conflict(resource.plural, resource.group, name, errors.MODIFIED)
-    if meta.get("name") not in (None, "", name):
-        raise errors.other_name(meta["name"], name)
-    if resource.namespaced and meta.get("namespace") not in (None, "", had.get("namespace")):
-        raise errors.other_namespace()
+    _check_preconditions(resource, meta, old)
     out["kind"], out["apiVersion"] = resource.kind, resource.group_version
     meta.pop("selfLink", None)
     if "managedFields" not in meta and "managedFields" in had:
         meta["managedFields"] = copy_json(had["managedFields"])
-    for key in (
-        "name",
-        "namespace",
-        "uid",
-        "creationTimestamp",
-        "deletionTimestamp",
-        "deletionGracePeriodSeconds",
-        "generation",
-        "generateName",
-        "resourceVersion",
-    ):
+    for key in _KEPT_IN_UPDATES:
         if key in had:
             meta[key] = had[key]
         else:
@@ -239,6 +227,25 @@ def prepare_update(
     if found:
         raise InvalidObjectError(resource, out, old, found)
     return out
+
+
+def _check_preconditions(resource: ResourceType, meta: Object, old: Object) -> None:
+    """Raise StatusError if an update's metadata names another object or version than ``old``."""
+    name, had = name_of(old), old["metadata"]
+    if meta.get("uid") and meta["uid"] != had.get("uid"):
+        raise errors.conflict(
+            resource.plural,
+            resource.group,
+            name,
+            f"Precondition failed: UID in precondition: {meta['uid']}, "
+            f"UID in object meta: {had.get('uid')}",
+        )
+    if meta.get("resourceVersion") not in (None, "", had.get("resourceVersion")):
+        raise errors.conflict(resource.plural, resource.group, name, errors.MODIFIED)
+    if meta.get("name") not in (None, "", name):
+        raise errors.other_name(meta["name"], name)
+    if resource.namespaced and meta.get("namespace") not in (None, "", had.get("namespace")):
+        raise errors.other_namespace()
 
 
 def _new_finalizers(meta: Object, had: Object) -> list[FieldError]:

@@ -69,10 +69,10 @@ def segments(data: bytes, gso_size: int, prefix: bytes = b"") -> list[bytes]:
     # Sums of what every segment shares; the rest is added segment by segment.
     from_bytes = int.from_bytes
     ip_sum = from_bytes(head + ip_mid + ip_tail, "big") % 0xFFFF
-    # Pseudo header: addresses and protocol; the offset byte and flags share one word.
+    # Pseudo header: addresses, protocol and header length; offset and flags share one word.
     tcp_sum = (
         _address_sum(data)
-        + 6
+        + (6 + tcp_len)
         + from_bytes(ports + ack_offset[:4], "big")
         + (ack_offset[4] << 8)
         + from_bytes(window, "big")
@@ -94,13 +94,10 @@ def segments(data: bytes, gso_size: int, prefix: bytes = b"") -> list[bytes]:
         bits = flags if last else flags & ~(FIN | PSH)
         if position > start:
             bits &= ~CWR
+        payload_sum = from_bytes(chunk, "big")
         if size & 1:
-            payload_sum = from_bytes(chunk, "big") << 8
-        else:
-            payload_sum = from_bytes(chunk, "big")
-        value = (
-            tcp_sum + tcp_len + size + (seq >> 16) + (seq & 0xFFFF) + bits + payload_sum
-        ) % 0xFFFF
+            payload_sum <<= 8
+        value = (tcp_sum + size + (seq >> 16) + (seq & 0xFFFF) + bits + payload_sum) % 0xFFFF
         check = (value or 0xFFFF) ^ 0xFFFF
         out.append(
             b"".join(

@@ -270,9 +270,13 @@ def _value(optional: Optional) -> Any:
 
 
 def overloads() -> list[Overload]:
-    """All of them."""
+    """Return the standard functions and those of the extensions."""
+    return [*_standard(), *_strings(), *_sets(), *_optionals(), *_time_accessors()]
+
+
+def _standard() -> list[Overload]:
     duration, timestamp = _parsed(parse_duration), _parsed(parse_timestamp)
-    found = [
+    return [
         *(signature(f"size({each}) int", len) for each in ("string", "bytes", "list<A>", "map")),
         *(signature(f"{each}.size() int", len) for each in ("string", "bytes", "list<A>", "map")),
         signature("type(dyn) type", lambda value: TypeName(type_name(value))),
@@ -300,7 +304,12 @@ def overloads() -> list[Overload]:
         signature("string.startsWith(string) bool", str.startswith),
         signature("string.endsWith(string) bool", str.endswith),
         signature("string.contains(string) bool", str.__contains__),
-        # Extension "strings", version 2.
+    ]
+
+
+def _strings() -> list[Overload]:
+    """Return the extension "strings", version 2."""
+    return [
         signature("string.charAt(int) string", _char_at),
         signature("string.indexOf(string) int", _index_of),
         signature("string.indexOf(string, int) int", _index_of),
@@ -318,7 +327,11 @@ def overloads() -> list[Overload]:
         signature("string.format(list<dyn>) string", _format),
         signature("list<string>.join() string", _join),
         signature("list<string>.join(string) string", _join),
-        # Extension "sets".
+    ]
+
+
+def _sets() -> list[Overload]:
+    return [
         signature("sets.contains(list<A>, list<A>) bool", _contains_all),
         signature(
             "sets.equivalent(list<A>, list<A>) bool",
@@ -328,7 +341,11 @@ def overloads() -> list[Overload]:
             "sets.intersects(list<A>, list<A>) bool",
             lambda a, b: any(equal(x, y) for x in a for y in b),
         ),
-        # Optional values.
+    ]
+
+
+def _optionals() -> list[Overload]:
+    return [
         signature("optional.of(A) optional<A>", lambda value: Optional(True, value)),
         signature("optional.none() optional<dyn>", lambda: Optional(False)),
         signature(
@@ -346,6 +363,10 @@ def overloads() -> list[Overload]:
             lambda optional, other: optional if optional.is_there else other,
         ),
     ]
+
+
+def _time_accessors() -> list[Overload]:
+    found = []
     for name, get in _PARTS.items():
         found.append(signature(f"Timestamp.{name}() int", _in_zone(get)))
         found.append(signature(f"Timestamp.{name}(string) int", _in_zone(get)))
