@@ -16,21 +16,19 @@ from podwire.agents.kubelet.core.actions import compute_actions
 from podwire.agents.kubelet.core.environment import ContainerConfigError
 from podwire.agents.kubelet.core.messages import MAX_LOG_LINES, termination_message
 from podwire.agents.kubelet.core.record import PodRecord, State
-from podwire.agents.kubelet.core.resolv_conf import resolv_conf
 from podwire.agents.kubelet.core.status import pod_phase
-from podwire.agents.kubelet.core.sysctls import NOT_EMULATED, InvalidSysctlError
+from podwire.agents.kubelet.core.sysctls import NOT_EMULATED
 from podwire.agents.kubelet.core.termination import stop_order
 from podwire.agents.kubelet.core.volumes import VolumeError
 from podwire.agents.kubelet.hooks import run_hook
 from podwire.agents.kubelet.image_puller import image_id, pull_image
 from podwire.agents.kubelet.logs import PodLogs, last_output
 from podwire.agents.kubelet.pod_notices import PodNotices
+from podwire.agents.kubelet.pod_sandbox import PodSandbox
 from podwire.agents.kubelet.prober import Prober
-from podwire.agents.kubelet.sandbox import complaint_of, create_sandbox, delete_sandbox
 from podwire.agents.kubelet.stand_ins import as_run
 from podwire.agents.kubelet.status_sender import API_RETRY_S, StatusSender
 from podwire.agents.kubelet.termination import Stopper
-from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.notices import level_of
 from podwire.emulator.host.control.node_messages import HOST_PROGRAM, OUTSIDE_PROGRAM
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
@@ -60,9 +58,7 @@ class PodWorker:
     def __init__(self, node: NodeRuntime, pod: PodSpec, record: PodRecord) -> None:
         self.pod = pod
         self.record = record
-        self.sandbox: Sandbox | None = None
-        # The ID of the sandbox that is being created.
-        self._new_sandbox_id = ""
+        self._sandbox = PodSandbox(node, record, self._event)
         self.containers: dict[str, Container] = {}
         self.logs = PodLogs(node.pod_logs(pod), node.role.clock)
         self._node = node
@@ -81,6 +77,11 @@ class PodWorker:
         self.joiners: list[int] = []
         # Set while the keeper of the pod's host program offers to start it.
         self.make_host_container: Callable[..., Container] | None = None
+
+    @property
+    def sandbox(self) -> Sandbox | None:
+        """The pod's sandbox, while it has one."""
+        return self._sandbox.current
 
     @property
     def fault(self) -> str:
@@ -206,7 +207,7 @@ class PodWorker:
     async def _sync(self, group: asyncio.TaskGroup) -> float | None:
         """Sync the pod once; returns seconds until the next sync, None if only after a change."""
         if self._lost_sandbox_id in self.sandbox_ids and not await self._leave_sandbox():
-            return self._sync_backoff_left_s()
+            return self._sandbox.backoff_left_s()
         now = self._now()
         actions = compute_actions(self.pod, self.record, now)
         if actions.deadline_exceeded:
@@ -217,12 +218,13 @@ class PodWorker:
             if self._tasks:
                 await self._stop_all()
                 self._wake.set()
-            if self._sync_backoff_left_s() > 0 or not await self._release():
-                return self._sync_backoff_left_s()
+            if self._sandbox.backoff_left_s() > 0 or not await self._release():
+                return self._sandbox.backoff_left_s()
             return None
         if actions.create_sandbox:
-            if self._sandbox_backoff_left_s() > 0 or not await self._create_sandbox():
-                return self._sandbox_backoff_left_s()
+            is_due = self._sandbox.creation_backoff_left_s() <= 0
+            if not (is_due and await self._sandbox.create(self.pod, self.renew_sandbox)):
+                return self._sandbox.creation_backoff_left_s()
             actions = compute_actions(self.pod, self.record, self._now())
         for back_off in actions.back_off:
             self._show_back_off(back_off)
@@ -235,13 +237,6 @@ class PodWorker:
                 self._wake.set()
         return None if actions.wake_at is None else max(0.0, actions.wake_at - self._now())
 
-    def _sync_backoff_left_s(self) -> float:
-        """Seconds until the end of the backoff after a failed sync."""
-        return self.record.sync_try_at - self._now()
-
-    def _sandbox_backoff_left_s(self) -> float:
-        return max(self._sync_backoff_left_s(), self.record.mount_try_at - self._now())
-
     @property
     def needs_ports(self) -> bool:
         """Whether the pod has its ports of the node, or will have them."""
@@ -251,57 +246,7 @@ class PodWorker:
     @property
     def sandbox_ids(self) -> tuple[str, ...]:
         """The IDs of the pod's sandboxes, including one that is being created."""
-        made = "" if self.sandbox is None else self.sandbox.sandbox_id
-        return tuple(filter(None, (made, self._new_sandbox_id)))
-
-    def _back_off_sync(self, *, transient: bool = False) -> None:
-        share = self._node.role.rng.random()
-        self.record.sync_failed(self._now(), share, transient=transient)
-
-    async def _create_sandbox(self) -> bool:
-        node, pod = self._node, self.pod
-        complaint = complaint_of(node.plugin)
-        if complaint is not None and not pod.host_network:
-            self._event("Warning", "NetworkNotReady", texts.network_not_ready(complaint))
-            self._back_off_sync(transient=True)
-            return False
-        sandbox_id = self._new_sandbox_id = f"{node.role.rng.getrandbits(256):064x}"
-        try:
-            # Like the real kubelet, set up volumes first: if they fail, the pod gets no address.
-            await node.content.prepare(pod)
-            self.sandbox = await create_sandbox(
-                pod, node.config, node.kernel, node.plugin, node.network, sandbox_id
-            )
-        except VolumeError as error:
-            self.record.mount_failed(self._now())
-            self._event("Warning", "FailedMount", str(error))
-            return False
-        except (ApiError, ApiUnreachableError) as error:
-            node.role.log.log(level_of(error), "pod %s: %s", pod.key, error)
-            self._back_off_sync()
-            return False
-        except (PodwireError, OSError) as error:
-            self._back_off_sync()
-            if isinstance(error, InvalidSysctlError):
-                text = texts.sandbox_not_started(str(error))
-            else:
-                text = texts.sandbox_failed(sandbox_id, node.plugin.plugin_type, str(error))
-            self._event("Warning", "FailedCreatePodSandBox", text)
-            return False
-        finally:
-            self._new_sandbox_id = ""
-        for text in resolv_conf(pod, node.config, node.config.read_resolv_conf()).complaints:
-            self._event("Warning", "DNSConfigForming", text)
-        for text in self.sandbox.warnings:
-            self._event("Warning", NOT_EMULATED, text)
-        pause = Program("/pause", self._now(), lambda _: self.renew_sandbox(sandbox_id))
-        self.sandbox.pid = node.processes.add_program(pause)
-        if node.config.before_containers is not None:
-            await node.config.before_containers()
-        self.record.sandbox_id = sandbox_id
-        self.record.ips = self.sandbox.ips
-        node.on_sandbox(pod)
-        return True
+        return self._sandbox.ids
 
     async def _start(self, group: asyncio.TaskGroup, spec: ContainerSpec) -> bool:
         """Start one container; returns False if that fails, with the reason in its record."""
@@ -371,6 +316,22 @@ class PodWorker:
         if container.notice:
             self._event("Normal", "Limited", container.notice, spec)
         self._notices.started(spec.name, sandbox.ip, state.restart_count)
+        self._run_container(group, spec, container)
+        if spec.post_start is not None and not await self._post_start(container, spec.post_start):
+            return False
+        state.started = spec.startup is None
+        state.ready = state.started and spec.readiness is None
+        if spec.startup or spec.readiness or spec.liveness:
+            self._probes[spec.name] = group.create_task(
+                self._prober(container).run(), name=f"probes.{self.pod.key}.{spec.name}"
+            )
+        return True
+
+    def _run_container(
+        self, group: asyncio.TaskGroup, spec: ContainerSpec, container: Container
+    ) -> None:
+        """Register a started container as a process of the node, and run it in a task."""
+        node = self._node
         program = Program(
             " ".join(container.argv),
             self._now(),
@@ -386,15 +347,6 @@ class PodWorker:
         if self._fault:
             self._apply_fault()
         node.config.on_pods_changed()
-        if spec.post_start is not None and not await self._post_start(container, spec.post_start):
-            return False
-        state.started = spec.startup is None
-        state.ready = state.started and spec.readiness is None
-        if spec.startup or spec.readiness or spec.liveness:
-            self._probes[spec.name] = group.create_task(
-                self._prober(container).run(), name=f"probes.{self.pod.key}.{spec.name}"
-            )
-        return True
 
     async def _post_start(self, container: Container, hook: HookSpec) -> bool:
         """Run the hook of a container that has started; if it fails, the container is stopped."""
@@ -554,7 +506,7 @@ class PodWorker:
     async def clean_up(self) -> None:
         """Delete the sandbox, and retry until the plugin succeeds; no container may be running."""
         while not await self._release():
-            while (left_s := self._sync_backoff_left_s()) > 0:
+            while (left_s := self._sandbox.backoff_left_s()) > 0:
                 self._wake.clear()
                 await self._wait(left_s)
 
@@ -562,21 +514,11 @@ class PodWorker:
         """Delete the sandbox; returns False if that failed.  The record keeps its address."""
         for task in list(self._probes.values()):
             task.cancel()
-        sandbox, node = self.sandbox, self._node
-        if sandbox is None:
+        node = self._node
+        if self.sandbox is None:
             return True
-        try:
-            await delete_sandbox(sandbox, node.kernel, node.plugin)
-        except (PodwireError, OSError) as error:
-            text = texts.sandbox_not_removed(
-                self.pod.uid, sandbox.sandbox_id, node.plugin.plugin_type, str(error)
-            )
-            self._event("Warning", "FailedKillPod", text)
-            self._back_off_sync()
+        if not await self._sandbox.delete(self.pod):
             return False
-        self.sandbox = None
-        node.processes.programs.pop(sandbox.pid, None)
-        self.record.sandbox_gone = True
         node.on_sandbox(self.pod)
         self._notices.ended()
         if not keep_volumes:

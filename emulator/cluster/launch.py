@@ -35,7 +35,7 @@ from podwire.emulator.host.sockets.peer_uid import FOR_ALL
 
 if TYPE_CHECKING:
     import socket
-    from collections.abc import Awaitable, Callable, Iterator
+    from collections.abc import Awaitable, Callable, Iterable, Iterator
 
     from podwire.emulator.cluster.components.control_plane_process import Dashboard
     from podwire.emulator.cluster.spec.cluster_file import ClusterSpec
@@ -137,35 +137,17 @@ def supervise(
 
     try:
         if not plan.embedded_etcd:
-            asyncio.run(_check_etcd(plan.etcd_endpoints, plan.spec.etcd_access))
-            if plan.runs_servers:
-                asyncio.run(_lock_etcd(plan))
-        # The API server's: while that starts again, its clients wait instead of being refused.
-        if plan.runs_servers:
-            with contextlib.suppress(OSError):  # the API server tries again and reports the error
-                listener = listen_tcp(plan.api_host, plan.api_port, guard=FOR_ALL)
-        components = ComponentTable(plan, listener, dashboard)
-        inherited = directory.lock_for_processes()
-        try:
-            channel, zygote = start_zygote(components.run_child, close, components.preparations())
-        finally:
-            os.close(inherited)
+            _claim_external_etcd(plan)
+        listener = _listen_for_api_server(plan)
+        channel, zygote = _fork_zygote(ComponentTable(plan, listener), directory, close)
         if plan.runs_servers and AUTHORITY not in sys.modules:
             # In a separate process, since the supervisor needs no certificate library later.
             credentials = Helper(functools.partial(write_credentials, plan))
-
-        async def until_credentials() -> None:
-            """Called while etcd starts."""
-            if credentials is None:
-                write_credentials(plan)
-            else:
-                await credentials.done()
-
         supervising = _supervise(
             plan,
             directory,
             channel,
-            until_credentials,
+            functools.partial(_until_credentials, plan, credentials),
             on_progress,
             on_up,
             going_down,
@@ -179,27 +161,71 @@ def supervise(
     except UsageError:
         raise
     except PodwireError as error:
-        if is_kept:
-            raise PodwireError(
-                f"{error}: {how_to_go_on(plan.directory)}; its logs are in "
-                f"{plan.log('supervisor').parent}"
-            ) from None
-        logs = directory.keep_logs(str(error))
-        raise PodwireError(f"{error}; its logs are in {logs}" if logs else str(error)) from None
+        raise PodwireError(_with_logs(error, plan, directory, is_kept=is_kept)) from None
     finally:
-        if credentials is not None:
-            with contextlib.suppress(PodwireError):
-                credentials.finish()
-        for ours in (channel, listener):
-            if ours is not None:
-                ours.close()
-        if zygote is not None:
-            with contextlib.suppress(ChildProcessError):
-                os.waitpid(zygote, 0)
+        _release(credentials, (channel, listener), zygote)
         if is_kept:
             directory.leave()
         else:
             directory.remove()
+
+
+def _claim_external_etcd(plan: ClusterPlan) -> None:
+    asyncio.run(_check_etcd(plan.etcd_endpoints, plan.spec.etcd_access))
+    if plan.runs_servers:
+        asyncio.run(_lock_etcd(plan))
+
+
+def _listen_for_api_server(plan: ClusterPlan) -> socket.socket | None:
+    """Open the API server's socket, so that clients wait instead of failing while it restarts."""
+    if plan.runs_servers:
+        with contextlib.suppress(OSError):  # the API server tries again and reports the error
+            return listen_tcp(plan.api_host, plan.api_port, guard=FOR_ALL)
+    return None
+
+
+def _fork_zygote(
+    components: ComponentTable, directory: ClusterDirectory, close: tuple[int, ...]
+) -> tuple[socket.socket, int]:
+    inherited = directory.lock_for_processes()
+    try:
+        return start_zygote(components.run_child, close, components.preparations())
+    finally:
+        os.close(inherited)
+
+
+async def _until_credentials(plan: ClusterPlan, helper: Helper | None) -> None:
+    """Write the credentials, or wait for the helper that does; called while etcd starts."""
+    if helper is None:
+        write_credentials(plan)
+    else:
+        await helper.done()
+
+
+def _with_logs(
+    error: PodwireError, plan: ClusterPlan, directory: ClusterDirectory, *, is_kept: bool
+) -> str:
+    """Keep the logs of a cluster that failed, and return the error's message with their path."""
+    if is_kept:
+        where = plan.log("supervisor").parent
+        return f"{error}: {how_to_go_on(plan.directory)}; its logs are in {where}"
+    logs = directory.keep_logs(str(error))
+    return f"{error}; its logs are in {logs}" if logs else str(error)
+
+
+def _release(
+    credentials: Helper | None, sockets: Iterable[socket.socket | None], zygote: int | None
+) -> None:
+    """Close the supervisor's sockets, and wait for its child processes."""
+    if credentials is not None:
+        with contextlib.suppress(PodwireError):
+            credentials.finish()
+    for ours in sockets:
+        if ours is not None:
+            ours.close()
+    if zygote is not None:
+        with contextlib.suppress(ChildProcessError):
+            os.waitpid(zygote, 0)
 
 
 async def _supervise(

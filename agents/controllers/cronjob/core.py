@@ -109,7 +109,7 @@ class _Draft:
     def __init__(self, cron: Object, jobs: Sequence[Object]) -> None:
         self.jobs = {uid_of(job): job for job in jobs}
         self.status: Object = copy.deepcopy(cron.get("status") or {})
-        self._spec = cron["spec"]
+        self._outdated = _outdated(cron["spec"], jobs)
         self._reference = object_reference(cron, CRONJOBS)
         self._actions: list[Action] = []
 
@@ -150,7 +150,7 @@ class _Draft:
 
     def finish(self, due: DueJob | None = None, again_s: float | None = None) -> CronPlan:
         """Delete the Jobs beyond the history limits, and return the plan."""
-        for job in _outdated(self._spec, [*self.jobs.values()]):
+        for job in self._outdated:
             self.delete(job)
         if not self.status.get("active"):
             self.status.pop("active", None)

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from podwire.agents.cni.errors import CniError
 from podwire.agents.cni.plugin import NodeCni
-from podwire.agents.kubelet import daemon, worker
+from podwire.agents.kubelet import daemon, pod_sandbox
 from podwire.agents.kubelet.core import record
 
 if TYPE_CHECKING:
@@ -123,7 +123,7 @@ async def test_a_failed_sandbox_backs_off_unless_the_pod_changes(
 async def test_what_failed_sandboxes_left_is_collected_and_what_pods_have_is_not(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    collect, create = NodeCni.collect, worker.create_sandbox
+    collect, create = NodeCni.collect, pod_sandbox.create_sandbox
     lives: list[list[str]] = []
     made: list[str] = []
 
@@ -143,7 +143,7 @@ async def test_what_failed_sandboxes_left_is_collected_and_what_pods_have_is_not
 
     monkeypatch.setattr(daemon, "COLLECT_S", 0.01)
     monkeypatch.setattr(NodeCni, "collect", look)
-    monkeypatch.setattr(worker, "create_sandbox", wait_for_a_look)
+    monkeypatch.setattr(pod_sandbox, "create_sandbox", wait_for_a_look)
     monkeypatch.setattr(record, "SYNC_BACKOFF_S", 0.01)
     asked = refuse_adds(monkeypatch, 1)
     async with node(tmp_path) as world:

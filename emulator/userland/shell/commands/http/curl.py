@@ -3,66 +3,33 @@
 from __future__ import annotations
 
 import asyncio
-import base64
-import contextlib
-import errno
-import posixpath
-import ssl
-import zlib
-from typing import TYPE_CHECKING, Any, Final
-from urllib.parse import urljoin
+from typing import Final
 
 from podwire.emulator.base.backoff import BackoffPolicy
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import join_host_port
-from podwire.emulator.userland.shell.commands.http.curl_addresses import addresses_of, sources_of
-from podwire.emulator.userland.shell.commands.http.curl_body import (
-    JSON,
-    Body,
-    FileError,
-    form,
-    posted,
-    uploaded,
-)
 from podwire.emulator.userland.shell.commands.http.curl_options import (
     HELP_HINT,
     Options,
     parse_options,
 )
-from podwire.emulator.userland.shell.commands.http.curl_telnet import session
+from podwire.emulator.userland.shell.commands.http.curl_transfer import (
+    CurlError,
+    elapsed_s,
+    perform,
+    user_agent,
+)
 from podwire.emulator.userland.shell.commands.http.curl_write_out import (
     Transfer,
     render_write_out,
     unsupported_variable,
 )
-from podwire.emulator.userland.shell.commands.http.proxy import reject_proxy
 from podwire.emulator.userland.shell.context import (
     Command,
     ShellContext,
-    os_error_text,
-    whole_number,
-)
-from podwire.emulator.userland.shell.http import (
-    CHUNK_BYTES,
-    BadReplyError,
-    EmptyReplyError,
-    Exchange,
-    ShortBodyError,
-    Url,
 )
 from podwire.emulator.userland.shell.input import all_lines
-from podwire.emulator.userland.shell.names import ResolveError
 from podwire.emulator.userland.shell.options import not_emulated
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from podwire.emulator.base.http_head import Head
-
-_OTHER_SCHEMES: Final = (
-    *("dict", "file", "ftp", "ftps", "gopher", "gophers", "imap", "imaps", "ldap", "ldaps"),
-    *("mqtt", "pop3", "pop3s", "rtsp", "scp", "sftp", "smb", "smbs", "smtp", "smtps", "tftp"),
-)
 # The responses that --retry treats as transient, and its delays.
 _TRANSIENT: Final = (408, 429, 500, 502, 503, 504)
 RETRY: Final = BackoffPolicy(1.0, 600.0)
@@ -84,25 +51,6 @@ This is not the full help, this menu is stripped into categories.
 Use "--help category" to get an overview of all categories.
 For all options use the manual or "--help all".
 """
-
-
-class CurlError(Exception):
-    """A failed transfer, with curl's exit code and message."""
-
-    def __init__(self, code: int, text: str, *, is_refused: bool = False) -> None:
-        super().__init__(text)
-        self.code = code
-        self.is_refused = is_refused
-
-
-class _TimedContext(ssl.SSLContext):
-    """Reports the start of the TLS handshake, which is when TCP has connected."""
-
-    on_handshake: Callable[[], None]
-
-    def wrap_bio(self, *args: Any, **kwargs: Any) -> ssl.SSLObject:
-        self.on_handshake()
-        return super().wrap_bio(*args, **kwargs)
 
 
 async def curl(ctx: ShellContext, argv: list[str]) -> int:
@@ -189,9 +137,9 @@ def _transient_problem(options: Options, transfer: Transfer, error: CurlError | 
 async def _attempt(ctx: ShellContext, options: Options, transfer: Transfer) -> CurlError | None:
     try:
         async with asyncio.timeout(options.max_time or None):
-            await _transfer(ctx, options, transfer)
+            await perform(ctx, options, transfer)
     except TimeoutError:
-        after = f"timed out after {round(_elapsed(ctx, transfer) * 1000)} milliseconds"
+        after = f"timed out after {round(elapsed_s(ctx, transfer) * 1000)} milliseconds"
         if transfer.connects and transfer.url.lower().startswith("telnet:"):
             return CurlError(28, "Time-out")
         if transfer.connects:
@@ -202,324 +150,9 @@ async def _attempt(ctx: ShellContext, options: Options, transfer: Transfer) -> C
     return None
 
 
-def _elapsed(ctx: ShellContext, transfer: Transfer) -> float:
-    return ctx.clock.monotonic() - transfer.started
-
-
 def _print_error(ctx: ShellContext, options: Options, code: int, text: str) -> None:
     if not options.on("silent") or options.on("show-error"):
         ctx.err(f"curl: ({code}) {text}\n")
-
-
-def user_agent(ctx: ShellContext) -> str:
-    """``curl/7.88.1``, or ``curl/7.29.0`` in old eras, as in tutorials of that time."""
-    return f"curl/{ctx.tools.curl}"
-
-
-async def _transfer(ctx: ShellContext, options: Options, transfer: Transfer) -> None:
-    url_text = transfer.url
-    while True:
-        await _one(ctx, options, transfer, url_text)
-        location = transfer.location
-        if not (options.on("location") and location):
-            return
-        if transfer.redirects >= options.max_redirs:
-            raise CurlError(47, f"Maximum ({options.max_redirs:.0f}) redirects followed")
-        transfer.redirects += 1
-        transfer.redirect_s = _elapsed(ctx, transfer)
-        base = url_text if "://" in url_text else f"http://{url_text}"
-        try:
-            url_text = transfer.url = urljoin(base, location)
-        except ValueError:
-            raise CurlError(3, "URL using bad/illegal format or missing URL") from None
-
-
-async def _one(ctx: ShellContext, options: Options, transfer: Transfer, text: str) -> None:
-    try:
-        url = Url.parse(text)
-    except ValueError:
-        raise CurlError(3, "URL using bad/illegal format or missing URL") from None
-    if url.scheme in _OTHER_SCHEMES:
-        raise not_emulated(f'the protocol "{url.scheme}"')
-    # A redirect must not lead to telnet.
-    if url.scheme not in ("http", "https") and (url.scheme != "telnet" or transfer.redirects):
-        raise CurlError(1, f'Protocol "{url.scheme}" not supported or disabled in libcurl')
-    variables = "https_proxy HTTPS_PROXY" if url.scheme == "https" else f"{url.scheme}_proxy"
-    exceptions = options.noproxy or ctx.env.get("no_proxy") or ctx.env.get("NO_PROXY", "")
-    reject_proxy(ctx.env, f"{variables} all_proxy ALL_PROXY", url.host, exceptions)
-    # --connect-timeout includes the lookup.
-    limit_s = options.connect_timeout
-    deadline = asyncio.get_running_loop().time() + limit_s if limit_s else None
-    transfer.is_resolving = True
-    async with asyncio.timeout_at(deadline):
-        addresses = await _addresses(ctx, options, url)
-    transfer.is_resolving = False
-    transfer.lookup_s = _elapsed(ctx, transfer)
-
-    def log(line: str) -> None:
-        if options.on("verbose"):
-            ctx.err(f"{line}\n")
-
-    exchange = Exchange(
-        ctx.network,
-        addresses,
-        url.port,
-        sources=sources_of(ctx, options.interface),
-        tls=_tls(ctx, options, transfer) if url.scheme == "https" else None,
-        server_name=url.host if url.scheme == "https" else "",
-    )
-    async with exchange:
-        await _connect(ctx, options, exchange, transfer, url, deadline)
-        log(f"* Connected to {url.host} ({transfer.remote_ip}) port {url.port} (#0)")
-        if url.scheme == "telnet":
-            await _telnet(ctx, exchange, transfer)
-            log("* Closing connection 0")
-            return
-        body = await _body(ctx, options)
-        target = url.target
-        if options.on("get") and body.data:
-            target += ("&" if "?" in target else "?") + body.data.decode("latin-1")
-            body = Body(b"")
-        if options.upload and target.endswith("/"):
-            target += posixpath.basename(options.upload)
-        method, headers = _request(ctx, options, url, body)
-        transfer.method = method
-        transfer.pretransfer_s = _elapsed(ctx, transfer)
-        try:
-            lines = await exchange.send(
-                method,
-                target,
-                headers,
-                body.data,
-                version="1.0" if options.on("http1.0") else "1.1",
-            )
-            transfer.sent = len(body.data)
-            transfer.request_size += sum(len(line) + 2 for line in lines) + 2 + len(body.data)
-            for line in [*lines, ""]:
-                log(f"> {line}")
-            head = await exchange.head()
-            transfer.first_byte_s = _elapsed(ctx, transfer)
-            _note(transfer, head)
-            for line in [*head.lines, ""]:
-                log(f"< {line}")
-            await _receive(ctx, options, exchange, transfer, method, head)
-        except EmptyReplyError:
-            raise CurlError(52, "Empty reply from server") from None
-        except zlib.error:
-            raise CurlError(61, "Unrecognized or bad HTTP Content or Transfer-Encoding") from None
-        except BadReplyError:
-            raise CurlError(1, "Received HTTP/0.9 when not allowed") from None
-        except ShortBodyError as error:
-            raise CurlError(
-                18, f"transfer closed with {error.missing} bytes remaining to read"
-            ) from None
-        except OSError as error:
-            if isinstance(error, BrokenPipeError) or error.errno == errno.EPIPE:
-                raise
-            raise CurlError(56, f"Recv failure: {os_error_text(error)}") from None
-        log(f"* Connection #0 to host {url.host} left intact")
-
-
-async def _telnet(ctx: ShellContext, exchange: Exchange, transfer: Transfer) -> None:
-    path = _open_output(ctx, transfer.output)
-    try:
-        async with contextlib.aclosing(session(ctx, exchange, transfer)) as received:
-            async for data in received:
-                await _put(ctx, path, data)
-    except ConnectionResetError as error:
-        raise CurlError(56, f"Recv failure: {os_error_text(error)}") from None
-
-
-async def _addresses(ctx: ShellContext, options: Options, url: Url) -> list[str]:
-    try:
-        found = await addresses_of(ctx, options, url)
-    except ResolveError:
-        raise CurlError(6, f"Could not resolve host: {url.host}") from None
-    if not found:
-        raise CurlError(7, "Couldn't connect to server")
-    return found
-
-
-def _tls(ctx: ShellContext, options: Options, transfer: Transfer) -> ssl.SSLContext:
-    def connected() -> None:
-        transfer.connect_s = _elapsed(ctx, transfer)
-
-    context = _TimedContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.on_handshake = connected
-    if options.on("insecure"):
-        context.check_hostname = False
-        context.verify_mode = ssl.CERT_NONE
-    elif options.cacert:
-        try:
-            context.load_verify_locations(cadata=ctx.files.read(ctx.path(options.cacert)).decode())
-        except (OSError, ValueError):
-            raise CurlError(
-                77, f"error setting certificate verify locations:  CAfile: {options.cacert}"
-            ) from None
-    else:
-        context.load_default_certs()
-    return context
-
-
-async def _connect(
-    ctx: ShellContext,
-    options: Options,
-    exchange: Exchange,
-    transfer: Transfer,
-    url: Url,
-    deadline: float | None,
-) -> None:
-    began = ctx.clock.monotonic()
-
-    def failed(code: int, reason: str, *, is_refused: bool = False) -> CurlError:
-        took = round((ctx.clock.monotonic() - began) * 1000)
-        if options.on("verbose"):
-            ctx.err("* Closing connection 0\n")
-        return CurlError(
-            code,
-            f"Failed to connect to {url.host} port {url.port} after {took} ms: {reason}",
-            is_refused=is_refused,
-        )
-
-    def log_attempt(address: str, error: OSError | None) -> None:
-        address = address.partition("%")[0]
-        if error is None:
-            ctx.err(f"*   Trying {join_host_port(address, url.port)}...\n")
-        else:
-            ctx.err(f"* connect to {address} port {url.port} failed: {os_error_text(error)}\n")
-
-    if options.on("verbose"):
-        exchange.on_attempt = log_attempt
-    try:
-        async with asyncio.timeout_at(deadline) as limit:
-            await exchange.connect()
-    except ssl.SSLCertVerificationError as error:
-        raise CurlError(60, f"SSL certificate problem: {error.verify_message}") from None
-    except ssl.SSLError as error:
-        raise CurlError(35, f"{error.reason or error}") from None
-    except OSError as error:
-        if isinstance(error, TimeoutError) and limit.expired():
-            raise failed(28, "Timeout was reached") from None
-        code = 28 if error.errno == errno.ETIMEDOUT else 7
-        raise failed(
-            code, "Couldn't connect to server", is_refused=error.errno == errno.ECONNREFUSED
-        ) from None
-    if url.scheme == "https":
-        transfer.handshake_s = _elapsed(ctx, transfer)
-    else:
-        transfer.connect_s = _elapsed(ctx, transfer)
-    transfer.connects += 1
-    transfer.remote_ip, transfer.remote_port = exchange.address.partition("%")[0], url.port
-    transfer.local = exchange.local
-
-
-async def _body(ctx: ShellContext, options: Options) -> Body:
-    try:
-        if options.upload:
-            return await uploaded(ctx, options.upload)
-        if options.form:
-            return await form(ctx, options.form)
-        if options.data:
-            return await posted(ctx, options.data, warns=not options.on("silent"))
-    except FileError as error:
-        if options.upload:
-            ctx.err(f"curl: Can't open '{error}'!\n{HELP_HINT}")
-        text = "Failed to open/read local data from file/application"
-        raise CurlError(26, text) from None
-    return Body(b"")
-
-
-def _request(
-    ctx: ShellContext, options: Options, url: Url, body: Body
-) -> tuple[str, list[tuple[str, str]]]:
-    """The method and the headers."""
-    sends = bool(options.data or options.form) and not options.on("get")
-    method = "PUT" if options.upload else "POST" if sends else "GET"
-    if options.on("head"):
-        method = "HEAD"
-    user = base64.b64encode(options.user.encode()).decode()
-    own = [
-        ("Host", url.authority),
-        ("Authorization", f"Basic {user}" if user else ""),
-        ("Range", f"bytes={options.range}" if options.range else ""),
-        ("User-Agent", options.agent or user_agent(ctx)),
-        ("Accept", JSON if body.type == JSON else "*/*"),
-        ("Accept-Encoding", "deflate, gzip" if options.on("compressed") else ""),
-        ("Referer", options.referer),
-        ("Cookie", options.cookie),
-    ]
-    given = [header.partition(":") for header in options.headers]
-    replaced = {name.strip().lower() for name, _, _ in given}
-    headers = [(name, value) for name, value in own if value and name.lower() not in replaced]
-    headers += [(name.strip(), value.strip()) for name, _, value in given if value.strip()]
-    if sends or options.upload:
-        headers.append(("Content-Length", str(len(body.data))))
-        if body.type and "content-type" not in replaced:
-            headers.append(("Content-Type", body.type))
-    return options.method or method, headers
-
-
-def _note(transfer: Transfer, head: Head) -> None:
-    transfer.status = head.status
-    transfer.version = head.version
-    transfer.location = head.get("Location") if 300 <= head.status < 400 else ""
-    transfer.retry_after_s = whole_number(head.get("Retry-After")) or 0
-    transfer.content_type = head.get("Content-Type")
-    transfer.header_size += sum(len(line) + 2 for line in head.lines) + 2
-
-
-async def _receive(
-    ctx: ShellContext,
-    options: Options,
-    exchange: Exchange,
-    transfer: Transfer,
-    method: str,
-    head: Head,
-) -> None:
-    text = "\r\n".join([*head.lines, "", ""]).encode("latin-1", "replace")
-    if options.dump_header:
-        await _put(ctx, "" if options.dump_header == "-" else ctx.path(options.dump_header), text)
-    if options.on("fail") and head.status >= 400:
-        raise CurlError(22, f"The requested URL returned error: {head.status}")
-    redirecting = options.on("location") and 300 <= head.status < 400 and head.get("Location")
-    path = _open_output(ctx, transfer.output)
-    if options.on("include") or options.on("head"):
-        await _put(ctx, path, text)
-    is_packed = options.on("compressed") and head.get("Content-Encoding") in ("gzip", "deflate")
-    # Detects both formats.
-    unpacker = zlib.decompressobj(zlib.MAX_WBITS + 32) if is_packed else None
-    async for data in exchange.body(method, head):
-        transfer.size += len(data)
-        while data and not redirecting:
-            await _put(ctx, path, unpacker.decompress(data, CHUNK_BYTES) if unpacker else data)
-            data = unpacker.unconsumed_tail if unpacker else b""
-    if unpacker is not None and not redirecting:
-        await _put(ctx, path, unpacker.flush())
-
-
-def _open_output(ctx: ShellContext, output: str) -> str:
-    """Truncate the output file and return its path; "" means standard output."""
-    path = ctx.path(output) if output and output != "-" else ""
-    if path:
-        _save(ctx, path, b"", append=False)
-    return path
-
-
-async def _put(ctx: ShellContext, path: str, data: bytes) -> None:
-    if path:
-        _save(ctx, path, data, append=True)
-        return
-    ctx.stdout.write(data)
-    await ctx.stdout.drain()
-
-
-def _save(ctx: ShellContext, path: str, data: bytes, *, append: bool) -> None:
-    try:
-        ctx.files.write(path, data, append=append)
-    except OSError as error:
-        if not append:
-            ctx.err(f"Warning: Failed to open the file {path}: {os_error_text(error)}\n")
-        raise CurlError(23, "Failure writing output to destination") from None
 
 
 COMMAND: Final = Command(curl, usage=USAGE, interruptible=True)
