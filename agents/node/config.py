@@ -199,12 +199,6 @@ class NodeConfig:
         return next(each.prefixes for each in self.topology.segments if each.name == name)
 
     @property
-    def nodes_behind_router(self) -> list[str]:
-        """The names of the nodes of ``topology`` that are in other subnets."""
-        subnet = self.network
-        return [each.name for each in self.topology.of_kind("node") if each.ip not in subnet]
-
-    @property
     def has_kubelet(self) -> bool:
         """Whether it is a Kubernetes node."""
         return self.machine.kind == "node"

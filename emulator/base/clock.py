@@ -38,11 +38,6 @@ class Clock:
             + "Z"
         )
 
-    def rfc3339_micro(self) -> str:
-        """Now as Kubernetes writes a MicroTime (lease renewTime): six decimals, ``Z``."""
-        now = datetime.datetime.fromtimestamp(self.time(), datetime.UTC).replace(tzinfo=None)
-        return now.isoformat(timespec="microseconds") + "Z"
-
 
 def real_clock() -> Clock:
     """A clock over CLOCK_MONOTONIC, which the stock event loop also uses for its timers."""

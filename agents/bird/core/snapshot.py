@@ -362,13 +362,3 @@ def routes(speaker: Speaker, afi: Afi = Afi.IPV4) -> Iterator[RouteInfo]:
     for net, key in sorted((Net.from_key(afi, key), key) for key in table.routes):
         for index, path in enumerate(table.paths(key)):
             yield route_info(net, path, selected=index == 0)
-
-
-def exported(speaker: Speaker, name: str, afi: Afi = Afi.IPV4) -> tuple[tuple[Net, Attrs], ...]:
-    """The routes announced to a BGP peer (Adj-RIB-Out); KeyError for an unknown name."""
-    exporter = speaker.peers[name].exchange.exporters.get(afi)
-    if exporter is None:
-        return ()
-    skip = 4 if exporter.wants_all_paths else 0
-    found = [(Net.from_key(afi, key[skip:]), attrs) for key, attrs in exporter.sent.items()]
-    return tuple(sorted(found, key=lambda item: item[0]))

@@ -25,9 +25,6 @@ if TYPE_CHECKING:
     from podwire.emulator.base.eras import KubeletBehavior
     from podwire.emulator.userland.workloads.image import PulledImage
 
-# The size of the pause image.
-PAUSE_BYTES = 746_888
-
 
 class Found(NamedTuple):
     """A container with the pod's worker; ``container`` is None for sandboxes and exited ones."""

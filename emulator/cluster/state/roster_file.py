@@ -27,7 +27,6 @@ from podwire.emulator.net.topology import Address
 from podwire.etcd.core.access import NO_ACCESS
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
     from pathlib import Path
 
     from podwire.emulator.cluster.spec.cluster_file import ClusterSpec
@@ -136,17 +135,6 @@ def _shared_text(text: str | None) -> str | None:
     if "ip" in (etcd := document.pop("etcd", None) or {}):
         document["etcd"] = {"ip": etcd["ip"]}
     return json.dumps(document, ensure_ascii=False, default=str)
-
-
-def member_request(
-    welcome: Mapping[str, Any], machine: str, first: str, listen: str | None
-) -> Request:
-    """Return the request of a machine that was admitted; raises UsageError."""
-    record = Record.parse(json.dumps(welcome["spec"]), welcome["cluster"])
-    if record is None:
-        raise UsageError(f"the first machine at {first} sent an invalid cluster description")
-    count = len(Roster.from_json(welcome["roster"]).by_name[machine].nodes)
-    return record.request._replace(nodes=count, machine=machine, first=first, listen=listen)
 
 
 def read_roster(directory: Path) -> Roster | None:

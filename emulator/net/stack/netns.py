@@ -263,10 +263,6 @@ class NetNs(Lookups):
 
     # -- numbers and timers ----------------------------------------------------------------------
 
-    def vtep_ports(self) -> tuple[int, ...]:
-        """UDP ports the kernel receives VXLAN on."""
-        return tuple({port: None for port, _ in self.vteps})
-
     def netnsid(self, other: NetNs) -> int:
         """The number that this namespace has for another one (RTM_NEWNSID)."""
         return self._netnsids.setdefault(other.name, len(self._netnsids))

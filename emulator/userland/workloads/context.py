@@ -21,9 +21,8 @@ if TYPE_CHECKING:
 
     Program = Callable[["ContainerContext"], Awaitable[int]]
 
-# Exit codes that the container runtime or the shell sets.
+# The exit code that the container runtime reports after SIGKILL.
 EXIT_SIGKILL = 128 + 9
-EXIT_NOT_FOUND = 127
 
 
 class ByteSink(Protocol):

@@ -15,6 +15,7 @@ from podwire.agents.scheduler import SchedulerConfig, run_scheduler
 from podwire.emulator.base.clock import Clock, real_clock
 from podwire.emulator.host.role import RoleEnv
 from podwire.emulator.kube.client import KubeConfig, RestClient
+from podwire.emulator.kube.client.meta import format_micro_time
 from podwire.emulator.kube.client.resource import (
     CONFIGMAPS,
     CONTROLLERREVISIONS,
@@ -104,7 +105,7 @@ class World:
     async def beat(self, *names: str) -> None:
         """Heartbeats of nodes."""
         for name in names:
-            renew = {"spec": {"renewTime": self.clock.rfc3339_micro()}}
+            renew = {"spec": {"renewTime": format_micro_time(self.clock.time())}}
             await self.client.patch(LEASES, "kube-node-lease", name, renew)
 
     async def lose(self, lost: str) -> None:

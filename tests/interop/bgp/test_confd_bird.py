@@ -15,11 +15,11 @@ from podwire.agents.bird.core.config import BfdOptions
 from podwire.agents.calico.confd.core.peering import Secret
 from podwire.agents.calico.confd.core.plan import BgpPlan, make_plan
 from podwire.agents.calico.confd.core.render import render
-from podwire.agents.calico.confd.core.state import read_state
 from podwire.agents.calico.resources.kinds import key_of_resource, new_resource
 from podwire.agents.calico.resources.net import read_cidr
 from podwire.agents.calico.store.datastore import KVPair
 from tests.support.networks.calico_policy_world import in_family
+from tests.support.networks.confd_state import read_state
 
 NODES = (("kube-0", "10.10.68.222/20"), ("kube-1", "10.10.95.205/20"))
 

@@ -12,7 +12,6 @@ from hypothesis import strategies as st
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.stack.hooks import AddressType, Hook
-from podwire.emulator.net.stack.netfilter.conntrack.command import run_conntrack
 from podwire.emulator.net.stack.netfilter.iptables.command import CommandParser
 from podwire.emulator.net.stack.netfilter.iptables.lexer import quote, tokenize
 from podwire.emulator.net.stack.netfilter.iptables.programs import (
@@ -25,6 +24,7 @@ from podwire.emulator.net.stack.packet import Drop, Packet
 from podwire.emulator.net.wire.checksum import checksum, pseudo_header_sum
 from podwire.emulator.net.wire.rewrite import rewrite_bytes
 from tests.support.effort import examples
+from tests.support.net.conntrack import run_conntrack
 
 ADDRESSES = st.integers(1, 0xFFFFFFFE)
 PORTS = st.integers(1, 65535)

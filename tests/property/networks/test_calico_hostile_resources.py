@@ -14,7 +14,6 @@ from hypothesis import strategies as st
 from podwire.agents.calico.confd.core.plan import make_plan
 from podwire.agents.calico.confd.core.render import render
 from podwire.agents.calico.confd.core.speaker import speaker_config
-from podwire.agents.calico.confd.core.state import read_state as read_bgp
 from podwire.agents.calico.felix.core.compute import compute
 from podwire.agents.calico.felix.core.state_reader import read_state
 from podwire.agents.calico.resources.admission import admit
@@ -25,6 +24,7 @@ from podwire.agents.calico.store.datastore import KVPair
 from podwire.emulator.base.errors import UsageError
 from tests.support.effort import examples
 from tests.support.networks.calico_policy_world import World
+from tests.support.networks.confd_state import read_state as read_bgp
 
 ODD = st.sampled_from(
     [

@@ -5,7 +5,6 @@ import contextlib
 
 from podwire.emulator.cluster.multihost.link.dialer import dial, enroll
 from podwire.emulator.cluster.multihost.link.enrollment import (
-    install_files,
     make_application,
     make_first_identity,
     sign_application,
@@ -93,3 +92,10 @@ async def until(condition):
     async with asyncio.timeout(30):
         while not condition():
             await asyncio.sleep(0.002)
+
+
+def install_files(pki, files):
+    """Write the files that the first machine has issued into a member's ``pki`` directory."""
+    pki.mkdir(parents=True, exist_ok=True)
+    for name, data in files.items():
+        (pki / name).write_bytes(data)

@@ -110,16 +110,6 @@ class _Known(NamedTuple):
 _NOTHING: Final = _Known("", "", None, "")
 
 
-def read_state(
-    items: Iterable[KVPair], owned: Mapping[str, tuple[Prefix, ...]], version: int = 4
-) -> State:
-    """Parse stored resources into a State; ``owned`` is the result of ``owned_blocks``."""
-    found = {kvp.key: kvp for kvp in items}
-    reader = StateReader(version)
-    reader.note(found, found)
-    return reader.read(owned)
-
-
 class StateReader:
     """Parses a mirror's items incrementally: only those that changed."""
 

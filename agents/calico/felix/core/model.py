@@ -16,7 +16,6 @@ VXLAN_DEVICES: Final = {4: "vxlan.calico", 6: "vxlan-v6.calico"}
 IPIP_OVERHEAD: Final = 20
 VXLAN_OVERHEADS: Final = {4: 50, 6: 70}
 NAMESPACE_LABEL: Final = "projectcalico.org/namespace"
-ORCHESTRATOR_LABEL: Final = "projectcalico.org/orchestrator"
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import datetime
-import re
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
@@ -14,7 +13,6 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.base.files.replace_file import replace_file
 from podwire.emulator.base.tls.certificates import make_key, read_key
 from podwire.emulator.cluster.multihost.link.identity import (
     MACHINE,
@@ -27,7 +25,7 @@ from podwire.emulator.cluster.state.authority import Authority
 from podwire.emulator.cluster.state.credentials import NODE
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
+    from collections.abc import Iterable
     from pathlib import Path
 
     from podwire.emulator.cluster.multihost.core.messages import Application
@@ -80,17 +78,6 @@ def sign_application(pki: Path, application: Application, kubelet_hosts: Iterabl
         **{each.ca.cert.name: each.ca.cert.read_bytes() for each in (machines, cluster)},
     }
     return Signed(fingerprint(certificate), files)
-
-
-def install_files(pki: Path, files: Mapping[str, bytes]) -> None:
-    """Write the files of a welcome; raises UsageError, and writes none, if one is invalid."""
-    for name, data in files.items():
-        is_plain = re.fullmatch(r"\w[\w.-]{0,99}", str(name), re.ASCII)
-        if not is_plain or (type(name), type(data)) != (str, bytes):
-            raise UsageError(f"the first machine sent an invalid file {name!r}")
-    pki.mkdir(mode=0o700, parents=True, exist_ok=True)
-    for name, data in files.items():
-        replace_file(pki / name, data)
 
 
 def _now() -> datetime.datetime:

@@ -38,7 +38,6 @@ from podwire.agents.bird.core.routes.export import ExportContext, exported_attri
 from podwire.agents.bird.core.routes.nexthop import Resolver
 from podwire.agents.bird.core.routes.rib import Table
 from podwire.agents.bird.core.session.error_wait import ErrorWait
-from podwire.agents.bird.core.snapshot import exported
 from tests.support.bgp.bgp_speakers import World, bgp, channel, speaker_config
 
 TABLE = Table(Afi.IPV4)
@@ -259,7 +258,7 @@ def test_an_ebgp_session_prepends_the_as_and_removes_internal_attributes() -> No
     (path,) = world.speakers[b].tables[Afi.IPV4].paths(Net.parse("192.168.1.0/26").key)
     assert format_path(path.attrs.as_path) == "64512"
     assert path.attrs.local_pref == 100
-    ((_, sent),) = exported(world.speakers[a], "b")
+    (sent,) = world.speakers[a].peers["b"].exchange.exporters[Afi.IPV4].sent.values()
     assert sent.local_pref is None
     assert sent.originator_id is None
 

@@ -25,7 +25,7 @@ from podwire.agents.calico.confd.core.policy import kernel_filter
 from podwire.agents.calico.confd.core.render import render
 from podwire.agents.calico.confd.core.services import Service, announced, read_services
 from podwire.agents.calico.confd.core.speaker import SpeakerConfigs, speaker_config
-from podwire.agents.calico.confd.core.state import State, confirmed_claims, owned_blocks, read_state
+from podwire.agents.calico.confd.core.state import State, confirmed_claims, owned_blocks
 from podwire.agents.calico.ipam.core.model import (
     affinity_key,
     affinity_value,
@@ -39,6 +39,7 @@ from podwire.agents.calico.resources.validation.resource import checked
 from podwire.agents.calico.store.datastore import KVPair
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import format_ip, parse_ip
+from tests.support.networks.confd_state import read_state
 
 MASTER, ONE, TWO = "kube-master", "kube-node-1", "kube-node-2"
 

@@ -15,6 +15,7 @@ from podwire.agents.scheduler import SchedulerConfig, run_scheduler
 from podwire.emulator.base.clock import Clock, real_clock
 from podwire.emulator.host.role import RoleEnv
 from podwire.emulator.kube.client import RestClient
+from podwire.emulator.kube.client.meta import format_micro_time
 from podwire.emulator.kube.client.resource import (
     CONFIGMAPS,
     CONTROLLERREVISIONS,
@@ -104,7 +105,8 @@ class World:
         for name in names:
             meta = {"name": name, "namespace": "kube-node-lease"}
             self.api.put(
-                LEASES, {"metadata": meta, "spec": {"renewTime": self.clock.rfc3339_micro()}}
+                LEASES,
+                {"metadata": meta, "spec": {"renewTime": format_micro_time(self.clock.time())}},
             )
 
     async def lose(self, lost: str) -> None:

@@ -22,7 +22,6 @@ from podwire.emulator.cluster.spec.request import Record, Request
 from podwire.emulator.cluster.spec.roster import MACHINE_LABEL, Member, Roster
 from podwire.emulator.cluster.state.retention import differences
 from podwire.emulator.cluster.state.roster_file import (
-    member_request,
     plan_of,
     read_roster,
     shared_request,
@@ -50,8 +49,10 @@ def planned(asked: Request, roster: Roster) -> ClusterPlan:
 
 
 def joined(first: Request, roster: Roster, name: str) -> Request:
-    welcome = {"cluster": "lab", "spec": shared_request(first, RANGE), "roster": roster.to_json()}
-    return member_request(welcome, name, "192.0.2.1:6444", None)
+    record = Record.parse(json.dumps(shared_request(first, RANGE)), "lab")
+    assert record is not None
+    count = len(roster.by_name[name].nodes)
+    return record.request._replace(nodes=count, machine=name, first="192.0.2.1:6444", listen=None)
 
 
 def test_nodes_are_numbered_on_in_the_order_of_joining() -> None:

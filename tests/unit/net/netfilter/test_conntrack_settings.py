@@ -8,9 +8,10 @@ import pytest
 
 from podwire.emulator.net.addr import parse_ip
 from podwire.emulator.net.stack.netfilter.conntrack import settings
-from podwire.emulator.net.stack.netfilter.conntrack.command import render_event, run_conntrack
+from podwire.emulator.net.stack.netfilter.conntrack.command import render_event
 from podwire.emulator.net.stack.sock.tcp import Endpoint
 from podwire.emulator.userland.shell.proc_sys import SysctlError, read_sysctl, write_sysctl
+from tests.support.net.conntrack import run_conntrack
 from tests.support.net.joined_kernels import Segment
 
 if TYPE_CHECKING:

@@ -10,12 +10,12 @@ from podwire.emulator.net.addr import V6, Prefix, format_ip, parse_address
 from podwire.emulator.net.stack.hooks import Hook
 from podwire.emulator.net.stack.ip.fib import Route
 from podwire.emulator.net.stack.kernel import Kernel
-from podwire.emulator.net.stack.netfilter.conntrack.command import run_conntrack
 from podwire.emulator.net.stack.netfilter.iptables.programs import run_iptables
 from podwire.emulator.net.stack.netfilter.packet_log import describe_packet
 from podwire.emulator.net.stack.packet import TCP, UDP, Packet
 from podwire.emulator.net.wire import ip, tcp, udp
 from podwire.emulator.net.wire.icmpv4 import Icmp
+from tests.support.net.conntrack import run_conntrack
 
 HOST, PEER = parse_address("fd00::1"), parse_address("fd00::2")
 

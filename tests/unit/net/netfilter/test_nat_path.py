@@ -11,13 +11,13 @@ from podwire.emulator.net.addr import Prefix, parse_ip
 from podwire.emulator.net.stack.flow_cache.log import FlowLog
 from podwire.emulator.net.stack.hooks import AddressType, Hook
 from podwire.emulator.net.stack.netfilter.conntrack import settings
-from podwire.emulator.net.stack.netfilter.conntrack.command import run_conntrack
 from podwire.emulator.net.stack.netfilter.conntrack.connection import ASSURED, SEEN_REPLY
 from podwire.emulator.net.stack.netfilter.conntrack.tcp_states import TcpState
 from podwire.emulator.net.stack.netfilter.iptables.programs import run_iptables
 from podwire.emulator.net.stack.netfilter.netfilter import Netfilter
 from podwire.emulator.net.stack.packet import Counter, Drop, DropReason, IcmpError, Packet
 from podwire.emulator.net.wire.checksum import checksum, pseudo_header_sum
+from tests.support.net.conntrack import run_conntrack
 
 SYN, SYNACK, ACK, FIN, RST = 0x02, 0x12, 0x10, 0x11, 0x04
 

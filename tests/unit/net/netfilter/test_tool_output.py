@@ -11,7 +11,6 @@ from podwire.emulator.net.stack.flow_cache.log import FlowLog
 from podwire.emulator.net.stack.hooks import AddressType, Hook
 from podwire.emulator.net.stack.kernel import Kernel
 from podwire.emulator.net.stack.netfilter import walk
-from podwire.emulator.net.stack.netfilter.conntrack.command import run_conntrack
 from podwire.emulator.net.stack.netfilter.iptables.listing import LEGACY
 from podwire.emulator.net.stack.netfilter.iptables.programs import (
     run_iptables,
@@ -21,6 +20,7 @@ from podwire.emulator.net.stack.netfilter.iptables.programs import (
 from podwire.emulator.net.stack.netfilter.iptables.restore import MAX_CACHED_RULES, RestoreError
 from podwire.emulator.net.stack.netfilter.netfilter import Netfilter
 from podwire.emulator.net.stack.packet import Drop, Packet
+from tests.support.net.conntrack import run_conntrack
 
 FRONTEND_2017 = """*nat
 :KUBE-SERVICES - [0:0]

@@ -6,10 +6,10 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.net.stack.netfilter.conntrack.command import run_conntrack
 from podwire.emulator.net.stack.netfilter.iptables.programs import run_iptables
 from podwire.emulator.net.stack.netfilter.nftables.command import run_nft
 from podwire.emulator.net.stack.netfilter.sets.command import run_ipset
+from tests.support.net.conntrack import run_conntrack
 from tests.support.net.joined_kernels import Segment
 
 if TYPE_CHECKING:

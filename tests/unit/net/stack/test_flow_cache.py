@@ -5,12 +5,12 @@ from __future__ import annotations
 import pytest
 
 from podwire.emulator.net.addr import format_ip, parse_ip
-from podwire.emulator.net.stack.netfilter.conntrack.command import run_conntrack
 from podwire.emulator.net.stack.packet import DropReason
 from podwire.emulator.net.stack.records import NeighState
 from podwire.emulator.net.stack.sock.tcp import Endpoint
 from podwire.emulator.net.stack.trace import TraceFilter
 from podwire.emulator.net.wire import ethernet, icmpv4, ipv4, udp, vxlan
+from tests.support.net.conntrack import run_conntrack
 from tests.support.net.joined_kernels import Segment
 from tests.support.net.tcp_transfers import connected, transfer
 

@@ -81,12 +81,6 @@ def _tuple_text(value: Tuple, address: Callable[[int], str]) -> str:
     return text
 
 
-def run_conntrack(netfilter: Netfilter, argv: Sequence[str]) -> CommandResult:
-    """Run ``conntrack`` with the arguments after the program's name."""
-    request = read_arguments(argv)
-    return request if isinstance(request, CommandResult) else run_request(netfilter, request)
-
-
 def read_arguments(argv: Sequence[str]) -> Request | CommandResult:
     """Parse the arguments after the program's name; the result is the error for bad ones."""
     try:

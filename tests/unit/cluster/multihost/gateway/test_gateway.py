@@ -31,7 +31,7 @@ from podwire.emulator.host.role import RoleEnv
 from podwire.emulator.host.sockets.core.peer_uid import Verdict
 from podwire.emulator.net.udp.held_ports import hold_port
 from podwire.emulator.net.udp.underlay_socket import UnderlaySocket
-from tests.support.cluster.links import until
+from tests.support.cluster.links import install_files, until
 
 # No cluster takes a range below 32; each worker has its own.
 RANGE = 12 + int(os.environ.get("PYTEST_XDIST_WORKER", "gw0")[2:]) % 16
@@ -51,7 +51,7 @@ class Lab:
         for name in "bc":
             application = enrollment.make_application(directory / name, name, 1, 0)
             signed = enrollment.sign_application(plan.pki, application, [HOST[name]])
-            enrollment.install_files(directory / name, signed.files)
+            install_files(directory / name, signed.files)
             self.identities[name] = Identity.load(directory / name)
         members = (
             Member(name, (RosterNode(f"node-{name}", "", HOST[name]),), "", each.fingerprint, "")

@@ -14,7 +14,6 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.tls.certificates import has_names
 from podwire.emulator.cluster.multihost.link import dialer, enrollment, listener, protocol
 from podwire.emulator.cluster.multihost.link.dialer import Rejected, dial, enroll, parse_address
-from podwire.emulator.cluster.multihost.link.enrollment import install_files
 from podwire.emulator.cluster.multihost.link.frames import HEADER, Kind
 from podwire.emulator.cluster.multihost.link.identity import ensure_token, new_context, new_token
 from podwire.emulator.cluster.multihost.link.streams import splice
@@ -167,12 +166,6 @@ async def test_idle_connections_are_limited_in_number_and_time(first, monkeypatc
     monkeypatch.setattr(listener, "HANDSHAKE_S", 0.01)
     await wait_closed(*await asyncio.open_connection(*first.address))
     await until(lambda: "timed out" in caplog.text)
-
-
-def test_files_stay_inside_the_directory(tmp_path):
-    with pytest.raises(UsageError, match="invalid file"):
-        install_files(tmp_path / "pki", {"ca.crt": b"", "../x": b""})
-    assert not list(tmp_path.iterdir())
 
 
 def test_a_weak_token_replaces_nothing(tmp_path):
