@@ -28,6 +28,7 @@ from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.notices import API_SERVER
 from podwire.emulator.base.ticks import until_tick
 from podwire.emulator.base.usage import count_tasks
+from podwire.emulator.base.waits import wait_for_event
 from podwire.emulator.kube.apimachinery.hostports import host_ports, ports_clash
 from podwire.emulator.kube.apimachinery.objects import items
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
@@ -199,9 +200,7 @@ class Kubelet:
                 group.create_task(self._collect_sandboxes(), name="kubelet.sandboxes")
                 group.create_task(self._refresh_volumes(), name="kubelet.volumes")
                 await self._services.synced.wait()
-                with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(FIRST_READY_S):
-                        await self.node.reported_ready.wait()
+                await wait_for_event(self.node.reported_ready, FIRST_READY_S)
                 self._role.ready(f"kubelet {self.config.node_name} on port {self.server.port}")
         finally:
             await self.server.close()

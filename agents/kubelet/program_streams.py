@@ -10,6 +10,8 @@ import struct
 import termios
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.waits import until_readable, until_writable
+
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -89,7 +91,7 @@ async def _copy(descriptor: int, sink: ByteSink) -> None:
             try:
                 data = os.read(descriptor, READ_BYTES)
             except BlockingIOError:
-                await _ready(descriptor, writing=False)
+                await until_readable(descriptor)
                 continue
             except OSError:  # the last process of a terminal has exited
                 return
@@ -108,23 +110,9 @@ async def _feed(source: asyncio.StreamReader, descriptor: int) -> None:
                 try:
                     data = data[os.write(descriptor, data) :]
                 except BlockingIOError:
-                    await _ready(descriptor, writing=True)
+                    await until_writable(descriptor)
     if not os.isatty(descriptor):
         # The number stays taken until ``Streams.close``, and the program sees the end.
         nothing = os.open(os.devnull, os.O_WRONLY | os.O_CLOEXEC)
         os.dup2(nothing, descriptor, inheritable=False)
         os.close(nothing)
-
-
-async def _ready(descriptor: int, *, writing: bool) -> None:
-    """Wait until a descriptor can be read or written."""
-    loop = asyncio.get_running_loop()
-    add, remove = (
-        (loop.add_writer, loop.remove_writer) if writing else (loop.add_reader, loop.remove_reader)
-    )
-    ready = asyncio.Event()
-    add(descriptor, ready.set)
-    try:
-        await ready.wait()
-    finally:
-        remove(descriptor)

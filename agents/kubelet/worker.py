@@ -30,6 +30,7 @@ from podwire.agents.kubelet.stand_ins import as_run
 from podwire.agents.kubelet.status_sender import API_RETRY_S, StatusSender
 from podwire.agents.kubelet.termination import Stopper
 from podwire.emulator.base.notices import level_of
+from podwire.emulator.base.waits import wait_for_event
 from podwire.emulator.host.control.node_messages import HOST_PROGRAM, OUTSIDE_PROGRAM
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kube.client.resource import PODS
@@ -186,7 +187,7 @@ class PodWorker:
                     self._wake.clear()
                     delay = await self._sync(group)
                     self._status.due.set()
-                    await self._wait(delay)
+                    await wait_for_event(self._wake, delay)
                     await self._node.role.gate.until_open()
                 await self._terminate()
             finally:
@@ -194,13 +195,6 @@ class PodWorker:
                     container.set_frozen(False)
             sender.cancel()
             await self._delete_pod()
-
-    async def _wait(self, delay_s: float | None) -> None:
-        try:
-            async with asyncio.timeout(delay_s):
-                await self._wake.wait()
-        except TimeoutError:
-            pass
 
     # Bringing the pod up
 
@@ -508,7 +502,7 @@ class PodWorker:
         while not await self._release():
             while (left_s := self._sandbox.backoff_left_s()) > 0:
                 self._wake.clear()
-                await self._wait(left_s)
+                await wait_for_event(self._wake, left_s)
 
     async def _release(self, *, keep_volumes: bool = False) -> bool:
         """Delete the sandbox; returns False if that failed.  The record keeps its address."""
@@ -547,7 +541,7 @@ class PodWorker:
                     level_of(error), "cannot delete pod %s: %s", self.pod.key, error
                 )
             self._wake.clear()
-            await self._wait(API_RETRY_S)
+            await wait_for_event(self._wake, API_RETRY_S)
         self.logs.remove()
 
     # Reporting

@@ -16,7 +16,6 @@ endpoints behind a service, one more takes a few ms in each node.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
@@ -37,6 +36,7 @@ from podwire.agents.kubeproxy.iptables import IptablesProxier
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.notices import API_SERVER
 from podwire.emulator.base.ticks import next_tick
+from podwire.emulator.base.waits import wait_for_event
 from podwire.emulator.kube.client.informer import Informer
 from podwire.emulator.kube.client.meta import join_key, key_of, labels_of, resource_version
 from podwire.emulator.kube.client.resource import ENDPOINTSLICES, NODES, SERVICECIDRS, SERVICES
@@ -323,9 +323,7 @@ class _KubeProxy:
             passed_s = rest.least_s
         more_s = sum(rest) - passed_s
         if more_s > 0 and not self._is_urgent.is_set():
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(more_s):
-                    await self._is_urgent.wait()
+            await wait_for_event(self._is_urgent, more_s)
         return False, True
 
     async def _sync(self, *, complete: bool) -> None:

@@ -16,11 +16,10 @@ from podwire.agents.metallb.core.speaker import protocol_name, speaker_config
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.notices import API_SERVER
 from podwire.emulator.host.control.wants import Wants, restart_command, session
-from podwire.emulator.kube.apimachinery.objects import namespace_of
 from podwire.emulator.kube.client.announcements import BGP_PEERS, PEER_ASN, TAKEN, established_peers
 from podwire.emulator.kube.client.events import EventRecorder
 from podwire.emulator.kube.client.informer import SharedInformers
-from podwire.emulator.kube.client.meta import join_key, key_of, labels_of
+from podwire.emulator.kube.client.meta import key_of, labels_of, service_key_of
 from podwire.emulator.kube.client.resource import ENDPOINTSLICES, NODES, SERVICES
 from podwire.emulator.kube.client.rest import RestClient
 from podwire.emulator.kube.metallb import kinds
@@ -78,10 +77,6 @@ class SpeakerNode:
     sockets: StackNetwork
     servers: ServerNetwork | None
     name_of: Callable[[int], str]
-
-
-def _service_of(piece: Object) -> str:
-    return join_key(namespace_of(piece), labels_of(piece).get("kubernetes.io/service-name", ""))
 
 
 class BgpSpeaker:
@@ -233,7 +228,7 @@ class _Run:
         informer = self._shared.informer(resource, field_selector=selector)
         self._informers[resource] = informer
         if resource == ENDPOINTSLICES:
-            informer.add_index(_BY_SERVICE, lambda piece: (_service_of(piece),))
+            informer.add_index(_BY_SERVICE, lambda piece: (service_key_of(piece),))
             informer.add_handler(self._slice_changed)
         else:
             informer.add_handler(self._node_changed if resource == NODES else self._changed)
@@ -253,7 +248,7 @@ class _Run:
 
     def _slice_changed(self, event: str, old: Object | None, new: Object | None) -> None:
         services = self._informers[SERVICES].lister
-        if any(piece and services.get_by_key(_service_of(piece)) for piece in (old, new)):
+        if any(piece and services.get_by_key(service_key_of(piece)) for piece in (old, new)):
             self._stale.set()
 
     def _update(self) -> None:

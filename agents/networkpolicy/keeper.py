@@ -12,6 +12,7 @@ from podwire.agents.networkpolicy.core.policies import Pod, Rules, compile_polic
 from podwire.agents.networkpolicy.core.policy_table import PolicyTable
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.notices import API_SERVER
+from podwire.emulator.base.waits import wait_for_event
 from podwire.emulator.kube.client.informer import SharedInformers
 from podwire.emulator.kube.client.meta import key_of, pod_ips
 from podwire.emulator.kube.client.resource import NAMESPACES, NETWORKPOLICIES, PODS
@@ -66,10 +67,7 @@ class PolicyKeeper:
 
     async def until_known(self, pod: Mapping[str, Any]) -> None:
         """Wait for the first list of policies, for at most KNOWN_S."""
-        try:
-            async with asyncio.timeout(KNOWN_S):
-                await self._is_known.wait()
-        except TimeoutError:
+        if not await wait_for_event(self._is_known, KNOWN_S):
             self._env.log.warning(
                 "%s: %s starts before the policies are synced", self._layout.program, key_of(pod)
             )
@@ -130,11 +128,7 @@ class PolicyKeeper:
             self._apply()
             self._is_known.set()
             await asyncio.sleep(COLLECT_S)
-            try:
-                async with asyncio.timeout(CHECK_S):
-                    await self._changed.wait()
-            except TimeoutError:
-                pass
+            await wait_for_event(self._changed, CHECK_S)
 
     # -- the kernel --------------------------------------------------------------------------------
 

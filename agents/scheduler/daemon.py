@@ -18,6 +18,7 @@ from podwire.agents.scheduler.core.scheduling_queue import (
 from podwire.agents.scheduler.victims import end_victims, pod_reference
 from podwire.agents.scheduler.volumes import VolumeBinder
 from podwire.emulator.base.notices import API_SERVER, level_of
+from podwire.emulator.base.waits import wait_for_event
 from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kube.client.events import EventRecorder
@@ -243,11 +244,7 @@ class Scheduler:
         self._wakeup.clear()
         due = self._queue.next_due()
         delay = None if due is None else max(0.0, due - self._env.clock.monotonic())
-        try:
-            async with asyncio.timeout(delay):
-                await self._wakeup.wait()
-        except TimeoutError:
-            return
+        await wait_for_event(self._wakeup, delay)
 
     async def _bind(self, pod: PodInfo, node: str) -> None:
         """Create the binding; on failure, remove the pod from the node's sums and retry."""

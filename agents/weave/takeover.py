@@ -7,13 +7,13 @@ and a Node that was deleted by mistake keeps its addresses as long as its machin
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import functools
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.weave.core import peer_list
 from podwire.agents.weave.core.mesh.names import format_name
 from podwire.emulator.base.notices import API_SERVER, level_of
+from podwire.emulator.base.waits import wait_for_event
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kube.client.resource import CONFIGMAPS, NODES
 from podwire.emulator.kube.client.rest import RestClient
@@ -71,9 +71,7 @@ class Takeover:
 
     async def until_listed(self) -> None:
         """Wait until others can find out that this node is gone, if the API server answers."""
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(LIST_WITHIN_S):
-                await self._is_listed.wait()
+        await wait_for_event(self._is_listed, LIST_WITHIN_S)
 
     async def run(
         self, kubeconfig: KubeConfig, servers: ServerNetwork | None, *, at_once: bool

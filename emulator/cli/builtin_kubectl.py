@@ -23,6 +23,7 @@ from podwire.emulator.base.clock import real_clock
 from podwire.emulator.base.eras import MODERN
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.rng import real_rng
+from podwire.emulator.base.waits import until_readable
 from podwire.emulator.cli.editor import edit_text
 from podwire.emulator.cluster.client.kubectl_lookup import INSTALL_URL
 from podwire.emulator.net.aio.host_network import HostNetwork
@@ -179,14 +180,9 @@ class _HostMachine:
         """Read standard input, only on demand: a shell loop may want the rest of it."""
         if sys.stdin is None:  # it was closed, and its number may have been reused
             return b""
-        loop, readable = asyncio.get_running_loop(), asyncio.Event()
         # Regular files and /dev/null cannot be polled, and never block.
         with contextlib.suppress(PermissionError):
-            loop.add_reader(STDIN, readable.set)
-            try:
-                await readable.wait()
-            finally:
-                loop.remove_reader(STDIN)
+            await until_readable(STDIN)
         return os.read(STDIN, READ_BYTES)
 
     async def edit(self, program: str, name: str, data: bytes | None) -> bytes:

@@ -12,6 +12,7 @@ from urllib.parse import urlsplit
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.textfile import read_text_file
+from podwire.emulator.base.go_bool import parse_bool
 from podwire.emulator.base.go_duration import parse_duration_s
 from podwire.emulator.net.addr import address_or_none
 from podwire.etcd.core.identity import DEFAULT_PEER_URL, DEFAULT_TOKEN
@@ -258,11 +259,9 @@ class _Reader:
 
     def switch(self, name: str) -> bool:
         value = self.text(name, "false")
-        if value in ("1", "t", "T", "TRUE", "true", "True"):
-            return True
-        if value in ("0", "f", "F", "FALSE", "false", "False"):
-            return False
-        raise UsageError(f"--{name}: {value!r} is neither true nor false")
+        if (is_on := parse_bool(value)) is None:
+            raise UsageError(f"--{name}: {value!r} is neither true nor false")
+        return is_on
 
     def number(self, name: str, default: int, *, low: int = 0, high: int = 2**63 - 1) -> int:
         value = self._values.get(name)

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Protocol
 from podwire.emulator.base.cpython.memory import trim
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.single_error import single_error
+from podwire.emulator.base.waits import wait_for_event
 from podwire.etcd.core.engine import Engine
 from podwire.etcd.core.errors import NO_SPACE, SERVER_STOPPED, EtcdError
 from podwire.etcd.core.identity import derive_ids
@@ -342,11 +343,7 @@ class Member:
                 await self._lease_wake.wait()
             elif due > now:
                 self._lease_wake.clear()
-                try:
-                    async with asyncio.timeout(due - now + EXPIRY_INTERVAL_S / 2):
-                        await self._lease_wake.wait()
-                except TimeoutError:
-                    pass
+                await wait_for_event(self._lease_wake, due - now + EXPIRY_INTERVAL_S / 2)
             else:
                 for lease in self.engine.expire(now=now):
                     if lease.keys:

@@ -17,6 +17,7 @@ from time import perf_counter
 from typing import TYPE_CHECKING
 
 from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.base.files.replace_file import flush_to_disk
 from podwire.etcd.core import wal
 from podwire.etcd.core.counts import DURATION_BOUNDS_S, Histogram
 from podwire.etcd.core.errors import CorruptionError
@@ -49,14 +50,6 @@ class NoSpaceError(PodwireError):
 
 class StorageError(PodwireError):
     """A write or sync failed: the content of the disk is unknown, so the server must stop."""
-
-
-def _sync_directory(path: str) -> None:
-    fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        os.fsync(fd)
-    finally:
-        os.close(fd)
 
 
 def _write_all(fd: int, data: bytes, at: int) -> None:
@@ -332,7 +325,7 @@ class Storage:
             self._sync_file(fd)
             os.rename(path + ".tmp", path)
             if self._sync:
-                _sync_directory(self._wal_dir)
+                flush_to_disk(self._wal_dir)
         except BaseException:
             os.close(fd)
             # Otherwise each attempt on a full disk would leave a file.
@@ -362,7 +355,7 @@ class Storage:
             yield from self._write_frames(path + ".tmp", payloads)
             os.rename(path + ".tmp", path)
             if self._sync:
-                _sync_directory(self._snap_dir)
+                flush_to_disk(self._snap_dir)
         except OSError as error:
             with contextlib.suppress(OSError):
                 os.unlink(path + ".tmp")

@@ -17,7 +17,7 @@ from podwire.agents.apiserver.registry.metallb_hooks import ambiguity_warnings
 from podwire.agents.apiserver.storage.lists import ListPages
 from podwire.agents.apiserver.storage.selection import select
 from podwire.emulator.kube.apimachinery import status as errors
-from podwire.emulator.kube.apimachinery.fielderrors import Text, invalid, required
+from podwire.emulator.kube.apimachinery.fielderrors import Text, dotted, invalid, required
 from podwire.emulator.kube.apimachinery.lifecycle import DeleteOptions, delete_options
 from podwire.emulator.kube.apimachinery.objects import Object, apart, dig, dump_json, name_of
 from podwire.emulator.kube.apimachinery.patch import serverside
@@ -400,9 +400,3 @@ def export(obj: Object) -> Object:
     if "status" in out:
         out["status"] = {}
     return out
-
-
-def dotted(path: Iterable[str | int]) -> str:
-    """A field's path as the strict decoder writes it: ``spec.ports[0].name``."""
-    steps = (f"[{step}]" if isinstance(step, int) else f".{step}" for step in path)
-    return "".join(steps).removeprefix(".")

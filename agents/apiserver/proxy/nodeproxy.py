@@ -11,7 +11,7 @@ import aiohttp
 
 from podwire.agents.apiserver.config import WATCH_LIVENESS_S
 from podwire.agents.apiserver.protocol.streaming import stream
-from podwire.emulator.kube.apimachinery.objects import dig, items
+from podwire.emulator.kube.apimachinery.objects import dig, is_true, items
 from podwire.emulator.kube.apimachinery.status import StatusError, bad_request, internal
 from podwire.emulator.net.addr import address_or_none, format_ip, join_host_port
 from podwire.emulator.net.aio.host_network import HostNetwork
@@ -161,14 +161,7 @@ class NodeProxy:
         else:
             return ""
         nodes = self._lister.bucket(self._registry.get("", "v1", "nodes")).entries.values()
-        ready = [
-            str(each.obj["metadata"]["name"])
-            for each in nodes
-            if any(
-                (c.get("type"), c.get("status")) == ("Ready", "True")
-                for c in items(each.obj, "status", "conditions")
-            )
-        ]
+        ready = [str(each.obj["metadata"]["name"]) for each in nodes if is_true(each.obj, "Ready")]
         return self.kubelet_of(ready[0]) if ready else ""
 
     async def logs(self, call: Call, target: Target) -> web.StreamResponse:

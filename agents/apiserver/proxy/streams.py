@@ -16,6 +16,7 @@ from podwire.agents.apiserver.proxy.spdy import (
     StreamOpened,
     StreamReset,
 )
+from podwire.emulator.base.waits import wait_for_event
 from podwire.emulator.kube.apimachinery.objects import dump_json
 from podwire.emulator.kube.apimachinery.status import StatusError, bad_request, internal
 
@@ -297,10 +298,7 @@ def _expected(call: Call) -> frozenset[str]:
 async def _bridge(
     connection: _SpdyConnection, kubelet: aiohttp.ClientWebSocketResponse, protocol: str
 ) -> None:
-    try:
-        async with asyncio.timeout(STREAMS_TIMEOUT_S):
-            await connection.ready.wait()
-    except TimeoutError:
+    if not await wait_for_event(connection.ready, STREAMS_TIMEOUT_S):
         return
 
     async def upward() -> None:

@@ -14,7 +14,6 @@ from __future__ import annotations
 import asyncio
 import base64
 import binascii
-import contextlib
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
@@ -33,6 +32,7 @@ from podwire.agents.calico.store.mirror import Mirror
 from podwire.agents.calico.store.pace import MAX_PAUSE_S, Pace
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.files.replace_file import replace_file
+from podwire.emulator.base.waits import wait_for_event
 from podwire.emulator.kube.client.informer import Informer, SharedInformers
 from podwire.emulator.kube.client.resource import ENDPOINTSLICES, SECRETS, SERVICES
 from podwire.etcd.client import EtcdError
@@ -217,9 +217,7 @@ class _Confd:
         await self._changes_within(RETRY_S if self._retry else None)
 
     async def _changes_within(self, seconds: float | None) -> None:
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(seconds):
-                await self._stale.wait()
+        await wait_for_event(self._stale, seconds)
 
     def _write_files(self) -> None:
         """Write the speaker's current configuration to the files; retried after an error."""
@@ -362,10 +360,7 @@ class _Confd:
             self._passwords = {}
             return
         secrets = self._secrets or await self._follow_secrets(group)
-        try:
-            async with asyncio.timeout(SECRETS_WAIT_S):
-                await secrets.synced.wait()
-        except TimeoutError:
+        if not await wait_for_event(secrets.synced, SECRETS_WAIT_S):
             # Keep the known passwords; the informer's first change wakes this task.
             problems.append(f"Secrets in {NAMESPACE} cannot be read yet")
             self._retry = True

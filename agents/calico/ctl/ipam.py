@@ -22,6 +22,7 @@ from podwire.agents.calico.resources.errors import (
 from podwire.agents.calico.resources.net import read_ip
 from podwire.agents.calico.store.datastore import Delete, Query
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.go_bool import parse_bool
 from podwire.emulator.net.addr import Addr, format_ip
 
 if TYPE_CHECKING:
@@ -31,9 +32,6 @@ if TYPE_CHECKING:
     from podwire.agents.calico.ctl.main import Environment
     from podwire.agents.calico.store.client import ResourceClient
 
-# Values that Go's strconv.ParseBool accepts.
-_TRUE: Final = ("1", "t", "T", "TRUE", "true", "True")
-_FALSE: Final = ("0", "f", "F", "FALSE", "false", "False")
 # calicoctl parses the number as an int32.
 _INT32: Final = 1 << 31
 
@@ -187,11 +185,9 @@ def _address(text: str) -> Addr:
 
 
 def _boolean(text: str) -> bool:
-    if text in _TRUE:
-        return True
-    if text in _FALSE:
-        return False
-    raise UsageError("invalid value. Use true or false to set strictaffinity")
+    if (value := parse_bool(text)) is None:
+        raise UsageError("invalid value. Use true or false to set strictaffinity")
+    return value
 
 
 def _number(text: str) -> int:

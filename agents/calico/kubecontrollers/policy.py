@@ -25,6 +25,7 @@ from podwire.agents.calico.resources.kinds import labels_of, name_of, namespace_
 from podwire.agents.calico.store.mirror import Mirror
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.notices import level_of
+from podwire.emulator.base.waits import wait_for_event
 from podwire.emulator.kube.client.resource import (
     NAMESPACES,
     NETWORKPOLICIES,
@@ -123,10 +124,7 @@ class PolicyController:
             if first and settled:
                 first = False
                 self._on_synced()
-            try:
-                async with asyncio.timeout(RESYNC_S if settled else RETRY_S):
-                    await self._dirty.wait()
-            except TimeoutError:
+            if not await wait_for_event(self._dirty, RESYNC_S if settled else RETRY_S):
                 self._changes.needs_full_sync = True
                 continue
             await asyncio.sleep(BATCH_S)

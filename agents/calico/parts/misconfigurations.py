@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING, Any
 
 from podwire.agents.calico.confd.core.state import DEFAULT_AS
 from podwire.agents.calico.parts.rack_checks import patch_command
-from podwire.agents.calico.parts.racks import peer_address
 from podwire.agents.calico.resources.kinds import labels_of, resource_key, resource_prefix
 from podwire.agents.calico.resources.net import version_of
 from podwire.agents.calico.resources.selector import parse_selector
+from podwire.agents.calico.resources.validation.bgp import peer_address
 from podwire.agents.calico.resources.validation.fields import parse_as
 from podwire.agents.node.core.attachment import nodes_off_link, wrong_interface
 from podwire.agents.pod_network import Misconfiguration

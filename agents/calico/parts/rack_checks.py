@@ -5,8 +5,9 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING, Any
 
-from podwire.agents.calico.parts.racks import peer_address, peer_name
+from podwire.agents.calico.parts.racks import peer_name
 from podwire.agents.calico.resources.selector import parse_selector
+from podwire.agents.calico.resources.validation.bgp import peer_address
 from podwire.agents.calico.resources.validation.fields import parse_as
 from podwire.agents.pod_network import Misconfiguration
 from podwire.emulator.base.errors import UsageError

@@ -6,12 +6,10 @@ import itertools
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.calico.resources.kinds import new_resource
-from podwire.agents.calico.resources.validation.bgp import split_peer
-from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import Prefix, format_ip
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Iterator
 
     from podwire.agents.calico.resources.kinds import Resource
     from podwire.emulator.net.topology import Topology
@@ -24,14 +22,6 @@ LOOPBACKS: Final = Prefix.parse("172.22.0.0/16")
 def peer_name(router: str, version: int) -> str:
     """Return the name of the BGPPeer for a router's address of an IP version."""
     return router if version == 4 else f"{router}-v6"
-
-
-def peer_address(spec: Mapping[str, Any]) -> int | None:
-    """Return the address in a BGPPeer's ``peerIP``; None if it has no valid one."""
-    try:
-        return split_peer(str(spec.get("peerIP") or ""))[0]
-    except UsageError:
-        return None
 
 
 def rack_resources(topology: Topology, families: tuple[int, ...] = (4,)) -> Iterator[Resource]:

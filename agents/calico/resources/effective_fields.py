@@ -8,11 +8,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.calico.resources.kinds import name_of, namespace_of, spec_of
-from podwire.agents.calico.resources.known_fields import SPECS, dotted
+from podwire.agents.calico.resources.known_fields import SPECS
 from podwire.agents.calico.resources.net import version_of
 from podwire.agents.calico.resources.unenforced import unenforced
-from podwire.agents.calico.resources.validation.bgp import split_peer
-from podwire.emulator.base.errors import UsageError
+from podwire.agents.calico.resources.validation.bgp import peer_address
+from podwire.emulator.kube.apimachinery.fielderrors import dotted
 from podwire.emulator.net.addr import LOOPBACK6, ip_version
 
 if TYPE_CHECKING:
@@ -152,15 +152,8 @@ def _findings(resource: Resource) -> Iterator[str]:
     uses = spec.get("allowedUses")
     if kind == "IPPool" and isinstance(uses, list) and "LoadBalancer" in uses:
         yield "the use LoadBalancer is not emulated; Services get no address from this pool"
-    elif kind == "BGPPeer" and _peer(spec) == LOOPBACK6:
+    elif kind == "BGPPeer" and peer_address(spec) == LOOPBACK6:
         yield "peers on the host are not emulated over IPv6; no session is opened"
-
-
-def _peer(spec: Mapping[str, Any]) -> int | None:
-    try:
-        return split_peer(str(spec.get("peerIP") or ""))[0]
-    except UsageError:
-        return None
 
 
 def _of_family(resource: Resource, version: int) -> Iterator[str]:
@@ -173,7 +166,7 @@ def _of_family(resource: Resource, version: int) -> Iterator[str]:
             yield f"spec.{path} has no effect"
     if kind == "IPPool" and spec.get("cidr") and version_of(str(spec["cidr"])) == version:
         yield "no address is assigned from this pool"
-    elif kind == "BGPPeer" and (peer := _peer(spec)) and ip_version(peer) == version:
+    elif kind == "BGPPeer" and (peer := peer_address(spec)) and ip_version(peer) == version:
         yield "no session is opened"
     elif kind == "BGPConfiguration":
         for name in _RANGES:

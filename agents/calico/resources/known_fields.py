@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.calico.resources.felix_fields import BOOLEANS, INTEGERS, OTHERS
 from podwire.agents.calico.resources.kinds import METADATA
+from podwire.emulator.kube.apimachinery.fielderrors import dotted
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -132,12 +133,6 @@ def unknown_paths(resource: Resource) -> list[Path]:
 def unknown_fields(resource: Resource) -> list[str]:
     """``unknown_paths`` as text, like ``spec.ingress[0].source.net``."""
     return [dotted(path) for path in unknown_paths(resource)]
-
-
-def dotted(path: Path) -> str:
-    """A path as Go's strict decoder writes it."""
-    steps = (f"[{step}]" if isinstance(step, int) else f".{step}" for step in path)
-    return "".join(steps).removeprefix(".")
 
 
 def _unknown(value: Any, shape: Shape, path: Path) -> Iterator[Path]:

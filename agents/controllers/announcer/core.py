@@ -11,9 +11,8 @@ import hashlib
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.agents.controllers.shared.core.actions import Emit, Patch, Plan
-from podwire.agents.controllers.shared.core.pods import condition_of
 from podwire.emulator.base.phrases import abridged
-from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
+from podwire.emulator.kube.apimachinery.objects import condition_of, is_true, name_of, namespace_of
 from podwire.emulator.kube.client.announcements import (
     ADD_POOL,
     ANNOUNCED,
@@ -76,11 +75,7 @@ class _Verdict(NamedTuple):
 
 def can_announce(node: Object) -> bool:
     """Return whether a Node is a candidate: it is ready, has a network, and is not excluded."""
-
-    def is_true(condition: str) -> bool:
-        return (condition_of(node, condition) or {}).get("status") == "True"
-
-    is_up = is_true("Ready") and not is_true("NetworkUnavailable")
+    is_up = is_true(node, "Ready") and not is_true(node, "NetworkUnavailable")
     return is_up and EXCLUDED not in labels_of(node)
 
 

@@ -13,8 +13,8 @@ from podwire.agents.controllers.announcer.core import (
 )
 from podwire.agents.controllers.shared.balancer import BalancerConfig
 from podwire.agents.controllers.shared.record import ControllerRecord
-from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
-from podwire.emulator.kube.client.meta import join_key, key_of, labels_of
+from podwire.emulator.kube.apimachinery.objects import name_of
+from podwire.emulator.kube.client.meta import key_of, service_key_of
 from podwire.emulator.kube.client.resource import ENDPOINTSLICES, NODES, SERVICES
 from podwire.emulator.net.addr import prefix_or_none
 
@@ -24,10 +24,6 @@ if TYPE_CHECKING:
 
 # Unlike the index of the EndpointSlice controller, this one includes slices that users wrote.
 SLICES_OF_SERVICE: Final = "all-by-service"
-
-
-def _service_of(piece: Object) -> str:
-    return join_key(namespace_of(piece), labels_of(piece).get("kubernetes.io/service-name", ""))
 
 
 class AnnouncerLoop:
@@ -44,7 +40,7 @@ class AnnouncerLoop:
         self._services = context.informer(SERVICES)
         self._services.add_handler(self._service_changed)
         self._slices = context.informer(ENDPOINTSLICES)
-        self._slices.add_index(SLICES_OF_SERVICE, lambda piece: (_service_of(piece),))
+        self._slices.add_index(SLICES_OF_SERVICE, lambda piece: (service_key_of(piece),))
         self._slices.add_handler(self._slice_changed)
         context.informer(NODES).add_handler(self._node_changed)
 
@@ -61,7 +57,7 @@ class AnnouncerLoop:
 
     def _slice_changed(self, event: str, old: Object | None, new: Object | None) -> None:
         for piece in (old, new):
-            if piece is not None and (key := _service_of(piece)) in self._balanced:
+            if piece is not None and (key := service_key_of(piece)) in self._balanced:
                 self._queue.add(key)
 
     def _node_changed(self, event: str, old: Object | None, new: Object | None) -> None:

@@ -8,7 +8,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.emulator.kube.client.meta import format_time, parse_time
+from podwire.emulator.kube.apimachinery.objects import condition_of
+from podwire.emulator.kube.client.meta import created_at, format_time, parse_time
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.objects import Object
@@ -39,19 +40,13 @@ class Requested(NamedTuple):
     uris: int = 0
 
 
-def condition(request: Object, kind: str) -> Object | None:
-    """The condition of this type, if the request has it."""
-    conditions = (request.get("status") or {}).get("conditions") or ()
-    return next((each for each in conditions if each.get("type") == kind), None)
-
-
 def is_to_sign(request: Object) -> bool:
     """Whether it is approved, and waits for one of the cluster's signers."""
     return (
         request["spec"].get("signerName") in SIGNERS
-        and condition(request, "Approved") is not None
-        and condition(request, "Denied") is None
-        and condition(request, "Failed") is None
+        and condition_of(request, "Approved") is not None
+        and condition_of(request, "Denied") is None
+        and condition_of(request, "Failed") is None
         and not (request.get("status") or {}).get("certificate")
     )
 
@@ -61,7 +56,7 @@ def is_self_request(request: Object, requested: Requested) -> bool:
     spec = request["spec"]
     return (
         spec.get("signerName") == KUBELET_CLIENT
-        and not any(condition(request, kind) for kind in ("Approved", "Denied", "Failed"))
+        and not any(condition_of(request, kind) for kind in ("Approved", "Denied", "Failed"))
         and spec.get("username") == requested.common_name
         and not complaint(request, requested)
     )
@@ -121,9 +116,9 @@ def with_condition(request: Object, kind: str, reason: str, message: str, now: f
 
 def deleted_at(request: Object) -> float:
     """When the request is old enough to go."""
-    created = parse_time(request["metadata"].get("creationTimestamp"))
+    created = created_at(request)
     for kind in ("Approved", "Denied", "Failed"):
-        if (found := condition(request, kind)) is not None:
+        if (found := condition_of(request, kind)) is not None:
             waits = kind == "Approved" and not (request.get("status") or {}).get("certificate")
             if waits:
                 break

@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.controllers.shared.core.actions import Create, Patch, Plan
+from podwire.emulator.kube.apimachinery.objects import is_true
 from podwire.emulator.kube.client.resource import (
     CLUSTERROLEBINDINGS,
     CLUSTERROLES,
@@ -70,7 +71,7 @@ def plan_dns(
     """
     if account is not None and UNFINISHED not in (account["metadata"].get("annotations") or {}):
         return Plan()
-    ready = [_is_ready(node) for node in nodes]
+    ready = [is_true(node, "Ready") for node in nodes]
     if not any(ready):
         return Plan()
     if not all(ready) and waited_s < NODES_WAIT_S:
@@ -81,11 +82,6 @@ def plan_dns(
     objects = _objects(address, f"beta.{OS_LABEL}" if is_old else OS_LABEL)
     finished = {"metadata": {"annotations": {UNFINISHED: None}}}
     return Plan((*objects, Patch(SERVICEACCOUNTS, NAMESPACE, ACCOUNT, finished)))
-
-
-def _is_ready(node: Object) -> bool:
-    conditions = (node.get("status") or {}).get("conditions") or ()
-    return any(each["type"] == "Ready" and each["status"] == "True" for each in conditions)
 
 
 def _objects(address: str, os_label: str) -> list[Create]:

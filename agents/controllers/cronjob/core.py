@@ -11,10 +11,9 @@ import datetime
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.agents.controllers.shared.core.actions import Action, Delete, Emit
-from podwire.agents.controllers.shared.core.pods import condition_of
 from podwire.emulator.kube.apimachinery.cron import ScheduleError, parse_schedule, time_zone
 from podwire.emulator.kube.apimachinery.gotext import quote
-from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
+from podwire.emulator.kube.apimachinery.objects import condition_of, name_of, namespace_of
 from podwire.emulator.kube.client.meta import (
     format_time,
     is_deleting,

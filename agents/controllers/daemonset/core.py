@@ -18,7 +18,12 @@ from podwire.agents.controllers.shared.core.pods import (
 from podwire.agents.controllers.shared.core.revisions import REVISION_HASH
 from podwire.agents.controllers.shared.core.template import pod_from_template, template_hash
 from podwire.emulator.kube.apimachinery.objects import name_of
-from podwire.emulator.kube.client.meta import annotations_of, is_deleting, labels_of, parse_time
+from podwire.emulator.kube.client.meta import (
+    annotations_of,
+    created_at,
+    is_deleting,
+    labels_of,
+)
 from podwire.emulator.kube.client.placement import (
     DISK_PRESSURE,
     MEMORY_PRESSURE,
@@ -134,7 +139,7 @@ def plan_daemons(
         if not start and not stay:
             delete += good
             continue
-        good.sort(key=lambda p: (not p["spec"].get("nodeName"), _created(p), name_of(p)))
+        good.sort(key=lambda p: (not p["spec"].get("nodeName"), created_at(p), name_of(p)))
         delete += good[1:]
         if good:
             kept[name_of(node)] = good[0]
@@ -174,7 +179,7 @@ def daemonset_status(
 ) -> tuple[Object, float | None]:
     """The status, and when minReadySeconds will change it."""
     by_node: dict[str, Object] = {}
-    for pod in sorted(pods, key=_created, reverse=True):
+    for pod in sorted(pods, key=created_at, reverse=True):
         if is_active(pod):
             by_node[target_node(pod)] = pod
     min_ready = int(ds["spec"].get("minReadySeconds") or 0)
@@ -214,7 +219,3 @@ def daemon_hash(ds: Object) -> str:
     """The value of ``controller-revision-hash``."""
     count = (ds.get("status") or {}).get("collisionCount")
     return template_hash(ds["spec"].get("template") or {}, count)
-
-
-def _created(pod: Mapping[str, Any]) -> float:
-    return parse_time(pod["metadata"].get("creationTimestamp"))

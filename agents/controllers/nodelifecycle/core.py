@@ -8,8 +8,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from podwire.agents.controllers.shared.core.actions import Action, Emit, Patch
-from podwire.agents.controllers.shared.core.pods import condition_of, is_finished
-from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
+from podwire.agents.controllers.shared.core.pods import is_finished
+from podwire.emulator.kube.apimachinery.objects import condition_of, is_true, name_of, namespace_of
 from podwire.emulator.kube.client.meta import format_time, object_reference, uid_of
 from podwire.emulator.kube.client.placement import (
     DISK_PRESSURE,
@@ -177,11 +177,9 @@ def pods_not_ready(pods: Iterable[Object], now: float) -> list[Action]:
     """Set Ready to False on the pods of a node that no longer reports their status."""
     actions: list[Action] = []
     for pod in pods:
-        conditions = (pod.get("status") or {}).get("conditions") or ()
-        if is_finished(pod) or not any(
-            c.get("type") == "Ready" and c.get("status") == "True" for c in conditions
-        ):
+        if is_finished(pod) or not is_true(pod, "Ready"):
             continue
+        conditions = pod["status"]["conditions"]
         at = format_time(now)
         changed = [
             {**c, "status": "False", "lastTransitionTime": at} if c.get("type") == "Ready" else c

@@ -20,10 +20,10 @@ from podwire.agents.controllers.nodelifecycle.core import (
     wants_no_execute,
 )
 from podwire.agents.controllers.shared.core.actions import soonest
-from podwire.agents.controllers.shared.core.pods import NODE_INDEX, by_node, condition_of
+from podwire.agents.controllers.shared.core.pods import NODE_INDEX, by_node
 from podwire.agents.controllers.shared.record import ControllerRecord, Selected
 from podwire.emulator.base.silence import Countdown, SilenceLog
-from podwire.emulator.kube.apimachinery.objects import name_of
+from podwire.emulator.kube.apimachinery.objects import condition_of, name_of
 from podwire.emulator.kube.client.meta import node_ips
 from podwire.emulator.kube.client.resource import LEASES, NODES, PODS
 

@@ -12,10 +12,10 @@ from podwire.agents.controllers.shared.core.actions import Action, Create, Delet
 from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.meta import (
     annotations_of,
+    created_at,
     is_deleting,
     labels_of,
     object_reference,
-    parse_time,
     uid_of,
 )
 from podwire.emulator.kube.client.placement import SELECTED_NODE, volume_fits_node
@@ -85,7 +85,7 @@ def plan_claim(
     if class_name is None:
         defaults = [each for each in classes if annotations_of(each).get(IS_DEFAULT) == "true"]
         if defaults:
-            newest = max(defaults, key=_created)
+            newest = max(defaults, key=created_at)
             return Plan((_patch(claim, {"spec": {"storageClassName": name_of(newest)}}),))
     found = next((each for each in classes if name_of(each) == class_name), None)
     waits = found is not None and found.get("volumeBindingMode") == "WaitForFirstConsumer"
@@ -226,10 +226,6 @@ def selected_node(claim: Mapping[str, Any]) -> str:
 def unselect_node(claim: Object) -> Patch:
     """Have the scheduler choose a node again."""
     return _patch(claim, {"metadata": {"annotations": {SELECTED_NODE: None}}})
-
-
-def _created(obj: Object) -> float:
-    return parse_time(obj["metadata"].get("creationTimestamp"))
 
 
 def _phase(volume: Object, phase: str) -> Patch:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from podwire.agents.controllers.shared.core.actions import Action, Delete, Plan
 from podwire.agents.controllers.shared.core.pods import disruption_patch, is_finished
 from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
-from podwire.emulator.kube.client.meta import parse_time, uid_of
+from podwire.emulator.kube.client.meta import created_at, uid_of
 from podwire.emulator.kube.client.resource import PODS
 
 if TYPE_CHECKING:
@@ -34,7 +34,7 @@ def remove_orphan(pod: Object, now: float) -> Plan:
 
 def remove_surplus(finished: Iterable[Object], threshold: int) -> Plan:
     """Remove the oldest of the finished pods that are more than ``threshold``."""
-    pods = sorted(finished, key=lambda pod: parse_time(pod["metadata"].get("creationTimestamp")))
+    pods = sorted(finished, key=lambda pod: created_at(pod))
     surplus = pods[: max(0, len(pods) - threshold)]
     return Plan(
         tuple(Delete(PODS, namespace_of(pod), name_of(pod), uid_of(pod)) for pod in surplus),

@@ -126,7 +126,7 @@ def parse_network_config(data: bytes, behavior: FlannelBehavior = MODERN.flannel
         raise ConfigError("the network config is nested too deeply") from None
     if not isinstance(document, dict):
         raise ConfigError("the network config must be a JSON object")
-    fields = _folded(document)
+    fields = folded(document)
     backend = _backend(fields.get("backend"))
     has_ipv4 = fields.get("enableipv4") is None or _flag(fields, "enableipv4", "EnableIPv4")
     has_ipv6 = _flag(fields, "enableipv6", "EnableIPv6")
@@ -210,7 +210,7 @@ def _backend(value: Any) -> BackendConfig:
         return BackendConfig()
     if not isinstance(value, dict):
         raise ConfigError("error decoding Backend property of config: it must be a JSON object")
-    fields = _folded(value)
+    fields = folded(value)
     kind = fields.get("type", "")
     if not isinstance(kind, str):
         raise ConfigError("error decoding Backend property of config: Type must be a string")
@@ -233,7 +233,7 @@ def _backend(value: Any) -> BackendConfig:
     )
 
 
-def _folded(document: Mapping[str, Any]) -> dict[str, Any]:
+def folded(document: Mapping[str, Any]) -> dict[str, Any]:
     return {key.lower(): value for key, value in document.items()}
 
 

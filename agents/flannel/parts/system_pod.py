@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from podwire.agents.flannel.core.config import (
     SUPPORTED_BACKENDS,
     VXLAN_OVERHEAD,
     ConfigError,
+    folded,
     parse_network_config,
 )
 from podwire.agents.flannel.core.iface_options import DEFAULT_OPTIONS, FLAGS, VARIABLES
@@ -71,7 +72,7 @@ def read_backend(
         raise ConfigError(f"Failed to create SubnetManager: {FILE}: {error}") from None
     before, after = json.loads(first[FILE]), json.loads(data[FILE])
     backend, unchanged = config.backend, _same_in_effect(first[FILE], config)
-    edits = changed_keys(_DEFAULTS | _folded(before), _DEFAULTS | _folded(after))
+    edits = changed_keys(_DEFAULTS | folded(before), _DEFAULTS | folded(after))
     changed = [key for key in edits if key not in unchanged]
     names = {key.lower(): key for key in (*before, *after)}
     ignored = [f"{names[key]} in {FILE}" for key in changed if key != "backend"]
@@ -104,7 +105,3 @@ def _same_in_effect(first: str, config: NetworkConfig) -> set[str]:
         for name in fields
         if old is not None and new is not None and getattr(old, name) == getattr(new, name)
     }
-
-
-def _folded(document: Mapping[str, Any]) -> dict[str, Any]:
-    return {key.lower(): value for key, value in document.items()}

@@ -45,6 +45,7 @@ from podwire.agents.pod_network import NodeNetwork
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.rate_limited_warnings import RateLimitedWarnings
 from podwire.emulator.base.silence import format_left
+from podwire.emulator.base.waits import wait_for_event
 from podwire.emulator.host.control.wants import session
 from podwire.emulator.net.addr import format_ip, format_mac, parse_ip
 from podwire.emulator.net.topology import mac_of
@@ -309,9 +310,7 @@ class GossipNode(NodeNetwork):
     async def _run_subnets(self, env: RoleEnv) -> None:
         """Get a first subnet, and give back those that are empty."""
         if not self._subnets.current:
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(PEER_CHECK_S):
-                    await self._has_state.wait()
+            await wait_for_event(self._has_state, PEER_CHECK_S)
             self._subnets.start(self._now())
         env.ready(f"pods get addresses from {self._dataplane.in_use(self._subnets.current)[0]}")
         while True:

@@ -23,11 +23,11 @@ from podwire.agents.kubelet.api.tunnel import serve_tunnel
 from podwire.agents.kubelet.core.texts import exec_failed
 from podwire.agents.kubelet.logs import LogOptions, read_log
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.waits import until_readable
 from podwire.emulator.kube.apimachinery.request_size import PARSER_LIMITS
 from podwire.emulator.kube.client.meta import parse_time
 
 if TYPE_CHECKING:
-    import socket
     from collections.abc import Awaitable, Callable, Mapping
 
     from podwire.agents.kubelet.config import KubeletConfig
@@ -113,7 +113,7 @@ class KubeletServer:
         """
         if self._socket is None:
             return
-        await _readable(self._socket)
+        await until_readable(self._socket)
         # Without cancellation, a disconnected client would go unnoticed while it follows a quiet
         # log.
         self._runner = web.AppRunner(
@@ -387,16 +387,6 @@ def _why(reason: str, message: str) -> str:
     if reason in ("ErrImagePull", "ImagePullBackOff"):
         return "trying and failing to pull image"
     return message or reason
-
-
-async def _readable(listener: socket.socket) -> None:
-    """Wait for a connection."""
-    loop, called = asyncio.get_running_loop(), asyncio.Event()
-    loop.add_reader(listener, called.set)
-    try:
-        await called.wait()
-    finally:
-        loop.remove_reader(listener)
 
 
 def _tls(config: KubeletConfig) -> ssl.SSLContext | None:

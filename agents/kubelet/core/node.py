@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.emulator.kube.apimachinery.objects import condition_of
 from podwire.emulator.kube.client.meta import format_micro_time, format_time
 
 if TYPE_CHECKING:
@@ -147,8 +148,7 @@ def readiness(node: Mapping[str, Any] | None) -> tuple[str, str]:
     """Status and message of a Node's condition Ready; None: the Node was deleted."""
     if node is None:
         return "False", "the Node was deleted"
-    conditions = (node.get("status") or {}).get("conditions") or ()
-    found: Mapping[str, Any] = next((each for each in conditions if each["type"] == "Ready"), {})
+    found = condition_of(node, "Ready") or {}
     return found.get("status", "Unknown"), found.get("message", "")
 
 

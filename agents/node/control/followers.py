@@ -7,11 +7,11 @@ when its program has followed, so a fault has taken effect when ``until_acknowle
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.waits import wait_for_event
 from podwire.emulator.net.faults import HANG
 
 if TYPE_CHECKING:
@@ -70,9 +70,7 @@ class Followers:
                 if has_existed and kubelet is not None and kubelet.lacks(follower.pod):
                     return
                 has_existed |= exists
-                with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(POLL_S if report["state"] == "exited" else None):
-                        await changed.wait()
+                await wait_for_event(changed, POLL_S if report["state"] == "exited" else None)
         finally:
             listening.cancel()
             del self._followers[follower]

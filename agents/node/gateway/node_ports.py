@@ -9,11 +9,11 @@ real socket is always IPv4; a port that the node serves only in IPv6 is relayed 
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import socket
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.waits import wait_for_event
 from podwire.emulator.host.sockets.peer_uid import PeerUidCheck
 from podwire.emulator.net.aio.host_sockets import HostServer, HostSockets
 from podwire.emulator.net.aio.relay import Relays
@@ -132,9 +132,7 @@ class NodePorts:
         try:
             while True:
                 is_complete = all(key in self._listeners for key in self._wanted)
-                with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(None if is_complete else RETRY_S):
-                        await self._changed.wait()
+                await wait_for_event(self._changed, None if is_complete else RETRY_S)
                 self._changed.clear()
                 await self._apply()
                 if self.on_applied is not None:

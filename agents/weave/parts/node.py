@@ -54,6 +54,7 @@ from podwire.agents.weave.takeover import Takeover
 from podwire.emulator.base.errors import PeerError, UsageError
 from podwire.emulator.base.files.kept_file import KeptFile
 from podwire.emulator.base.rate_limited_warnings import RateLimitedWarnings
+from podwire.emulator.base.waits import wait_for_event
 from podwire.emulator.net.addr import format_ip, format_mac, parse_ip
 from podwire.emulator.net.topology import mac_of
 
@@ -448,9 +449,7 @@ class WeaveNode(NodeNetwork):
             # One proposal for the first ring is enough.
             is_alone = self._own is self._nodes[0]
         if not is_alone:
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(timeout_s):
-                    await heard.wait()
+            await wait_for_event(heard, timeout_s)
 
     async def _wait_for_turn(self) -> None:
         """Wait until the nodes that are listed before this one have addresses and are reachable."""

@@ -27,3 +27,13 @@ def replace_file(path: Path | str, data: bytes, mode: int = 0o600) -> None:
     except BaseException:
         os.unlink(new)
         raise
+
+
+def flush_to_disk(path: Path | str) -> None:
+    """Make a file's content, or a directory's entries, survive a power loss; raises OSError."""
+    # Opening a FIFO must not block.
+    descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)

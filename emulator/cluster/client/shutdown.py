@@ -9,6 +9,7 @@ import signal
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.base.waits import wait_for_event
 from podwire.emulator.host.control.supervisor import SupervisorClient
 from podwire.emulator.host.watched_process import WatchedProcess, is_suspended
 
@@ -79,9 +80,7 @@ async def _until_ended(pid: int) -> bool:
         for descriptor in descriptors:
             loop.add_reader(descriptor, ended.set)
         if descriptors:
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(ENDING_POLL_S):
-                    await ended.wait()
+            await wait_for_event(ended, ENDING_POLL_S)
     finally:
         for descriptor in descriptors:
             loop.remove_reader(descriptor)

@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import json
-import os
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.base.files.replace_file import replace_file
+from podwire.emulator.base.files.replace_file import flush_to_disk, replace_file
 from podwire.emulator.cluster.spec.node_spec import NodeSpec
 from podwire.emulator.cluster.spec.plan import (
     CARRIER_PORT,
@@ -155,8 +154,4 @@ def write_roster(directory: Path, roster: Roster) -> None:
     """Store a roster so that it survives a power loss; raises OSError."""
     replace_file(directory / ROSTER, json.dumps(roster.to_json()).encode())
     for path in (directory / ROSTER, directory):
-        descriptor = os.open(path, os.O_RDONLY)
-        try:
-            os.fsync(descriptor)
-        finally:
-            os.close(descriptor)
+        flush_to_disk(path)

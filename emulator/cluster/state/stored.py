@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.agents.networks import is_known
 from podwire.emulator.base.commands import Command, needs_name, suggest
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.base.files.replace_file import replace_file
+from podwire.emulator.base.files.replace_file import flush_to_disk, replace_file
 from podwire.emulator.cluster.spec.conflicts import pool_overlap
 from podwire.emulator.cluster.state.contents import RECORD, REJECTION, ROSTER
 from podwire.emulator.cluster.state.directory import DISPOSABLE, PKI
@@ -54,11 +54,7 @@ def save_to_disk(directory: Path) -> None:
     files = (folder / name for folder in folders for name in _names(folder))
     for path in (*files, *folders, directory.parent):
         with contextlib.suppress(OSError):
-            descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK)
-            try:
-                os.fsync(descriptor)
-            finally:
-                os.close(descriptor)
+            flush_to_disk(path)
 
 
 def is_member(directory: Path) -> bool:

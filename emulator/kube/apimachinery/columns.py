@@ -103,11 +103,3 @@ def number_at(obj: Object, *path: str) -> int:
     """The integer at a path, 0 where there is none."""
     value = dig(obj, *path)
     return value if isinstance(value, int) else 0
-
-
-def is_true(obj: Object, condition: str) -> bool:
-    """Whether a condition of the object's status holds."""
-    return any(
-        c.get("type") == condition and c.get("status") == "True"
-        for c in items(obj, "status", "conditions")
-    )

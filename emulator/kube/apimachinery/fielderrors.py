@@ -9,7 +9,7 @@ from podwire.emulator.kube.apimachinery.gotext import quote
 from podwire.emulator.kube.apimachinery.objects import dump_json
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterable
 
 # Messages for many fields (apimachinery/pkg/api/validation/generic.go, objectmeta.go).
 NEGATIVE: Final = "must be greater than or equal to 0"
@@ -130,3 +130,9 @@ def too_long(field: str, limit: int) -> FieldError:
 def too_many(field: str, size: int, limit: int) -> FieldError:
     """A list or map with more members than it may have."""
     return FieldError(field, ErrorKind.TOO_MANY, size, f"must have at most {limit} items")
+
+
+def dotted(path: Iterable[str | int]) -> str:
+    """Return the path of a field as errors show it: ``spec.ports[0].name``."""
+    steps = (f"[{step}]" if isinstance(step, int) else f".{step}" for step in path)
+    return "".join(steps).removeprefix(".")

@@ -120,6 +120,23 @@ def namespace_of(obj: Mapping[str, Any]) -> str:
         return ""
 
 
+def condition_of(obj: Mapping[str, Any], type_: str) -> Mapping[str, Any] | None:
+    """Return the status condition of a type, or None."""
+    for condition in (obj.get("status") or {}).get("conditions") or ():
+        if condition.get("type") == type_:
+            found: Mapping[str, Any] = condition
+            return found
+    return None
+
+
+def is_true(obj: Mapping[str, Any], condition: str) -> bool:
+    """Whether the object's status has this condition with the value True."""
+    return any(
+        c.get("type") == condition and c.get("status") == "True"
+        for c in items(obj, "status", "conditions")
+    )
+
+
 def set_default(obj: Object, key: str, value: Any) -> None:
     """Set a field that is missing or null, as Go's defaulting of nil pointers does."""
     if obj.get(key) is None:

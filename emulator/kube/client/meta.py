@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import datetime
-import functools
 from typing import TYPE_CHECKING, Any
 
 from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
+from podwire.emulator.kube.apimachinery.times import parse_rfc3339, rfc3339
 from podwire.emulator.net.addr import Addr, address_or_none, ip_version
 
 if TYPE_CHECKING:
@@ -44,6 +44,12 @@ def annotations_of(obj: Mapping[str, Any]) -> Mapping[str, str]:
 def key_of(obj: Mapping[str, Any]) -> str:
     """``namespace/name``, or ``name`` for cluster-wide objects, as client-go's caches key."""
     return join_key(namespace_of(obj), name_of(obj))
+
+
+def service_key_of(endpoint_slice: Mapping[str, Any]) -> str:
+    """Return the key of the Service that an EndpointSlice belongs to."""
+    name = labels_of(endpoint_slice).get("kubernetes.io/service-name", "")
+    return join_key(namespace_of(endpoint_slice), name)
 
 
 def join_key(namespace: str, name: str) -> str:
@@ -128,27 +134,17 @@ def object_reference(obj: Mapping[str, Any], resource: Resource) -> Object:
 
 def parse_time(text: str | None) -> float:
     """Unix seconds of an RFC 3339 time or MicroTime; 0.0 for None, empty or malformed text."""
-    if not text:
-        return 0.0
-    try:
-        moment = datetime.datetime.fromisoformat(text)
-    except ValueError:
-        return 0.0
-    if moment.tzinfo is None:
-        moment = moment.replace(tzinfo=datetime.UTC)
-    return moment.timestamp()
+    return parse_rfc3339(text) or 0.0
+
+
+def created_at(obj: Mapping[str, Any]) -> float:
+    """``metadata.creationTimestamp`` in Unix seconds."""
+    return parse_time(obj["metadata"].get("creationTimestamp"))
 
 
 def format_time(unix_s: float) -> str:
     """RFC 3339 in whole seconds with ``Z``, as metav1.Time."""
-    return _second(int(unix_s))
-
-
-@functools.lru_cache(maxsize=16)
-def _second(unix_s: int) -> str:
-    """Most timestamps are written within the same second."""
-    moment = datetime.datetime.fromtimestamp(unix_s, datetime.UTC)
-    return moment.strftime("%Y-%m-%dT%H:%M:%SZ")
+    return rfc3339(unix_s)
 
 
 def format_micro_time(unix_s: float) -> str:

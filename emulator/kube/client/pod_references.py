@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.kube.apimachinery.labels import format_label_selector, format_labels, parse
+from podwire.emulator.kube.apimachinery.objects import is_true
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.resource import (
     DAEMONSETS,
@@ -100,8 +101,7 @@ async def find_pod(client: RestClient, name: str, namespace: str) -> str:
 
 def rank(pod: Mapping[str, Any]) -> tuple[bool, bool, bool, str]:
     """Ready pods first, and always the same one."""
-    conditions = (pod.get("status") or {}).get("conditions") or ()
-    ready = any(each["type"] == "Ready" and each["status"] == "True" for each in conditions)
+    ready = is_true(pod, "Ready")
     is_running = (pod.get("status") or {}).get("phase") == "Running"
     return (
         "deletionTimestamp" in pod["metadata"],

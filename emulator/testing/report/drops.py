@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from podwire.agents import networks
 from podwire.agents.networkpolicy.core.flows import End, Flow
@@ -12,12 +12,12 @@ from podwire.emulator.diagnosis.core.objects import external_addresses, label
 from podwire.emulator.diagnosis.core.policies.drops import is_allowed, why_denied
 from podwire.emulator.kube.apimachinery.labels import service_selects
 from podwire.emulator.kube.apimachinery.objects import dig, namespace_of
-from podwire.emulator.kube.client.meta import key_of, parse_time, pod_ips
+from podwire.emulator.kube.client.meta import created_at, key_of, pod_ips
 from podwire.emulator.net.addr import bracketed, format_ip
 from podwire.emulator.testing.report.timeline import STARTUP_S, offset
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping, Sequence
+    from collections.abc import Iterable, Iterator, Sequence
 
     from podwire.agents.networkpolicy.core.flows import Direction
     from podwire.emulator.diagnosis.core.evidence import Evidence
@@ -69,7 +69,7 @@ def dropped(observations: Sequence[Observation], start: float) -> list[str]:
 
 def _is_routine(flow: DroppedFlow, *ends: End) -> bool:
     """Whether a system component lost the packets only because it was starting."""
-    is_starting = any(each.pod and flow["last"] < _created(each.pod) + STARTUP_S for each in ends)
+    is_starting = any(each.pod and flow["last"] < created_at(each.pod) + STARTUP_S for each in ends)
     return flow["reason"] == "no_socket" or (is_starting and flow["reason"] != "link_broken")
 
 
@@ -77,15 +77,11 @@ def _packets(flows: Iterable[DroppedFlow]) -> int:
     return sum(each["packets"] for each in flows)
 
 
-def _created(obj: Mapping[str, Any]) -> float:
-    return parse_time(obj["metadata"].get("creationTimestamp"))
-
-
 def _owner(candidates: Iterable[Object], at: float) -> Object | None:
     """Return the last version of the newest object that had been created by a time."""
     return max(
-        (each for each in candidates if _created(each) <= at),
-        key=lambda each: (_created(each), int(each["metadata"]["resourceVersion"])),
+        (each for each in candidates if created_at(each) <= at),
+        key=lambda each: (created_at(each), int(each["metadata"]["resourceVersion"])),
         default=None,
     )
 
@@ -167,7 +163,7 @@ class _Past:
         """Yield the cluster with each known set of policies, the most recent first."""
 
         def having(evidence: Evidence, policies: Iterable[Object]) -> Evidence:
-            existing = [each for each in policies if _created(each) <= at]
+            existing = [each for each in policies if created_at(each) <= at]
             return replace(evidence, objects={**evidence.objects, "NetworkPolicy": existing})
 
         for seen in self._observations:

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import base64
-import contextlib
 import logging
 import ssl
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.patterns import Pattern
+from podwire.emulator.base.waits import wait_for_event
 from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kube.client.informer import SharedInformers
@@ -143,9 +143,7 @@ class IngressController:
                 if await master.load():
                     self._ctx.print("Backend successfully reloaded")
             is_published = await self._publish()
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(None if is_published else RETRY_S):
-                    await self._changed.wait()
+            await wait_for_event(self._changed, None if is_published else RETRY_S)
             await asyncio.sleep(DEBOUNCE_S)
 
     # -- the configuration -------------------------------------------------------------------------

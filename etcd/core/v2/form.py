@@ -8,8 +8,6 @@ from urllib.parse import unquote_to_bytes
 Form = dict[str, list[str]]
 
 _HEX: Final = frozenset(b"0123456789abcdefABCDEF")
-_TRUE: Final = frozenset(("1", "t", "T", "TRUE", "true", "True"))
-_FALSE: Final = frozenset(("0", "f", "F", "FALSE", "false", "False"))
 MAX_UINT64: Final = (1 << 64) - 1
 
 
@@ -63,13 +61,6 @@ def parse_uint(value: str) -> int | None:
         return None
     number = int(value) if len(value.lstrip("0")) <= 20 else MAX_UINT64 + 1
     return number if number <= MAX_UINT64 else None
-
-
-def parse_bool(value: str) -> bool | None:
-    """Return a boolean, None if it is not one (strconv.ParseBool)."""
-    if value in _TRUE:
-        return True
-    return False if value in _FALSE else None
 
 
 def int64(value: int) -> int:

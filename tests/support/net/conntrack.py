@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from podwire.emulator.net.stack.netfilter.conntrack.command import read_arguments, run_request
 from podwire.emulator.net.stack.netfilter.result import CommandResult
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from podwire.emulator.net.stack.netfilter.netfilter import Netfilter
-from podwire.emulator.net.stack.netfilter.conntrack.command import read_arguments, run_request
 
 
 def run_conntrack(netfilter: Netfilter, argv: Sequence[str]) -> CommandResult:

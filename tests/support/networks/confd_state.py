@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from podwire.agents.calico.confd.core.state import State, StateReader
+
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
     from podwire.agents.calico.store.datastore import KVPair
     from podwire.emulator.net.addr import Prefix
-from podwire.agents.calico.confd.core.state import State, StateReader
 
 
 def read_state(

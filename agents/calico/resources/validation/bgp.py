@@ -14,6 +14,8 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.go_duration import parse_duration_s
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from podwire.agents.calico.resources.kinds import Resource
     from podwire.agents.calico.resources.validation.fields import Fields
     from podwire.emulator.net.addr import Addr
@@ -42,6 +44,14 @@ def split_peer(text: str) -> tuple[Addr, int]:
                 raise UsageError(f"invalid port in peerIP {text}")
             return read_ip(match.group(1)), port
     return read_ip(text), 0
+
+
+def peer_address(spec: Mapping[str, Any]) -> int | None:
+    """Return the address in a BGPPeer's ``peerIP``; None if it has no valid one."""
+    try:
+        return split_peer(str(spec.get("peerIP") or ""))[0]
+    except UsageError:
+        return None
 
 
 def check_bgp_peer(resource: Resource, fields: Fields) -> None:

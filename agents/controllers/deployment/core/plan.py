@@ -24,10 +24,10 @@ from podwire.agents.controllers.shared.core.template import HASH_LABEL, normal, 
 from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.meta import (
     annotations_of,
+    created_at,
     is_deleting,
     object_reference,
     owner_reference,
-    parse_time,
     uid_of,
 )
 from podwire.emulator.kube.client.resource import DEPLOYMENTS, REPLICASETS
@@ -108,7 +108,7 @@ def plan_deployment(
 def _view_of(deployment: Object, replicasets: Sequence[Object], hash_style: HashStyle) -> _View:
     ordered = sorted(
         replicasets,
-        key=lambda rs: (parse_time(rs["metadata"].get("creationTimestamp")), name_of(rs)),
+        key=lambda rs: (created_at(rs), name_of(rs)),
     )
     wanted = normal(deployment["spec"]["template"])
     new = next((rs for rs in ordered if normal(rs["spec"]["template"]) == wanted), None)

@@ -10,8 +10,7 @@ from typing import TYPE_CHECKING, Any
 from podwire.agents.controllers.deployment.core.rollout import fenceposts
 from podwire.agents.controllers.shared.core.actions import Patch, Plan, replacing
 from podwire.agents.controllers.shared.core.numbers import replicas_of
-from podwire.agents.controllers.shared.core.pods import condition_of
-from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
+from podwire.emulator.kube.apimachinery.objects import condition_of, name_of, namespace_of
 from podwire.emulator.kube.client.meta import format_time, parse_time
 from podwire.emulator.kube.client.resource import DEPLOYMENTS
 

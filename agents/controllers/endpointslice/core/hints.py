@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from podwire.agents.controllers.shared.core.actions import Emit
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.kube.apimachinery import quantity
+from podwire.emulator.kube.apimachinery.objects import is_true
 from podwire.emulator.kube.client.meta import labels_of, object_reference
 from podwire.emulator.kube.client.resource import SERVICES
 
@@ -53,11 +54,7 @@ class Capacity(NamedTuple):
 def capacity_of(node: Object) -> Capacity | None:
     """Return a node's capacity; None if it is not ready or belongs to the control plane."""
     labels, status = labels_of(node), node.get("status") or {}
-    is_ready = any(
-        each.get("type") == "Ready" and each.get("status") == "True"
-        for each in status.get("conditions") or ()
-    )
-    if not is_ready or any(label in labels for label in _CONTROL_PLANE):
+    if not is_true(node, "Ready") or any(label in labels for label in _CONTROL_PLANE):
         return None
     try:
         cpu = quantity.parse((status.get("allocatable") or {}).get("cpu") or 0)

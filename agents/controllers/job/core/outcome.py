@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.agents.controllers.job.core.pod_counts import has_failed
 from podwire.agents.controllers.job.core.policies import match_failure, met_success_rule
-from podwire.agents.controllers.shared.core.pods import condition_of
+from podwire.emulator.kube.apimachinery.objects import condition_of
 from podwire.emulator.kube.client.meta import parse_time
 
 if TYPE_CHECKING:

@@ -17,7 +17,8 @@ from podwire.agents.controllers.job.core.pod_counts import (
 from podwire.agents.controllers.job.core.pods import Changes, NewPod, plan_pods
 from podwire.agents.controllers.job.core.policies import match_failure
 from podwire.agents.controllers.shared.core.actions import soonest
-from podwire.agents.controllers.shared.core.pods import condition_of, is_active, is_ready, phase_of
+from podwire.agents.controllers.shared.core.pods import is_active, is_ready, phase_of
+from podwire.emulator.kube.apimachinery.objects import condition_of
 from podwire.emulator.kube.client.meta import format_time, is_deleting, parse_time, uid_of
 
 if TYPE_CHECKING:

@@ -8,9 +8,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from podwire.agents.controllers.shared.core.actions import Patch
-from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
+from podwire.emulator.kube.apimachinery.objects import condition_of, name_of, namespace_of
 from podwire.emulator.kube.client.meta import (
     annotations_of,
+    created_at,
     format_time,
     is_deleting,
     parse_time,
@@ -51,15 +52,6 @@ def is_active(pod: Mapping[str, Any]) -> bool:
     return not is_finished(pod) and not is_deleting(pod)
 
 
-def condition_of(obj: Mapping[str, Any], type_: str) -> Mapping[str, Any] | None:
-    """The status condition of a type, None if it is not there."""
-    for condition in (obj.get("status") or {}).get("conditions") or ():
-        if condition.get("type") == type_:
-            found: Mapping[str, Any] = condition
-            return found
-    return None
-
-
 def is_ready(pod: Mapping[str, Any]) -> bool:
     """Its Ready condition is True."""
     condition = condition_of(pod, "Ready")
@@ -97,7 +89,7 @@ def deletion_order(pod: Mapping[str, Any], doubled_up: int) -> tuple[float | int
         -doubled_up,
         -parse_time(condition.get("lastTransitionTime")) if ready else 0,
         -restarts,
-        -parse_time(pod["metadata"].get("creationTimestamp")),
+        -created_at(pod),
     )
 
 

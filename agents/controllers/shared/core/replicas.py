@@ -9,13 +9,9 @@ from collections import Counter
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from podwire.agents.controllers.shared.core.actions import soonest
-from podwire.agents.controllers.shared.core.pods import (
-    available_in_s,
-    condition_of,
-    deletion_order,
-    is_active,
-)
+from podwire.agents.controllers.shared.core.pods import available_in_s, deletion_order, is_active
 from podwire.emulator.kube.apimachinery.labels import has_labels
+from podwire.emulator.kube.apimachinery.objects import condition_of
 from podwire.emulator.kube.client.meta import format_time, labels_of
 
 if TYPE_CHECKING:

@@ -8,6 +8,7 @@ from podwire.agents.weave.core.channel import MeshError, Peer
 from podwire.agents.weave.core.gob import STRING, Decoder, GobError, Map, encode
 from podwire.agents.weave.core.mesh.names import format_name, parse_name
 from podwire.agents.weave.core.mesh.records import MAX_TEXT, SHORT_ID_BITS
+from podwire.emulator.base.go_bool import TRUE, parse_bool
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -15,9 +16,6 @@ if TYPE_CHECKING:
 _FLAVOUR: Final = "mac"
 _REQUIRED: Final = ("PeerNameFlavour", "Name", "NickName", "UID", "ConnID")
 _FEATURES: Final = Map(STRING, STRING)
-# What Go's ParseBool takes.
-_TRUE: Final = frozenset(("1", "t", "T", "TRUE", "true", "True"))
-_FALSE: Final = frozenset(("0", "f", "F", "FALSE", "false", "False"))
 
 
 class Introduction(NamedTuple):
@@ -67,7 +65,7 @@ class Introduction(NamedTuple):
         if len(nickname) > MAX_TEXT:
             raise MeshError(f"nickname too long: {len(nickname)} characters")
         trusted = features.get("Trusted", "false")
-        if trusted not in _TRUE | _FALSE:
+        if parse_bool(trusted) is None:
             raise MeshError(f'field Trusted is neither true nor false: "{trusted[:80]}"')
         has_short_id = "ShortID" in features
         peer = Peer(
@@ -80,7 +78,7 @@ class Introduction(NamedTuple):
         return cls(
             peer,
             _number(features, "ConnID", 64),
-            trusted in _TRUE,
+            trusted in TRUE,
             None if overlays is None else tuple(overlays.split()),
         )
 

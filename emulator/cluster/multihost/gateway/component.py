@@ -11,6 +11,7 @@ from podwire.emulator.base.control_methods import GatewayMethod
 from podwire.emulator.base.cpython.memory import use_default_tls_buffers
 from podwire.emulator.base.errors import PeerError, UsageError
 from podwire.emulator.base.open_files import raise_limit
+from podwire.emulator.base.waits import wait_for_event
 from podwire.emulator.cluster.multihost.gateway import stand_ins
 from podwire.emulator.cluster.multihost.gateway.core.directory import Directory
 from podwire.emulator.cluster.multihost.gateway.core.services import MACHINES
@@ -251,6 +252,4 @@ class Gateway:
                 if status["machine"] in problems:
                     status["problem"] = problems[status["machine"]]
             yield statuses
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(TICK_S):
-                    await changed.wait()
+            await wait_for_event(changed, TICK_S)

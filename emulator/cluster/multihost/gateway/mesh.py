@@ -8,7 +8,6 @@ machines it has links to.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import time
 from collections import Counter
 from dataclasses import dataclass, field
@@ -16,6 +15,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.backoff import Backoff, BackoffPolicy, Jitter
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.waits import wait_for_event
 from podwire.emulator.cluster.multihost.link.dialer import dial, parse_address
 from podwire.emulator.host.sockets.peer_uid import is_loopback
 
@@ -152,9 +152,7 @@ class Mesh:
         if peer.handover is not None:
             await peer.handover.wait()
         elif self.route(peer) is not peer.link and peer.relay_trip_s is not None:
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(DIRECT_WAIT_S if peer.dialing else 0):
-                    await peer.was_dialed.wait()
+            await wait_for_event(peer.was_dialed, DIRECT_WAIT_S if peer.dialing else 0)
         return self.route(peer)
 
     def want_direct(self, peer: Peer) -> None:
@@ -265,9 +263,7 @@ class Mesh:
         self._changed()
 
     async def _end_handover(self, peer: Peer, handover: asyncio.Event) -> None:
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(HANDOVER_S):
-                await handover.wait()
+        await wait_for_event(handover, HANDOVER_S)
         peer.handover = None
         handover.set()
         self._changed()
@@ -287,9 +283,7 @@ class Mesh:
     async def report_links(self) -> None:
         """On the first machine: tell the others which machines it reaches."""
         while True:
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(REPORT_S):
-                    await self._report_is_due.wait()
+            await wait_for_event(self._report_is_due, REPORT_S)
             self._report_is_due.clear()
             now = time.monotonic()
             trips = {

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.kube.apimachinery import status as errors
 from podwire.emulator.kube.apimachinery.labels import SelectorError, from_label_selector
-from podwire.emulator.kube.apimachinery.objects import Object, dig, items, name_of, sub
+from podwire.emulator.kube.apimachinery.objects import Object, dig, is_true, items, name_of, sub
 from podwire.emulator.kube.apimachinery.times import rfc3339
 
 if TYPE_CHECKING:
@@ -54,8 +54,7 @@ def budget_of(pod: Object, budgets: Iterable[Object]) -> Object | None:
 
 def lets_go_unready(budget: Object, pod: Object) -> bool:
     """Whether a pod may go without being counted, because it is not ready."""
-    conditions = items(pod, "status", "conditions")
-    if any(c.get("type") == "Ready" and c.get("status") == "True" for c in conditions):
+    if is_true(pod, "Ready"):
         return False
     if dig(budget, "spec", "unhealthyPodEvictionPolicy") == "AlwaysAllow":
         return True

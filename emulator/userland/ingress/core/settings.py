@@ -8,14 +8,14 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.go_bool import FALSE, TRUE
+
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
 # Helm puts the name of the release before it.
 CONFIG_MAP: Final = "ingress-nginx-controller"
-# The values for which Go's strconv.ParseBool returns true.
-TRUE: Final = ("1", "t", "T", "true", "True", "TRUE")
-_BOOLEAN: Final = ("|".join((*TRUE, "0|f|F|false|False|FALSE")), "true or false")
+_BOOLEAN: Final = ("|".join((*TRUE, *FALSE)), "true or false")
 _SECONDS: Final = (r"[0-9]{1,9}", "a number of seconds without a unit")
 # The pattern of each setting's values, and its description.
 _FORMATS: Final = {

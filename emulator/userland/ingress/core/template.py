@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.go_bool import TRUE
 from podwire.emulator.userland.ingress.core.rules import ANY_HOST
-from podwire.emulator.userland.ingress.core.settings import TRUE
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping

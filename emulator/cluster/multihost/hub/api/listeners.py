@@ -14,6 +14,7 @@ import logging
 import socket
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.waits import until_readable
 from podwire.emulator.cluster.components.hub_addresses import ALPN
 from podwire.emulator.host.sockets.listener import UNIX_BACKLOG, UnixListener, listen_tcp
 from podwire.emulator.host.sockets.peer_uid import FOR_ALL
@@ -84,7 +85,7 @@ class Listeners:
 
     async def _keep_accepting(self, port: socket.socket) -> None:
         while True:
-            await _until_readable(port)
+            await until_readable(port)
             await self._slots.acquire()
             try:
                 client, _ = port.accept()
@@ -131,15 +132,6 @@ async def _peek(client: socket.socket, size: int) -> bytes:
         if len(data := client.recv(size, socket.MSG_PEEK)) == size:
             return data
     client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, size)
-    await _until_readable(client)
+    await until_readable(client)
     client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, 1)
     return client.recv(size, socket.MSG_PEEK)
-
-
-async def _until_readable(sock: socket.socket) -> None:
-    loop, readable = asyncio.get_running_loop(), asyncio.Event()
-    loop.add_reader(sock, readable.set)
-    try:
-        await readable.wait()
-    finally:
-        loop.remove_reader(sock)

@@ -15,7 +15,6 @@ from podwire.emulator.kube.apimachinery.columns import (
     Printer,
     age_of,
     containers_and_images,
-    is_true,
     number_at,
 )
 from podwire.emulator.kube.apimachinery.gotext import label_selector, string_map
@@ -34,7 +33,14 @@ from podwire.emulator.kube.apimachinery.labels import (
     format_label_selector,
     from_label_selector,
 )
-from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, set_default, sub
+from podwire.emulator.kube.apimachinery.objects import (
+    dig,
+    is_true,
+    items,
+    name_of,
+    set_default,
+    sub,
+)
 from podwire.emulator.kube.apimachinery.resources import ALL, STATUS, ResourceType, Strategy
 from podwire.emulator.kube.apimachinery.times import human_duration, parse_rfc3339
 

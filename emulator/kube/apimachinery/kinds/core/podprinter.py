@@ -10,11 +10,10 @@ from podwire.emulator.kube.apimachinery.columns import (
     Column,
     Printer,
     age_of,
-    is_true,
     none_if_empty,
     wide,
 )
-from podwire.emulator.kube.apimachinery.objects import dig, items, name_of
+from podwire.emulator.kube.apimachinery.objects import dig, is_true, items, name_of
 from podwire.emulator.kube.apimachinery.times import human_duration, parse_rfc3339
 
 if TYPE_CHECKING:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from podwire.emulator.base.go_bool import parse_bool
 from podwire.emulator.base.go_duration import parse_duration_s
 from podwire.emulator.base.tables import aligned
 from podwire.emulator.kube.apimachinery.gotext import quote
@@ -12,9 +13,6 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
 
     Value = bool | int | float | str
-
-_TRUE: Final = ("1", "t", "T", "true", "TRUE", "True")
-_FALSE: Final = ("0", "f", "F", "false", "FALSE", "False")
 
 
 class CommandLineError(Exception):
@@ -39,8 +37,8 @@ class Flag(NamedTuple):
         problem = ""
         match self.default:
             case bool():
-                if text in _TRUE or text in _FALSE:
-                    return text in _TRUE
+                if (switch := parse_bool(text)) is not None:
+                    return switch
                 problem = f"strconv.ParseBool: parsing {quote(text)}: invalid syntax"
             case int():
                 number = go_int(text)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from podwire.emulator.base.waits import wait_for_event
 from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.userland.shell.context import (
     Command,
@@ -64,10 +65,7 @@ async def httping(ctx: ShellContext, argv: list[str]) -> int:
         if took is not None:
             times.append(took)
         await ctx.stdout.drain()
-        try:
-            async with asyncio.timeout(wanted.interval_s):
-                await ctx.interrupt.wait()
-        except TimeoutError:
+        if not await wait_for_event(ctx.interrupt, wanted.interval_s):
             continue
     shown = f"{url.scheme}://{url.authority}{url.target}"
     elapsed = round((ctx.clock.monotonic() - began) * 1000)

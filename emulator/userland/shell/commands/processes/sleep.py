@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import asyncio
 import re
 from typing import Final
 
+from podwire.emulator.base.waits import wait_for_event
 from podwire.emulator.userland.shell.context import Command, ShellContext
 
 # The suffixes of both coreutils and busybox.
@@ -33,10 +33,7 @@ async def sleep(ctx: ShellContext, argv: list[str]) -> int:
             return 1
         total += seconds
     await ctx.stdout.drain()
-    try:
-        async with asyncio.timeout(None if total == float("inf") else total):
-            await ctx.interrupt.wait()
-    except TimeoutError:
+    if not await wait_for_event(ctx.interrupt, None if total == float("inf") else total):
         return 0
     return 130
 

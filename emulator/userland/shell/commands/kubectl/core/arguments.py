@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.go_bool import FALSE, TRUE
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
-
-_TRUE: Final = ("1", "t", "T", "true", "TRUE", "True")
-_FALSE: Final = ("0", "f", "F", "false", "FALSE", "False")
 
 
 class Option(NamedTuple):
@@ -38,7 +36,7 @@ class Arguments(NamedTuple):
 
     def on(self, name: str, *, default: bool = False) -> bool:
         """Whether a switch is on."""
-        return self.text(name) in _TRUE if name in self.options else default
+        return self.text(name) in TRUE if name in self.options else default
 
     def number(self, name: str, default: int) -> int:
         """An integer; UsageError for another text."""
@@ -122,7 +120,7 @@ def _take(
             value = left.pop(0)
         else:
             raise UsageError(f"flag needs an argument: {word}")
-    if option.switch and value not in (*_TRUE, *_FALSE):
+    if option.switch and value not in (*TRUE, *FALSE):
         raise UsageError(
             f'invalid argument "{value}" for "--{name}" flag: strconv.ParseBool: parsing '
             f'"{value}": invalid syntax'
