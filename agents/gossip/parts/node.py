@@ -32,11 +32,13 @@ from podwire.agents.gossip.core.tags import NodeTags, parse_tags
 from podwire.agents.gossip.daemon import Directory, GossipDaemon
 from podwire.agents.gossip.host import HostSockets
 from podwire.agents.gossip.network import GOSSIP
+from podwire.agents.gossip.parts import reports
 from podwire.agents.gossip.parts.command import SERF
 from podwire.agents.gossip.parts.dataplane import TUNNEL
 from podwire.agents.gossip.parts.families import Dataplanes
 from podwire.agents.gossip.parts.planned import planned_members, tags_of
 from podwire.agents.gossip.parts.pods import RoutedPods
+from podwire.agents.gossip.parts.reports import STATES
 from podwire.agents.gossip.parts.serf import SerfTools
 from podwire.agents.gossip.parts.subnets import OwnSubnets
 from podwire.agents.gossip.parts.traffic import CHECK_S, TunnelTraffic
@@ -44,9 +46,7 @@ from podwire.agents.node.underlay_map import UnderlayEntry
 from podwire.agents.pod_network import NodeNetwork
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.rate_limited_warnings import RateLimitedWarnings
-from podwire.emulator.base.silence import format_left
 from podwire.emulator.base.waits import wait_for_event
-from podwire.emulator.host.control.wants import session
 from podwire.emulator.net.addr import format_ip, format_mac, parse_ip
 from podwire.emulator.net.topology import mac_of
 
@@ -58,7 +58,6 @@ if TYPE_CHECKING:
     from podwire.agents.gossip.network import Gossip
     from podwire.agents.gossip.parts.keys import KeyFile
     from podwire.agents.pod_network import DaemonEnv, Machine
-    from podwire.emulator.host.control.node_state import Session
     from podwire.emulator.host.control.wants import Wants
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.net.addr import Prefix
@@ -78,13 +77,6 @@ SENDING_S: Final = 0.02
 MAX_CHECK_S: Final = 1.0
 # How often to look for subnets without pods.
 EMPTY_CHECK_S: Final = 10.0
-# serf's words for the states of members.
-STATES: Final = {
-    MemberState.ALIVE: "alive",
-    MemberState.SUSPECT: "suspect",
-    MemberState.DEAD: "failed",
-    MemberState.LEFT: "left",
-}
 
 
 class GossipNode(NodeNetwork):
@@ -350,13 +342,8 @@ class GossipNode(NodeNetwork):
         match event:
             case MemberChanged(member, before, accuser):
                 if before is not member.state:
-                    by = f" (reported by {accuser})" if accuser not in ("", member.name) else ""
-                    if (left_s := self._member.suspicion_s(member.name)) is not None:
-                        by += (
-                            f"; suspicion timer expires in {format_left(left_s)} or, if others "
-                            "confirm, sooner; then the member is failed"
-                        )
-                    self._log_event(f"member {STATES[member.state]}", f"{member.name}{by}")
+                    text = reports.state_change(self._member, member.name, accuser)
+                    self._env.log_event(f"member {STATES[member.state]}", text)
                 if member.state is not MemberState.SUSPECT:
                     # Who is suspected keeps its routes.
                     if member.state is MemberState.ALIVE:
@@ -379,24 +366,15 @@ class GossipNode(NodeNetwork):
                 self._note("time", f"this node {what}; other members may have marked it as failed")
             case KeysChanged(keys) if self._keys is not None:
                 self._keys.save(keys)
-                self._log_event("keys changed", f"this node now has {len(keys)}")
+                self._env.log_event("keys changed", f"this node now has {len(keys)}")
             case PathChanged(name, helper):
-                if not helper:
-                    text = f"{name} is reachable directly"
-                elif name in self.detours():
-                    text = f"{name} is reachable through {helper}; the direct link is broken"
-                else:
-                    text = f"{name} is unreachable from all nodes; only {helper} reaches it"
-                self._log_event("path changed", text)
+                self._env.log_event("path changed", reports.path_change(self._member, name, helper))
                 self._update_soon()
             case UserEventReceived(name, payload):
                 text = payload.decode("utf-8", "backslashreplace")
-                self._log_event("serf event", f"{name} {text}".rstrip())
+                self._env.log_event("serf event", f"{name} {text}".rstrip())
             case Refuted(accuser):
-                self._log_event("refuted", f"{accuser or 'an old message'}: this node is alive")
-
-    def _log_event(self, kind: str, what: str) -> None:
-        self._env.log_event(kind, what)
+                self._env.log_event("refuted", f"{accuser or 'an old message'}: this node is alive")
 
     def _note(self, about: str, text: str) -> None:
         """Log a problem, but not each time, and show it in the status for a while."""
@@ -465,11 +443,7 @@ class GossipNode(NodeNetwork):
 
     def detours(self) -> Mapping[str, str]:
         """Nodes with a broken link, and their helpers."""
-        return {
-            name: helper
-            for name, helper in self._member.helpers.items()
-            if (record := self._member.member(helper)) is not None and NodeTags.are_in(record.meta)
-        }
+        return reports.detours(self._member)
 
     def wants(self) -> Sequence[Wants]:
         """The tunnel and the routes to the members, and the links of the pods."""
@@ -480,25 +454,11 @@ class GossipNode(NodeNetwork):
             lambda name: entries[name].ip_number if name in entries else 0
         )
         sessions = [
-            self._session(member)
+            reports.member_session(self._member, member, self._address(member), self._now())
             for member in self._member.members()
             if member.name != self._own.name and member.state is not MemberState.LEFT
         ]
         return [first._replace(sessions=sessions), *others, self._pods.wants()]
-
-    def _session(self, member: MemberRecord) -> Session:
-        now, suspected = self._now(), self._member.suspected(member.name)
-        helper = self._member.helpers.get(member.name)
-        return session(
-            GOSSIP,
-            "gossip",
-            format_ip(self._address(member)),
-            STATES[member.state],
-            up=member.state is MemberState.ALIVE,
-            error=f"no response on the direct link; {helper} reaches it" if helper else "",
-            timer=("suspicion timeout", suspected[1] - now) if suspected else ("", 0.0),
-            silent_for_s=now - suspected[0] if suspected else 0.0,
-        )
 
     def status(self) -> dict[str, Any]:
         """The subnets, the score of Lifeguard and all members."""
@@ -521,28 +481,9 @@ class GossipNode(NodeNetwork):
         """Members that failed or are suspected, names and subnets that two nodes have."""
         if self._end:
             return [self._end]
-        faults = []
-        if self._member.own.state is MemberState.LEFT:
-            faults.append(
-                "has left the gossip cluster after 'serf leave'; run 'systemctl restart gossip' "
-                "on the node"
-            )
-        for state in (MemberState.SUSPECT, MemberState.DEAD):
-            names = [member.name for member in self._member.members() if member.state is state]
-            if names:
-                faults.append(f"{STATES[state]}: {', '.join(names)}")
+        faults = reports.member_faults(self._member)
         faults += self._notes.current(self._now())
-        detours = self.detours()
-        for name, helper in sorted(self._member.helpers.items()):
-            if name in detours:
-                faults.append(
-                    f"{name} is reachable through {helper}: no response on the direct link"
-                )
-            else:
-                faults.append(
-                    f"{name} is unreachable: no response on the direct link; only {helper} "
-                    "reaches it, and does not forward packets"
-                )
+        faults += reports.path_faults(self._member)
         faults += self._routes.problems
         return [*faults, *self._subnets.moves(self._now())]
 

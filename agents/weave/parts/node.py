@@ -50,6 +50,7 @@ from podwire.agents.weave.parts.mesh_startup import (
 )
 from podwire.agents.weave.parts.pods import CONF, CONF_FILE, WeavePods
 from podwire.agents.weave.parts.policies import LAYOUT
+from podwire.agents.weave.parts.turns import TURN_S, pass_turn, wait_for_turn
 from podwire.agents.weave.takeover import Takeover
 from podwire.emulator.base.errors import PeerError, UsageError
 from podwire.emulator.base.files.kept_file import KeptFile
@@ -81,8 +82,6 @@ COLLECT_S: Final = 0.02
 RETRY_S: Final = 1.0
 # How long a node waits for the first words of a peer.
 HEAR_S: Final = 2.0
-# How long a node waits for those before it in the cluster file, if they join in order.
-TURN_S: Final = 30.0
 
 
 def peer_name(node: UnderlayEntry) -> int:
@@ -440,7 +439,9 @@ class WeaveNode(NodeNetwork):
             # They may have taken over what this node owned when it stopped.
             is_alone = ring.peers() <= {self._name}
         elif self._network.joining == IN_ORDER and not self._machine.config.joins_later:
-            await self._wait_for_turn()
+            before = {*map(peer_name, self._nodes[: self._nodes.index(self._own)])}
+            if not await wait_for_turn(before, self._mesh, self._allocator, self._changed):
+                self._env.log.warning("a node listed before this one has no addresses yet")
             return
         elif config.joins_later and config.name in config.founders:
             # Their machine may have lost its disk, and must not create a second ring.
@@ -451,39 +452,10 @@ class WeaveNode(NodeNetwork):
         if not is_alone:
             await wait_for_event(heard, timeout_s)
 
-    async def _wait_for_turn(self) -> None:
-        """Wait until the nodes that are listed before this one have addresses and are reachable."""
-        names = [peer_name(node) for node in self._nodes]
-        before, routes = {*names[: names.index(self._name)]}, self._mesh.routes
-        try:
-            async with asyncio.timeout(TURN_S) as limit:
-                owners = 0
-                # A donor that has not yet heard of its range would deny the request.
-                # The ring can arrive before the topology.  A request that cannot be sent to the
-                # chosen donor would go to another one, and the addresses would depend on timing.
-                while not before <= self._allocator.ring.users() & {*routes.gossip_unicast}:
-                    if (count := len(self._allocator.ring.peers())) > owners:
-                        owners = count
-                        limit.reschedule(asyncio.get_running_loop().time() + TURN_S)
-                    self._changed.clear()
-                    await self._changed.wait()
-        except TimeoutError:
-            self._env.log.warning("a node listed before this one has no addresses yet")
-
     async def _pass_turn(self) -> None:
-        """Send the ring to the next node until it has addresses.
-
-        A broadcast misses peers while the topology changes, and is repeated only after 30 s.
-        """
-        names = [peer_name(node) for node in self._nodes]
-        following = names[names.index(self._name) + 1 :]
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(TURN_S):
-                while following and following[0] not in self._allocator.ring.peers():
-                    self._allocator.send_ring(following[0])
-                    self._daemon.update()
-                    self._changed.clear()
-                    await self._changed.wait()
+        if following := self._nodes[self._nodes.index(self._own) + 1 :]:
+            successor = peer_name(following[0])
+            await pass_turn(successor, self._allocator, self._daemon.update, self._changed)
 
     # -- what the API asks for ---------------------------------------------------------------------
 

@@ -1,4 +1,4 @@
-"""The link commands of a namespace: ``ip link add|del|set`` and ``bridge fdb``.
+"""The link commands of a namespace: ``ip link add|del|set``.
 
 Error texts are iproute2's (6.1) around the kernel's extack messages.
 """
@@ -10,12 +10,11 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import IP_MAX, V6, ZERO_MAC, ip_version, needs_scope
 from podwire.emulator.net.stack.devices.bridge import MAX_PORTS, Bridge
-from podwire.emulator.net.stack.devices.fdb import AGEING_S, MAX_REMOTES, FdbEntry
+from podwire.emulator.net.stack.devices.fdb import AGEING_S, FdbEntry
 from podwire.emulator.net.stack.devices.plain import Dummy, Loopback, Veth
 from podwire.emulator.net.stack.devices.tap import Tap
 from podwire.emulator.net.stack.devices.tunnel import Ipip, Vxlan
 from podwire.emulator.net.stack.devices.underlay import Underlay
-from podwire.emulator.net.stack.records import FdbInfo
 from podwire.emulator.net.wire import ipv6, vxlan
 
 if TYPE_CHECKING:
@@ -32,7 +31,6 @@ MAX_PORT: Final = 65535
 EXISTS: Final = "RTNETLINK answers: File exists"
 NOT_SUPPORTED: Final = "RTNETLINK answers: Operation not supported"
 INVALID: Final = "RTNETLINK answers: Invalid argument"
-NO_ENTRY: Final = "RTNETLINK answers: No such file or directory"
 
 
 def _int(attrs: Mapping[str, object], key: str, default: int) -> int:
@@ -49,7 +47,7 @@ def _str(attrs: Mapping[str, object], key: str) -> str:
     return value
 
 
-def _check_vtep(ip: int, version: int = 0) -> None:
+def check_vtep(ip: int, version: int = 0) -> None:
     """Reject an address that a vxlan device, of this IP version if it is given, cannot use."""
     if version and ip_version(ip) != version:
         raise UsageError("RTNETLINK answers: Address family not supported by protocol")
@@ -223,8 +221,8 @@ class Links:
         version = ip_version(local or remote)
         if remote and ip_version(remote) != version:
             raise UsageError("Error: Local and remote address must be from the same family.")
-        _check_vtep(local)
-        _check_vtep(remote)
+        check_vtep(local)
+        check_vtep(remote)
         if (port, vni) in self._ns.layer_of(version).vteps:
             raise UsageError("Error: A VXLAN device with the specified VNI already exists.")
         lower = _str(attrs, "dev")
@@ -473,85 +471,3 @@ class Links:
         device.ns = to
         to.link_table.adopt(device, device.index)
         self._ns.kernel.invalidate_flows()
-
-    # -- fdb -------------------------------------------------------------------------------------
-
-    def fdb_replace(self, dev: str, mac: bytes, dst: int | None, *, exclusive: bool) -> None:
-        """``bridge fdb replace|add``: of a vxlan device with ``dst``, else of a bridge port."""
-        device = self.get(dev)
-        now = self._ns.kernel.clock()
-        if isinstance(device, Vxlan):
-            if dst is None:
-                raise UsageError(INVALID)
-            _check_vtep(dst, device.version)
-            fdb, entry = device.fdb, FdbEntry(mac, dst=dst, permanent=True, now=now)
-        elif device.master is not None:
-            fdb, entry = device.master.fdb, FdbEntry(mac, port=device, permanent=True, now=now)
-        else:
-            raise UsageError(NOT_SUPPORTED)
-        if exclusive and mac in fdb.entries:
-            raise UsageError(EXISTS)
-        fdb.entries[mac] = entry
-        self._ns.kernel.invalidate_flows()
-
-    def fdb_append(self, dev: str, mac: bytes, dst: int | None) -> None:
-        """``bridge fdb append``: add a VTEP to the flood list of a zero or multicast address."""
-        device = self.get(dev)
-        entry = device.fdb.entries.get(mac) if isinstance(device, Vxlan) else None
-        if entry is None or dst is None:
-            self.fdb_replace(dev, mac, dst, exclusive=False)
-        elif (mac == ZERO_MAC or mac[0] & 1) and dst != entry.dst and dst not in entry.more:
-            _check_vtep(dst, ip_version(entry.dst))
-            if len(entry.more) + 1 >= MAX_REMOTES:
-                raise UsageError("RTNETLINK answers: No buffer space available")
-            entry.more += (dst,)
-            self._ns.kernel.invalidate_flows()
-
-    def fdb_del(self, dev: str, mac: bytes, dst: int | None = None) -> None:
-        """``bridge fdb del``; with ``dst`` only that VTEP of the entry."""
-        device = self.get(dev)
-        fdb = device.fdb if isinstance(device, Vxlan) else None
-        if fdb is None and device.master is not None:
-            fdb = device.master.fdb
-        if fdb is None or mac not in fdb.entries:
-            raise UsageError(NO_ENTRY)
-        entry = fdb.entries[mac]
-        kept = [each for each in (entry.dst, *entry.more) if dst not in (None, each)]
-        if kept:
-            entry.dst, entry.more = kept[0], tuple(kept[1:])
-        else:
-            del fdb.entries[mac]
-        self._ns.kernel.invalidate_flows()
-
-    def fdb_dump(self) -> tuple[FdbInfo, ...]:
-        """Every entry, by device index and MAC."""
-        now = self._ns.kernel.clock()
-        rows: list[tuple[int, FdbInfo]] = []
-        for device in self.sorted():
-            if isinstance(device, Vxlan):
-                rows += [
-                    (
-                        device.index,
-                        FdbInfo(
-                            *(e.mac, device.name, dst, "", e.permanent, True),
-                            age_s=now - e.updated_at,
-                        ),
-                    )
-                    for e in device.fdb.entries.values()
-                    for dst in (e.dst, *e.more)
-                ]
-            elif isinstance(device, Bridge):
-                rows += [
-                    (
-                        e.port.index,
-                        FdbInfo(
-                            *(e.mac, e.port.name, None, device.name, e.permanent, False),
-                            static=e.static,
-                            age_s=now - e.updated_at,
-                        ),
-                    )
-                    for e in device.fdb.entries.values()
-                    if e.port is not None
-                ]
-        rows.sort(key=lambda row: (row[0], row[1].mac))
-        return tuple(info for _, info in rows)

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import IP_MAX, LOOPBACK6, Prefix, format_ip
+from podwire.emulator.net.stack import fdb_commands
 from podwire.emulator.net.stack.ip.fib import Fib, Route, RouteType, ipv6_kernel_route
 from podwire.emulator.net.stack.ip.ipv4_layer import Ipv4Layer
 from podwire.emulator.net.stack.ip.lookups import Lookups
@@ -210,15 +211,15 @@ class NetNs(Lookups):
 
     def fdb_replace(self, dev: str, mac: bytes, dst: int | None = None) -> None:
         """Set a permanent forwarding entry of a vxlan device (``dst``: VTEP) or a bridge port."""
-        self.link_table.fdb_replace(dev, mac, dst, exclusive=False)
+        fdb_commands.fdb_replace(self, dev, mac, dst, exclusive=False)
 
     def fdb_add(self, dev: str, mac: bytes, dst: int | None = None) -> None:
         """Like ``fdb_replace``, but an existing entry is an error."""
-        self.link_table.fdb_replace(dev, mac, dst, exclusive=True)
+        fdb_commands.fdb_replace(self, dev, mac, dst, exclusive=True)
 
     def fdb_del(self, dev: str, mac: bytes) -> None:
         """Remove a forwarding entry."""
-        self.link_table.fdb_del(dev, mac)
+        fdb_commands.fdb_del(self, dev, mac)
 
     # -- dumps -----------------------------------------------------------------------------------
 
@@ -259,7 +260,7 @@ class NetNs(Lookups):
 
     def fdb(self) -> tuple[FdbInfo, ...]:
         """Every forwarding entry, by device and MAC."""
-        return self.link_table.fdb_dump()
+        return fdb_commands.fdb_dump(self)
 
     # -- numbers and timers ----------------------------------------------------------------------
 

@@ -6,6 +6,7 @@ from typing import Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import parse_address, parse_mac
+from podwire.emulator.net.stack.fdb_commands import fdb_append, fdb_del, fdb_replace
 from podwire.emulator.net.stack.show.bridge import render_bridge_fdb, render_bridge_link
 from podwire.emulator.userland.shell.commands.ip.common import (
     CommandError,
@@ -126,12 +127,12 @@ def _change_fdb(request: Request) -> None:
         if word in given:
             raise not_emulated(f'"{word}" for a {device.kind} device')
     if is_verb(verb, "delete"):
-        links.fdb_del(device.name, mac, dst)
+        fdb_del(request.ns, device.name, mac, dst)
         return
     if is_verb(verb, "add", "replace"):
-        links.fdb_replace(device.name, mac, dst, exclusive=is_verb(verb, "add"))
+        fdb_replace(request.ns, device.name, mac, dst, exclusive=is_verb(verb, "add"))
     else:
-        links.fdb_append(device.name, mac, dst)
+        fdb_append(request.ns, device.name, mac, dst)
     if device.master is not None and not is_vxlan:
         # Frames for a static address leave by the port; those for a permanent one stay here.
         entry = device.master.fdb.entries[mac]

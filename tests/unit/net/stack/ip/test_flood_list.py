@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from podwire.emulator.net.addr import ZERO_MAC, parse_ip
+from podwire.emulator.net.stack.fdb_commands import fdb_append
 from tests.support.net.joined_kernels import Segment
 
 
@@ -14,5 +15,5 @@ def test_arp_reaches_every_appended_vtep() -> None:
         root.link_set("vx", up=True)
         root.addr_add("vx", parse_ip(f"10.50.0.{number + 1}"), 24)
     for number in (1, 2):
-        roots[0].link_table.fdb_append("vx", ZERO_MAC, net.node_ip(number))
+        fdb_append(roots[0], "vx", ZERO_MAC, net.node_ip(number))
     assert [net.ping(roots[0], f"10.50.0.{host}").icmp_type for host in (2, 3)] == [0, 0]
