@@ -12,7 +12,7 @@ import dataclasses
 import math
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.agents.node.control.followers import Followers
+from podwire.agents.node.control.programs.followers import Followers
 from podwire.agents.node.core.fault_state import FaultState, Member, Report, faults_message, matches
 from podwire.agents.node.fault_store import broadcast, change_faults, distribute
 from podwire.agents.node.program_faults import ProgramFaults

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from podwire.agents.kubelet.pod_sockets import PodSockets
     from podwire.agents.node.commands import NodeCommands
     from podwire.agents.node.config import NodeConfig
-    from podwire.agents.node.control.joined_programs import JoinedPrograms
+    from podwire.agents.node.control.programs.joined import JoinedPrograms
     from podwire.agents.node.services import Services
     from podwire.agents.node.uplink import Uplink
     from podwire.emulator.host.control.node_messages import NodeStatus, TcpEnds
@@ -203,7 +203,7 @@ class Handlers:
     ) -> None:
         """Let a program on the host join the network of a pod or of the node."""
         if self._joined is None:
-            from podwire.agents.node.control.joined_programs import JoinedPrograms
+            from podwire.agents.node.control.programs.joined import JoinedPrograms
 
             services = self._services
             self._joined = JoinedPrograms(

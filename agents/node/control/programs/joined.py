@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.agents.kubelet.core.resolv_conf import resolv_conf
 from podwire.agents.kubelet.sandbox import hosts_file
-from podwire.agents.node.control.host_containers import Keeper
+from podwire.agents.node.control.programs.host_containers import Keeper
 from podwire.emulator.base.control_frames import frame
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.host.linux.core.remedies import explain
