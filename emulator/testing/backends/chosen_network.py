@@ -1,4 +1,4 @@
-"""The network of a pod that is named by a workload, a Service or a selector."""
+"""A network that is looked up for each new socket, such as that of a workload's current pod."""
 
 from __future__ import annotations
 

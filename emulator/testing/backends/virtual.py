@@ -10,24 +10,24 @@ import asyncio
 import contextlib
 import shutil
 import warnings
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from podwire.agents.kubelet.logs import LogOptions, read_log
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cluster.spec.conflicts import pool_overlap
 from podwire.emulator.cluster.virtual.cluster import VirtualCluster
 from podwire.emulator.cluster.virtual.unsupported import check_supported
-from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork
 from podwire.emulator.net.faults import KUBELET
 from podwire.emulator.net.sim.loop import SimLoop
 from podwire.emulator.net.sim.world import World
+from podwire.emulator.testing.backends.chosen_network import ChosenNetwork
 from podwire.emulator.testing.backends.leftovers import create_directory, remove_leftovers
 from podwire.emulator.testing.backends.machines import Machines, not_running
 from podwire.emulator.testing.observed import Completed
 from podwire.emulator.userland.shell.context import Buffer, Pipe
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Awaitable, Callable, Sequence
     from pathlib import Path
 
     from podwire.agents.kubelet.container import Container
@@ -37,9 +37,7 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.virtual.hosts import NodeHost
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
     from podwire.emulator.kube.client.rest import RestClient
-
-P = TypeVar("P", bound=asyncio.BaseProtocol)
-D = TypeVar("D", bound=asyncio.DatagramProtocol)
+    from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork
 
 
 class Simulated(Machines):
@@ -186,54 +184,21 @@ def _worker(node: NodeHost, namespace: str, pod: str) -> PodWorker | None:
     return None if kubelet is None else kubelet.find(namespace, pod)
 
 
-class _ContainerNetwork(AsyncioNetwork):
+class _ContainerNetwork(ChosenNetwork):
     """The network of the container that a pod runs now; its servers end with it."""
 
-    def __init__(self, find: Callable[[], Any]) -> None:
+    def __init__(self, find: Callable[[], Awaitable[Container]]) -> None:
+        async def choose() -> AsyncioNetwork:
+            return (await find()).network
+
+        super().__init__(choose)
         self._find = find
 
-    @property
-    def loop(self) -> asyncio.AbstractEventLoop:
-        return asyncio.get_running_loop()
-
-    async def getaddrinfo(self, host: str, *, family: int = 0) -> list[str]:
-        """See ``AsyncioNetwork``."""
-        found: list[str] = await (await self._find()).network.getaddrinfo(host, family=family)
-        return found
-
-    async def create_connection(
-        self, factory: Callable[[], P], host: str, port: int, **options: Any
-    ) -> tuple[asyncio.Transport, P]:
+    async def create_server(self, *arguments: Any, **options: Any) -> _ContainerServer:
         """See ``AsyncioNetwork``."""
         container = await self._find()
-        made: tuple[asyncio.Transport, P]
-        made = await container.network.create_connection(factory, host, port, **options)
-        return made
-
-    async def create_server(
-        self,
-        factory: Callable[[], asyncio.BaseProtocol],
-        host: str | None,
-        port: int,
-        **options: Any,
-    ) -> _ContainerServer:
-        """See ``AsyncioNetwork``."""
-        container = await self._find()
-        server = await container.network.create_server(factory, host, port, **options)
+        server = await container.network.create_server(*arguments, **options)
         return _ContainerServer(server, container)
-
-    async def create_datagram_endpoint(
-        self,
-        factory: Callable[[], D],
-        local_addr: tuple[str, int] | None = None,
-        remote_addr: tuple[str, int] | None = None,
-        **options: Any,
-    ) -> tuple[asyncio.DatagramTransport, D]:
-        """See ``AsyncioNetwork``."""
-        network = (await self._find()).network
-        made: tuple[asyncio.DatagramTransport, D]
-        made = await network.create_datagram_endpoint(factory, local_addr, remote_addr, **options)
-        return made
 
 
 class _ContainerServer:

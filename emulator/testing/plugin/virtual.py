@@ -73,7 +73,7 @@ class VirtualTest:
             self._test = getattr(self.item.instance, self.item.originalname)
         if inspect.iscoroutinefunction(self._test):
             self._function = self._test
-            self._call_once()
+            run_or_search(self)
             return
         if "explore" in self.settings.options:
             raise pytest.UsageError(f"{WHERE}: explore cannot be combined with @given")
@@ -88,10 +88,6 @@ class VirtualTest:
             self._test(**self._arguments())
         finally:
             self._test.hypothesis.inner_test = self._function
-
-    def _call_once(self) -> None:
-        __tracebackhide__ = True
-        run_or_search(self)
 
     @contextlib.contextmanager
     def start(self) -> Generator[Simulation]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-import socket
+import contextlib
 import ssl
 from typing import TYPE_CHECKING, Any
 
@@ -13,7 +13,7 @@ import httpx
 from podwire.emulator.testing.patches.installer import assign
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import AsyncGenerator, Iterable
 
     from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork
 
@@ -29,6 +29,20 @@ def pod_transport(network: AsyncioNetwork) -> httpx.AsyncHTTPTransport:
     return transport
 
 
+@contextlib.asynccontextmanager
+async def _translated(
+    timeout: float | None, expired: type[Exception], failed: type[Exception]
+) -> AsyncGenerator[None]:
+    """Limit the time of an operation, and raise httpcore's errors for it."""
+    try:
+        async with asyncio.timeout(timeout):
+            yield
+    except TimeoutError as error:
+        raise expired(str(error)) from error
+    except OSError as error:
+        raise failed(str(error)) from error
+
+
 class _Backend(httpcore.AsyncNetworkBackend):
     def __init__(self, network: AsyncioNetwork) -> None:
         self._network = network
@@ -41,13 +55,8 @@ class _Backend(httpcore.AsyncNetworkBackend):
         local_address: str | None = None,
         socket_options: Iterable[Any] | None = None,
     ) -> httpcore.AsyncNetworkStream:
-        try:
-            async with asyncio.timeout(timeout):
-                return _Stream(*await self._network.open_connection(host, port))
-        except TimeoutError as error:
-            raise httpcore.ConnectTimeout(str(error)) from error
-        except (OSError, socket.gaierror) as error:
-            raise httpcore.ConnectError(str(error)) from error
+        async with _translated(timeout, httpcore.ConnectTimeout, httpcore.ConnectError):
+            return _Stream(*await self._network.open_connection(host, port))
 
     async def sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
@@ -59,23 +68,13 @@ class _Stream(httpcore.AsyncNetworkStream):
         self._writer = writer
 
     async def read(self, max_bytes: int, timeout: float | None = None) -> bytes:
-        try:
-            async with asyncio.timeout(timeout):
-                return await self._reader.read(max_bytes)
-        except TimeoutError as error:
-            raise httpcore.ReadTimeout(str(error)) from error
-        except OSError as error:
-            raise httpcore.ReadError(str(error)) from error
+        async with _translated(timeout, httpcore.ReadTimeout, httpcore.ReadError):
+            return await self._reader.read(max_bytes)
 
     async def write(self, buffer: bytes, timeout: float | None = None) -> None:
-        try:
-            async with asyncio.timeout(timeout):
-                self._writer.write(buffer)
-                await self._writer.drain()
-        except TimeoutError as error:
-            raise httpcore.WriteTimeout(str(error)) from error
-        except OSError as error:
-            raise httpcore.WriteError(str(error)) from error
+        async with _translated(timeout, httpcore.WriteTimeout, httpcore.WriteError):
+            self._writer.write(buffer)
+            await self._writer.drain()
 
     async def aclose(self) -> None:
         self._writer.close()
@@ -86,13 +85,8 @@ class _Stream(httpcore.AsyncNetworkStream):
         server_hostname: str | None = None,
         timeout: float | None = None,
     ) -> httpcore.AsyncNetworkStream:
-        try:
-            async with asyncio.timeout(timeout):
-                await self._writer.start_tls(ssl_context, server_hostname=server_hostname)
-        except TimeoutError as error:
-            raise httpcore.ConnectTimeout(str(error)) from error
-        except OSError as error:
-            raise httpcore.ConnectError(str(error)) from error
+        async with _translated(timeout, httpcore.ConnectTimeout, httpcore.ConnectError):
+            await self._writer.start_tls(ssl_context, server_hostname=server_hostname)
         return self
 
     def get_extra_info(self, info: str) -> Any:
