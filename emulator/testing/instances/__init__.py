@@ -1,1 +1,5 @@
-"""One run of a served program: which code belongs to it, and how that code is stopped."""
+"""One run of a served program.
+
+``instance`` identifies the pod to which running code belongs, and ``freezer`` holds back that
+code's callbacks.  Both ``serving`` and the scheduler of ``simulation`` depend on them.
+"""

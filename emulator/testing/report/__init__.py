@@ -1,4 +1,8 @@
-"""The report of a failed test: what happened in its cluster, and why."""
+"""The report of a failed test: what happened in its cluster, and why.
+
+``observation`` reads the cluster, ``builder`` composes the sections, and the other modules compute
+their contents without I/O.
+"""
 
 from podwire.emulator.testing.report.builder import (
     CAPTURES,

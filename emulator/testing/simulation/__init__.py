@@ -1,1 +1,5 @@
-"""Runs a user's code in virtual time: its clocks, randomness and threads follow the simulation."""
+"""Runs a user's code in virtual time.
+
+``simulation`` owns the event loop, and patches ``clocks``, ``entropy`` and ``certificates`` for the
+threads that ``membership`` names.  ``threads`` schedules them, by way of ``thread_hooks``.
+"""
