@@ -99,7 +99,7 @@ class PatchSet:
         for target, hook in self._by_package[package]:
             path, _, name = target.partition(": ")
             try:
-                owner = instance or pkgutil.resolve_name(path)
+                owner: Any = instance or pkgutil.resolve_name(path)
                 original = getattr(owner, name)
             except (ImportError, AttributeError):
                 _warn_missing(target)

@@ -15,6 +15,7 @@ import pytest
 from podwire.emulator.base.cpython import tuning
 from podwire.emulator.testing.patches.installer import PatchSet, assign
 from podwire.emulator.testing.serving.network.libraries import LIBRARIES
+from podwire.emulator.testing.serving.threads import threads_in_pods
 from podwire.emulator.testing.simulation.simulation import Simulation
 
 if TYPE_CHECKING:
@@ -92,6 +93,15 @@ def test_a_target_is_not_expected_before_its_first_version(
     assert len(recwarn) == warnings
 
 
+@pytest.mark.slow
+def test_the_installed_libraries_have_their_targets(recwarn: pytest.WarningsRecorder) -> None:
+    for name in ("aiohttp", "anyio", "grpc", "httpcore", "multiprocessing", "urllib3"):
+        importlib.import_module(name)
+    with LIBRARIES.installed(), threads_in_pods():
+        assert hasattr(sys.modules["grpc._channel"].Channel.__init__, "__wrapped__")
+    assert not [each for each in recwarn if each.category is RuntimeWarning]
+
+
 def test_an_untested_python_causes_a_warning(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(tuning, "TESTED_VERSIONS", ((3, 0),))
     with pytest.warns(RuntimeWarning, match=r"only with Python 3\.0"), Simulation(1) as simulation:
@@ -102,4 +112,4 @@ def test_a_warning_that_is_an_error_leaves_no_patch(monkeypatch: pytest.MonkeyPa
     monkeypatch.delattr("ssl.SSLObject")  # the clocks are patched before it
     with pytest.raises(RuntimeWarning, match=r"SSLObject\.do_handshake"):
         Simulation(1)
-    assert time.monotonic.__self__ is time
+    assert time.monotonic.__self__ is time  # while it is redirected, this is the hook
