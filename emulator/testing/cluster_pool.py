@@ -9,9 +9,9 @@ import contextlib
 import os
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from podwire import Cluster
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.testing.backends.subcommands import expect_more
+from podwire.emulator.testing.cluster import Cluster
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
