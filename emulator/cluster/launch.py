@@ -139,7 +139,8 @@ def supervise(
         if not plan.embedded_etcd:
             _claim_external_etcd(plan)
         listener = _listen_for_api_server(plan)
-        channel, zygote = _fork_zygote(ComponentTable(plan, listener), directory, close)
+        components = ComponentTable(plan, listener, dashboard)
+        channel, zygote = _fork_zygote(components, directory, close)
         if plan.runs_servers and AUTHORITY not in sys.modules:
             # In a separate process, since the supervisor needs no certificate library later.
             credentials = Helper(functools.partial(write_credentials, plan))
