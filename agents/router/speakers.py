@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 from typing import TYPE_CHECKING
 
 from podwire.agents.bird.families import merged, run_each
@@ -26,11 +27,8 @@ class RouterSpeakers:
     ) -> None:
         versions = sorted({*map(ip_version, node.machine.addresses)})
         self._birds = {each: RouterBird(node, kernel, network, name_of, each) for each in versions}
-        self.commands = {
-            name: command
-            for bird in self._birds.values()
-            for name, command in bird.commands.items()
-        }
+        commands = (bird.commands.items() for bird in self._birds.values())
+        self.commands = dict(itertools.chain(*commands))
 
     async def run(self, env: RoleEnv) -> None:
         """Run until cancelled."""

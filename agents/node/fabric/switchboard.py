@@ -6,7 +6,13 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from podwire.agents.node.fabric.carrier import Carrier
-from podwire.agents.node.fabric.core.neighbors import lane_count, lane_ports, machine_at, neighbors
+from podwire.agents.node.fabric.core.neighbors import (
+    adjacent_ports,
+    lane_count,
+    lane_ports,
+    machine_at,
+    neighbors,
+)
 from podwire.agents.node.fabric.interfaces import device_of
 from podwire.agents.node.peers import sender_of
 from podwire.emulator.net.link import LinkCounters, Peer
@@ -133,9 +139,9 @@ class Switchboard:
         """Start the lanes, and connect the neighbors of the plan."""
         for lane in self._lanes:
             await lane.transport.start()
-        config, topology = self._config, self._config.topology
-        segments = (topology.ports[nic.segment] for nic in config.machine.interfaces)
-        names = {port.machine.name for ports in segments for port in ports} - {config.name}
+        config = self._config
+        ports = adjacent_ports(config.topology, config.machine)
+        names = {port.machine.name for port in ports} - {config.name}
         for entry in (*config.machines, *config.nodes):
             if entry.name in names:
                 self.set_peer(entry.ip_number, entry.underlay, entry.vxlan_port, entry.carrier_port)

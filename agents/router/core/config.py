@@ -76,19 +76,19 @@ class RouterConfigs:
         self._router = router = topology.by_name[name]
         self._bfd = bfd
         self._routers_in_as = sum(each.asn == router.asn for each in topology.of_kind("router"))
-        management = (each for each in topology.segments if each.name == MANAGEMENT)
-        hidden = (NetPattern.inside(Net.of(net)) for each in management for net in each.prefixes)
+        hidden: list[NetPattern] = []
+        for segment in topology.segments:
+            if segment.name == MANAGEMENT:
+                hidden += [NetPattern.inside(Net.of(prefix)) for prefix in segment.prefixes]
         self._hide_management = If(NetIn(tuple(hidden)), (Reject(),))
         routers = [(own, port) for own, port in self._ports() if port.machine.kind == "router"]
         names = [port.machine.name for _, port in routers]
         # The sessions with routers, by the neighbor's address.
-        self.routers = {
-            theirs.ip: self._router_session(
-                own, port, theirs.ip, is_one=names.count(port.machine.name) == 1
-            )
-            for own, port in routers
-            for theirs in self._addresses(port.interface)
-        }
+        self.routers: dict[int, BgpConfig] = {}
+        for own, port in routers:
+            is_one = names.count(port.machine.name) == 1
+            for theirs in self._addresses(port.interface):
+                self.routers[theirs.ip] = self._router_session(own, port, theirs.ip, is_one=is_one)
 
     def speaker(self, others: Iterable[BgpConfig] = ()) -> SpeakerConfig:
         """Return the whole configuration; ``others`` are results of ``accepted``."""

@@ -1,4 +1,4 @@
-"""Tells whether a router still has routes to exchange."""
+"""Determines whether a router still has routes to exchange."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """Decides which faults a packet suffers on one hop of a routed network.
 
 A fault acts on the links between its sides that have a router at one end.  It also acts on the
-packets between its machines that take other ways: on their first hop if their destination is a
+packets between its machines that take other paths: on their first hop if their destination is a
 known address, otherwise (a Service's address, for example) on their last one.
 """
 
@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
+from podwire.agents.node.fabric.core.neighbors import adjacent_ports
 from podwire.emulator.net.faults import impairments, machine
 
 if TYPE_CHECKING:
@@ -48,24 +49,26 @@ class HopFaults:
 
     def on_path(self, hop: Hop) -> tuple[Impairment, ...]:
         """Return what a packet suffers in addition to ``on_link``."""
-        sender, receiver, source, destination = hop
-        is_first = sender not in self._routers or source == sender
-        is_last = receiver not in self._routers or destination == receiver
-        ends = (sender if is_first else source, receiver if is_last else destination)
-        if not (is_first or is_last) or ends[0] == ends[1]:
+        is_first = hop.sender not in self._routers or hop.source == hop.sender
+        is_last = hop.receiver not in self._routers or hop.destination == hop.receiver
+        if not is_first and not is_last:
             return ()
-        one, other = map(machine, ends)
-
-        def applies(fault: LinkFault) -> bool:
-            if self._is_on_link(fault, sender, receiver) or self._has_link(fault, *ends):
-                return False
-            # A cut loses nothing more by applying twice.
-            if fault.impairment.loss == 100 and (destination or is_last):
-                return True
-            is_decided_first = bool(destination) or not (fault.far or one.isdisjoint(fault.near))
-            return (is_first and is_last) or is_first == is_decided_first
-
-        return impairments(filter(applies, self._of_paths), one, other)
+        # On the first and the last hop, that end of the path is known whatever the addresses are.
+        start = hop.sender if is_first else hop.source
+        end = hop.receiver if is_last else hop.destination
+        if start == end:
+            return ()
+        found = []
+        for fault in self._of_paths:
+            is_left_to_link = self._is_on_link(fault, hop.sender, hop.receiver)
+            if is_left_to_link or self._has_link(fault, start, end):
+                continue
+            acts_first = _acts_on_first_hop(fault, start, hop.destination)
+            # Other faults must act once, but a cut loses nothing more by acting twice.
+            acts_last = not acts_first or fault.impairment.loss == 100
+            if (is_first and acts_first) or (is_last and acts_last):
+                found.append(fault)
+        return impairments(found, machine(start), machine(end))
 
     def _is_on_link(self, fault: LinkFault, sender: str, receiver: str) -> bool:
         has_router = sender in self._routers or receiver in self._routers
@@ -81,8 +84,8 @@ class HopFaults:
 
     def _neighbors(self, name: str) -> set[str]:
         known = self._topology.by_name.get(name)
-        segments = (self._topology.ports[nic.segment] for nic in known.interfaces) if known else ()
-        return {port.machine.name for ports in segments for port in ports}
+        ports = adjacent_ports(self._topology, known) if known else []
+        return {port.machine.name for port in ports}
 
     def _names_router(self, fault: LinkFault) -> bool:
         return any(each.name in self._routers for each in fault.near)
@@ -90,7 +93,7 @@ class HopFaults:
     def _acts_on_paths(self, fault: LinkFault) -> bool:
         if not fault.far:
             return not self._names_router(fault)
-        near, far = ({each.name for each in side} for side in (fault.near, fault.far))
+        near, far = {each.name for each in fault.near}, {each.name for each in fault.far}
         if len(near) == len(far) == 1:
             return not self._has_link(fault, *near, *far)
         # Between two zones, for example, the links of their routers already impair every packet.
@@ -98,3 +101,9 @@ class HopFaults:
             self._neighbors(each) & far & self._routers for each in near & self._routers
         )
         return fault.impairment.loss == 100 or not has_trunk
+
+
+def _acts_on_first_hop(fault: LinkFault, start: str, destination: str) -> bool:
+    """Whether the first hop can decide: it knows the destination, or that does not matter."""
+    isolates_start = not fault.far and not machine(start).isdisjoint(fault.near)
+    return bool(destination) or isolates_start

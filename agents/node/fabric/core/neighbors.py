@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from podwire.emulator.net.topology import Address, Interface, Machine, mac_of
 
 if TYPE_CHECKING:
-    from podwire.emulator.net.topology import Topology
+    from podwire.emulator.net.topology import Port, Topology
 
 # Each lane but the first has two ports from here on, below the range of NodePorts.
 FIRST_LANE_PORT: Final = 18470
@@ -33,11 +33,16 @@ def lane_ports(lane: int, first: tuple[int, int]) -> tuple[int, int]:
     return (FIRST_LANE_PORT + 2 * lane, FIRST_LANE_PORT + 2 * lane + 1) if lane else first
 
 
+def adjacent_ports(topology: Topology, machine: Machine) -> list[Port]:
+    """Return the interfaces on a machine's segments, including its own."""
+    return [port for nic in machine.interfaces for port in topology.ports[nic.segment]]
+
+
 def lane_count(topology: Topology, machine: Machine) -> int:
     """Return the number of lanes that a machine needs, also for nodes that join its rack later."""
     if len(machine.interfaces) == 1:
         return 1
-    ports = (port for nic in machine.interfaces for port in topology.ports[nic.segment])
+    ports = adjacent_ports(topology, machine)
     common = Counter(port.machine.name for port in ports if port.machine.name != machine.name)
     return max(2 if machine.loopback else 1, *common.values(), 1)
 

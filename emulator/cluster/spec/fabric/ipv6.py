@@ -56,11 +56,12 @@ def with_ipv6(wired: Wired, management: NodeSegment, ranges: Sequence[tuple[str,
             if subnet.overlaps(other):
                 raise UsageError(f"{field}: {other} overlaps {subnet}, the link {segment.name}")
         segments.append(replace(segment, prefixes=(*segment.prefixes, subnet)))
-    nodes, clients, routers = (
-        tuple(machine_with_ipv6(each, management) for each in group) for group in wired[:3]
+    return wired._replace(
+        nodes=tuple(machine_with_ipv6(each, management) for each in wired.nodes),
+        clients=tuple(machine_with_ipv6(each, management) for each in wired.clients),
+        routers=tuple(machine_with_ipv6(each, management) for each in wired.routers),
+        fabric=wired.fabric._replace(segments=tuple(segments)),
     )
-    fabric = wired.fabric._replace(segments=tuple(segments))
-    return wired._replace(nodes=nodes, clients=clients, routers=routers, fabric=fabric)
 
 
 def machine_with_ipv6(machine: NodeSpec, management: NodeSegment) -> NodeSpec:

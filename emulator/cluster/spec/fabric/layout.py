@@ -79,9 +79,9 @@ class Layout(NamedTuple):
 
     def node_count(self, default: int) -> int:
         """Return the number of nodes that ``racks[].nodes`` imply; a rack without it has one."""
-        if all(rack.nodes is None for rack in self.racks):
-            return default
-        return sum(1 if rack.nodes is None else rack.nodes for rack in self.racks)
+        counts = [rack.nodes for rack in self.racks if rack.nodes is not None]
+        uncounted = len(self.racks) - len(counts)
+        return sum(counts) + uncounted if counts else default
 
 
 class Fabric(NamedTuple):

@@ -105,8 +105,8 @@ def _wired(
 
 def _reject_ipv6_addresses(entries: Sequence[Any]) -> None:
     for at, entry in enumerate(entries):
-        for field in ("ip", "gateway") if isinstance(entry, dict) else ():
-            if ":" in str(entry.get(field)):
+        for field in ("ip", "gateway"):
+            if isinstance(entry, dict) and ":" in str(entry.get(field)):
                 raise UsageError(
                     f"nodes[{at}].{field}: with racks or links, IPv6 addresses follow from the "
                     "IPv4 ones; give only the IPv4 address"

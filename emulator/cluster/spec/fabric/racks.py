@@ -124,10 +124,10 @@ def expand(
         addresses = tuple(CLIENT_SUBNET.network + host for host in hosts)
         wires.append(Wire("clients", (BORDER, *clients), "clients", CLIENT_SUBNET, addresses))
     zones = [*dict.fromkeys(rack.zone for rack in layout.racks)]
-    spines = [
-        Router(f"spine-{at}", FIRST_SPINE_AS + zones.index(zone), "spines", True, "spine", "", zone)
-        for at, zone in enumerate(zone for zone in zones for _ in range(layout.spines))
-    ]
+    spines: list[Router] = []
+    for asn, zone in enumerate(zones, FIRST_SPINE_AS):
+        for _ in range(layout.spines):
+            spines.append(Router(f"spine-{len(spines)}", asn, "spines", role="spine", zone=zone))
     return [*leaves, *spines], [*wires, *_uplinks(spines, leaves), *_between_zones(spines, layout)]
 
 
@@ -135,7 +135,9 @@ def _host_numbers(names: Sequence[str], pinned: Mapping[str, int]) -> list[int]:
     """Return the last byte of each node's address in its rack."""
     given = {name: pinned[name] & 0xFF for name in names if name in pinned}
     free = (host for host in itertools.count(FIRST_NODE) if host not in given.values())
-    return [given[name] if name in given else next(free) for name in names]
+    assigned = {name: next(free) for name in names if name not in given}
+    hosts = given | assigned
+    return [hosts[name] for name in names]
 
 
 def _uplinks(spines: Sequence[Router], leaves: Sequence[Router]) -> Iterator[Wire]:

@@ -34,16 +34,9 @@ def with_subnets(
             _check_subnet(wire, wire.prefix, taken)
             taken.append((f"the subnet of {wire.where},", wire.prefix))
     used = [prefix for _, prefix in taken if prefix.overlaps(LINK_SUBNETS)]
-    subnets = (
-        subnet
-        for first in range(LINK_SUBNETS.network, LINK_SUBNETS.broadcast, 256)
-        if not any(map((subnet := Prefix.of(first, 24)).overlaps, used))
-    )
-    pairs = (
-        Prefix.of(first, 31)
-        for subnet in subnets
-        for first in range(subnet.network, subnet.broadcast, 2)
-    )
+    subnets = (each for each in _split(LINK_SUBNETS, 24) if not any(map(each.overlaps, used)))
+    # Both are lazy: a /24 is divided into pairs only when the previous one is used up.
+    pairs = itertools.chain.from_iterable(_split(subnet, 31) for subnet in subnets)
     found = []
     for wire in wires:
         is_pair = len(wire.ends) == 2 and all(end in routers for end in wire.ends)
@@ -52,6 +45,11 @@ def with_subnets(
             raise UsageError(f"{wire.where}: {LINK_SUBNETS} has no free subnet; set links[].cidr")
         found.append(wire._replace(prefix=prefix))
     return found
+
+
+def _split(prefix: Prefix, length: int) -> Iterator[Prefix]:
+    for first in range(prefix.network, prefix.broadcast, 1 << (32 - length)):
+        yield Prefix.of(first, length)
 
 
 def _check_subnet(wire: Wire, prefix: Prefix, taken: Sequence[tuple[str, Prefix]]) -> None:
