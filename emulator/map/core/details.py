@@ -8,13 +8,14 @@ from podwire.emulator.diagnosis.core import objects
 from podwire.emulator.kube.client.meta import pod_ips
 from podwire.emulator.map.core import actions
 from podwire.emulator.map.core.keys import finding_key
-from podwire.emulator.map.core.link_facts import nic_state, properties
+from podwire.emulator.map.core.link_facts import device_state, nic_state, properties
+from podwire.emulator.map.core.scene.inventory import is_marked_ready
 from podwire.emulator.map.core.scene.traffic import byte_rate
 from podwire.emulator.net.addr import format_ip, join_host_port
 from podwire.emulator.net.topology import MANAGEMENT
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Sequence
+    from collections.abc import Collection, Iterable, Mapping, Sequence
 
     from podwire.emulator.diagnosis.core.evidence import Evidence, Object
     from podwire.emulator.host.control.node_state import NamespaceState, Session
@@ -40,16 +41,17 @@ def details(snapshot: Snapshot, selected: str, members: Collection[str] = ()) ->
         title, tables = f"Service {objects.label(service)}", _service(service, evidence)
     elif kind == "link" and first != second and {first, second} <= topology.by_name.keys():
         title, tables = f"Link between {first} and {second}", _link(first, second, evidence)
-        own = {each.segment for each in topology.by_name[first].interfaces}
-        for nic in topology.by_name[second].interfaces if topology.is_routed else ():
-            if nic.segment in own:
-                tables += _routed_segment(nic.segment, snapshot, (first, second))
+        if topology.is_routed:
+            own = {each.segment for each in topology.by_name[first].interfaces}
+            for nic in topology.by_name[second].interfaces:
+                if nic.segment in own:
+                    tables += _routed_segment(nic.segment, snapshot, (first, second))
         offered = actions.link_actions(first, second, topology)
     elif kind == "segment" and topology.is_routed and name in topology.ports:
         title = "Management network" if name == MANAGEMENT else f"Segment {name}"
         tables, offered = _routed_segment(name, snapshot), actions.segment_actions(name, topology)
     elif kind == "segment" and (found := [s for s in topology.segments if s.name == name]):
-        attached = [m for m in topology.machines if name in (i.segment for i in m.interfaces)]
+        attached = [port.machine for port in topology.ports[name]]
         title = f"Segment {name}"
         tables = [_facts({"Ranges": ", ".join(map(str, found[0].prefixes))}), _machines(attached)]
     elif kind == "group" and members:
@@ -72,8 +74,9 @@ def _table(title: str, columns: Sequence[str], rows: Iterable[Sequence[object]])
     return {"title": title, "columns": [*columns], "rows": cells}
 
 
-def _facts(facts: dict[str, object]) -> Json:
-    return _table("Overview", ("Property", "Value"), (each for each in facts.items() if each[1]))
+def _facts(facts: Mapping[str, object], title: str = "Overview") -> Json:
+    rows = ((name, value) for name, value in facts.items() if value)
+    return _table(title, ("Property", "Value"), rows)
 
 
 def _address(machine: Machine) -> str:
@@ -118,12 +121,7 @@ def _machine(machine: Machine, evidence: Evidence) -> list[Json]:
 
 def _namespace(ns: NamespaceState) -> list[Json]:
     devices = (
-        (
-            each["name"],
-            ", ".join(each["addresses"]),
-            each["mtu"],
-            "down" if not each["up"] else "up" if each["carrier"] else "no carrier",
-        )
+        (each["name"], ", ".join(each["addresses"]), each["mtu"], device_state(each))
         for each in ns["devices"]
         if each["name"] != "lo"
     )
@@ -148,11 +146,13 @@ def _phase(pod: Object) -> str:
     status = pod.get("status", {})
     if pod["metadata"].get("deletionTimestamp"):
         return "Terminating"
-    if objects.condition(pod, "Ready").get("status") == "True":
+    if is_marked_ready(pod):
         return "Ready"
-    waiting = (each.get("state", {}).get("waiting") for each in status.get("containerStatuses", ()))
     phase = "Not ready" if status.get("phase") == "Running" else status.get("phase", "Pending")
-    return str(next((each.get("reason", phase) for each in waiting if each), phase))
+    for container in status.get("containerStatuses", ()):
+        if waiting := container.get("state", {}).get("waiting"):
+            return str(waiting.get("reason", phase))
+    return str(phase)
 
 
 def _pairs(labels: Object | None) -> str:
@@ -195,15 +195,12 @@ def _service(service: Object, evidence: Evidence) -> list[Json]:
         (f"{p['port']}/{objects.protocol_of(p)}", p.get("targetPort", ""), p.get("nodePort", ""))
         for p in objects.ports_of(service)
     )
-    pods = evidence.pods_by_address
-    endpoints = (
-        (
-            objects.label(pods[each.ip]) if each.ip in pods else "",
-            join_host_port(each.ip, each.port),
-            "Ready" if each.ready else "Not ready",
-        )
-        for each in objects.endpoints_of(service, None, evidence)
-    )
+    endpoints = []
+    for each in objects.endpoints_of(service, None, evidence):
+        pod = evidence.pods_by_address.get(each.ip)
+        name = objects.label(pod) if pod else ""
+        state = "Ready" if each.ready else "Not ready"
+        endpoints.append((name, join_host_port(each.ip, each.port), state))
     return [
         _facts(facts),
         _table("Ports", ("Port", "Target", "Node port"), ports),
@@ -220,10 +217,11 @@ def _link(one: str, other: str, evidence: Evidence) -> list[Json]:
         if (state := evidence.nodes.get(near)) is None:
             facts[near] = evidence.silent.get(near)
             continue
-        ways = [f"{t['kind']} {t['device']}".strip() for t in state["tunnels"] if far in t["peers"]]
-        ways += [f"through {via}" for peer, via in state["detours"].items() if peer == far]
-        ways += [f"the link {each['effect']}" for each in state["links"] if far in each["peers"]]
-        facts[f"{near} to {far}"] = "; ".join(ways)
+        tunnels = (each for each in state["tunnels"] if far in each["peers"])
+        notes = [f"{each['kind']} {each['device']}".strip() for each in tunnels]
+        notes += [f"through {via}" for peer, via in state["detours"].items() if peer == far]
+        notes += [f"the link {each['effect']}" for each in state["links"] if far in each["peers"]]
+        facts[f"{near} to {far}"] = "; ".join(notes)
         sessions += [(f"{near} to {far}", s) for s in state["sessions"] if s["peer"] == far]
     return [_facts(facts), _sessions(sessions)]
 
@@ -246,10 +244,7 @@ def _routed_segment(name: str, snapshot: Snapshot, only: Collection[str] = ()) -
         for each in topology.ports[name]
         if not only or each.machine.name in only
     )
-    return [
-        _table("Link", ("Property", "Value"), (each for each in facts.items() if each[1])),
-        _table("Interfaces", ("Name", "Address", "State", "Load"), rows),
-    ]
+    return [_facts(facts, "Link"), _table("Interfaces", ("Name", "Address", "State", "Load"), rows)]
 
 
 def _server(flow: Flow) -> str:

@@ -20,9 +20,9 @@ class Element(NamedTuple):
 
 def element(tag: str, *children: Element | str | None, **attributes: str | float | None) -> Element:
     """Create an element; ``data_key`` becomes ``data-key``, ``class_`` ``class``, None nothing."""
-    named = {
-        name.rstrip("_").replace("_", "-"): value if isinstance(value, str) else f"{value:.5g}"
-        for name, value in attributes.items()
-        if value is not None
-    }
+    named = {}
+    for name, value in attributes.items():
+        if value is not None:
+            text = value if isinstance(value, str) else f"{value:.5g}"
+            named[name.rstrip("_").replace("_", "-")] = text
     return Element(tag, named, tuple(each for each in children if each is not None))

@@ -14,13 +14,13 @@ from podwire.emulator.map.core.scene import draw, layout, legend
 from podwire.emulator.map.core.snapshot import key
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Sequence
 
     from podwire.emulator.diagnosis.core.evidence import Evidence, Object
     from podwire.emulator.map.core.actions import Json
     from podwire.emulator.map.core.element import Element
     from podwire.emulator.map.core.events import Event
-    from podwire.emulator.map.core.snapshot import Snapshot, View
+    from podwire.emulator.map.core.snapshot import Flow, Snapshot, View
     from podwire.emulator.map.core.timers import Timer
 
     Overlay = Callable[..., Element]
@@ -47,11 +47,9 @@ class Observation:
 def frame_of(seen: Observation, view: View, overlay: Overlay | None = None) -> Json:
     """Return the frame of a view, without what depends on the time or the server."""
     snapshot = replace(seen.snapshot, evidence=seen.snapshot.evidence.of_version(view.version))
-    members = (
-        layout(snapshot, view).groups.get(view.selected, ())
-        if view.selected.startswith("group/")
-        else ()
-    )
+    members: Sequence[str] = ()
+    if view.selected.startswith("group/"):
+        members = layout(snapshot, view).groups.get(view.selected, ())
     evidence = snapshot.evidence
     nodes = len(evidence.topology.of_kind("node"))
     frame = {
@@ -75,11 +73,7 @@ def frame_of(seen: Observation, view: View, overlay: Overlay | None = None) -> J
         ],
         "events": [each._asdict() for each in seen.events],
         "timers": [each._asdict() for each in seen.timers],
-        "flows": [
-            each._asdict()
-            for each in snapshot.flows
-            if not view.namespace or any(f"/{view.namespace}/" in end for end in each[:3])
-        ],
+        "flows": [each._asdict() for each in snapshot.flows if _concerns(each, view.namespace)],
         "endpoints": _endpoints(evidence, view.namespace),
         "namespaces": [each["metadata"]["name"] for each in evidence.all("Namespace")],
         "details": details(snapshot, view.selected, members),
@@ -91,6 +85,11 @@ def frame_of(seen: Observation, view: View, overlay: Overlay | None = None) -> J
     return frame
 
 
+def _concerns(flow: Flow, namespace: str) -> bool:
+    keys = (flow.client, flow.server, flow.service)
+    return not namespace or any(f"/{namespace}/" in each for each in keys)
+
+
 def _how_many(count: int, noun: str) -> str:
     return counted(count, noun) if count else f"no {noun}s"
 
@@ -99,8 +98,8 @@ def _heading(evidence: Evidence) -> str:
     routers = {each.name for each in evidence.topology.of_kind("router")}
     nodes = (node for name, node in evidence.nodes.items() if name not in routers)
     kinds = {each["kind"] for node in nodes for each in node["tunnels"]}
-    ways = " and ".join(sorted(_TUNNELS.get(each, each) for each in kinds))
-    return " · ".join(filter(None, (evidence.network, ways)))
+    tunnels = " and ".join(sorted(_TUNNELS.get(each, each) for each in kinds))
+    return " · ".join(filter(None, (evidence.network, tunnels)))
 
 
 def _endpoints(evidence: Evidence, namespace: str) -> Json:
@@ -128,6 +127,5 @@ def _endpoints(evidence: Evidence, namespace: str) -> Json:
 def _service_labels(service: Object) -> list[str]:
     meta = service["metadata"]
     name = meta["name"] + ("" if meta["namespace"] == "default" else f".{meta['namespace']}")
-    return [
-        f"{name}:{port}" for port in dict.fromkeys(p["port"] for p in objects.ports_of(service))
-    ]
+    ports = dict.fromkeys(each["port"] for each in objects.ports_of(service))
+    return [f"{name}:{port}" for port in ports]

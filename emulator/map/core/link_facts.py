@@ -8,6 +8,7 @@ from podwire.emulator.net.topology import MTU
 
 if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.evidence import Evidence
+    from podwire.emulator.host.control.node_state import Device
     from podwire.emulator.net.topology import Port, Segment, Topology
 
 
@@ -32,10 +33,17 @@ def _bit_rate(bits_per_s: float) -> str:
     return f"{bits_per_s:g} Gbit/s"
 
 
+def device_state(device: Device) -> str:
+    """Return "up", "down" or "no carrier"."""
+    if not device["up"]:
+        return "down"
+    return "up" if device["carrier"] else "no carrier"
+
+
 def nic_state(port: Port, evidence: Evidence) -> str:
-    """Return "up", "down" or "no carrier"; "" if the machine has not reported the interface."""
-    node = evidence.nodes.get(port.machine.name)
-    for each in node["namespaces"][0]["devices"] if node else ():
-        if each["name"] == port.interface.name:
-            return "down" if not each["up"] else "up" if each["carrier"] else "no carrier"
+    """Return the ``device_state`` of an interface; "" if the machine has not reported it."""
+    if node := evidence.nodes.get(port.machine.name):
+        for device in node["namespaces"][0]["devices"]:
+            if device["name"] == port.interface.name:
+                return device_state(device)
     return ""

@@ -4,14 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.emulator.diagnosis.core.objects import (
-    condition,
-    has_finished,
-    label,
-    machine_of,
-)
+from podwire.emulator.diagnosis.core.objects import has_finished, label, machine_of
 from podwire.emulator.diagnosis.core.obstacle import listed
 from podwire.emulator.kube.client.meta import parse_time
+from podwire.emulator.map.core.scene.inventory import is_marked_ready
 from podwire.emulator.map.core.snapshot import key
 
 if TYPE_CHECKING:
@@ -50,7 +46,8 @@ def timers(
 def _sessions(evidence: Evidence, read_at: Mapping[str, float]) -> Iterator[Timer]:
     groups: dict[tuple[str, str, str], dict[str, float]] = {}
     for name, node in evidence.nodes.items():
-        cut = {peer for link in node["links"] if link["loss"] == 100 for peer in link["peers"]}
+        cuts = [link for link in node["links"] if link["loss"] == 100]
+        cut = {peer for link in cuts for peer in link["peers"]}
         for session in node["sessions"]:
             peer, silent_s = session["peer"], session["silent_for_s"]
             left_s = session["expires_in_s"]
@@ -71,10 +68,12 @@ def _sessions(evidence: Evidence, read_at: Mapping[str, float]) -> Iterator[Time
 
 
 def _grace_periods(evidence: Evidence, grace_s: float, now: float) -> Iterator[Timer]:
-    for node in evidence.all("Node") if grace_s else ():
+    if not grace_s:
+        return
+    for node in evidence.all("Node"):
         name = node["metadata"]["name"]
         lease = evidence.get("Lease", name, "kube-node-lease")
-        if lease is None or condition(node, "Ready").get("status") != "True":
+        if lease is None or not is_marked_ready(node):
             continue
         renewed_at, machine = parse_time(lease["spec"].get("renewTime")), machine_of(name, evidence)
         if machine in evidence.silent or now - renewed_at > SILENT_SHARE * grace_s:

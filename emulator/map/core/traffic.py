@@ -13,9 +13,9 @@ from podwire.emulator.map.core.snapshot import Flow, Load, NicLoad, key
 from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
+    from collections.abc import Iterable, Iterator, Mapping
 
-    from podwire.emulator.diagnosis.core.evidence import Evidence
+    from podwire.emulator.diagnosis.core.evidence import Evidence, Object, Owner
     from podwire.emulator.host.control.node_state import Conversation, NodeState
 
 # The time constant of the moving averages.
@@ -28,6 +28,8 @@ MAX_FLOWS: Final = 100
 
 # BGP and BFD, which the control plane's layer shows.
 _ROUTING_PORTS: Final = (179, 3784)
+_PROBES: Final = ("readinessProbe", "livenessProbe", "startupProbe")
+_PROBE_HANDLERS: Final = ("httpGet", "tcpSocket", "grpc")
 
 # The fields of ``Flow`` before its rates.
 _Ident = tuple[str, str, str, str, int]
@@ -103,15 +105,12 @@ class Traffic:
     def _update_nics(self, evidence: Evidence) -> None:
         before, self._nics = self._nics, {}
         for name, state in evidence.nodes.items():
-            machine, at = evidence.topology.by_name.get(name), self._counters[name][2]
-            nics = {each.name for each in machine.interfaces} if machine else set()
-            for device in state["namespaces"][0]["devices"]:
-                if device["name"] in nics:
-                    ident, octets = (name, device["name"]), device["rx_bytes"] + device["tx_bytes"]
-                    rates, old, old_at = before.get(ident) or (_Rates(), octets, at)
-                    if at > old_at:
-                        rates.add((0, max(0, octets - old), 0), at - old_at)
-                    self._nics[ident] = rates, octets, at
+            at = self._counters[name][2]
+            for nic, octets in _nic_bytes(name, state, evidence).items():
+                rates, old, old_at = before.get((name, nic)) or (_Rates(), octets, at)
+                if at > old_at:
+                    rates.add((0, max(0, octets - old), 0), at - old_at)
+                self._nics[name, nic] = rates, octets, at
 
     def nic_loads(self) -> tuple[NicLoad, ...]:
         """Return the loads of a routed cluster's interfaces that are not idle."""
@@ -165,12 +164,28 @@ class Traffic:
         return counts
 
 
+def _nic_bytes(name: str, state: NodeState, evidence: Evidence) -> dict[str, int]:
+    """Return the bytes that each NIC of a machine has received and sent."""
+    machine = evidence.topology.by_name.get(name)
+    nics = {each.name for each in machine.interfaces} if machine else set()
+    devices = (each for each in state["namespaces"][0]["devices"] if each["name"] in nics)
+    return {each["name"]: each["rx_bytes"] + each["tx_bytes"] for each in devices}
+
+
 def _counters(name: str, state: NodeState, evidence: Evidence) -> tuple[int, int]:
     """Return the bytes through a machine's NICs, and the packets that it has dropped."""
-    root, machine = state["namespaces"][0], evidence.topology.by_name.get(name)
-    nics = {each.name for each in machine.interfaces} if machine else set()
-    octets = sum(d["rx_bytes"] + d["tx_bytes"] for d in root["devices"] if d["name"] in nics)
-    return octets, sum(n for reason, n in root["drops"].items() if reason not in ROUTINE_DROPS)
+    drops = state["namespaces"][0]["drops"]
+    dropped = sum(count for reason, count in drops.items() if reason not in ROUTINE_DROPS)
+    return sum(_nic_bytes(name, state, evidence).values()), dropped
+
+
+def _probed_ports(pod: Object) -> Iterator[int]:
+    """Yield the ports to which the kubelet sends a pod's probes."""
+    named = {port.get("name"): port["containerPort"] for port in objects.container_ports(pod)}
+    for container in pod["spec"]["containers"]:
+        for probe, handler in itertools.product(_PROBES, _PROBE_HANDLERS):
+            if port := (container.get(probe) or {}).get(handler, {}).get("port"):
+                yield named.get(port, port)
 
 
 class _Names:
@@ -181,22 +196,24 @@ class _Names:
         self._machines = {
             format_ip(ip): machine.name for ip, machine in evidence.topology.by_address.items()
         }
-        views = [evidence.of_version(version) for version in evidence.versions]
-        self._pods = {ip: pod for each in views for ip, pod in each.pods_by_address.items()}
-        self._owners = {ip: owner for each in views for ip, owner in each.owners.items()}
-        self._services = {
-            address: object_key("service", service)
-            for each in views
-            for service in each.all("Service")
-            for address in (service["spec"].get("clusterIP"), *objects.external_addresses(service))
-        }
-        self._node_ports = {
-            (endpoint.ip, endpoint.port): object_key("service", service)
-            for each in views
-            for service in each.all("Service")
-            if any(port.get("nodePort") for port in objects.ports_of(service))
-            for endpoint in objects.endpoints_of(service, None, each)
-        }
+        self._pods: dict[str, Object] = {}
+        self._owners: dict[str, Owner] = {}
+        # The keys of Services by their addresses, and of those with node ports by their endpoints.
+        self._services: dict[str, str] = {}
+        self._node_ports: dict[tuple[str, int], str] = {}
+        for view in map(evidence.of_version, evidence.versions):
+            self._pods.update(view.pods_by_address)
+            self._owners.update(view.owners)
+            for service in view.all("Service"):
+                self._add_service(service, view)
+
+    def _add_service(self, service: Object, view: Evidence) -> None:
+        name = object_key("service", service)
+        for address in (service["spec"].get("clusterIP"), *objects.external_addresses(service)):
+            self._services[address] = name
+        if any(port.get("nodePort") for port in objects.ports_of(service)):
+            for endpoint in objects.endpoints_of(service, None, view):
+                self._node_ports[endpoint.ip, endpoint.port] = name
 
     def _home(self, address: str) -> str:
         """Return the machine that has an address, or runs the pod that has it; else ""."""
@@ -233,14 +250,7 @@ class _Names:
         pod = self._pods.get(each["address"])
         if pod is None or self._key(each["client"]) != key("machine", self._home(each["address"])):
             return False
-        named = {port.get("name"): port["containerPort"] for port in objects.container_ports(pod)}
-        ports = (
-            (container.get(probe) or {}).get(how, {}).get("port")
-            for container in pod["spec"]["containers"]
-            for probe in ("readinessProbe", "livenessProbe", "startupProbe")
-            for how in ("httpGet", "tcpSocket", "grpc")
-        )
-        return any(named.get(port, port) == each["port"] for port in ports if port)
+        return each["port"] in _probed_ports(pod)
 
     def is_counted_on(self, machine: str, each: Conversation) -> bool:
         """Whether this is the one of the machines on a conversation's path that counts it.

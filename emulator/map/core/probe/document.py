@@ -165,8 +165,10 @@ def _radio(step: int | None) -> Element:
 
 
 def _facts(pairs: Sequence[tuple[str, str]]) -> Element:
-    parts = [(element("dt", label), element("dd", text, data_label=label)) for label, text in pairs]
-    return element("dl", *(each for pair in parts for each in pair), class_="probe-facts")
+    parts: list[Element] = []
+    for label, text in pairs:
+        parts += element("dt", label), element("dd", text, data_label=label)
+    return element("dl", *parts, class_="probe-facts")
 
 
 def _stage(stage: Entry, index: int) -> Element:

@@ -77,7 +77,9 @@ def _draw(way: Way, step: int | None, layout: Layout) -> Element:
 def _state(index: int, step: int | None) -> str:
     if step is None:
         return ""
-    return "current" if index == step else "past" if index < step else "future"
+    if index == step:
+        return "current"
+    return "past" if index < step else "future"
 
 
 def _leg(leg: Leg, track: Track, state: str) -> Element:
@@ -85,7 +87,8 @@ def _leg(leg: Leg, track: Track, state: str) -> Element:
     parts = [_ring(box) for box in track.boxes if has_rings]
     parts += [element("path", d=_path(line), class_="probe-halo") for line in track.lines]
     parts += [element("path", d=_path(line), class_="probe-line") for line in track.lines]
-    parts += [arrow for line in track.lines for arrow in _arrow(line, 5 if leg.is_back else 7)]
+    for line in track.lines:
+        parts += _arrow(line, size=5 if leg.is_back else 7)
     if track.aside:
         parts.append(element("path", d=_path(track.aside), class_="probe-lookup"))
     classes = ("probe-leg", "probe-back" if leg.is_back else "", state)
@@ -153,9 +156,10 @@ def _note(lead: str, text: str, spot: Point, space: Space) -> Element:
     width = max(width_of(line, 13) for line in lines) + 22
     box = space.near(spot, width, len(lines) * _LINE_HEIGHT + 11)
     first = element("tspan", lead, class_="lead"), lines[0].removeprefix(lead)
+    contents = [first, *((line,) for line in lines[1:])]
     rows = [
-        element("text", *parts, x=box.x + 8, y=box.y + 1 + (row + 1) * _LINE_HEIGHT)
-        for row, parts in enumerate((first, *((line,) for line in lines[1:])))
+        element("text", *parts, x=box.x + 8, y=box.y + 1 + row * _LINE_HEIGHT)
+        for row, parts in enumerate(contents, 1)
     ]
     edge = min(max(spot[0], box.x), box.right), min(max(spot[1], box.y), box.bottom)
     return element(

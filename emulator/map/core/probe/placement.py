@@ -82,8 +82,9 @@ class _Pen:
                 lines.append(self._join(self._box, box, shift) if self._box else [])
                 boxes.append(box)
                 self._box = box
-            if stop.pod not in layout.inside and (named := layout.boxes.get(stop.pod)):
-                boxes += [] if named in boxes else [named]
+            named = layout.boxes.get(stop.pod)
+            if named and stop.pod not in layout.inside and named not in boxes:
+                boxes.append(named)
         card = layout.find(key("machine", self._machine))
         if card is None:
             return None
@@ -95,8 +96,8 @@ class _Pen:
             boxes.append(service)
             anchor = anchor if leg.dropped else service
         elif wire and not leg.dropped and (leg.kind == "wire" or leg.is_back):
-            share = 0.75 if leg.is_back else 0.55 if isinstance(layout, FabricLayout) else 0.2
-            anchor = Box(*along(wire, share), 0, 0)
+            request_share = 0.55 if isinstance(layout, FabricLayout) else 0.2
+            anchor = Box(*along(wire, 0.75 if leg.is_back else request_share), 0, 0)
         elif pod in layout.boxes and pod not in layout.inside:
             aside, anchor = _link(card, layout.boxes[pod], 0), layout.boxes[pod]
         return Track([line for line in lines if line], boxes, anchor, aside)
@@ -122,8 +123,10 @@ class _Pen:
         if isinstance(self._layout, FabricLayout):
             return beside([(x1, y1), *middle, (x2, y2)], shift * 0.75)
         segment, edge = self._layout.lanes[-1].wire, _SEGMENT_EDGE if shift else -_SEGMENT_EDGE
-        middle = [(x, y + (edge if y == segment else shift)) for x, y in middle]
-        return [(x + shift, y) for x, y in ((x1, y1), *middle, (x2, y2))]
+        line = [(x1 + shift, y1)]
+        for x, y in middle:
+            line.append((x + shift, y + (edge if y == segment else shift)))
+        return [*line, (x2 + shift, y2)]
 
     def _join(self, start: Box, end: Box, shift: float) -> list[Point]:
         """Return the line between two boxes on a card; a pod's leaves by its left, as its veth."""
@@ -131,13 +134,13 @@ class _Pen:
         if start not in pods:
             return self._join(end, start, shift)[::-1] if end in pods else _link(start, end, shift)
         x = start.x - _GUTTER - shift * 0.8
-        way = [(start.x, start.cy - shift), (x, start.cy - shift)]
+        to_gutter = [(start.x, start.cy - shift), (x, start.cy - shift)]
         if end in pods:
-            return [*way, (x, end.cy - shift), (end.x, end.cy - shift)]
+            return [*to_gutter, (x, end.cy - shift), (end.x, end.cy - shift)]
         if end.x <= x:
-            return [*way, (x, end.y)]
+            return [*to_gutter, (x, end.y)]
         turn = end.y - _GUTTER + shift * 0.6
-        return [*way, (x, turn), (end.cx - shift, turn), (end.cx - shift, end.y)]
+        return [*to_gutter, (x, turn), (end.cx - shift, turn), (end.cx - shift, end.y)]
 
 
 def _link(start: Box, end: Box, shift: float) -> list[Point]:
@@ -169,9 +172,9 @@ class Space:
         self._width, self._height = layout.width, layout.height
         self._taken = [(box, _COVERS_SCENE) for box in _labels(layout)]
         for track in tracks.values():
-            lines = (*track.lines, track.aside)
-            parts = (part for line in lines for part in itertools.pairwise(line))
-            covered = (*track.boxes, *itertools.starmap(_around, parts))
+            covered = [*track.boxes]
+            for line in (*track.lines, track.aside):
+                covered += itertools.starmap(_around, itertools.pairwise(line))
             # The inside of a card is free.
             self._taken += [(box, _COVERS_WAY) for box in covered if min(box[2:]) < _CARD_HEADING]
 

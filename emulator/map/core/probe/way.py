@@ -8,12 +8,13 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from podwire.emulator.diagnosis.core.journey import ROOT
 from podwire.emulator.diagnosis.core.objects import external_addresses
 from podwire.emulator.diagnosis.core.path import service_of
+from podwire.emulator.map.core.keys import object_key
 from podwire.emulator.map.core.snapshot import key
 
 if TYPE_CHECKING:
     from collections.abc import Container, Iterator, Mapping
 
-    from podwire.emulator.diagnosis.core.evidence import Evidence, Object
+    from podwire.emulator.diagnosis.core.evidence import Evidence
     from podwire.emulator.diagnosis.core.path import Stage
     from podwire.emulator.diagnosis.trace_result import Traced
 
@@ -74,17 +75,14 @@ def way_of(traced: Traced) -> Way:
     """Return the way of a trace's short path."""
     evidence, client = traced.evidence, traced.attempt.client
     pods = {
-        (owner.node, owner.namespace["name"]): _key("pod", pod)
+        (owner.node, owner.namespace["name"]): object_key("pod", pod)
         for address, pod in evidence.pods_by_address.items()
         if (owner := evidence.owners.get(address))
     }
-    veths = {
-        (name, device["name"])
-        for name, node in evidence.nodes.items()
-        for namespace in node["namespaces"]
-        for device in namespace["devices"]
-        if namespace["name"] == ROOT and device["kind"] == "veth"
-    }
+    veths: set[tuple[str, str]] = set()
+    for name, node in evidence.nodes.items():
+        devices = node["namespaces"][0]["devices"]
+        veths |= {(name, each["name"]) for each in devices if each["kind"] == "veth"}
     start = Stop(client.node, key("pod", client.pod, client.namespace) if client.pod else "")
     legs = []
     for stage in traced.path:
@@ -123,17 +121,15 @@ def _service(stage: Stage, evidence: Evidence) -> str:
     if rule is not None and (named := service_of(rule)):
         namespace, _, name = named.partition("/")
         if service := evidence.get("Service", name, namespace):
-            return _key("service", service)
+            return object_key("service", service)
     return _service_at(header["dst"], evidence)
 
 
 def _service_at(address: str, evidence: Evidence) -> str:
-    found = (
-        each
-        for each in evidence.all("Service")
-        if address in (each["spec"].get("clusterIP"), *external_addresses(each))
-    )
-    return next((_key("service", each) for each in found), "")
+    for service in evidence.all("Service"):
+        if address in (service["spec"].get("clusterIP"), *external_addresses(service)):
+            return object_key("service", service)
+    return ""
 
 
 def _target(traced: Traced) -> str:
@@ -142,13 +138,10 @@ def _target(traced: Traced) -> str:
     stages = [each for each in traced.path if each["direction"] == "request"]
     address = next((each["after"]["dst"] for each in reversed(stages) if each["after"]), "")
     if pod := evidence.pods_by_address.get(address):
-        return _key("pod", pod)
+        return object_key("pod", pod)
     target = traced.attempt.destination
-    if target.kind in ("Pod", "Service", "Node"):
-        kind = "machine" if target.kind == "Node" else target.kind.lower()
-        return key(kind, target.name, "" if target.kind == "Node" else target.namespace)
+    if target.kind == "Node":
+        return key("machine", target.name)
+    if target.kind in ("Pod", "Service"):
+        return key(target.kind.lower(), target.name, target.namespace)
     return _service_at(address, evidence)
-
-
-def _key(kind: str, found: Object) -> str:
-    return key(kind, found["metadata"]["name"], found["metadata"].get("namespace", ""))

@@ -38,6 +38,8 @@ MAX_CLIENTS_BELOW: Final = 2
 HEADER: Final = 56
 POD_PITCH: Final = 28
 MIN_CARD_HEIGHT: Final = 42
+# The gap between the cards of a row with up to so many columns.
+_GAPS: Final = ((3, 56), (5, 28), (8, 10), (grouping.MAX_COLUMNS, 6))
 # The keys of the counters of what has no room.
 MORE_SERVICES: Final = "more/services"
 MORE_PODS: Final = "more/pods"
@@ -144,9 +146,8 @@ class Layout:
         tunnel = tunnel and one not in self.servers and other not in self.servers
         role, x = ("tunnel", TUNNEL_SPINE) if tunnel else ("nic", WIRE_SPINE)
         start, end = self.port(one, role), self.port(other, role)
-        near, far = (
-            each.tunnel if tunnel else each.wire for each in map(self.lanes_of, (one, other))
-        )
+        near = self.lanes_of(one).tunnel if tunnel else self.lanes_of(one).wire
+        far = self.lanes_of(other).tunnel if tunnel else self.lanes_of(other).wire
         spine = [(x, near), (x, far)] if near != far else []
         return [start, (start[0], near), *spine, (end[0], far), end]
 
@@ -188,8 +189,9 @@ def place_workloads(
 ) -> None:
     """Place the devices of the hosts, the pods and the Services."""
     wanted = view.pinned | {view.selected}
-    for machine in hosts if found.is_detailed else ():
-        _place_parts(found, machine, snapshot.evidence)
+    if found.is_detailed:
+        for machine in hosts:
+            _place_parts(found, machine, snapshot.evidence)
     _place_pods(found, wanted)
     _place_strip(found, view, {each for flow in snapshot.flows for each in flow[:2]})
     _place_services(found, wanted)
@@ -197,12 +199,13 @@ def place_workloads(
 
 def notable(snapshot: Snapshot, view: View, inventory: Inventory) -> list[str]:
     """Return the machines that should not disappear in a group, the most important first."""
-    names = [
-        inventory.pods[each].machine if each in inventory.pods else each.removeprefix("machine/")
-        for each in (*sorted(view.pinned), view.selected)
-    ]
+    names = []
+    for wanted in (*sorted(view.pinned), view.selected):
+        pod = inventory.pods.get(wanted)
+        names.append(pod.machine if pod else wanted.removeprefix("machine/"))
     names += [name for name, state in inventory.states.items() if state.tone == "bad"]
-    names += [name for each in snapshot.findings for name in (each.node, each.peer)]
+    for finding in snapshot.findings:
+        names += finding.node, finding.peer
     return names + [name for name, state in inventory.states.items() if state.tone == "busy"]
 
 
@@ -210,21 +213,22 @@ def _place_rows(found: Layout, rows: Sequence[grouping.Row]) -> None:
     is_single = len(rows) == 1
     heading = 18 if found.areas else 0
     top = 138.0 if is_single else 128.0
-    # Below each row; the last lanes have the labels.
-    band, last_band, footer = 30, (134 if is_single else 72), (86 if is_single else 74)
+    # The distances of the lanes below the last row, which have the labels.
+    last_depths = (38, 94, 134) if is_single else (17, 44, 72)
+    band, last_band, footer = 30, last_depths[-1], (86 if is_single else 74)
     fixed = top + band * (len(rows) - 1) + last_band + footer + heading * len(rows)
     weights = sum(each.weight for each in rows)
     unit = max(MIN_CARD_HEIGHT, (HEIGHT - fixed) / weights)
     found.height = round(fixed + unit * weights)
     for row in rows:
         top += heading
-        gap = 56 if row.columns <= 3 else 28 if row.columns <= 5 else 10 if row.columns <= 8 else 6
+        gap = next(gap for columns, gap in _GAPS if row.columns <= columns)
         width = min(280, (RIGHT - LEFT - gap * (row.columns - 1)) / row.columns)
         edges = spread([width] * row.columns, LEFT, RIGHT, gap)
         bottom = top + unit * row.weight
         for name, x in zip(row.keys, edges, strict=False):
             found.boxes[name] = Box(x, top, width, bottom - top)
-        depths = (38, 94, 134) if is_single else (17, 44, 72) if row is rows[-1] else (7, 14, 22)
+        depths = last_depths if row is rows[-1] else (7, 14, 22)
         found.lanes.append(Lanes(row, top, bottom, *(bottom + each for each in depths)))
         top = bottom + band
 
@@ -272,9 +276,10 @@ def _place_pods(found: Layout, wanted: frozenset[str]) -> None:
         box = found.boxes.get(card)
         if box is None or card in found.servers:
             continue
-        room = int((box.h - HEADER - (72 if found.is_detailed else 0)) // POD_PITCH)
-        indent = 26 if found.is_detailed else 10
-        for index, pod in enumerate(_first(pods, room, wanted) if room > 1 else ()):
+        devices_height, indent = (72, 26) if found.is_detailed else (0, 10)
+        room = int((box.h - HEADER - devices_height) // POD_PITCH)
+        named = _first(pods, room, wanted) if room > 1 else []
+        for index, pod in enumerate(named):
             y = box.y + HEADER + index * POD_PITCH
             found.boxes[pod.key] = Box(box.x + indent, y, box.w - indent - 10, POD_PITCH - 4)
             found.inside.add(pod.key)

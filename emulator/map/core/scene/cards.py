@@ -108,40 +108,44 @@ def _as_prefix(subnet: str) -> str:
     return str(prefix)
 
 
+def _name_style(box: Box) -> str:
+    return "medium strong" if box.w > 95 else "strong"
+
+
+def _word_style(state: State) -> str:
+    """Return the style of a state's word, which stands out unless the state is good."""
+    return "faint" if state.tone == "good" else state.tone
+
+
 def _server(name: str, address: str, state: State, box: Box) -> list[Element]:
-    is_fine = state.tone == "good"
     return [
         glyph(state.tone, box.x + 15, box.y + 15),
         text(name, box.x + 27, box.y + 15, "medium strong", box.w - 34),
         text(address, box.x + 10, box.y + 33, "faint", box.w - 26 - width_of(state.word)),
-        text(state.word, box.right - 8, box.y + 33, f"end {'faint' if is_fine else state.tone}"),
+        text(state.word, box.right - 8, box.y + 33, f"end {_word_style(state)}"),
     ]
 
 
 def _router(name: str, system: str, state: State, box: Box) -> list[Element]:
-    is_fine, room = state.tone == "good", box.w - 23
-    note = system if width_of(system) <= room else system.removeprefix("AS ")
+    note, room = state.word, box.w - 23
+    if state.tone == "good":
+        note = system if width_of(system) <= room else system.removeprefix("AS ")
     return [
-        text(name, box.cx, box.y + 14, f"{'medium ' * (box.w > 95)}strong middle", box.w - 8),
+        text(name, box.cx, box.y + 14, f"{_name_style(box)} middle", box.w - 8),
         glyph(state.tone, max(box.x + 11, box.cx - 34), box.y + 31),
-        text(
-            note if is_fine else state.word,
-            max(box.x + 20, box.cx - 25),
-            box.y + 31,
-            "faint" if is_fine else state.tone,
-            room,
-        ),
+        text(note, max(box.x + 20, box.cx - 25), box.y + 31, _word_style(state), room),
     ]
 
 
 def _line(name: str, note: str, state: State, pods: int, box: Box) -> Iterator[Element]:
     yield glyph(state.tone, box.x + 9, box.cy)
     yield text(name, box.x + 17, box.cy, "strong" if box.w > 95 else "", box.w - 17)
-    notes = [f"{note} · {counted(pods, 'pod')}"] * bool(pods) + [note]
-    is_fine, room = state.tone == "good", box.w - 30 - width_of(name, bold=True)
-    fitting = (each for each in (notes if is_fine else [state.word]) if width_of(each) <= room)
-    if shown := next(fitting, ""):
-        yield text(shown, box.right - 6, box.cy, f"end {'faint' if is_fine else state.tone}")
+    notes = [state.word]
+    if state.tone == "good":
+        notes = [f"{note} · {counted(pods, 'pod')}", note] if pods else [note]
+    room = box.w - 30 - width_of(name, bold=True)
+    if shown := next((each for each in notes if width_of(each) <= room), ""):
+        yield text(shown, box.right - 6, box.cy, f"end {_word_style(state)}")
 
 
 def _header(name: str, address: str, subnets: str, state: State, box: Box) -> Iterator[Element]:
@@ -183,14 +187,12 @@ def _pod_summary(pods: list[Pod], layout: Layout, box: Box) -> Iterator[Element]
 
 def _compact(name: str, address: str, state: State, pods: list[Pod], box: Box) -> Iterator[Element]:
     has_address = box.h >= 58 and width_of(address) <= box.w - 12
-    yield text(name, box.x + 8, box.y + 14, "medium strong" if box.w > 95 else "strong", box.w - 12)
+    yield text(name, box.x + 8, box.y + 14, _name_style(box), box.w - 12)
     if has_address:
         yield text(address, box.x + 8, box.cy, "faint")
     y = box.bottom - 13
     yield glyph(state.tone, box.x + 12, y)
-    yield text(
-        state.word, box.x + 21, y, "faint" if state.tone == "good" else state.tone, box.w - 21
-    )
+    yield text(state.word, box.x + 21, y, _word_style(state), box.w - 21)
     badge = width_of(str(len(pods))) + 10
     if pods and width_of(state.word) + badge + 27 <= box.w:
         yield rect(Box(box.right - badge - 5, y - 8, badge, 16), "count", 5)
@@ -198,7 +200,7 @@ def _compact(name: str, address: str, state: State, pods: list[Pod], box: Box) -
 
 
 def _devices(card: str, pods: list[Pod], layout: Layout, *, has_veths: bool) -> Iterator[Element]:
-    """Draw the way of a packet from the pods to the NIC."""
+    """Draw the path of a packet from the pods to the NIC."""
     parts, box = layout.parts.get(card, {}), layout.boxes[card]
     if "bridge" in parts:
         bridge = parts["bridge"][1]
@@ -219,8 +221,7 @@ def _devices(card: str, pods: list[Pod], layout: Layout, *, has_veths: bool) -> 
 
 
 def _pod(pod: Pod, box: Box, place: str) -> Element:
-    is_ready = pod.state.tone == "good"
-    note = place if is_ready else pod.state.word
+    note = place if pod.state.tone == "good" else pod.state.word
     if width_of(note) + min(70, width_of(pod.name)) + 36 > box.w:
         note = ""
     room = box.w - 30 - (width_of(note) + 6 if note else 0)
@@ -232,7 +233,7 @@ def _pod(pod: Pod, box: Box, place: str) -> Element:
         rect(box, "body"),
         glyph(pod.state.tone, box.x + 12, box.cy),
         text(pod.name, box.x + 23, box.cy, "name", room),
-        text(note, box.right - 7, box.cy, f"end {'faint' if is_ready else pod.state.tone}"),
+        text(note, box.right - 7, box.cy, f"end {_word_style(pod.state)}"),
         data_state=pod.state.name,
     )
 
@@ -284,7 +285,8 @@ def _group(name: str, layout: Layout, *, is_open: bool) -> Element:
         hidden = [each for each in members if key("machine", each) not in layout.boxes]
         label = f"+{len(hidden)} more" if hidden else "show fewer"
         content = [*_line(label, summary, worst, 0, box)]
-    counts = ", ".join(f"{n} {word}" for word, n in Counter(each.word for each in states).items())
+    by_word = Counter(each.word for each in states)
+    counts = ", ".join(f"{count} {word}" for word, count in by_word.items())
     return selectable(
         name,
         f"{members[0]} to {members[-1]}: {counts}; {pods}",

@@ -27,6 +27,11 @@ _STORED: Final = ("lease", "etcd")
 _MEMBER_STATES: Final = frozenset(("alive", "suspect", "failed"))
 
 
+def sessions_of(evidence: Evidence) -> list[tuple[str, Session]]:
+    """Return all sessions, each with the name of the machine that reports it."""
+    return [(name, each) for name, node in evidence.nodes.items() for each in node["sessions"]]
+
+
 def protocols(evidence: Evidence) -> list[str]:
     """Return the protocols that can be drawn; those between nodes come first."""
     used = {each for node in evidence.nodes.values() for each in node["session_counts"]}
@@ -39,8 +44,7 @@ def control(evidence: Evidence, layout: Layout) -> tuple[list[Element], list[Ele
     protocol = next(iter(protocols(evidence)), "")
     sessions = [
         (name, each)
-        for name, node in evidence.nodes.items()
-        for each in node["sessions"]
+        for name, each in sessions_of(evidence)
         if each["protocol"] == protocol or (each["protocol"] in SERVERS and not each["up"])
     ]
     if not protocol:
@@ -83,7 +87,8 @@ def _has_members(protocol: str, sessions: list[tuple[str, Session]]) -> bool:
 def _members(protocol: str, evidence: Evidence) -> str:
     """Describe the largest membership that any node sees, including itself."""
     counts = [each["session_counts"].get(protocol, [0, 0]) for each in evidence.nodes.values()]
-    alive, members = (max(each[index] for each in counts) + 1 for index in (0, 1))
+    alive = 1 + max(up for up, _ in counts)
+    members = 1 + max(total for _, total in counts)
     return f"{protocol} · {alive} of {counted(members, 'member')} alive"
 
 
@@ -118,11 +123,13 @@ def _roles(sessions: list[tuple[str, Session]], layout: Layout) -> Iterator[Elem
     reflectors = {layout.card(name) for name, each in sessions if each.get("is_reflector")}
     shows_numbers = layout.is_detailed and len(set(numbers.values())) > 1
     for card, number in numbers.items():
-        facts = [f"AS {number}"] * shows_numbers + ["reflector"] * (card in reflectors)
+        facts = [f"AS {number}"] if shows_numbers else []
+        if card in reflectors:
+            facts.append("reflector")
         if facts and card:
             x, y = layout.port(card, "daemon")
-            x += 10 if layout.is_detailed else 20
-            yield pill(" · ".join(facts), (x, y + (14 if layout.is_detailed else 9)), "control")
+            center = (x + 10, y + 14) if layout.is_detailed else (x + 20, y + 9)
+            yield pill(" · ".join(facts), center, "control")
 
 
 def pairs(sessions: list[tuple[str, Session]], layout: Layout) -> Iterator[Element]:

@@ -53,8 +53,11 @@ class Box(NamedTuple):
 
 def width_of(text: str, size: float = 12, *, bold: bool = False) -> float:
     """Estimate the width of a text."""
-    ems = sum(_WIDTHS.get(each, 0.63 if each < _FIRST_WIDE_CHARACTER else 1.0) for each in text)
-    return ems * size * (_BOLD if bold else 1)
+    return sum(map(_character_width, text)) * size * (_BOLD if bold else 1)
+
+
+def _character_width(character: str) -> float:
+    return _WIDTHS.get(character, 0.63 if character < _FIRST_WIDE_CHARACTER else 1.0)
 
 
 def fit(text: str, width: float, size: float = 12, *, bold: bool = False) -> str:

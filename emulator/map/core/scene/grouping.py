@@ -87,9 +87,11 @@ def _rows(keys: Sequence[str], columns: int, weight: float = 1.0) -> list[Row]:
 
 def areas_of(machines: Sequence[Machine], hosts: Mapping[str, str]) -> dict[str, str]:
     """Name the real machine, zone and subnet of each machine, as far as they differ."""
-    real = [f"machine {hosts[each.name]}" if each.name in hosts else "" for each in machines]
-    zones = [each.zone and f"zone {each.zone}" for each in machines]
-    subnets = [str(each.nic.addresses[0].subnet) if each.interfaces else "" for each in machines]
+    real, zones, subnets = [], [], []
+    for each in machines:
+        real.append(f"machine {hosts[each.name]}" if each.name in hosts else "")
+        zones.append(f"zone {each.zone}" if each.zone else "")
+        subnets.append(str(each.nic.addresses[0].subnet) if each.interfaces else "")
     parts = [part for part in (real, zones, subnets) if len(set(part)) > 1]
     return {
         machine.name: " · ".join(filter(None, area))

@@ -5,9 +5,10 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.emulator.diagnosis.core.objects import has_finished, machine_of
+from podwire.emulator.diagnosis.core.objects import condition, has_finished, machine_of
 from podwire.emulator.diagnosis.core.obstacle import sides
 from podwire.emulator.diagnosis.core.services.pods import is_ready
+from podwire.emulator.map.core.keys import object_key
 from podwire.emulator.map.core.snapshot import key
 from podwire.emulator.net.addr import join_host_port
 
@@ -80,6 +81,11 @@ class LinkFault(NamedTuple):
     effect: str
     is_cut: bool
 
+    @property
+    def tone(self) -> str:
+        """One of ``TONES``."""
+        return "bad" if self.is_cut else "busy"
+
 
 @dataclass(frozen=True)
 class Inventory:
@@ -96,19 +102,17 @@ def inventory_of(evidence: Evidence, namespace: str, wanted: frozenset[str]) -> 
     """List the machines, and the objects that are in a namespace or have a ``wanted`` key."""
 
     def shown(kind: str) -> list[tuple[str, Object]]:
-        found = [(_key(kind, each), each) for each in evidence.all(kind)]
+        found = [(object_key(kind.lower(), each), each) for each in evidence.all(kind)]
         return [
             (name, each)
             for name, each in found
             if namespace in ("", each["metadata"].get("namespace")) or name in wanted
         ]
 
-    machines = {
-        each["metadata"]["name"]: machine_of(each["metadata"]["name"], evidence)
-        for each in evidence.all("Node")
-    }
+    nodes = {each["metadata"]["name"]: each for each in evidence.all("Node")}
+    machines = {name: machine_of(name, evidence) for name in nodes}
     faults = list(_link_faults(evidence))
-    ready = {machines[each["metadata"]["name"]]: _is_ready(each) for each in evidence.all("Node")}
+    ready = {machines[name]: is_marked_ready(node) for name, node in nodes.items()}
     states = {
         each.name: _STATES[_machine_state(each, evidence, faults, ready)]
         for each in evidence.topology.machines
@@ -125,24 +129,21 @@ def inventory_of(evidence: Evidence, namespace: str, wanted: frozenset[str]) -> 
     return Inventory(states, {each.key: each for each in pods}, pods_on, by_key, faults)
 
 
-def _key(kind: str, obj: Object) -> str:
-    return key(kind.lower(), obj["metadata"]["name"], obj["metadata"].get("namespace", ""))
-
-
-def _is_ready(node: Object) -> bool:
-    conditions = node.get("status", {}).get("conditions") or ()
-    return any(each["type"] == "Ready" and each["status"] == "True" for each in conditions)
+def is_marked_ready(obj: Object) -> bool:
+    """Whether the Ready condition of a Node or pod is true."""
+    return condition(obj, "Ready").get("status") == "True"
 
 
 def _link_faults(evidence: Evidence) -> Iterator[LinkFault]:
     known = evidence.topology.by_name
     pairs: dict[tuple[str, bool], list[tuple[str, str]]] = {}
+    responding = known.keys() - evidence.silent.keys()
     for name, node in evidence.nodes.items():
-        for link in node["links"] if name in known else ():
-            peers = (each for each in link["peers"] if each in known and each != name)
-            pairs.setdefault((link["effect"], link["loss"] == 100), []).extend(
-                (name, each) for each in peers if each not in evidence.silent
-            )
+        if name not in known:
+            continue
+        for link in node["links"]:
+            alike = pairs.setdefault((link["effect"], link["loss"] == 100), [])
+            alike += [(name, peer) for peer in link["peers"] if peer in responding and peer != name]
     for (effect, is_cut), found in pairs.items():
         for both in sides(found):
             near, far = sorted(both, key=lambda side: (len(side), min(side)))

@@ -37,7 +37,7 @@ def marks(snapshot: Snapshot, layout: Layout, *, has_links: bool) -> Iterator[El
     for number, finding in enumerate(snapshot.findings, 1):
         name = finding_key(finding)
         place = name if name in links else layout.shown(name) or layout.card(finding.node)
-        if cable := _cable(name, layout) if has_links else []:
+        if has_links and (cable := _cable(name, layout)):
             place, (x, y), room = name, along(cable, 0.82), 1
         elif place in links:
             fault, _, (x, y) = links[place]

@@ -73,7 +73,9 @@ def draw(
     )
     above = overlay(places) if overlay else None
     is_large = isinstance(places, FabricLayout) and max(places.width, places.height) > MAX_SCALED
-    size = " oversized" if is_large else " fabric" * isinstance(places, FabricLayout)
+    size = ""
+    if isinstance(places, FabricLayout):
+        size = " oversized" if is_large else " fabric"
     return element(
         "svg",
         *layers,
@@ -101,14 +103,13 @@ def _labels(drawn: Iterable[Element | str]) -> Iterator[Element]:
             yield from _labels(each.children)
 
 
-def _with_labels(drawn: Element, labels: tuple[Element, ...]) -> Element:
+def _with_labels(drawn: Element | str, labels: tuple[Element, ...]) -> Element | str:
     """Put the labels into an overlay, wherever it has ``LABELS``."""
+    if isinstance(drawn, str):
+        return drawn
     if drawn == LABELS:
         return drawn._replace(children=labels)
-    parts = (
-        each if isinstance(each, str) else _with_labels(each, labels) for each in drawn.children
-    )
-    return drawn._replace(children=tuple(parts))
+    return drawn._replace(children=tuple(_with_labels(each, labels) for each in drawn.children))
 
 
 def _chosen(places: Layout, selected: str) -> set[str]:

@@ -10,6 +10,7 @@ from podwire.emulator.map.core.scene.geometry import Box, fit, width_of
 if TYPE_CHECKING:
     from podwire.emulator.map.core.scene.geometry import Point
 
+_FONT_SIZES: Final = {"large": 16, "medium": 14}
 # Each tone has its own shape: a disc, a triangle, a cross and a ring.
 _GLYPHS: Final = {
     "good": "m-4.5 0a4.5 4.5 0 1 0 9 0a4.5 4.5 0 1 0-9 0",
@@ -32,7 +33,7 @@ def path(data: str, style: str) -> Element:
 def text(content: str, x: float, y: float, style: str = "", width: float = 900) -> Element:
     """Return a line of text, centered vertically on ``y`` and shortened to ``width``."""
     words = style.split()
-    size = 16 if "large" in words else 14 if "medium" in words else 12
+    size = next((size for word, size in _FONT_SIZES.items() if word in words), 12)
     short = fit(content, width, size, bold="strong" in words)
     return element("text", short, x=x, y=y + size * 0.35, class_=style or None)
 

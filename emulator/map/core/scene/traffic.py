@@ -41,12 +41,8 @@ def _climb(name: str, other: Box, layout: Layout, *, is_source: bool) -> list[Po
     box, top = layout.boxes[name], layout.lanes[0].top - layout.heading
     if box.bottom < _SERVICES_END:
         # Lines to different sides of a Service do not cross.
-        return [
-            (
-                box.cx + max(-0.3, min(0.3, (other.cx - box.cx) / 700)) * box.w + 8 * is_source,
-                box.bottom,
-            )
-        ]
+        lean = max(-0.3, min(0.3, (other.cx - box.cx) / 700))
+        return [(box.cx + lean * box.w + 8 * is_source, box.bottom)]
     if corners := layout.climb(name, is_source=is_source):
         return corners
     card = layout.boxes[layout.homes[name]] if name in layout.inside else box
@@ -91,23 +87,25 @@ def _route(source: str, target: str, layout: Layout) -> _Route:
 
 def endpoints(layout: Layout, chosen: set[str]) -> Iterator[Element]:
     """Yield a line from each Service to its pods."""
-    lines = {
-        (service.key, end, is_ready, service.key in chosen or pod in chosen)
-        for service in layout.inventory.services.values()
-        if service.key in layout.boxes
-        for pod, is_ready in service.endpoints.items()
-        if (end := layout.shown(pod)) and (not service.is_system or chosen & {service.key, pod})
-    }
+    lines = set()
+    for service in layout.inventory.services.values():
+        if service.key not in layout.boxes:
+            continue
+        for pod, is_ready in service.endpoints.items():
+            end, is_selected = layout.shown(pod), service.key in chosen or pod in chosen
+            if end and (is_selected or not service.is_system):
+                lines.add((service.key, end, is_ready, is_selected))
     shows_all = len(lines) <= MAX_ENDPOINT_LINES
-    for service, end, is_ready, is_selected in sorted(lines):
+    for start, end, is_ready, is_selected in sorted(lines):
         if is_selected or (shows_all and end in layout.inventory.pods):
             style = "" if is_ready else " unready"
-            style += " chosen" if is_selected else " dim" if chosen else ""
-            yield path(_route(service, end, layout).data, f"endpoint{style}")
+            if chosen:
+                style += " chosen" if is_selected else " dim"
+            yield path(_route(start, end, layout).data, f"endpoint{style}")
 
 
-def flows(recent: Sequence[Flow], layout: Layout, chosen: set[str]) -> Iterator[Element]:
-    """Yield an arrow for each flow, through its Service, and then the labels."""
+def _legs(recent: Sequence[Flow], layout: Layout) -> dict[tuple[str, str], list[Flow]]:
+    """Return the flows between each two boxes; one through a Service has two legs."""
     legs: dict[tuple[str, str], list[Flow]] = {}
     machines = layout.topology.of_kind("router") if isinstance(layout, FabricLayout) else ()
     routers = {key("machine", each.name) for each in machines}
@@ -119,6 +117,12 @@ def flows(recent: Sequence[Flow], layout: Layout, chosen: set[str]) -> Iterator[
             for leg in itertools.pairwise(stops):
                 if leg[0] != leg[1]:
                     legs.setdefault(leg, []).append(flow)
+    return legs
+
+
+def flows(recent: Sequence[Flow], layout: Layout, chosen: set[str]) -> Iterator[Element]:
+    """Yield an arrow for each flow, through its Service, and then the labels."""
+    legs = _legs(recent, layout)
 
     def rank(leg: tuple[str, str]) -> tuple[bool, bool, float]:
         found = legs[leg]
@@ -132,7 +136,8 @@ def flows(recent: Sequence[Flow], layout: Layout, chosen: set[str]) -> Iterator[
         drops = sum(each.drops_per_s for each in legs[leg])
         label = byte_rate(sum(each.bytes_per_s for each in legs[leg]))
         if drops:
-            label = f"{label} · " * layout.is_detailed + f"✕ {drops:.3g} drops/s"
+            dropping = f"✕ {drops:.3g} drops/s"
+            label = f"{label} · {dropping}" if layout.is_detailed else dropping
         style = f"flow{' bad' if drops else ''}{' dim' if chosen and not is_chosen else ''}"
         route = _route(*leg, layout)
         width = min(5.5, 2 + math.log10(1 + packets))
@@ -144,9 +149,11 @@ def flows(recent: Sequence[Flow], layout: Layout, chosen: set[str]) -> Iterator[
             path(route.arrowhead, "head"),
             class_=style,
         )
+        if chosen and not is_chosen:
+            continue  # a dimmed arrow has no label
         wide = width_of(label) + 16
         taken = [each for each, _ in labels] + [layout.boxes[each.key] for each in layout.strip]
-        for x, y in route.spots if is_chosen or not chosen else ():
+        for x, y in route.spots:
             box = Box(min(max(0, x - wide / 2), layout.width - wide), y - 10, wide, 20)
             if not any(box.overlaps(each) for each in taken):
                 labels.append((box, pill(label, (box.cx, y), style)))

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.map.core.element import Element, element
 from podwire.emulator.map.core.scene.arrangement import TUNNEL_SPINE
+from podwire.emulator.map.core.scene.control import sessions_of
 from podwire.emulator.map.core.scene.fabric.places import FabricLayout
 from podwire.emulator.map.core.scene.geometry import arc, rounded
 from podwire.emulator.map.core.scene.shapes import break_mark, path, pill
@@ -46,7 +47,9 @@ def tunnels(evidence: Evidence, layout: Layout) -> Iterator[Element]:
     cards: set[str] = set()
     routers = {each.name for each in evidence.topology.of_kind("router")}
     for name, node in evidence.nodes.items():
-        for each in node["tunnels"] if name not in routers else ():
+        if name in routers:
+            continue
+        for each in node["tunnels"]:
             port = f"UDP {each['port']}" if each["port"] else ""
             facts = (_NAMES.get(each["kind"], f"{each['kind']} tunnel"), each["device"], port)
             labels[" · ".join(filter(None, facts))] = None
@@ -64,12 +67,13 @@ def tunnels(evidence: Evidence, layout: Layout) -> Iterator[Element]:
         data = _connections(evidence, layout)
     else:
         data = _shared_pipe(layout, cards)
-    style = "pipe direct" if kind == "direct" else "pipe" if layout.is_detailed else "pipe thin"
+    style = "pipe" if layout.is_detailed else "pipe thin"
+    if kind == "direct":
+        style = "pipe direct"
     yield element("g", path(data, "wall"), path(data, "bore"), class_=style)
     label = "  +  ".join(sorted(labels))
-    yield pill(
-        label, (layout.width / 2, last.tunnel + 4 * (is_mesh and layout.is_detailed)), "tunnel"
-    )
+    y = last.tunnel + (4 if is_mesh and layout.is_detailed else 0)
+    yield pill(label, (layout.width / 2, y), "tunnel")
 
 
 def _between_racks(layout: FabricLayout) -> str:
@@ -83,7 +87,8 @@ def _shared_pipe(layout: Layout, cards: set[str]) -> str:
     for lanes in layout.lanes:
         ports = [layout.port(each, "tunnel") for each in lanes.row.keys if each in cards]
         if not ports:
-            data += f"M{layout.width / 2} {last:.1f}H{TUNNEL_SPINE}" * (lanes.tunnel == last)
+            if lanes.tunnel == last:
+                data += f"M{layout.width / 2} {last:.1f}H{TUNNEL_SPINE}"
             continue
         y = lanes.tunnel
         if layout.is_detailed:
@@ -99,8 +104,7 @@ def _shared_pipe(layout: Layout, cards: set[str]) -> str:
 def _connections(evidence: Evidence, layout: Layout) -> str:
     pairs = {
         frozenset((layout.card(name), layout.card(each["peer"])))
-        for name, node in evidence.nodes.items()
-        for each in node["sessions"]
+        for name, each in sessions_of(evidence)
         if each["protocol"] == "mesh" and each["up"]
     }
     cards, data = layout.lanes[0].row.keys, ""
@@ -141,11 +145,9 @@ def _fault(node: NodeState) -> str:
 
 def detours(evidence: Evidence, layout: Layout) -> Iterator[Element]:
     """Yield the paths of packets that another node forwards."""
-    found = {
-        (min(name, peer), via, max(name, peer))
-        for name, node in evidence.nodes.items()
-        for peer, via in node["detours"].items()
-    }
+    found: set[tuple[str, str, str]] = set()
+    for name, node in evidence.nodes.items():
+        found |= {(min(name, peer), via, max(name, peer)) for peer, via in node["detours"].items()}
     for names in sorted(found)[:MAX_DETOURS]:
         cards = [layout.card(each) for each in names]
         if all(cards) and len(set(cards)) == len(cards):

@@ -57,7 +57,9 @@ def cables(snapshot: Snapshot, layout: Layout) -> Iterator[Element]:
         if machine and machine.runs_on:
             continue
         state = layout.inventory.states.get(card.removeprefix("machine/"))
-        style = " off" if state and state.name in DOWN else " loaded" if card in busy else ""
+        style = " loaded" if card in busy else ""
+        if state and state.name in DOWN:
+            style = " off"
         yield path(f"M{x:.1f} {y:.1f}V{layout.lanes_of(card).wire:.1f}", f"cable{style}")
 
 
@@ -78,7 +80,9 @@ def segment(snapshot: Snapshot, layout: Layout) -> Iterator[Element]:
 
 def loads(snapshot: Snapshot, layout: Layout) -> Iterator[Element]:
     """Yield the rates of the NICs, where there is room for them."""
-    for load in snapshot.loads if layout.is_detailed else ():
+    if not layout.is_detailed:
+        return
+    for load in snapshot.loads:
         card = layout.card(load.machine)
         if card in layout.lanes[0].row.keys and (load.bytes_per_s >= BUSY or load.drops_per_s):
             x, y = layout.port(card, "nic")[0] - 7, layout.lanes[0].wire - 20
@@ -116,21 +120,20 @@ def faults(layout: Layout) -> Iterator[Element]:
     """Yield a line for a faulty link between two machines, and a mark on a cable for others."""
     lines = fault_lines(layout)
     for name, (fault, data, middle) in lines.items():
-        tone = "bad" if fault.is_cut else "busy"
+        tone = fault.tone
         label = f"The link between {min(fault.near)} and {min(fault.far)} {fault.effect}"
         caption, width = fault_label(fault, layout)
         line = path(data, f"fault {tone}")
         yield selectable(name, label, "link", line, pill(caption, middle, tone, width))
     drawn = {fault for fault, _, _ in lines.values()}
-    marked = {
-        name: "bad" if fault.is_cut else "busy"
-        for fault in sorted(layout.distant_faults, key=lambda each: each.is_cut)
-        if fault not in drawn
-        for name in fault.near
-    }
-    marked |= {
-        name: "bad" for name, each in layout.inventory.states.items() if each.name == "nic-down"
-    }
+    # The tone of each marked machine; later entries are worse, and replace earlier ones.
+    marked: dict[str, str] = {}
+    for fault in sorted(layout.distant_faults, key=lambda each: each.is_cut):
+        if fault not in drawn:
+            marked |= dict.fromkeys(fault.near, fault.tone)
+    for name, state in layout.inventory.states.items():
+        if state.name == "nic-down":
+            marked[name] = "bad"
     for card, tone in sorted({layout.card(name): tone for name, tone in marked.items()}.items()):
         x, y = layout.port(card, "nic")
         yield break_mark((x, y + (-9 if card in layout.servers else 11)), tone)

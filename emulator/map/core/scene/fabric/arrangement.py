@@ -103,9 +103,9 @@ def _cards(
 
 
 def _outline_rack(found: FabricLayout, block: Sequence[Machine], box: Box, margin: float) -> None:
-    caption = block[0].rack or str(block[0].nic.addresses[0].subnet) * (
-        len({each.nic.segment for each in block}) == 1
-    )
+    caption = block[0].rack
+    if not caption and len({each.nic.segment for each in block}) == 1:
+        caption = str(block[0].nic.addresses[0].subnet)
     found.racks.append((caption, Box(box.x - margin, box.y - 22, box.w + 2 * margin, box.h + 28)))
 
 
@@ -163,11 +163,8 @@ def _place_tier(found: FabricLayout, row: Sequence[str], y: float) -> None:
 
     wanted = {card: middle(card) for card in row}
     ordered = sorted(row, key=wanted.__getitem__)
-    is_spread = bool(found.tiers) and all(
-        each.removeprefix("machine/") in topology.by_name
-        and topology.by_name[each.removeprefix("machine/")].kind == "router"
-        for each in row
-    )
+    routers = {key("machine", each.name) for each in topology.of_kind("router")}
+    is_spread = bool(found.tiers) and routers.issuperset(row)
     pitch = min(room / len(row), 240 if is_spread else 150)
     width = min(132, pitch - 6)
     edge = LEFT + pitch / 2
@@ -193,14 +190,14 @@ def _outline_zones(found: FabricLayout) -> None:
     zones = {found.card(each.name): each.zone for each in found.topology.machines}
     for zone in dict.fromkeys(filter(None, zones.values())):
         own = [found.boxes[card] for card, each in zones.items() if each == zone]
-        own += [rack for _, rack in found.racks if any(rack.overlaps(each) for each in own)]
+        own += [rack for _, rack in found.racks if any(map(rack.overlaps, own))]
         inner = bounds(own)
         margin = 8 if found.has_devices else 2
         box = Box(inner.x - margin, inner.y - 20, inner.w + 2 * margin, inner.h + 28)
         if not any(box.overlaps(found.boxes[card]) for card, each in zones.items() if each != zone):
             found.zones.append((zone, box))
             continue
-        found.racks = [
-            (f"{caption} · {zone}" if rack in own else caption, rack)
-            for caption, rack in found.racks
-        ]
+        # An outline would enclose other machines, so the zone's racks name it instead.
+        for index, (caption, rack) in enumerate(found.racks):
+            if rack in own:
+                found.racks[index] = f"{caption} · {zone}", rack

@@ -28,8 +28,23 @@ def _segments(layout: FabricLayout) -> Iterator[tuple[Segment, list[str]]]:
         ports = layout.topology.ports[each.name]
         if each.name != MANAGEMENT and ports[1:]:
             names = (key("machine", port.machine.name) for port in ports)
-            cards = (n if n in layout.boxes else layout.homes.get(n, n) for n in names)
+            cards = (_card(name, layout) for name in names)
             yield each, [*dict.fromkeys(cards)]
+
+
+def _card(name: str, layout: FabricLayout) -> str:
+    """Return the key of a machine or its group, also if that has no place yet."""
+    return name if name in layout.boxes else layout.homes.get(name, name)
+
+
+def _reserve_level(levels: list[list[tuple[float, float]]], left: float, right: float) -> int:
+    """Add a bar to the first level in which it touches no other bar, and return that level."""
+    for level, bars in enumerate(levels):
+        if all(right < start or end < left for start, end in bars):
+            bars.append((left, right))
+            return level
+    levels.append([(left, right)])
+    return len(levels) - 1
 
 
 def place_bars(layout: FabricLayout, top: float) -> float:
@@ -48,14 +63,9 @@ def place_bars(layout: FabricLayout, top: float) -> float:
         ends = [each[-1][0] for each in starts.values()]
         is_line = len(cards) == 2 and len(starts) == 1 and not _is_rack(layout, segment)
         left, right = min(layout.boxes[each].x for each in starts), max(ends) + 2
-        level = 0
-        if not is_line:
-            free = (all(right < a or b < left for a, b in each) for each in levels)
-            level = next((at for at, is_free in enumerate(free) if is_free), len(levels))
-            levels += [[]] * (level == len(levels))
-            levels[level].append((left, right))
         # A line bends where no bar is, so that the bend does not look like a joint.
-        y = top + (0.5 if is_line else level) * _BAR_PITCH
+        level = 0.5 if is_line else _reserve_level(levels, left, right)
+        y = top + level * _BAR_PITCH
         cables = {card: [*start, (start[-1][0], y)] for card, start in starts.items()}
         bar = None if is_line else ((left, y), (right, y))
         layout.wirings[segment.name] = Wiring(key("segment", segment.name), segment, cables, bar)

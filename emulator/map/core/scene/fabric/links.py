@@ -36,6 +36,8 @@ class _Condition(NamedTuple):
 
     style: str
     word: str
+    # Whether it only follows from a fault at the other end.
+    is_consequence: bool = False
 
 
 def areas(layout: FabricLayout) -> Iterator[Element]:
@@ -58,7 +60,7 @@ def _conditions(snapshot: Snapshot, layout: FabricLayout, wiring: Wiring) -> dic
         if near and far and (routers & (near | far) or len(names) == 2):
             side = min(near, far, key=lambda each: (len(each), each <= routers))
             word = "✕ cut" if fault.is_cut else fault.effect
-            found |= dict.fromkeys(side, _Condition("bad" if fault.is_cut else "busy", word))
+            found |= dict.fromkeys(side, _Condition(fault.tone, word))
     for port in ports:
         name, state = port.machine.name, nic_state(port, snapshot.evidence)
         if layout.inventory.states[name].name in DOWN:
@@ -66,13 +68,13 @@ def _conditions(snapshot: Snapshot, layout: FabricLayout, wiring: Wiring) -> dic
         elif state == "down":
             found[name] = _Condition("bad", f"✕ {port.interface.name} of {name} down")
         elif state == "no carrier":
-            found.setdefault(name, _Condition("bad", "✕ no carrier"))
+            found.setdefault(name, _Condition("bad", "✕ no carrier", is_consequence=True))
     return {layout.card(name): each for name, each in found.items()}
 
 
 def _worst(conditions: Mapping[str, _Condition]) -> _Condition:
-    """Return the condition of a link of two; a lost carrier is the result of the other."""
-    ranked = sorted(conditions.values(), key=lambda e: (e.style == "busy", "carrier" in e.word))
+    """Return the condition that stands for a whole link."""
+    ranked = sorted(conditions.values(), key=lambda e: (e.style == "busy", e.is_consequence))
     return ranked[0] if ranked else _Condition("", "")
 
 
@@ -110,16 +112,18 @@ def links(snapshot: Snapshot, layout: FabricLayout) -> tuple[list[Element], list
             caption = " · ".join((subnet, *facts))
             if facts or width_of(caption) < right - left - 10:
                 marks.append(text(caption, left, y - 10, "faint halo", max(80, right - left)))
-            for card, each in conditions.items():
-                if each.word:
-                    cable = wiring.cables[card]
-                    spot = cable[1] if cable[2:] else along(cable, 0.5)
-                    marks.append(
-                        element("g", element("title", each.word), break_mark(spot, each.style))
-                    )
+            marks += _cable_marks(wiring, conditions)
         state = _worst(conditions).style or "up"
         lines.append(selectable(wiring.key, label, "link", *shapes, data_state=state))
     return lines, [*marks, *_labels(wanted, layout)]
+
+
+def _cable_marks(wiring: Wiring, conditions: Mapping[str, _Condition]) -> Iterator[Element]:
+    for card, (style, word, _) in conditions.items():
+        if word:
+            cable = wiring.cables[card]
+            spot = cable[1] if cable[2:] else along(cable, 0.5)
+            yield element("g", element("title", word), break_mark(spot, style))
 
 
 def _bar(
@@ -130,7 +134,9 @@ def _bar(
 ) -> Iterator[Element]:
     styles: dict[str, str] = {"": ""}
     for card, corners in wiring.cables.items():
-        style = conditions[card].style if card in conditions else "loaded" * (card in loads)
+        style = "loaded" if card in loads else ""
+        if card in conditions:
+            style = conditions[card].style
         # The rail beside a column of nodes belongs to all of them.
         own = corners[:2]
         styles[style] = styles.get(style, "") + rounded(own)
@@ -149,7 +155,8 @@ def _labels(wanted: list[tuple[str, str, list[Point]]], layout: FabricLayout) ->
     cards = [layout.boxes[each] for each in layout.cards]
     for label, tone, corners in sorted(wanted, key=lambda each: not each[1]):
         wide = min(300, width_of(label) + 16)
-        for share in (0.5, 0.3, 0.7) if len(taken) < MAX_LABELS else ():
+        shares = (0.5, 0.3, 0.7) if len(taken) < MAX_LABELS else ()
+        for share in shares:
             x, y = along(corners, share)
             box = Box(min(max(0, x - wide / 2), layout.width - wide), y - 10, wide, 20)
             if not any(box.overlaps(each) for each in (*taken, *cards)):

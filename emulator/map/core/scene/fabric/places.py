@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -61,15 +62,14 @@ class FabricLayout(Layout):
 
     @property
     def cards(self) -> list[str]:
-        return [*self.lanes[0].row.keys, *(c for tier in self.tiers for c in tier), *self.servers]
+        return [*itertools.chain(self.lanes[0].row.keys, *self.tiers, self.servers)]
 
     @property
     def distant_faults(self) -> list[LinkFault]:
-        return [
-            fault
-            for fault in self.inventory.link_faults
-            if not all(self.shared(one, other) for one in fault.near for other in fault.far)
-        ]
+        return [each for each in self.inventory.link_faults if not self._is_between_neighbors(each)]
+
+    def _is_between_neighbors(self, fault: LinkFault) -> bool:
+        return all(self.shared(*pair) for pair in itertools.product(fault.near, fault.far))
 
     def shared(self, one: str, other: str, device: str = "") -> Wiring | None:
         """Return a segment that joins two machines; that of ``other``'s ``device`` if it does."""
@@ -122,7 +122,10 @@ class FabricLayout(Layout):
         if box.y < lanes.top or name in self.inside:
             return []
         if box.y == lanes.top:
-            x = box.right - (12 if is_source else 26) if box.w < 130 else box.cx + 28 * is_source
+            if box.w < 130:
+                x = box.right - (12 if is_source else 26)
+            else:
+                x = box.cx + (28 if is_source else 0)
             return [(x, box.y), (x, top)]
         if box.y < lanes.bottom:
             return [(box.x, box.cy), (box.x - _GUTTER, box.cy), (box.x - _GUTTER, top)]

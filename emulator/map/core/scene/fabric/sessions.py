@@ -6,31 +6,30 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.map.core.element import element
 from podwire.emulator.map.core.scene import control
-from podwire.emulator.map.core.scene.geometry import (
-    along,
-    beside,
-    rounded,
-    spread,
-    width_of,
-)
+from podwire.emulator.map.core.scene.geometry import along, beside, rounded, spread, width_of
 from podwire.emulator.map.core.scene.shapes import break_mark, pill
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from podwire.emulator.diagnosis.core.evidence import Evidence
     from podwire.emulator.host.control.node_state import Session
     from podwire.emulator.map.core.element import Element
     from podwire.emulator.map.core.scene.fabric.places import FabricLayout
+
+    # A session and the machine that reports it, by its segment and the cards at its ends.
+    _OnLinks = dict[tuple[str, str, str], tuple[str, Session]]
 
 _OFFSET: Final = -5
 
 
 def sessions(evidence: Evidence, layout: FabricLayout) -> tuple[list[Element], list[Element]]:
     """Return the lines of the control plane, and the labels and marks that lie on top."""
-    known = [(name, each) for name, node in evidence.nodes.items() for each in node["sessions"]]
+    known = control.sessions_of(evidence)
     routers = {each.name for each in layout.topology.of_kind("router")}
     protocols = [each for each in control.protocols(evidence) if each == "BGP"]
     protocols += [each for each in control.protocols(evidence) if each != "BGP"][:1]
-    drawn: dict[tuple[str, str, str], tuple[str, Session]] = {}
+    drawn: _OnLinks = {}
     others: list[tuple[str, Session]] = []
     # A session that is down at either end is down.
     for name, each in sorted(known, key=lambda pair: not pair[1]["up"]):
@@ -43,31 +42,39 @@ def sessions(evidence: Evidence, layout: FabricLayout) -> tuple[list[Element], l
             drawn[wiring.segment.name, ends[0], ends[1]] = name, each
         elif each["protocol"] in (*protocols, *control.SERVERS):
             others.append((name, each))
-    lines, marks = [], []
-    for (segment, *ends), (name, each) in sorted(drawn.items(), key=lambda e: not e[1][1]["up"]):
-        wiring = layout.wirings[segment]
-        corners = beside(wiring.between(*ends), _OFFSET)
-        title = element("title", f"BGP between {name} and {each['peer']}: {each['state']}")
-        style = "session bgp" if layout.has_devices else "session thin bgp"
-        style += "" if each["up"] else " down"
-        lines.append(element("path", title, d=rounded(corners, 5), class_=style))
-        if not each["up"]:
-            is_line = not layout.has_devices and ends[0] in layout.lanes[0].row.keys
-            marks.append(break_mark(corners[0] if is_line else along(corners, 0.15)))
+    lines, marks = _beside_links(drawn, layout)
     direct = [pair for pair in others if pair[1]["protocol"] in ("BGP", "mesh")]
     if layout.has_devices:
         lines += control.pairs(direct, layout)
-        hosts = layout.lanes[0].row.keys
-        others = [
-            pair
-            for pair in others
-            if pair not in direct or not {*map(layout.card, (pair[0], pair[1]["peer"]))} <= {*hosts}
-        ]
+        others = [pair for pair in others if not (pair in direct and _joins_hosts(*pair, layout))]
     summaries = [control.summary(each, known, evidence) for each in protocols]
+    return lines, [*marks, *_labels(summaries, layout), *control.broken(others, layout)]
+
+
+def _beside_links(drawn: _OnLinks, layout: FabricLayout) -> tuple[list[Element], list[Element]]:
+    """Return a line for each session, and a mark for each one that is down."""
+    lines, marks = [], []
+    for (segment, *ends), (name, each) in sorted(drawn.items(), key=lambda e: not e[1][1]["up"]):
+        corners = beside(layout.wirings[segment].between(*ends), _OFFSET)
+        title = element("title", f"BGP between {name} and {each['peer']}: {each['state']}")
+        style = "session bgp" if layout.has_devices else "session thin bgp"
+        if not each["up"]:
+            style += " down"
+            is_line = not layout.has_devices and ends[0] in layout.lanes[0].row.keys
+            marks.append(break_mark(corners[0] if is_line else along(corners, 0.15)))
+        lines.append(element("path", title, d=rounded(corners, 5), class_=style))
+    return lines, marks
+
+
+def _joins_hosts(name: str, session: Session, layout: FabricLayout) -> bool:
+    hosts = layout.lanes[0].row.keys
+    return layout.card(name) in hosts and layout.card(session["peer"]) in hosts
+
+
+def _labels(summaries: list[str], layout: FabricLayout) -> Iterator[Element]:
+    """Yield the summaries in a row at the right, above the management network."""
     widths = [min(420, width_of(each) + 16) for each in summaries]
     x, y = layout.width - 20 - sum(widths) - 8 * len(widths), layout.lanes[0].wire - 26
-    for summary, left, wide in zip(
-        summaries, spread(widths, x, layout.width - 20, 8), widths, strict=True
-    ):
-        marks.append(pill(summary, (left + wide / 2, y), "control", 420))
-    return lines, [*marks, *control.broken(others, layout)]
+    edges = spread(widths, x, layout.width - 20, 8)
+    for summary, left, wide in zip(summaries, edges, widths, strict=True):
+        yield pill(summary, (left + wide / 2, y), "control", 420)

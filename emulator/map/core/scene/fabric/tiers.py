@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from podwire.emulator.net.topology import MANAGEMENT
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Iterable, Iterator, Sequence
 
     from podwire.emulator.net.topology import Machine, Topology
 
@@ -20,24 +20,21 @@ def neighbors(machine: Machine, topology: Topology) -> Iterator[Machine]:
             yield from (other for other, _ in ports if other.name != machine.name)
 
 
+def _segments(machines: Iterable[Machine]) -> set[str]:
+    return {nic.segment for machine in machines for nic in machine.interfaces}
+
+
 def tiers_of(topology: Topology) -> list[list[Machine]]:
     """Return the nodes with the other hosts on their links, and then each further tier."""
     machines = topology.of_kind("node", "machine", "client", "router")
-    access = {nic.segment for each in topology.of_kind("node") for nic in each.interfaces}
-    hosts = [
-        each
-        for each in machines
-        if each.kind != "router" and (each.rack or access & {n.segment for n in each.interfaces})
-    ]
+    access = _segments(topology.of_kind("node"))
+    others = (each for each in machines if each.kind != "router")
+    hosts = [each for each in others if each.rack or access & _segments([each])]
     tiers, placed = [hosts], {each.name for each in hosts}
     while rest := [each for each in machines if each.name not in placed]:
-        reached = {nic.segment for each in tiers[-1] for nic in each.interfaces}
+        reached = _segments(tiers[-1])
         # The router of an empty rack stands with the others.
-        tier = [
-            each
-            for each in rest
-            if each.role == "tor" or any(nic.segment in reached for nic in each.interfaces)
-        ]
+        tier = [each for each in rest if each.role == "tor" or reached & _segments([each])]
         tiers.append(tier or rest[:1])
         placed.update(each.name for each in tiers[-1])
     return tiers
@@ -66,5 +63,7 @@ def centers(wanted: Sequence[float], pitch: float, left: float, right: float) ->
             total, count = total + before[0], count + before[1]
         runs.append((total, count))
     last = right - (len(wanted) - 1) * pitch
-    starts = (max(left, min(last, total / count)) for total, count in runs for _ in range(count))
+    starts: list[float] = []
+    for total, count in runs:
+        starts += [max(left, min(last, total / count))] * count
     return [start + index * pitch for index, start in enumerate(starts)]
