@@ -14,7 +14,7 @@ from podwire.emulator.diagnosis.gather import evidence_of, why_down
 from podwire.emulator.host.watched_process import is_suspended
 from podwire.emulator.map.core import pace
 from podwire.emulator.map.core.frame import Observation
-from podwire.emulator.map.core.last_known import with_last_known, without_objects
+from podwire.emulator.map.core.last_known import as_last_known, last_known, without_objects
 from podwire.emulator.map.core.snapshot import Snapshot, key
 from podwire.emulator.map.core.timers import timers
 from podwire.emulator.map.core.traffic import Traffic
@@ -173,7 +173,9 @@ class Poller:
     def _check_heartbeats(self) -> None:
         """Ask the machines that miss their heartbeats; it is news if one counts as silent."""
         self._check_load()
-        for each in machines_of(self._status) if self._status else ():
+        if not self._status:
+            return
+        for each in machines_of(self._status):
             name = each["name"]
             if name in self._machines and name not in self._silent:
                 machine, _ = self._machines[name]
@@ -264,9 +266,10 @@ class Poller:
         read_at = {name: each.read_at + offset for name, (each, _) in self._machines.items()}
         loop_times = {name: each.read_at for name, (each, _) in self._machines.items()}
         self._traffic.update(evidence, reports, now, loop_times)
-        shown = tuple(with_last_known(findings, evidence, last))
-        traffic = self._traffic
-        snapshot = Snapshot(evidence, shown, traffic.flows(), traffic.loads(), traffic.nic_loads())
+        kept = last_known(findings, evidence, last)
+        shown = (*findings, *map(as_last_known, kept))
+        rates = self._traffic.flows(), self._traffic.loads(), self._traffic.nic_loads()
+        snapshot = Snapshot(evidence, shown, *rates, last_known=kept)
         components = (status["etcd"], status["controlplane"], *machines_of(status))
         self._events.observe(snapshot, {c["name"]: c.get("restarts", 0) for c in components}, now)
         running = timers(evidence, read_at, status.get("not_ready_after_s", 0.0), now)

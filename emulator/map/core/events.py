@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+import itertools
 from collections import deque
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 
 from podwire.emulator.base.phrases import counted
-from podwire.emulator.diagnosis.core.objects import condition, has_finished, label
+from podwire.emulator.diagnosis.core.objects import has_finished, label
 from podwire.emulator.diagnosis.core.obstacle import listed
 from podwire.emulator.map.core.keys import finding_key, object_key
-from podwire.emulator.map.core.last_known import LAST_KNOWN
+from podwire.emulator.map.core.last_known import as_last_known
+from podwire.emulator.map.core.scene.inventory import is_marked_ready
 from podwire.emulator.map.core.snapshot import key
 
 if TYPE_CHECKING:
@@ -103,7 +105,7 @@ def _merged(changes: Iterable[_Change], now: float) -> Iterator[Event]:
             first = group[0]
             who = listed({each.who for each in group}, "pods" if sort == "pods" else "machines")
             yield Event(now, f"{who}: {first.what}" if who else first.what, first.key, first.level)
-        if rest := [each for group in groups[MAX_ALIKE:] for each in group]:
+        if rest := [*itertools.chain(*groups[MAX_ALIKE:])]:
             text = f"{counted(len(rest), 'more change')} of {sort}"
             yield Event(now, text, rest[0].key, rest[0].level)
 
@@ -129,15 +131,15 @@ def _machines(before: Evidence, after: Evidence) -> Iterator[_Change]:
                 yield from (_Change(sort, name, what, here, level) for what, level in found)
     for node in after.all("Node"):
         name = node["metadata"]["name"]
-        is_ready = condition(node, "Ready").get("status") == "True"
-        known = before.get("Node", name)
-        if known and is_ready != (condition(known, "Ready").get("status") == "True"):
+        is_ready, known = is_marked_ready(node), before.get("Node", name)
+        if known and is_ready != is_marked_ready(known):
             what, level = ("Ready", "info") if is_ready else ("NotReady", "warning")
             yield _Change("nodes", name, what, key("machine", name), level)
 
 
 def _devices(before: NamespaceState, after: NamespaceState) -> Iterator[tuple[str, Level]]:
-    old, new = ({each["name"]: each for each in ns["devices"]} for ns in (before, after))
+    old = {each["name"]: each for each in before["devices"]}
+    new = {each["name"]: each for each in after["devices"]}
     for name, device in (old | new).items():
         if name not in old or name not in new:
             # These come and go with pods, which have their own events.
@@ -152,19 +154,19 @@ def _devices(before: NamespaceState, after: NamespaceState) -> Iterator[tuple[st
 def _routes(before: NamespaceState, after: NamespaceState) -> Iterator[tuple[str, Level]]:
     if before["routes"] == after["routes"]:
         return
-    old, new = (
-        {(each["dst"], each["table"]): each for each in ns["routes"]} for ns in (before, after)
-    )
-    of_pods = {d["name"] for ns in (before, after) for d in ns["devices"] if d["kind"] == "veth"}
+    old = {(each["dst"], each["table"]): each for each in before["routes"]}
+    new = {(each["dst"], each["table"]): each for each in after["routes"]}
+    devices = (*before["devices"], *after["devices"])
+    of_pods = {each["name"] for each in devices if each["kind"] == "veth"}
     for ident, route in (old | new).items():
         if route["device"] in of_pods or old.get(ident) == new.get(ident):
             continue
         if ident not in new:
             yield f"route to {route['dst']} removed", "warning"
         else:
-            way = route["via"] or route["device"] or route["type"]
+            next_hop = route["via"] or route["device"] or route["type"]
             verb = "changed" if ident in old else "added"
-            yield f"route to {route['dst']} {verb} ({way})", "info"
+            yield f"route to {route['dst']} {verb} ({next_hop})", "info"
 
 
 def _sessions(before: NodeState, after: NodeState) -> Iterator[tuple[str, Level]]:
@@ -196,11 +198,10 @@ def _daemons(before: NodeState, after: NodeState) -> Iterator[tuple[str, Level]]
 def _pods(before: Evidence, after: Evidence) -> Iterator[_Change]:
     if before.api_error or after.api_error:
         return
-    old, new = ({object_key("pod", p): p for p in each.all("Pod")} for each in (before, after))
+    old = {object_key("pod", pod): pod for pod in before.all("Pod")}
+    new = {object_key("pod", pod): pod for pod in after.all("Pod")}
     for here, pod in (old | new).items():
-        is_ready, was_ready = (
-            condition(each.get(here, {}), "Ready").get("status") == "True" for each in (new, old)
-        )
+        is_ready, was_ready = is_marked_ready(pod), is_marked_ready(old.get(here, {}))
         who = label(pod)
         if here not in new:
             yield _Change("pods", who, "deleted", here)
@@ -211,7 +212,9 @@ def _pods(before: Evidence, after: Evidence) -> Iterator[_Change]:
 
 
 def _findings(before: Snapshot, after: Snapshot) -> Iterator[_Change]:
-    old, new = ({(f.kind, f.subject): f for f in each.findings} for each in (before, after))
+    old = {(each.kind, each.subject): each for each in before.findings}
+    new = {(each.kind, each.subject): each for each in after.findings}
+    originals = {as_last_known(each): each for each in before.last_known}
     for ident, finding in (old | new).items():
         if ident not in old:
             yield _Change("findings", "", finding.cause, finding_key(finding), "error")
@@ -219,5 +222,5 @@ def _findings(before: Snapshot, after: Snapshot) -> Iterator[_Change]:
             # A machine that does not respond hides its faults.
             is_hidden = not after.evidence.silent.keys().isdisjoint((finding.node, finding.peer))
             lead = "No longer observable" if is_hidden else "Ended"
-            cause = finding.cause.removeprefix(LAST_KNOWN)
+            cause = originals.get(finding, finding).cause
             yield _Change("findings", "", f"{lead}: {cause}", finding_key(finding))

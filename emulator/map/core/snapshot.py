@@ -59,6 +59,8 @@ class Snapshot:
     flows: tuple[Flow, ...] = ()
     loads: tuple[Load, ...] = ()
     nic_loads: tuple[NicLoad, ...] = ()
+    # Earlier findings that cannot be checked now; ``findings`` ends with labelled copies of them.
+    last_known: tuple[Finding, ...] = ()
 
 
 @dataclass(frozen=True)
