@@ -386,4 +386,7 @@ LATER: Final = (
     ("agents.node.control.followers", "agents.node.control.programs.followers"),
     ("agents.node.control.host_containers", "agents.node.control.programs.host_containers"),
     ("agents.node.control.joined_programs", "agents.node.control.programs.joined"),
+    ("emulator.map.core.probe.way", "emulator.map.core.probe.legs"),
+    ("emulator.map.core.scene.grouping", "emulator.map.core.scene.rows"),
+    ("emulator.map.core.scene.fabric.cabling", "emulator.map.core.scene.fabric.cables"),
 )

@@ -10,12 +10,12 @@ from podwire.emulator.cluster.client.faults import injector_of
 from podwire.emulator.cluster.client.status import fetch_status
 from podwire.emulator.diagnosis.tracer import trace
 from podwire.emulator.kube.apimachinery.status import StatusError
+from podwire.emulator.map.core.probe.legs import way_of
 from podwire.emulator.map.core.probe.report import report_of
-from podwire.emulator.map.core.probe.way import way_of
 from podwire.emulator.ui.commands import command_line, probe_request
 
 if TYPE_CHECKING:
-    from podwire.emulator.map.core.probe.way import Way
+    from podwire.emulator.map.core.probe.legs import Way
     from podwire.emulator.map.source import MapSource
 
 MAX_KEPT: Final = 16

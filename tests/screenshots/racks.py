@@ -6,8 +6,8 @@ import asyncio
 from typing import Final
 
 import podwire
+from podwire.emulator.map.core.probe.legs import way_of
 from podwire.emulator.map.core.probe.overlay import overlay_of
-from podwire.emulator.map.core.probe.way import way_of
 from podwire.emulator.map.core.scene import draw
 from podwire.emulator.map.core.scene.markup import svg_file
 from podwire.emulator.map.core.snapshot import LAYERS, Snapshot, View

@@ -12,7 +12,7 @@ from podwire.emulator.diagnosis.gather import gather
 from podwire.emulator.map import trace_files
 from podwire.emulator.map.core.frame import Observation, frame_of
 from podwire.emulator.map.core.last_known import without_objects
-from podwire.emulator.map.core.probe.way import way_of
+from podwire.emulator.map.core.probe.legs import way_of
 from podwire.emulator.map.core.scene import draw
 from podwire.emulator.map.core.scene.markup import markup
 from podwire.emulator.map.core.snapshot import Snapshot, View

@@ -10,8 +10,8 @@ import pytest
 
 from podwire.emulator.map.core.details import details
 from podwire.emulator.map.core.probe.document import as_html, as_svg
+from podwire.emulator.map.core.probe.legs import way_of
 from podwire.emulator.map.core.probe.placement import tracks_of
-from podwire.emulator.map.core.probe.way import way_of
 from podwire.emulator.map.core.scene import draw, layout
 from podwire.emulator.map.core.scene.markup import markup
 from podwire.emulator.map.core.snapshot import LAYERS, Snapshot, View

@@ -17,9 +17,9 @@ from podwire.emulator.diagnosis.core.causes import diagnose
 from podwire.emulator.diagnosis.gather import gather
 from podwire.emulator.map import trace_files
 from podwire.emulator.map.core.probe.document import as_html, as_svg
+from podwire.emulator.map.core.probe.legs import Leg, Stop, Way, way_of
 from podwire.emulator.map.core.probe.overlay import overlay_of
 from podwire.emulator.map.core.probe.report import report_of
-from podwire.emulator.map.core.probe.way import Leg, Stop, Way, way_of
 from podwire.emulator.map.core.scene import draw, layout
 from podwire.emulator.map.core.scene.markup import markup
 from podwire.emulator.map.core.snapshot import Snapshot, View

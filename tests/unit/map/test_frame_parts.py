@@ -13,7 +13,7 @@ from podwire.emulator.map.core import pace
 from podwire.emulator.map.core.events import MAX_ALIKE, EventLog
 from podwire.emulator.map.core.frame import Observation, frame_of
 from podwire.emulator.map.core.query import parse_view
-from podwire.emulator.map.core.scene import grouping
+from podwire.emulator.map.core.scene import rows
 from podwire.emulator.map.core.snapshot import Snapshot, View
 from podwire.emulator.net.addr import Prefix
 from podwire.emulator.net.faults import LinkFault, machines
@@ -122,10 +122,10 @@ def test_groups_follow_the_real_machines(sizes: list[int]) -> None:
     nodes = snapshot_of(sum(sizes)).evidence.topology.machines
     names = (f"m{number}" for number, size in enumerate(sizes) for _ in range(size))
     hosts = {node.name: host for node, host in zip(nodes, names, strict=True)}
-    groups = grouping.plan(nodes, "", [], hosts).groups.values()
-    assert len(groups) <= grouping.MAX_COLUMNS
+    groups = rows.plan_rows(nodes, "", [], hosts).groups.values()
+    assert len(groups) <= rows.MAX_COLUMNS
     assert [name for group in groups for name in group] == [*hosts]
     for group in groups:
         own = {hosts[name] for name in group}
         assert len(own) == 1 or [*group] == [name for name in hosts if hosts[name] in own]
-    assert grouping.areas_of(nodes, hosts)["node-0"] == "machine m0"
+    assert rows.areas_of(nodes, hosts)["node-0"] == "machine m0"

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.phrases import counted
 from podwire.emulator.map.core.element import element
+from podwire.emulator.map.core.probe.legs import way_of
 from podwire.emulator.map.core.probe.overlay import badge, overlay_of
 from podwire.emulator.map.core.probe.report import report_of
-from podwire.emulator.map.core.probe.way import way_of
 from podwire.emulator.map.core.scene import draw, layout
 from podwire.emulator.map.core.scene.markup import markup, svg_file
 from podwire.emulator.map.core.snapshot import LAYERS, View
@@ -19,8 +19,8 @@ if TYPE_CHECKING:
 
     from podwire.emulator.diagnosis.trace_result import Traced
     from podwire.emulator.map.core.element import Element
+    from podwire.emulator.map.core.probe.legs import Way
     from podwire.emulator.map.core.probe.report import Entry, Packet, Report, Table
-    from podwire.emulator.map.core.probe.way import Way
     from podwire.emulator.map.core.scene import Layout
     from podwire.emulator.map.core.snapshot import Snapshot
 

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
 
     from podwire.emulator.map.core.element import Element
-    from podwire.emulator.map.core.probe.way import Leg, Way
+    from podwire.emulator.map.core.probe.legs import Leg, Way
     from podwire.emulator.map.core.scene import Layout
     from podwire.emulator.map.core.scene.geometry import Point
 

@@ -14,7 +14,7 @@ from podwire.emulator.map.core.snapshot import key
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
 
-    from podwire.emulator.map.core.probe.way import Leg, Stop, Way
+    from podwire.emulator.map.core.probe.legs import Leg, Stop, Way
     from podwire.emulator.map.core.scene import Layout
     from podwire.emulator.map.core.scene.geometry import Point
 

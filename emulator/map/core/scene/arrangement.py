@@ -10,9 +10,9 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
 
 from podwire.emulator.base.phrases import counted
-from podwire.emulator.map.core.scene import grouping
 from podwire.emulator.map.core.scene.geometry import Box, spread, width_of
 from podwire.emulator.map.core.scene.inventory import Pod, Service, inventory_of
+from podwire.emulator.map.core.scene.rows import MAX_COLUMNS, Row, areas_of, plan_rows
 from podwire.emulator.map.core.snapshot import key
 
 if TYPE_CHECKING:
@@ -39,7 +39,7 @@ HEADER: Final = 56
 POD_PITCH: Final = 28
 MIN_CARD_HEIGHT: Final = 42
 # The gap between the cards of a row with up to so many columns.
-_GAPS: Final = ((3, 56), (5, 28), (8, 10), (grouping.MAX_COLUMNS, 6))
+_GAPS: Final = ((3, 56), (5, 28), (8, 10), (MAX_COLUMNS, 6))
 # The keys of the counters of what has no room.
 MORE_SERVICES: Final = "more/services"
 MORE_PODS: Final = "more/pods"
@@ -49,7 +49,7 @@ _Item = TypeVar("_Item", bound=Pod | Service)
 class Lanes(NamedTuple):
     """The cards of a row, and the heights of the lines below them."""
 
-    row: grouping.Row
+    row: Row
     top: float
     bottom: float
     control: float
@@ -163,9 +163,9 @@ def flat_layout(snapshot: Snapshot, view: View) -> Layout:
     found.servers = [key("machine", each.name) for each in below]
     names = {each.name for each in below}
     machines = [each for each in evidence.topology.machines if each.name not in names]
-    areas = grouping.areas_of(machines, evidence.hosts)
+    areas = areas_of(machines, evidence.hosts)
     machines.sort(key=lambda each: (each.kind == "client", areas.get(each.name, "")))
-    plan = grouping.plan(
+    plan = plan_rows(
         machines, view.opened, notable(snapshot, view, found.inventory), evidence.hosts
     )
     found.groups = plan.groups
@@ -209,7 +209,7 @@ def notable(snapshot: Snapshot, view: View, inventory: Inventory) -> list[str]:
     return names + [name for name, state in inventory.states.items() if state.tone == "busy"]
 
 
-def _place_rows(found: Layout, rows: Sequence[grouping.Row]) -> None:
+def _place_rows(found: Layout, rows: Sequence[Row]) -> None:
     is_single = len(rows) == 1
     heading = 18 if found.areas else 0
     top = 138.0 if is_single else 128.0

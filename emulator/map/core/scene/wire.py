@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.map.core.scene import grouping
+from podwire.emulator.map.core.scene import rows
 from podwire.emulator.map.core.scene.arrangement import RIGHT, WIRE_SPINE
 from podwire.emulator.map.core.scene.geometry import Box, arc, rounded, width_of
 from podwire.emulator.map.core.scene.inventory import DOWN
@@ -37,7 +37,7 @@ BUSY: Final = 1000
 def areas(layout: Layout) -> Iterator[Element]:
     """Yield the backgrounds of zones and subnets."""
     for lanes in layout.lanes:
-        for area, cards in grouping.runs(lanes.row.keys, layout.areas):
+        for area, cards in rows.runs(lanes.row.keys, layout.areas):
             first, last = layout.boxes[cards[0]], layout.boxes[cards[-1]]
             box = Box(first.x - 4, first.y - 21, last.right - first.x + 8, first.h + 25)
             yield rect(box, "area", 10)

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.map.core.scene import arrangement
 from podwire.emulator.map.core.scene.arrangement import LEFT, WIDTH, Lanes
-from podwire.emulator.map.core.scene.fabric import cabling
+from podwire.emulator.map.core.scene.fabric import cables
 from podwire.emulator.map.core.scene.fabric.places import FabricLayout
 from podwire.emulator.map.core.scene.fabric.tiers import (
     blocks_of,
@@ -22,8 +22,8 @@ from podwire.emulator.map.core.scene.fabric.tiers import (
     tiers_of,
 )
 from podwire.emulator.map.core.scene.geometry import Box, bounds, spread
-from podwire.emulator.map.core.scene.grouping import Row
 from podwire.emulator.map.core.scene.inventory import inventory_of
+from podwire.emulator.map.core.scene.rows import Row
 from podwire.emulator.map.core.snapshot import key
 from podwire.emulator.net.topology import MANAGEMENT
 
@@ -71,13 +71,13 @@ def fabric_layout(snapshot: Snapshot, view: View) -> FabricLayout:
     bottom = max((found.boxes[each].bottom for each in keys), default=top)
     tunnel = bottom + (42 if found.has_devices else 22)
     found.lanes = [Lanes(Row(keys, len(keys)), top, bottom, bottom + 20, tunnel, 0)]
-    y = cabling.place_bars(found, tunnel + 34) + 26
+    y = cables.place_bars(found, tunnel + 34) + 26
     for row, below in itertools.zip_longest(rows, rows[1:]):
         _place_tier(found, row, y)
         is_one_link = below is not None and len(row) == len(below) == 1
         y += _ROUTER_HEIGHT + (_TIER_GAP * 0.6 if is_one_link else _TIER_GAP)
     _place_management(found, y - 8 if rows else y + 30)
-    cabling.place_cables(found)
+    cables.place_cables(found)
     _outline_zones(found)
     arrangement.place_workloads(found, snapshot, view, hosts)
     for machine in hosts:

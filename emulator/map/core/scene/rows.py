@@ -38,7 +38,7 @@ class Plan(NamedTuple):
     groups: Mapping[str, Sequence[str]]
 
 
-def plan(
+def plan_rows(
     machines: Sequence[Machine], opened: str, notable: Sequence[str], hosts: Mapping[str, str]
 ) -> Plan:
     """Arrange machines; the first of the ``notable`` names are also shown outside their groups.
