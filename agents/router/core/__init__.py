@@ -1,1 +1,1 @@
-"""The pure part of a router."""
+"""The pure part of a router: its BGP ``config``, and the test for ``convergence``."""

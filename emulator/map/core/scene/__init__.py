@@ -1,4 +1,9 @@
-"""Draws a snapshot of a cluster as an SVG picture."""
+"""Draws a snapshot of a cluster as an SVG picture, in three steps.
+
+``inventory`` lists what exists, and its state.  ``arrangement`` (with ``rows``; for a routed
+cluster, ``fabric``) gives everything a box.  ``picture`` then stacks the layers: ``wire``,
+``control``, ``tunnels``, ``cards``, ``traffic`` and ``marks``.
+"""
 
 from podwire.emulator.map.core.scene.arrangement import Layout
 from podwire.emulator.map.core.scene.geometry import Box
