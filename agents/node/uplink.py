@@ -95,13 +95,13 @@ class Uplink:
         )
 
     def _connect_fabric(self, env: RoleEnv, kernel: Kernel) -> LinkTransport:
-        from podwire.agents.node.fabric.impairments import Impairing
+        from podwire.agents.node.fabric.impairments import NicImpairments
         from podwire.agents.node.fabric.switchboard import Switchboard
 
         switchboard = Switchboard(self._config, self._platform, kernel, self._gateway.segment)
-        impairing = Impairing(self._config, env.rng, switchboard.nics, self.links)
-        impairing.update()
-        self.links.on_change.append(impairing.update)
+        impairments = NicImpairments(self._config, env.rng, switchboard.nics, self.links)
+        impairments.update()
+        self.links.on_change.append(impairments.update)
         return switchboard
 
     async def start(self) -> None:

@@ -10,23 +10,23 @@ from podwire.emulator.cluster.client.faults import injector_of
 from podwire.emulator.cluster.client.status import fetch_status
 from podwire.emulator.diagnosis.tracer import trace
 from podwire.emulator.kube.apimachinery.status import StatusError
-from podwire.emulator.map.core.probe.legs import way_of
+from podwire.emulator.map.core.probe.legs import path_of
 from podwire.emulator.map.core.probe.report import report_of
 from podwire.emulator.ui.commands import command_line, probe_request
 
 if TYPE_CHECKING:
-    from podwire.emulator.map.core.probe.legs import Way
+    from podwire.emulator.map.core.probe.legs import ProbePath
     from podwire.emulator.map.source import MapSource
 
 MAX_KEPT: Final = 16
 
 
 class Probes:
-    """The ways of the last ``MAX_KEPT`` probes of a cluster."""
+    """The paths of the last ``MAX_KEPT`` probes of a cluster."""
 
     def __init__(self, source: MapSource) -> None:
         self._source = source
-        self._kept: dict[str, Way] = {}
+        self._kept: dict[str, ProbePath] = {}
 
     async def send(self, body: bytes) -> dict[str, Any]:
         """Run a trace; return its ID, its command and its result, or raise the command's error."""
@@ -44,7 +44,7 @@ class Probes:
             )
         # Random, so that a URL from an earlier run does not select another probe.
         name = secrets.token_hex(4)
-        self._kept[name] = way_of(traced)
+        self._kept[name] = path_of(traced)
         if len(self._kept) > MAX_KEPT:
             del self._kept[next(iter(self._kept))]
         command = command_line(wanted.arguments(cluster))
@@ -55,8 +55,8 @@ class Probes:
             "report": report_of(traced),
         }
 
-    def find(self, name: str) -> Way:
-        """Return the way of a probe; raises StatusError 404."""
+    def find(self, name: str) -> ProbePath:
+        """Return the path of a probe; raises StatusError 404."""
         if name not in self._kept:
             text = f"probe {name!r} not found: only the last {MAX_KEPT} are kept; send it again"
             raise StatusError(404, "NotFound", text)

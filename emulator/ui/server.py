@@ -142,9 +142,9 @@ class Handler:
             raise UsageError(f"step: expected the number of a probe's step, got {step!r}")
         if not probe:
             return self._source.live.frames(view)
-        way = self._probes.find(probe)
-        overlay = overlay_of(way, int(step) if step else None)
-        view = replace(view, pinned=way.pinned, version=way.version)
+        path = self._probes.find(probe)
+        overlay = overlay_of(path, int(step) if step else None)
+        view = replace(view, pinned=path.pinned, version=path.version)
         return self._source.live.frames(view, overlay)
 
 

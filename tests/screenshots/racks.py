@@ -6,7 +6,7 @@ import asyncio
 from typing import Final
 
 import podwire
-from podwire.emulator.map.core.probe.legs import way_of
+from podwire.emulator.map.core.probe.legs import path_of
 from podwire.emulator.map.core.probe.overlay import overlay_of
 from podwire.emulator.map.core.scene import draw
 from podwire.emulator.map.core.scene.markup import svg_file
@@ -28,9 +28,9 @@ async def _write() -> None:
         api = cluster._api.client
         traced = await cluster._machines.trace(api, "default", "client", "w1:80", False, False)
         assert traced.delivered, traced.cause
-        way = way_of(traced)
-        view = View(frozenset(LAYERS) - {"traffic"}, "default", pinned=way.pinned)
-        scene = draw(Snapshot(await evidence_of(cluster)), view, overlay_of(way))
+        path = path_of(traced)
+        view = View(frozenset(LAYERS) - {"traffic"}, "default", pinned=path.pinned)
+        scene = draw(Snapshot(await evidence_of(cluster)), view, overlay_of(path))
     PICTURE.write_text(svg_file(scene, stylesheet("probe.css")), "utf-8")
 
 

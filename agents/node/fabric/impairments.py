@@ -32,7 +32,7 @@ def properties_of(segment: Segment) -> tuple[Impairment, ...]:
     return (link._replace(reason=f"the link {segment.name} {link.describe()} (cluster file)"),)
 
 
-class Impairing:
+class NicImpairments:
     """Keeps the ``impairments`` of the NICs up to date with ``links``."""
 
     def __init__(

@@ -12,7 +12,7 @@ from podwire.emulator.diagnosis.gather import gather
 from podwire.emulator.map import trace_files
 from podwire.emulator.map.core.frame import Observation, frame_of
 from podwire.emulator.map.core.last_known import without_objects
-from podwire.emulator.map.core.probe.legs import way_of
+from podwire.emulator.map.core.probe.legs import path_of
 from podwire.emulator.map.core.scene import draw
 from podwire.emulator.map.core.scene.markup import markup
 from podwire.emulator.map.core.snapshot import Snapshot, View
@@ -42,7 +42,7 @@ async def test_the_picture_of_an_ipv6_trace_has_ipv6_addresses_and_devices(
     monkeypatch.setattr(trace_files, "gather", read)
     picture = markup(draw(await trace_files.snapshot_for(traced, api, status), View()))
     live = Observation("c", Snapshot(await read(api, status)))
-    probed = json.dumps(frame_of(live, View(version=way_of(traced).version))["scene"])
+    probed = json.dumps(frame_of(live, View(version=path_of(traced).version))["scene"])
     for text in (picture, probed):
         assert f"[{ipv6}]:80" in text
         assert "flannel-v6.1" in text

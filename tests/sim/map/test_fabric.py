@@ -10,7 +10,7 @@ import pytest
 
 from podwire.emulator.map.core.details import details
 from podwire.emulator.map.core.probe.document import as_html, as_svg
-from podwire.emulator.map.core.probe.legs import way_of
+from podwire.emulator.map.core.probe.legs import path_of
 from podwire.emulator.map.core.probe.placement import tracks_of
 from podwire.emulator.map.core.scene import draw, layout
 from podwire.emulator.map.core.scene.markup import markup
@@ -29,13 +29,13 @@ async def test_a_probe_follows_its_links_and_a_failed_one_shows(podwire_cluster:
     cluster = podwire_cluster
     api = cluster._api.client
     traced = await cluster._machines.trace(api, "default", "node-0", "node-1", False, False)
-    snapshot, way = Snapshot(await evidence_of(cluster)), way_of(traced)
+    snapshot, path = Snapshot(await evidence_of(cluster)), path_of(traced)
     places = layout(snapshot, ALL)
-    tracks = tracks_of(way, places)
+    tracks = tracks_of(path, places)
     for is_back, direction in ((False, "request"), (True, "reply")):
         stages = (e for e in traced.path if (e["kind"], e["direction"]) == ("router", direction))
         routers = [each["node"] for each in stages]
-        own = [track for at, track in tracks.items() if way.legs[at].is_back == is_back]
+        own = [track for at, track in tracks.items() if path.legs[at].is_back == is_back]
         reached = {box for track in own for box in track.boxes}
         names = ("tor-0", "tor-1", "spine-0", "spine-1")
         assert len(routers) == 3

@@ -17,7 +17,7 @@ from podwire.emulator.diagnosis.core.causes import diagnose
 from podwire.emulator.diagnosis.gather import gather
 from podwire.emulator.map import trace_files
 from podwire.emulator.map.core.probe.document import as_html, as_svg
-from podwire.emulator.map.core.probe.legs import Leg, Stop, Way, way_of
+from podwire.emulator.map.core.probe.legs import Leg, ProbePath, Stop, path_of
 from podwire.emulator.map.core.probe.overlay import overlay_of
 from podwire.emulator.map.core.probe.report import report_of
 from podwire.emulator.map.core.scene import draw, layout
@@ -41,10 +41,10 @@ class Case(NamedTuple):
 
     @property
     def layout(self) -> Layout:
-        return layout(self.snapshot, View(pinned=way_of(self.traced).pinned))
+        return layout(self.snapshot, View(pinned=path_of(self.traced).pinned))
 
     def overlay(self, step: int | None = None) -> ET.Element:
-        return ET.fromstring(markup(overlay_of(way_of(self.traced), step)(self.layout)))
+        return ET.fromstring(markup(overlay_of(path_of(self.traced), step)(self.layout)))
 
 
 @pytest.fixture(scope="module")
@@ -114,7 +114,7 @@ def test_step_numbers_are_placed_at_the_pods_the_service_and_the_devices(cases):
     assert is_near(at["tunnel"], case.layout.device("node-0", "flannel.1"))
     assert is_near(at["delivery"], case.layout.boxes["pod/default/w1"])
     assert len(of_class(case.overlay(), "probe-back")) == 1
-    assert way_of(case.traced).pinned == {
+    assert path_of(case.traced).pinned == {
         *("pod/default/client", "pod/default/w1", "service/default/web"),
         *("machine/node-0", "machine/node-1"),
     }
@@ -136,13 +136,13 @@ def test_a_drop_is_marked_with_its_cause_where_it_happens(cases):
     assert words(drop) == f"Dropped: {case.traced.cause}"
     assert is_near(centre(badge), case.layout.boxes["machine/node-1"])
     assert len(of_class(case.overlay(), "missed")) == 1
-    assert "service/default/empty" in way_of(cases["no endpoints"].traced).pinned
+    assert "service/default/empty" in path_of(cases["no endpoints"].traced).pinned
 
 
 def test_the_stages_on_a_removed_machine_are_omitted(cases):
     stops = (Stop("node-0", "pod/default/deleted"),), (Stop("removed", device="eth0"),)
-    way = Way((Leg("send", "", stops[0]), Leg("wire", "", stops[1], dropped=True)))
-    drawn = ET.fromstring(markup(overlay_of(way, 1)(cases["ping"].layout)))
+    path = ProbePath((Leg("send", "", stops[0]), Leg("wire", "", stops[1], dropped=True)))
+    drawn = ET.fromstring(markup(overlay_of(path, 1)(cases["ping"].layout)))
     assert [each.get("data-kind") for each in of_class(drawn, "probe-badge")] == ["send"]
 
 
@@ -239,8 +239,8 @@ def test_the_report_has_the_remedy_of_the_trace(cases):
 
 def test_labels_are_drawn_above_the_line_and_below_the_numbers(cases):
     case = cases["delivered"]
-    way = way_of(case.traced)
-    scene = ET.fromstring(markup(draw(case.snapshot, View(pinned=way.pinned), overlay_of(way))))
+    path = path_of(case.traced)
+    scene = ET.fromstring(markup(draw(case.snapshot, View(pinned=path.pinned), overlay_of(path))))
     (labels,), order = of_class(scene, "labels"), [*scene.iter()].index
     assert "VXLAN tunnel" in words(labels)
     assert "Ethernet" in words(labels)
@@ -260,8 +260,8 @@ def test_drops_at_a_pod_stay_in_its_row(cases):
     case = cases["firewall"]
     stops = (Stop("node-0", "pod/default/client"),)
     kinds = (("lookup", True), ("send", False), ("drop", True))
-    way = Way(tuple(Leg(kind, "", stops, dropped=dropped) for kind, dropped in kinds))
-    drawn = ET.fromstring(markup(overlay_of(way)(case.layout)))
+    path = ProbePath(tuple(Leg(kind, "", stops, dropped=dropped) for kind, dropped in kinds))
+    drawn = ET.fromstring(markup(overlay_of(path)(case.layout)))
     box, drops = case.layout.boxes["pod/default/client"], of_class(drawn, "probe-drop")
     assert len(drops) == 2
     for drop in drops:

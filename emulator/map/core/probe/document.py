@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.phrases import counted
 from podwire.emulator.map.core.element import element
-from podwire.emulator.map.core.probe.legs import way_of
+from podwire.emulator.map.core.probe.legs import path_of
 from podwire.emulator.map.core.probe.overlay import badge, overlay_of
 from podwire.emulator.map.core.probe.report import report_of
 from podwire.emulator.map.core.scene import draw, layout
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.diagnosis.trace_result import Traced
     from podwire.emulator.map.core.element import Element
-    from podwire.emulator.map.core.probe.legs import Way
+    from podwire.emulator.map.core.probe.legs import ProbePath
     from podwire.emulator.map.core.probe.report import Entry, Packet, Report, Table
     from podwire.emulator.map.core.scene import Layout
     from podwire.emulator.map.core.snapshot import Snapshot
@@ -37,7 +37,7 @@ _POLICY: Final = "default-src 'none'; style-src 'unsafe-inline'"
 
 def _view(traced: Traced) -> View:
     layers = frozenset(LAYERS) - {"traffic"}
-    return View(layers, traced.attempt.client.namespace, pinned=way_of(traced).pinned)
+    return View(layers, traced.attempt.client.namespace, pinned=path_of(traced).pinned)
 
 
 def _verdict(report: Report) -> str:
@@ -45,13 +45,13 @@ def _verdict(report: Report) -> str:
 
 
 def as_svg(traced: Traced, snapshot: Snapshot, css: str) -> str:
-    """Return the map with the probe's way, above its stages, result, cause and remedy."""
-    report, way, view = report_of(traced), way_of(traced), _view(traced)
-    placed, scene = layout(snapshot, view), draw(snapshot, view, overlay_of(way))
+    """Return the map with the probe's path, above its stages, result, cause and remedy."""
+    report, path, view = report_of(traced), path_of(traced), _view(traced)
+    placed, scene = layout(snapshot, view), draw(snapshot, view, overlay_of(path))
     width = placed.width
     frame = element("svg", y=_TITLE_HEIGHT, width=width, height=placed.height)
     top = _TITLE_HEIGHT + placed.height + 2 * _LINE_HEIGHT
-    rows, bottom = _rows(report, way, _findings(snapshot), width, top)
+    rows, bottom = _rows(report, path, _findings(snapshot), width, top)
     tone = "good" if report["delivered"] else "bad"
     picture = element(
         "svg",
@@ -78,13 +78,13 @@ def _findings(snapshot: Snapshot) -> list[tuple[str, str]]:
 
 
 def _rows(
-    report: Report, way: Way, findings: Sequence[tuple[str, str]], width: float, y: float
+    report: Report, path: ProbePath, findings: Sequence[tuple[str, str]], width: float, y: float
 ) -> tuple[list[Element], float]:
     """Return the list below the picture, and the height of the whole sheet."""
     rows = []
     for index, stage in enumerate(report["stages"]):
         summary = [*_wrapped(stage["summary"], _SUMMARY_X, y, width)]
-        number = badge(way.legs[index], index, (_MARGIN + 11, y - 5))
+        number = badge(path.legs[index], index, (_MARGIN + 11, y - 5))
         tone = "label bad" if stage["dropped"] else "label"
         kind = element("text", _kind(stage), x=_KIND_X, y=y, class_=tone)
         place = element("text", _short(stage["place"], 25), x=_PLACE_X, y=y, class_="place")
@@ -116,11 +116,11 @@ def _kind(stage: Entry) -> str:
 
 def as_html(traced: Traced, snapshot: Snapshot, css: str) -> str:
     """Return a page with the map and the stages; radio buttons choose the current stage."""
-    report, way, view = report_of(traced), way_of(traced), _view(traced)
-    steps = range(len(way.legs))
+    report, path, view = report_of(traced), path_of(traced), _view(traced)
+    steps = range(len(path.legs))
 
     def overlays(placed: Layout) -> Element:
-        drawn = ((step, overlay_of(way, step)(placed)) for step in (None, *steps))
+        drawn = ((step, overlay_of(path, step)(placed)) for step in (None, *steps))
         return element("g", *(element("g", each, data_for=_id(step)) for step, each in drawn))
 
     shown = ",\n".join(

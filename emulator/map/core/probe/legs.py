@@ -1,4 +1,4 @@
-"""The way of a probe in terms of the map: the pods, devices and Services of each stage."""
+"""The path of a probe in terms of the map: the pods, devices and Services of each stage."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ class Leg(NamedTuple):
         return self.kind in ("reply", "error") or self.direction != "request"
 
 
-class Way(NamedTuple):
+class ProbePath(NamedTuple):
     """The legs of a probe, one for each stage of its path; ``target`` is a key or ""."""
 
     legs: tuple[Leg, ...]
@@ -71,8 +71,8 @@ class Way(NamedTuple):
         return frozenset(keys - {""})
 
 
-def way_of(traced: Traced) -> Way:
-    """Return the way of a trace's short path."""
+def path_of(traced: Traced) -> ProbePath:
+    """Return the legs of a trace's stages."""
     evidence, client = traced.evidence, traced.attempt.client
     pods = {
         (owner.node, owner.namespace["name"]): object_key("pod", pod)
@@ -96,7 +96,7 @@ def way_of(traced: Traced) -> Way:
         legs.append(
             Leg(kind, summary, distinct, service, dropped, is_at_client, stage["direction"])
         )
-    return Way(tuple(legs), _target(traced), traced.cause, evidence.version)
+    return ProbePath(tuple(legs), _target(traced), traced.cause, evidence.version)
 
 
 def _stops(

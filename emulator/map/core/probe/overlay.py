@@ -1,4 +1,4 @@
-"""Draws the way of a probe on the map: a line, numbered stages, and the drop with its cause."""
+"""Draws the path of a probe on the map: a line, numbered stages, and the drop with its cause."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
 
     from podwire.emulator.map.core.element import Element
-    from podwire.emulator.map.core.probe.legs import Leg, Way
+    from podwire.emulator.map.core.probe.legs import Leg, ProbePath
     from podwire.emulator.map.core.scene import Layout
     from podwire.emulator.map.core.scene.geometry import Point
 
@@ -33,24 +33,24 @@ _MAX_NOTE_LINES: Final = 5
 _LINE_HEIGHT: Final = 17
 
 
-def overlay_of(way: Way, step: int | None = None) -> Callable[[Layout], Element]:
+def overlay_of(path: ProbePath, step: int | None = None) -> Callable[[Layout], Element]:
     """Return the overlay for ``draw``; ``step`` is the index of the stage to emphasize."""
-    return functools.partial(_draw, way, step if step in range(len(way.legs)) else None)
+    return functools.partial(_draw, path, step if step in range(len(path.legs)) else None)
 
 
-def _draw(way: Way, step: int | None, layout: Layout) -> Element:
-    tracks = tracks_of(way, layout)
+def _draw(path: ProbePath, step: int | None, layout: Layout) -> Element:
+    tracks = tracks_of(path, layout)
     space = Space(layout, tracks)
     legs, badges, marks = [], [], []
     # Drops choose first, so that no number pushes one beside another pod.
     drops = {
         index: space.beside(track.anchor, _DROP_RADIUS)
         for index, track in tracks.items()
-        if way.legs[index].dropped
+        if path.legs[index].dropped
     }
     spots: dict[int, Point] = {}
     for index, track in tracks.items():
-        leg, state, anchor = way.legs[index], _state(index, step), track.anchor
+        leg, state, anchor = path.legs[index], _state(index, step), track.anchor
         if leg.dropped:
             x, y = drops[index]
             anchor = Box(x - _DROP_RADIUS, y - _DROP_RADIUS, 2 * _DROP_RADIUS, 2 * _DROP_RADIUS)
@@ -58,14 +58,14 @@ def _draw(way: Way, step: int | None, layout: Layout) -> Element:
         legs.append(_leg(leg, track, state))
         badges.append(badge(leg, index, spots[index], state))
     for index, spot in drops.items():
-        leg = way.legs[index]
+        leg = path.legs[index]
         lead = "Failed:" if leg.is_at_client else "Dropped:"
-        # A failed lookup is followed by the way of its lost query.
-        note = _note(lead, way.cause or leg.summary, spot, space) if index == max(drops) else None
+        # A failed lookup is followed by the path of its lost query.
+        note = _note(lead, path.cause or leg.summary, spot, space) if index == max(drops) else None
         marks.append(element("g", note, _stop_sign(spot), class_="probe-drop"))
     if step is not None and step in spots and step not in drops:
-        marks.append(_note(f"{step + 1}.", way.legs[step].summary, spots[step], space))
-    target = layout.find(way.target) if drops and way.target else None
+        marks.append(_note(f"{step + 1}.", path.legs[step].summary, spots[step], space))
+    target = layout.find(path.target) if drops and path.target else None
     is_missed = target is not None and not any(target in each.boxes for each in tracks.values())
     missed = _ring(target, "probe-ring missed") if target and is_missed else None
     # The request is drawn over the reply, and the current stage over both.
@@ -85,17 +85,17 @@ def _state(index: int, step: int | None) -> str:
 def _leg(leg: Leg, track: Track, state: str) -> Element:
     has_rings = not leg.is_back or state == "current"
     parts = [_ring(box) for box in track.boxes if has_rings]
-    parts += [element("path", d=_path(line), class_="probe-halo") for line in track.lines]
-    parts += [element("path", d=_path(line), class_="probe-line") for line in track.lines]
+    parts += [element("path", d=_path_data(line), class_="probe-halo") for line in track.lines]
+    parts += [element("path", d=_path_data(line), class_="probe-line") for line in track.lines]
     for line in track.lines:
         parts += _arrow(line, size=5 if leg.is_back else 7)
     if track.aside:
-        parts.append(element("path", d=_path(track.aside), class_="probe-lookup"))
+        parts.append(element("path", d=_path_data(track.aside), class_="probe-lookup"))
     classes = ("probe-leg", "probe-back" if leg.is_back else "", state)
     return element("g", *parts, class_=" ".join(filter(None, classes)))
 
 
-def _path(points: Sequence[Point]) -> str:
+def _path_data(points: Sequence[Point]) -> str:
     return rounded(points, 8)
 
 
@@ -140,7 +140,9 @@ def _stop_sign(spot: Point) -> Element:
     angles = (math.tau * (corner + 0.5) / 8 for corner in range(8))
     radius = _DROP_RADIUS + 1
     corners = [(x + radius * math.cos(each), y + radius * math.sin(each)) for each in angles]
-    cross = _path(((x - 5, y - 5), (x + 5, y + 5))) + _path(((x + 5, y - 5), (x - 5, y + 5)))
+    cross = _path_data(((x - 5, y - 5), (x + 5, y + 5))) + _path_data(
+        ((x + 5, y - 5), (x - 5, y + 5))
+    )
     return element("g", _polygon(corners), element("path", d=cross))
 
 

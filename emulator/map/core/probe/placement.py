@@ -14,7 +14,7 @@ from podwire.emulator.map.core.snapshot import key
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
 
-    from podwire.emulator.map.core.probe.legs import Leg, Stop, Way
+    from podwire.emulator.map.core.probe.legs import Leg, ProbePath, Stop
     from podwire.emulator.map.core.scene import Layout
     from podwire.emulator.map.core.scene.geometry import Point
 
@@ -24,7 +24,7 @@ _SEGMENT_EDGE: Final = 12
 _GUTTER: Final = 9
 # The cost of covering a unit of area, compared with that of a unit of distance.
 _COVERS_SCENE: Final = 0.12
-_COVERS_WAY: Final = 0.6
+_COVERS_PATH: Final = 0.6
 _COVERS_MARK: Final = 4.0
 _NOTE_GRID: Final = 20
 _NOTE_CANDIDATES: Final = 250
@@ -45,10 +45,10 @@ class Track(NamedTuple):
     aside: list[Point]
 
 
-def tracks_of(way: Way, layout: Layout) -> dict[int, Track]:
+def tracks_of(path: ProbePath, layout: Layout) -> dict[int, Track]:
     """Return the tracks by the index of their stage, without those of machines that are gone."""
     pen, tracks = _Pen(layout), {}
-    for index, leg in enumerate(way.legs):
+    for index, leg in enumerate(path.legs):
         if leg.kind == "send" or leg.is_back or leg.is_at_client:
             pen = _Pen(layout)
         if track := pen.follow(leg):
@@ -113,7 +113,7 @@ class _Pen:
         return layout.device(stop.machine, stop.device) if stop.device else None
 
     def _wire(self, stop: Stop, arrival: Box | None, shift: float) -> list[Point]:
-        """Return the way to a machine; it runs along the segment's edge, so that its name shows."""
+        """Return the line to a machine; it follows the segment's edge, so that its name shows."""
         corners = self._layout.wire(self._machine, stop.machine, device=stop.device)
         if not corners:
             return []
@@ -176,7 +176,7 @@ class Space:
             for line in (*track.lines, track.aside):
                 covered += itertools.starmap(_around, itertools.pairwise(line))
             # The inside of a card is free.
-            self._taken += [(box, _COVERS_WAY) for box in covered if min(box[2:]) < _CARD_HEADING]
+            self._taken += [(box, _COVERS_PATH) for box in covered if min(box[2:]) < _CARD_HEADING]
 
     def beside(self, anchor: Box, radius: float) -> Point:
         """Reserve a circle beside a box, or on a point, and return its centre."""
