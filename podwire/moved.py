@@ -389,4 +389,5 @@ LATER: Final = (
     ("emulator.map.core.probe.way", "emulator.map.core.probe.legs"),
     ("emulator.map.core.scene.grouping", "emulator.map.core.scene.rows"),
     ("emulator.map.core.scene.fabric.cabling", "emulator.map.core.scene.fabric.cables"),
+    ("emulator.cluster.faults.connection_reset", "emulator.cluster.faults.actions"),
 )

@@ -10,7 +10,7 @@ from podwire.agents.node.core.fault_state import FaultState, faults_message
 from podwire.agents.node.fault_store import RESPONSE_TIMEOUT_S, broadcast, change_faults, distribute
 from podwire.emulator.base.commands import suggest
 from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.emulator.cluster.faults.connection_reset import reset_connections
+from podwire.emulator.cluster.faults.actions import reset_connections
 from podwire.emulator.cluster.faults.planner import Planner, entries_of, host_of
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.host.control.supervisor_messages import machines_of
