@@ -1,13 +1,9 @@
-"""Resets the TCP connections between two groups of pods or machines.
-
-Each node lists its sockets and its address translations.  With these, the two ends of a connection
-are matched, also through a Service, and each is reset where it is: even a partition hides nothing.
-"""
+"""The faults that happen once and need no healing: the kinds whose shape is "action"."""
 
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.agents.node.fault_store import RESPONSE_TIMEOUT_S
 from podwire.emulator.base.errors import PodwireError, UsageError
@@ -15,7 +11,7 @@ from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.net.faults import to_json
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Mapping
+    from collections.abc import Awaitable, Callable, Iterable, Mapping
 
     from podwire.emulator.host.control.node_messages import TcpEnd, TcpEnds
     from podwire.emulator.host.control.transport import Connector
@@ -25,6 +21,37 @@ if TYPE_CHECKING:
 
 # A connection is translated on the client's node, by a load balancer, and on the server's node.
 MAX_TRANSLATIONS: Final = 4
+
+
+class RunningMachines(NamedTuple):
+    """The machines that an action can reach; ``addresses`` has the control address of each."""
+
+    action: str
+    addresses: Mapping[str, str]
+    connector: Connector
+
+    async def call(
+        self, names: Iterable[str], method: Callable[[str, NodeClient], Awaitable[None]]
+    ) -> None:
+        """Run ``method`` concurrently, with the name and a client of each machine."""
+
+        async def call_one(name: str) -> None:
+            is_connected = False
+            try:
+                async with (
+                    asyncio.timeout(RESPONSE_TIMEOUT_S),
+                    NodeClient(self.addresses[name], self.connector) as client,
+                ):
+                    is_connected = True
+                    await method(name, client)
+            except TimeoutError:
+                raise PodwireError(f"{self.action}: {name} does not respond") from None
+            except (PodwireError, OSError) as error:
+                # A machine that is down or goes down has no connections.
+                if is_connected and isinstance(error, UsageError):
+                    raise
+
+        await asyncio.gather(*map(call_one, names))
 
 
 def select_ends(
@@ -61,32 +88,22 @@ def _inverse(key: list[int | str] | Key) -> Key:
     return (*key[2:], *key[:2])
 
 
-async def reset_connections(link: LinkFault, nodes: Mapping[str, str], connector: Connector) -> int:
-    """Return the number of connections that were reset; ``nodes`` has the control addresses."""
-    listed: dict[str, TcpEnds] = {}
+async def reset_connections(link: LinkFault, machines: RunningMachines) -> int:
+    """Reset the TCP connections between two groups of pods or machines, and return their number.
 
-    async def call(name: str, method: Callable[[str, NodeClient], Awaitable[None]]) -> None:
-        is_connected = False
-        try:
-            async with (
-                asyncio.timeout(RESPONSE_TIMEOUT_S),
-                NodeClient(nodes[name], connector) as client,
-            ):
-                is_connected = True
-                await method(name, client)
-        except TimeoutError:
-            raise PodwireError(f"reset: {name} does not respond") from None
-        except (PodwireError, OSError) as error:
-            # A machine that is down or goes down has no connections.
-            if is_connected and isinstance(error, UsageError):
-                raise
+    Each node lists its sockets and its address translations.  With these, the two ends of a
+    connection are matched, also through a Service, and each is reset where it is: even a partition
+    hides nothing.
+    """
+    listed: dict[str, TcpEnds] = {}
 
     async def list_ends(name: str, client: NodeClient) -> None:
         listed[name] = await client.tcp_ends(to_json(link))
 
-    await asyncio.gather(*(call(name, list_ends) for name in nodes))
+    await machines.call(machines.addresses, list_ends)
     chosen, count = select_ends({name: listed[name] for name in sorted(listed)}, bool(link.far))
-    await asyncio.gather(
-        *(call(name, lambda name, client: client.reset_ends(chosen[name])) for name in chosen)
-    )
+    await machines.call(chosen, lambda name, client: client.reset_ends(chosen[name]))
     return count
+
+
+ACTIONS: Final = {"reset": reset_connections}

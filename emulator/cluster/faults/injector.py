@@ -10,7 +10,7 @@ from podwire.agents.node.core.fault_state import FaultState, faults_message
 from podwire.agents.node.fault_store import RESPONSE_TIMEOUT_S, broadcast, change_faults, distribute
 from podwire.emulator.base.commands import suggest
 from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.emulator.cluster.faults.actions import reset_connections
+from podwire.emulator.cluster.faults.actions import ACTIONS, RunningMachines
 from podwire.emulator.cluster.faults.planner import Planner, entries_of, host_of
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.host.control.supervisor_messages import machines_of
@@ -39,9 +39,6 @@ if TYPE_CHECKING:
 START_TIMEOUT_S: Final = 60.0
 # How long to wait for a restarted machine that a link fault may keep from becoming ready.
 IMPAIRED_START_S: Final = 1.0
-# The kinds that happen once.  Each function gets the two ends and the running machines' control
-# addresses, and returns a count.
-ACTIONS: Final = {"reset": reset_connections}
 
 
 class ProcessControl(Protocol):
@@ -85,7 +82,8 @@ class Injector(Planner):
         silent = self._silent()
         addresses = {each["name"]: each.get("control", "") for each in machines_of(self._status)}
         working = {name: each for name, each in addresses.items() if each and each not in silent}
-        return await ACTIONS[kind.name](link, working, self._store.connector)
+        running = RunningMachines(kind.name, working, self._store.connector)
+        return await ACTIONS[kind.name](link, running)
 
     async def incident_warnings(self, incidents: Iterable[Fault]) -> list[str]:
         """Ask the running nodes why their incidents can have no effect; one text per reason."""

@@ -14,7 +14,8 @@ from podwire import Address, Cluster, Interface, Machine, Segment, SyncCluster, 
 from podwire.emulator.base.fault_kinds import KINDS, FaultKind, names_of
 from podwire.emulator.cli.main import main
 from podwire.emulator.cli.suggestions import closest
-from podwire.emulator.cluster.faults.injector import ACTIONS, Injector
+from podwire.emulator.cluster.faults.actions import ACTIONS
+from podwire.emulator.cluster.faults.injector import Injector
 from podwire.emulator.cluster.faults.stores import MemoryStore
 from podwire.emulator.host.control.in_process import InProcess
 from podwire.emulator.learn.text import in_cluster
