@@ -1,7 +1,8 @@
 """The keeper: runs a host program as the container of a pod, across faults and restarts.
 
 It is the process of ``podwire run``, and the one that ``Cluster.run`` yields.  It stays outside the
-pod, so faults do not reach it.  ``agents/node/control/programs/host_containers.py`` has the messages.
+pod, so faults do not reach it.  ``agents/node/control/programs/host_containers.py`` has the
+messages.
 """
 
 from __future__ import annotations
