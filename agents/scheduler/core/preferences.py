@@ -23,7 +23,6 @@ if TYPE_CHECKING:
 MAX_SCORE: Final = 100
 # What required affinity of a pod that is there counts for one that could join it.
 REQUIRED_WEIGHT: Final = 1
-HOSTNAME: Final = "kubernetes.io/hostname"
 ZONE: Final = "topology.kubernetes.io/zone"
 DEFAULT_NODE_SKEW: Final = 3
 DEFAULT_ZONE_SKEW: Final = 5

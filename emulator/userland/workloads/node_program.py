@@ -10,23 +10,16 @@ from aiohttp import HttpVersion11
 from podwire.emulator.userland.workloads.httpd import Response, peer_of
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
-
     from aiohttp import web
 
     from podwire.emulator.userland.workloads.context import ContainerContext
 
 
 def node_response(
-    ctx: ContainerContext,
-    request: web.BaseRequest,
-    text: str,
-    *,
-    status: int = 200,
-    headers: Mapping[str, str] | None = None,
+    ctx: ContainerContext, request: web.BaseRequest, text: str, *, status: int = 200
 ) -> web.Response:
     """The response after ``writeHead``: Node does not know its length then, so it is chunked."""
-    given = {**(headers or {}), "Date": email.utils.formatdate(ctx.clock.time(), usegmt=True)}
+    given = {"Date": email.utils.formatdate(ctx.clock.time(), usegmt=True)}
     given["Connection"] = "keep-alive" if request.keep_alive else "close"
     response = Response(status=status, headers=given, body=text.encode())
     if request.version >= HttpVersion11:

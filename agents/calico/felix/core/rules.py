@@ -96,6 +96,6 @@ def mark_clear(mark: int) -> str:
     return f"-m mark --mark 0/{mark:#x}"
 
 
-def mark_set(mark: int, mask: int = 0) -> str:
+def mark_set(mark: int) -> str:
     """A match for set bits."""
     return f"-m mark --mark {mark:#x}/{mask or mark:#x}"

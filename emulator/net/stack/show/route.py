@@ -26,25 +26,17 @@ def render_ip_route(
     *,
     style: Style = "current",
     dev: str = "",
-    proto: str = "",
     show_table: bool = False,
     hidden: Collection[str] = (),
     details: bool = False,
 ) -> str:
-    """Render routes; ``dev`` and ``proto`` are filters, and a filtered field is not repeated.
+    """Render routes; ``dev`` is a filter, and a filtered field is not repeated.
 
     ``hidden`` has the keywords of fields that the caller has filtered by.
     """
-    omitted = {
-        *hidden,
-        "dev" if dev else "",
-        "proto" if proto else "",
-        "" if show_table else "table",
-    }
+    omitted = {*hidden, "dev" if dev else "", "" if show_table else "table"}
     lines = [
-        _line(route, style, omitted, details)
-        for route in routes
-        if (not dev or route.dev == dev) and (not proto or route.protocol == proto)
+        _line(route, style, omitted, details) for route in routes if not dev or route.dev == dev
     ]
     return "".join(line + "\n" for line in lines)
 
