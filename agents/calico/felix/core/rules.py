@@ -98,4 +98,4 @@ def mark_clear(mark: int) -> str:
 
 def mark_set(mark: int) -> str:
     """A match for set bits."""
-    return f"-m mark --mark {mark:#x}/{mask or mark:#x}"
+    return f"-m mark --mark {mark:#x}/{mark:#x}"
