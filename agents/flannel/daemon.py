@@ -37,7 +37,7 @@ from podwire.emulator.base.backoff import Backoff, BackoffPolicy
 from podwire.emulator.base.eras import MODERN
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.files.replace_file import replace_file
-from podwire.emulator.base.go_duration import format_duration
+from podwire.emulator.base.go.durations import format_duration
 from podwire.emulator.base.notices import ETCD, level_of
 from podwire.emulator.base.silence import format_left
 from podwire.emulator.base.single_error import single_error

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.yamltext import load_yaml
-from podwire.emulator.base.go_duration import parse_duration_s
+from podwire.emulator.base.go.durations import parse_duration_s
 from podwire.emulator.net.addr import (
     Prefix,
     format_ip,

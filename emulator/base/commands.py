@@ -13,7 +13,7 @@ import shlex
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.emulator.base.printable import CONTROLS, printable
+from podwire.emulator.base.text.printable import CONTROLS, printable
 
 if TYPE_CHECKING:
     from collections.abc import Generator

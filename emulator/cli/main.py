@@ -18,7 +18,7 @@ from podwire.agents import networks
 from podwire.emulator.base.cpython.tuning import check_variable
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.interrupts import interrupts_deferred
-from podwire.emulator.base.printable import printable
+from podwire.emulator.base.text.printable import printable
 from podwire.emulator.cli import overview
 
 if TYPE_CHECKING:

@@ -8,7 +8,7 @@ import math
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.base.tables import aligned
+from podwire.emulator.base.text.tables import aligned
 from podwire.emulator.compare.results import Figure, Setting
 from podwire.emulator.compare.scenario import METRICS
 

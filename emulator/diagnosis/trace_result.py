@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import asdict, dataclass, field
 from typing import TYPE_CHECKING, Any
 
-from podwire.emulator.base.printable import printable
+from podwire.emulator.base.text.printable import printable
 from podwire.emulator.cluster.client.trace_text import last_seen
 from podwire.emulator.diagnosis.core.evidence import Evidence
 from podwire.emulator.diagnosis.core.finding import Depth

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 import aiohttp
 
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.base.printable import printable
+from podwire.emulator.base.text.printable import printable
 from podwire.emulator.learn.lesson import Apply
 from podwire.emulator.testing.objects import Objects, read_manifest
 

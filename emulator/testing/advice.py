@@ -7,7 +7,7 @@ import contextlib
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.base.phrases import abridged
+from podwire.emulator.base.text.phrases import abridged
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.resource import PODS
 from podwire.emulator.testing.conditions import describe_state, is_ready

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.commands import Command
 from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.emulator.base.printable import printable
+from podwire.emulator.base.text.printable import printable
 from podwire.emulator.kube.apimachinery import jsonpath
 
 if TYPE_CHECKING:

@@ -12,8 +12,8 @@ from urllib.parse import urlsplit
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.textfile import read_text_file
-from podwire.emulator.base.go_bool import parse_bool
-from podwire.emulator.base.go_duration import parse_duration_s
+from podwire.emulator.base.go.booleans import parse_bool
+from podwire.emulator.base.go.durations import parse_duration_s
 from podwire.emulator.net.addr import address_or_none
 from podwire.etcd.core.identity import DEFAULT_PEER_URL, DEFAULT_TOKEN
 from podwire.etcd.server.config import EtcdConfig, ListenAddress

@@ -14,7 +14,7 @@ from urllib.parse import quote_from_bytes
 
 from aiohttp import web
 
-from podwire.emulator.base.go_duration import format_duration
+from podwire.emulator.base.go.durations import format_duration
 from podwire.etcd.core.errors import EtcdError
 from podwire.etcd.core.v2 import errors, form, render
 from podwire.etcd.core.v2.errors import V2Error

@@ -12,7 +12,7 @@ from podwire.agents.apiserver.admission.core.reinvocation import Reinvocation
 from podwire.agents.apiserver.admission.core.request import GROUP, AdmissionRequest, attributes
 from podwire.agents.apiserver.admission.core.typed import Types
 from podwire.agents.apiserver.definitions import shapes, with_types
-from podwire.emulator.base.phrases import counted
+from podwire.emulator.base.text.phrases import counted
 from podwire.emulator.kube.apimachinery import status as errors
 from podwire.emulator.kube.apimachinery.convert import from_storage, to_storage
 from podwire.emulator.kube.apimachinery.lifecycle import complete_create

@@ -22,7 +22,7 @@ from podwire.agents.calico.resources.errors import (
 from podwire.agents.calico.resources.net import read_ip
 from podwire.agents.calico.store.datastore import Delete, Query
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.base.go_bool import parse_bool
+from podwire.emulator.base.go.booleans import parse_bool
 from podwire.emulator.net.addr import Addr, format_ip
 
 if TYPE_CHECKING:

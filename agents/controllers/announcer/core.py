@@ -11,7 +11,7 @@ import hashlib
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.agents.controllers.shared.core.actions import Emit, Patch, Plan
-from podwire.emulator.base.phrases import abridged
+from podwire.emulator.base.text.phrases import abridged
 from podwire.emulator.kube.apimachinery.objects import condition_of, is_true, name_of, namespace_of
 from podwire.emulator.kube.client.announcements import (
     ADD_POOL,

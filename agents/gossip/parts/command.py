@@ -11,8 +11,8 @@ from podwire.agents.gossip.core.serf.queries import PING
 from podwire.agents.gossip.core.serf.rpc import PORT
 from podwire.agents.gossip.parts.go_flags import FlagError, parse_flags
 from podwire.agents.gossip.rpc_client import RpcClient, SerfCommandError, SerfRpcError
-from podwire.emulator.base.go_duration import parse_duration_s
-from podwire.emulator.base.tables import aligned
+from podwire.emulator.base.go.durations import parse_duration_s
+from podwire.emulator.base.text.tables import aligned
 from podwire.emulator.net.addr import format_ip
 from podwire.emulator.userland.shell.context import Command
 

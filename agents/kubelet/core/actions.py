@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple
 
 from podwire.agents.kubelet.core.record import State
-from podwire.emulator.base.go_duration import format_duration
+from podwire.emulator.base.go.durations import format_duration
 
 if TYPE_CHECKING:
     from podwire.agents.kubelet.core.record import ContainerRecord, PodRecord

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from podwire.emulator.base.go_duration import format_duration
+from podwire.emulator.base.go.durations import format_duration
 
 STARTING = "Starting kubelet."
 EXECUTABLE_NOT_FOUND = 'exec: "{}": executable file not found in $PATH'

@@ -14,7 +14,7 @@ from podwire.agents.node.units.journalctl import (
     matching,
     utc,
 )
-from podwire.emulator.base.tables import aligned
+from podwire.emulator.base.text.tables import aligned
 from podwire.emulator.net.faults import CRASH, HANG, STOP, ProcessFault
 from podwire.emulator.userland.shell.context import Command
 from podwire.emulator.userland.shell.options import OptionError, Syntax, not_emulated

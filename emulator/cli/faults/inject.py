@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.emulator.base.commands import suggest
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.fault_kinds import KINDS
-from podwire.emulator.base.go_duration import parse_duration_s
-from podwire.emulator.base.phrases import counted
+from podwire.emulator.base.go.durations import parse_duration_s
+from podwire.emulator.base.text.phrases import counted
 from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async
 from podwire.emulator.cluster.client.faults import injector_of
 from podwire.emulator.cluster.client.status import lost_machines

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 
 from podwire.emulator.base.commands import selected_cluster
 from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.emulator.base.go_duration import parse_duration_s
+from podwire.emulator.base.go.durations import parse_duration_s
 from podwire.emulator.cli.kind import clusters, kubeconfig
 from podwire.emulator.cli.kind.images import (
     Destination,

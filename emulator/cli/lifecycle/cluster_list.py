@@ -7,7 +7,7 @@ import sys
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.commands import selected_cluster
-from podwire.emulator.base.tables import aligned
+from podwire.emulator.base.text.tables import aligned
 from podwire.emulator.cluster.state.contents import RECORD, ROSTER
 from podwire.emulator.cluster.state.directory import ClusterDirectory
 from podwire.emulator.cluster.state.inventory import cluster_names

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.emulator.base.commands import needs_name
-from podwire.emulator.base.phrases import counted, listed
+from podwire.emulator.base.text.phrases import counted, listed
 
 if TYPE_CHECKING:
     from podwire.emulator.cluster.spec.cluster_file import ClusterSpec

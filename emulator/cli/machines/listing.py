@@ -5,8 +5,8 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.base.phrases import counted
-from podwire.emulator.base.tables import aligned
+from podwire.emulator.base.text.phrases import counted
+from podwire.emulator.base.text.tables import aligned
 from podwire.emulator.cli.machines.common import machines_in
 from podwire.emulator.cli.running_cluster import fetch_status, run_async
 

@@ -8,7 +8,7 @@ import sys
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.emulator.base.printable import printable
+from podwire.emulator.base.text.printable import printable
 from podwire.emulator.cli.running_cluster import fetch_status, run_async
 from podwire.emulator.cluster.client.status import HANGING_AFTER_S, LOSS_REPORT_S, machines_of
 from podwire.emulator.cluster.faults.targets import available

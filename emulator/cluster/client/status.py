@@ -19,7 +19,7 @@ from podwire.emulator.base.commands import (
 )
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.open_files import allow_connections
-from podwire.emulator.base.phrases import abridged
+from podwire.emulator.base.text.phrases import abridged
 from podwire.emulator.cluster.spec.names import LAPTOP, check_cluster_name
 from podwire.emulator.cluster.state.directory import ClusterDirectory
 from podwire.emulator.cluster.state.home import cluster_directory, home

@@ -10,7 +10,7 @@ import re
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.commands import suggest
-from podwire.emulator.base.printable import printable
+from podwire.emulator.base.text.printable import printable
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.agents.node.core.fault_state import matches
 from podwire.emulator.base.commands import suggest
 from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.emulator.base.phrases import abridged
+from podwire.emulator.base.text.phrases import abridged
 from podwire.emulator.kube.apimachinery import labels
 from podwire.emulator.net.faults import MACHINE, POD, SELECTOR, SERVICE, Target
 

@@ -11,7 +11,7 @@ from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.base.go_duration import TERM_PATTERN, parse_duration_s
+from podwire.emulator.base.go.durations import TERM_PATTERN, parse_duration_s
 from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
 
 if TYPE_CHECKING:

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.clock import real_clock, uptime_s
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.base.go_duration import parse_duration_s
+from podwire.emulator.base.go.durations import parse_duration_s
 from podwire.emulator.kube.apimachinery.times import human_duration, rfc3339
 
 if TYPE_CHECKING:

@@ -12,7 +12,7 @@ import os
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.base.phrases import abridged
+from podwire.emulator.base.text.phrases import abridged
 from podwire.emulator.cluster.spec.names import SPANNING_ROLES
 from podwire.emulator.host.control.node import NodeClient
 

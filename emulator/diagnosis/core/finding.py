@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from enum import IntEnum
 from typing import NamedTuple
 
-from podwire.emulator.base.printable import printable
+from podwire.emulator.base.text.printable import printable
 
 
 class Depth(IntEnum):

@@ -5,7 +5,7 @@ from __future__ import annotations
 from itertools import pairwise
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.base.printable import printable
+from podwire.emulator.base.text.printable import printable
 from podwire.emulator.cluster.client import trace_text
 from podwire.emulator.diagnosis.core.path import duration, short_path
 from podwire.emulator.net.addr import join_host_port

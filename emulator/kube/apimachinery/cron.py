@@ -10,7 +10,7 @@ import datetime
 import re
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
-from podwire.emulator.base.go_duration import parse_duration_s
+from podwire.emulator.base.go.durations import parse_duration_s
 from podwire.emulator.kube.apimachinery.gotext import quote
 
 if TYPE_CHECKING:

@@ -6,7 +6,7 @@ import itertools
 from collections import deque
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 
-from podwire.emulator.base.phrases import counted
+from podwire.emulator.base.text.phrases import counted
 from podwire.emulator.diagnosis.core.objects import has_finished, label
 from podwire.emulator.diagnosis.core.obstacle import listed
 from podwire.emulator.map.core.keys import finding_key, object_key

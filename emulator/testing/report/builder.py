@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.base.printable import printable
+from podwire.emulator.base.text.printable import printable
 from podwire.emulator.cluster.client.status import machines_of
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.kube.client.resource import NAMESPACES

@@ -7,8 +7,8 @@ import math
 import time
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.emulator.base.phrases import counted
 from podwire.emulator.base.rng import seeded_rng
+from podwire.emulator.base.text.phrases import counted
 from podwire.emulator.testing.search.core.shrinker import shrink
 from podwire.emulator.testing.search.core.steps import in_order
 from podwire.emulator.testing.search.runs import Outcome, Run

@@ -17,7 +17,7 @@ from __future__ import annotations
 import sys
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.base.tables import aligned
+from podwire.emulator.base.text.tables import aligned
 from podwire.emulator.userland.workloads.registry import ImageRegistry
 
 if TYPE_CHECKING:

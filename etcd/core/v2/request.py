@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.emulator.base.go_bool import parse_bool
+from podwire.emulator.base.go.booleans import parse_bool
 from podwire.etcd.core.v2 import errors
 from podwire.etcd.core.v2.errors import V2Error
 from podwire.etcd.core.v2.form import Form, FormError, int64, parse_form, parse_uint

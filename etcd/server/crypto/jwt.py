@@ -17,7 +17,7 @@ from jwt import InvalidKeyError, PyJWS, PyJWTError
 from jwt.algorithms import HMACAlgorithm
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.base.go_duration import parse_duration_s
+from podwire.emulator.base.go.durations import parse_duration_s
 from podwire.etcd.core.auth import AuthInfo
 from podwire.etcd.core.auth_tokens import DEFAULT_TTL_S
 from podwire.etcd.core.errors import Code, EtcdError

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from podwire.emulator.base.go_duration import format_duration, parse_duration_s
+from podwire.emulator.base.go.durations import format_duration, parse_duration_s
 from podwire.emulator.kube.apimachinery.cel.values import parse_duration
 
 GRAMMAR = re.compile(r"[-+]?(0|((\d+(\.\d*)?|\.\d+)(ns|us|µs|ms|s|m|h))+)", re.ASCII)

@@ -7,8 +7,8 @@ import re
 from hypothesis import given
 from hypothesis import strategies as st
 
-from podwire.emulator.base.phrases import abridged, counted, listed
-from podwire.emulator.base.tables import aligned, padded
+from podwire.emulator.base.text.phrases import abridged, counted, listed
+from podwire.emulator.base.text.tables import aligned, padded
 
 WORDS = st.text("xyz", min_size=1, max_size=6)
 ROWS = st.lists(st.lists(WORDS, max_size=4), max_size=5)

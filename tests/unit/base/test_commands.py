@@ -10,7 +10,7 @@ import pytest
 
 from podwire.emulator import diagnosis
 from podwire.emulator.base.commands import in_terminal, suggest
-from podwire.emulator.base.printable import printable
+from podwire.emulator.base.text.printable import printable
 
 
 @pytest.mark.parametrize(

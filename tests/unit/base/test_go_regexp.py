@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from podwire.emulator.base.go_regexp import RegexpError, TooCostlyError, compile_regexp
+from podwire.emulator.base.go.regexp import RegexpError, TooCostlyError, compile_regexp
 from podwire.emulator.kube.apimachinery.kinds.apiextensions.definitionschema import check_structure
 
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.base.tables import padded
+from podwire.emulator.base.text.tables import padded
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.agents.calico.resources.net import read_ip
 from podwire.agents.calico.resources.validation.fields import parse_as
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.base.go_duration import parse_duration_s
+from podwire.emulator.base.go.durations import parse_duration_s
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

@@ -6,7 +6,7 @@ import math
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.agents.controllers.shared.core.pods import phase_of
-from podwire.emulator.base.go_duration import parse_duration_s
+from podwire.emulator.base.go.durations import parse_duration_s
 from podwire.emulator.kube.apimachinery.objects import condition_of, name_of
 from podwire.emulator.kube.apimachinery.quantity import parse
 from podwire.emulator.kube.client.meta import is_deleting, parse_time

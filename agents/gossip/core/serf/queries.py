@@ -35,7 +35,7 @@ from podwire.agents.gossip.core.serf.messages import (
 from podwire.agents.gossip.core.streams import MemberState
 from podwire.agents.gossip.core.tags import parse_tags
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.base.go_regexp import compile_regexp
+from podwire.emulator.base.go.regexp import compile_regexp
 
 if TYPE_CHECKING:
     import random

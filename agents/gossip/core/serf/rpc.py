@@ -40,7 +40,7 @@ from podwire.agents.gossip.core.serf.queries import (
 from podwire.agents.gossip.core.streams import MemberState
 from podwire.agents.gossip.core.tags import NODE_TAGS, emit_tags, parse_tags
 from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.emulator.base.go_regexp import compile_regexp
+from podwire.emulator.base.go.regexp import compile_regexp
 from podwire.emulator.net.addr import parse_ip
 
 if TYPE_CHECKING:

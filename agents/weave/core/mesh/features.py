@@ -8,7 +8,7 @@ from podwire.agents.weave.core.channel import MeshError, Peer
 from podwire.agents.weave.core.gob import STRING, Decoder, GobError, Map, encode
 from podwire.agents.weave.core.mesh.names import format_name, parse_name
 from podwire.agents.weave.core.mesh.records import MAX_TEXT, SHORT_ID_BITS
-from podwire.emulator.base.go_bool import TRUE, parse_bool
+from podwire.emulator.base.go.booleans import TRUE, parse_bool
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

@@ -7,7 +7,7 @@ import tomllib
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from urllib.parse import urlsplit
 
-from podwire.emulator.base.go_duration import parse_duration_s
+from podwire.emulator.base.go.durations import parse_duration_s
 from podwire.emulator.host.oci.core.documents import ImageError
 from podwire.emulator.host.oci.core.references import DEFAULT_REGISTRY
 from podwire.emulator.host.oci.core.registries import url_origin

@@ -6,7 +6,7 @@ import contextlib
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.base.go_regexp import compile_regexp
+from podwire.emulator.base.go.regexp import compile_regexp
 from podwire.emulator.kube.apimachinery.cel.check import (
     OPTIONAL_FOLDS,
     TYPE_NAMES,

@@ -8,7 +8,7 @@ import zoneinfo
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.base.go_regexp import Regexp, compile_regexp
+from podwire.emulator.base.go.regexp import Regexp, compile_regexp
 from podwire.emulator.kube.apimachinery.cel.types import Overload, signature
 from podwire.emulator.kube.apimachinery.cel.values import (
     SECOND,

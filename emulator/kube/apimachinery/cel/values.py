@@ -7,7 +7,7 @@ import re
 from fractions import Fraction
 from typing import Any, Final, NamedTuple
 
-from podwire.emulator.base.go_duration import duration_terms
+from podwire.emulator.base.go.durations import duration_terms
 
 SECOND: Final = 1_000_000_000
 _TIME: Final = re.compile(

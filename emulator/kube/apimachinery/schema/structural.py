@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.emulator.base.go_regexp import Budget, RegexpError, TooCostlyError, compile_regexp
+from podwire.emulator.base.go.regexp import Budget, RegexpError, TooCostlyError, compile_regexp
 from podwire.emulator.kube.apimachinery import fielderrors as fe
 from podwire.emulator.kube.apimachinery.objects import copy_json, dump_json, items
 from podwire.emulator.kube.apimachinery.schema.formats import FORMATS

@@ -5,7 +5,7 @@ from __future__ import annotations
 import textwrap
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.base.phrases import counted
+from podwire.emulator.base.text.phrases import counted
 from podwire.emulator.map.core.element import element
 from podwire.emulator.map.core.probe.legs import path_of
 from podwire.emulator.map.core.probe.overlay import badge, overlay_of

@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
 
-from podwire.emulator.base.phrases import counted
+from podwire.emulator.base.text.phrases import counted
 from podwire.emulator.map.core.scene.geometry import Box, spread, width_of
 from podwire.emulator.map.core.scene.inventory import Pod, Service, inventory_of
 from podwire.emulator.map.core.scene.rows import MAX_COLUMNS, Row, areas_of, plan_rows

@@ -7,7 +7,7 @@ import math
 from collections import Counter
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.base.phrases import counted
+from podwire.emulator.base.text.phrases import counted
 from podwire.emulator.map.core.element import Element, element
 from podwire.emulator.map.core.scene import arrangement
 from podwire.emulator.map.core.scene.fabric.places import FabricLayout

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.base.go_duration import parse_duration_s
+from podwire.emulator.base.go.durations import parse_duration_s
 from podwire.emulator.net.addr import pack_ip, prefix_or_none
 from podwire.emulator.userland.dns.core.import_paths import absolute, is_pattern, matching_paths
 from podwire.emulator.userland.dns.core.message import fqdn

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import dns.rcode
 
-from podwire.emulator.base.go_duration import parse_duration_s
+from podwire.emulator.base.go.durations import parse_duration_s
 from podwire.emulator.net.addr import unbracketed
 from podwire.emulator.userland.dns.core.cluster import ClusterNames, is_address
 from podwire.emulator.userland.dns.core.corefile import CorefileError, duration_of

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.base.go_duration import format_duration
+from podwire.emulator.base.go.durations import format_duration
 from podwire.emulator.userland.images.agnhost.core.command_line import Flag
 from podwire.emulator.userland.images.agnhost.core.grpc_health import HealthConnection
 from podwire.emulator.userland.images.agnhost.server_base import (

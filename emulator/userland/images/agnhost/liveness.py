@@ -8,7 +8,7 @@ from urllib.parse import unquote_plus
 
 from aiohttp import web
 
-from podwire.emulator.base.go_duration import format_duration
+from podwire.emulator.base.go.durations import format_duration
 from podwire.emulator.userland.images.agnhost.core.failures import (
     HEALTHY_S,
     FailureParameters,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import deque
 from typing import Any, Final, NamedTuple
 
-from podwire.emulator.base.phrases import counted
+from podwire.emulator.base.text.phrases import counted
 
 MAX_HISTORY: Final = 20
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.base.go_bool import FALSE, TRUE
+from podwire.emulator.base.go.booleans import FALSE, TRUE
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping

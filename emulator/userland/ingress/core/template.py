@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.base.go_bool import TRUE
+from podwire.emulator.base.go.booleans import TRUE
 from podwire.emulator.userland.ingress.core.rules import ANY_HOST
 
 if TYPE_CHECKING:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.base.go_duration import parse_duration_s
+from podwire.emulator.base.go.durations import parse_duration_s
 from podwire.emulator.cli.main import main
 from podwire.etcd.core.identity import derive_ids
 from podwire.etcd.server.config import EtcdConfig, ListenAddress

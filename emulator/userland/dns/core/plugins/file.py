@@ -8,7 +8,7 @@ import dns.rcode
 import dns.rdatatype
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.base.go_duration import parse_duration_s
+from podwire.emulator.base.go.durations import parse_duration_s
 from podwire.emulator.userland.dns.core.corefile import zones_of
 from podwire.emulator.userland.dns.core.message import Record, Reply, fqdn, under
 from podwire.emulator.userland.dns.core.plugin import Fallthrough, matching_zone

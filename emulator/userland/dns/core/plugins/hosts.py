@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 import dns.rcode
 
-from podwire.emulator.base.go_duration import parse_duration_s
+from podwire.emulator.base.go.durations import parse_duration_s
 from podwire.emulator.userland.dns.core.cluster import canonical, is_address
 from podwire.emulator.userland.dns.core.message import Record, Reply, address_of_reverse, fqdn
 from podwire.emulator.userland.dns.core.plugin import Fallthrough, matching_zone

@@ -13,7 +13,7 @@ import dns.rdataclass
 import dns.rdatatype
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.base.go_regexp import compile_regexp
+from podwire.emulator.base.go.regexp import compile_regexp
 from podwire.emulator.userland.dns.core.message import Record, Reply, fqdn
 from podwire.emulator.userland.dns.core.rdata import CNAME, MX, NS, PTR, SRV, rdata
 

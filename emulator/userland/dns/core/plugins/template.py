@@ -11,7 +11,7 @@ import dns.rdataclass
 import dns.rdatatype
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.base.go_regexp import Regexp, compile_regexp
+from podwire.emulator.base.go.regexp import Regexp, compile_regexp
 from podwire.emulator.userland.dns.core.message import Reply, fqdn
 from podwire.emulator.userland.dns.core.plugin import Fallthrough, matching_zone
 from podwire.emulator.userland.dns.core.rdata import CNAME, record

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.emulator.base.go_bool import parse_bool
-from podwire.emulator.base.go_duration import parse_duration_s
-from podwire.emulator.base.tables import aligned
+from podwire.emulator.base.go.booleans import parse_bool
+from podwire.emulator.base.go.durations import parse_duration_s
+from podwire.emulator.base.text.tables import aligned
 from podwire.emulator.kube.apimachinery.gotext import quote
 
 if TYPE_CHECKING:

@@ -8,7 +8,7 @@ from http import HTTPStatus
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.base.go_duration import parse_duration_s
+from podwire.emulator.base.go.durations import parse_duration_s
 from podwire.emulator.kube.apimachinery.gotext import quote
 from podwire.emulator.net.addr import format_ip, parse_address
 from podwire.emulator.userland.images.agnhost.core.command_line import go_int

@@ -11,7 +11,7 @@ import dns.rcode
 import dns.rdataclass
 import dns.rdatatype
 
-from podwire.emulator.base.phrases import counted
+from podwire.emulator.base.text.phrases import counted
 
 if TYPE_CHECKING:
     from dns.message import Message

@@ -9,7 +9,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.base.phrases import counted
+from podwire.emulator.base.text.phrases import counted
 from podwire.emulator.net.addr import BROADCAST_MAC, format_mac, parse_address
 from podwire.emulator.net.wire import ethernet
 from podwire.emulator.userland.shell.commands.net import packet_text

@@ -10,7 +10,7 @@ import resource
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.base.phrases import counted
+from podwire.emulator.base.text.phrases import counted
 from podwire.emulator.userland.shell.context import Command, ShellContext
 from podwire.emulator.userland.shell.options import Arguments, OptionError, Syntax, not_emulated
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from podwire.emulator.base.tables import padded
+from podwire.emulator.base.text.tables import padded
 from podwire.emulator.userland.shell.context import Command, ShellContext
 from podwire.emulator.userland.shell.input import all_lines
 from podwire.emulator.userland.shell.options import Syntax, not_emulated

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.base.go_bool import FALSE, TRUE
+from podwire.emulator.base.go.booleans import FALSE, TRUE
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from podwire.emulator.base.printable import printable
+from podwire.emulator.base.text.printable import printable
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

@@ -1,0 +1,1 @@
+"""Text for users: phrases for counts and lists, tables, and escaped control characters."""
