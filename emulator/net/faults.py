@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.emulator.base.commands import suggest
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.steps import DropOrigin
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Set
@@ -64,7 +65,7 @@ class Impairment(NamedTuple):
     ``loss``, ``duplicate``, ``reorder`` and ``corrupt`` are percentages of the packets; reordered
     packets skip the delay.  ``rate`` is in bits per second.  IP packets longer than ``mtu`` are
     dropped silently.  ``port`` restricts the fault to one TCP or UDP port.  ``reason`` names the
-    fault in traces.
+    fault in traces, and ``origin`` classifies it there.
     """
 
     loss: float = 0
@@ -77,6 +78,7 @@ class Impairment(NamedTuple):
     corrupt: float = 0
     port: int = 0
     mtu: int = 0
+    origin: DropOrigin | None = None
 
     def describe(self) -> str:
         """Return the effect as a predicate, such as "is cut"."""
@@ -96,7 +98,9 @@ class Impairment(NamedTuple):
         return ", ".join(text for text, applies in effects.items() if applies)
 
 
-_SETTINGS: Final = tuple(name for name in Impairment._fields if name != "reason")
+_SETTINGS: Final = tuple(name for name in Impairment._fields if name not in ("reason", "origin"))
+# Ends the description of an injected fault in a trace.
+HEAL_HINT: Final = " (podwire heal)"
 
 
 @dataclass(frozen=True, slots=True)
@@ -218,7 +222,9 @@ class ProcessFault:
 
     def as_link_fault(self) -> LinkFault:
         """Return the fault as its peers see it: packets are lost, or responses are late."""
-        symptom = Impairment(0 if self.delay_s else 100, f"{self} (podwire heal)", self.delay_s)
+        origin = DropOrigin.DNS_FAULT if self.program == DNS else DropOrigin.PROCESS_FAULT
+        loss = 0 if self.delay_s else 100
+        symptom = Impairment(loss, f"{self}{HEAL_HINT}", self.delay_s, origin=origin)
         if self.pods is not None:
             # Their kernel keeps working, so no packet is lost.
             return LinkFault((self.pods,), (), symptom._replace(loss=0), one_way=True)
@@ -287,7 +293,9 @@ def impairments(
     highest loss comes first.
     """
     found = (
-        fault.impairment._replace(reason=fault.impairment.reason or f"{fault} (podwire heal)")
+        fault.impairment
+        if fault.impairment.reason
+        else fault.impairment._replace(reason=f"{fault}{HEAL_HINT}", origin=DropOrigin.LINK_FAULT)
         for fault in faults
         if fault.affects(source, destination)
     )
@@ -380,5 +388,5 @@ def _parse(value: Mapping[str, Any]) -> Fault:
         near, far = (tuple(Target(POD, *key.split("/")[::-1]) for key in side) for side in sides)
     else:
         near, far = (machines(*side) for side in sides)
-    settings = {name: value[name] for name in Impairment._fields if name in value}
+    settings = {name: value[name] for name in ("reason", *_SETTINGS) if name in value}
     return LinkFault(near, far, Impairment(**{"loss": 100, **settings}), bool(value.get("one_way")))

@@ -2,7 +2,41 @@
 
 from __future__ import annotations
 
-from typing import TypedDict
+from enum import StrEnum
+from typing import NamedTuple, TypedDict
+
+
+class DropOrigin(StrEnum):
+    """What made a node drop a packet, where the ``DropReason`` alone does not identify it."""
+
+    RULE = "rule"
+    RP_FILTER = "rp-filter"
+    DNS_RACE = "dns-race"
+    SNAT_RACE = "snat-race"
+    # The loss that the cluster file gives a link.
+    CLUSTER_FILE = "cluster-file"
+    # Injected faults: of a link, of a machine or a pod, and of cluster DNS.
+    LINK_FAULT = "link-fault"
+    PROCESS_FAULT = "process-fault"
+    DNS_FAULT = "dns-fault"
+
+
+class RuleOwner(StrEnum):
+    """The writer of a packet filter rule."""
+
+    # A command in a shell.  The policies of chains count as the user's, too.
+    USER = "user"
+    KUBE_PROXY = "kube-proxy"
+    # Any other component: the pod network, a policy controller or a CNI plugin.
+    DAEMON = "daemon"
+
+
+class ChainNote(NamedTuple):
+    """A daemon's description of a chain, which implements a ``policy`` or consults ``policies``."""
+
+    text: str = ""
+    policy: str = ""
+    policies: tuple[str, ...] = ()
 
 
 class Header(TypedDict):
@@ -39,6 +73,11 @@ class MatchedRule(TypedDict):
     # The target, such as DROP, REJECT, ACCEPT or DNAT, or the chain to which it jumps.
     verdict: str
     jumps: bool
+    # A ``RuleOwner``.
+    owner: str
+    # See ``ChainNote``.
+    policy: str
+    policies: list[str]
 
 
 class ChosenRoute(TypedDict):
@@ -71,3 +110,7 @@ class Facts(TypedDict, total=False):
     rule: MatchedRule
     route: ChosenRoute
     next_hops: list[Hop]
+    origin: str
+    note: str
+    link_mtu: int
+    floods: bool

@@ -19,6 +19,7 @@ from podwire.emulator.kube.client.announcements import (
     BY_BGP,
     NO_COMMUNITY,
     NO_SESSION,
+    SEE_DIAGNOSE,
     announcement,
     announcing_node,
     established_peers,
@@ -238,9 +239,7 @@ def _by_bgp(
         return _Verdict(f"announcing from nodes {names} with {BY_BGP}", _SUCCESS)
     advice = ADD_POOL + cluster.ranges_setting if cluster.ranges_setting else ""
     if has_peers:
-        return _Verdict(
-            f"{_NO_ROUTE}: {NO_SESSION}; {advice or 'see podwire diagnose'}", "NoSession"
-        )
+        return _Verdict(f"{_NO_ROUTE}: {NO_SESSION}; {advice or SEE_DIAGNOSE}", "NoSession")
     if has_routes and advice:
         return _Verdict(f"{_NO_ROUTE}: {advice}", "NoPeers")
     if has_routes:

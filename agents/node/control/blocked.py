@@ -11,6 +11,7 @@ from podwire.agents.node.control.dry_run import FORWARDED, INCOMING, OUTGOING, D
 from podwire.agents.node.control.filtered import listening_ports
 from podwire.emulator.net.addr import IP_MAX, ip_version, is_link_local
 from podwire.emulator.net.stack.packet import IPIP, TCP, UDP
+from podwire.emulator.net.steps import RuleOwner
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
@@ -29,8 +30,6 @@ _BGP_PORT: Final = 179
 # The port that pods are assumed to connect to.
 _HTTPS: Final = 443
 _SERVERS: Final = {"controlplane": ("the API server", "api"), "etcd": ("etcd", "routes")}
-# kube-proxy rejects the ports of Services without endpoints.
-_KUBE_PROXY_RULES: Final = r"-A KUBE-(SERVICES|EXTERNAL-SERVICES|PROXY-FIREWALL) "
 
 
 class _Need(NamedTuple):
@@ -42,6 +41,7 @@ class _Need(NamedTuple):
     port: int
     role: str
     peers: Mapping[int, str]
+    session: str = ""
 
 
 # Not keyed by the kernel: compiled classes do not support weak references.
@@ -129,7 +129,7 @@ def _needs(
             affects = "pods" if each.carries_pods else "routes"
             # Only BGP has sessions for each IP version.
             ends = peers if each.port == _BGP_PORT else nodes
-            yield _Need(each.purpose, affects, each.protocol, each.port, "peer", ends)
+            yield _Need(each.purpose, affects, each.protocol, each.port, "peer", ends, each.session)
     used = {
         route.dev
         for route in kernel.root.routes("main", version)
@@ -156,8 +156,8 @@ class _Check:
         self._root = kernel.root
         self._runs = {each: DryRun(kernel.root.netfilter.of(each)) for each in (4, version)}
         network = config.pod_network
-        patterns = (_KUBE_PROXY_RULES, network.intended_drops, *network.policy_drops.values())
-        self._intended = "|".join(filter(None, patterns))
+        patterns = (network.intended_drops, *network.policy_drops.values())
+        self._intended = [*filter(None, patterns)]
         self.found: dict[tuple[str, str, int, str, str], Blocked] = {}
 
     def local(self, need: _Need) -> None:
@@ -219,7 +219,11 @@ class _Check:
 
     def _add(self, need: _Need, direction: str, verdict: Verdict, peers: list[str]) -> None:
         rule = verdict.text
-        if re.search(self._intended, rule):
+        is_declared = any(re.search(pattern, rule) for pattern in self._intended)
+        # kube-proxy rejects the ports of Services without endpoints.
+        if verdict.owner is RuleOwner.KUBE_PROXY or (
+            verdict.owner is RuleOwner.DAEMON and is_declared
+        ):
             return
         key = (need.purpose, need.protocol, need.port, direction, rule)
         if (known := self.found.get(key)) is not None:
@@ -227,6 +231,7 @@ class _Check:
             return
         self.found[key] = {
             "purpose": need.purpose,
+            "session": need.session or need.purpose,
             "affects": need.affects,
             "protocol": need.protocol,
             "port": need.port,

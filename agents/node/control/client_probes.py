@@ -123,10 +123,11 @@ async def request(
     except TimeoutError:
         return _failure("timeout", f"no HTTP response within {timeout_s:g} s")
     except ssl.SSLCertVerificationError as error:
-        return _failure("tls-error", f"TLS error: certificate: {error.verify_message}")
+        failure = _failure("tls-error", f"TLS error: certificate: {error.verify_message}")
+        return {**failure, "tls_reason": error.reason, "verify_message": error.verify_message}
     except ssl.SSLError as error:
         reason = (error.reason or "handshake failed").lower().replace("_", " ")
-        return _failure("tls-error", f"TLS error: {reason}")
+        return {**_failure("tls-error", f"TLS error: {reason}"), "tls_reason": error.reason or ""}
     except ConnectionRefusedError:
         return _failure("refused", "response: Connection refused")
     except OSError as error:

@@ -17,6 +17,7 @@ from podwire.emulator.net.stack.netfilter.conntrack.connection import (
 from podwire.emulator.net.stack.netfilter.iptables.lexer import saved_arguments
 from podwire.emulator.net.stack.netfilter.walk import header_tests
 from podwire.emulator.net.stack.packet import ICMP, ICMPV6, TCP, UDP, Packet
+from podwire.emulator.net.steps import RuleOwner
 from podwire.emulator.net.wire import icmpv4, icmpv6, ip, ipv4, tcp, udp
 
 if TYPE_CHECKING:
@@ -61,6 +62,7 @@ class Verdict(NamedTuple):
     chain: str
     spec: RuleSpec | None
     version: int = 4
+    owner: RuleOwner = RuleOwner.USER
 
     @property
     def text(self) -> str:
@@ -159,7 +161,7 @@ class DryRun:
             if not self._matches(spec, packet, in_dev, out_dev):
                 continue
             if spec.jump in ("DROP", "REJECT"):
-                return Verdict(table.name, chain.name, spec, self._netfilter.version)
+                return Verdict(table.name, chain.name, spec, self._netfilter.version, rule.owner)
             if spec.jump in ("ACCEPT", "RETURN"):
                 return spec.jump == "ACCEPT"
             if spec.next_chain:

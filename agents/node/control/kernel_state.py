@@ -12,6 +12,7 @@ from podwire.emulator.net.stack.sock.tcp_state import State
 
 if TYPE_CHECKING:
     from podwire.emulator.host.control.node_state import Device, Listener, NamespaceState, Route
+    from podwire.emulator.net.faults import Impairment
     from podwire.emulator.net.stack.netns import NetNs
 
 NOTICEABLE_DELAY_S: Final = 0.05
@@ -87,8 +88,9 @@ def _devices(ns: NetNs, version: int) -> list[Device]:
             "hairpin": link.hairpin,
             "index": link.index,
             "peer_index": link.link_index,
-            "qdisc_effect": _qdisc_effect(ns, link.name),
-            "qdisc_impairs": _qdisc_impairs(ns, link.name),
+            "qdisc_effect": _qdisc_effect(qdisc := _qdisc_of(ns, link.name)),
+            "qdisc_impairs": _qdisc_impairs(qdisc),
+            "qdisc_loses": bool(qdisc and qdisc.loss),
             "vni": link.vni,
             "port": link.port,
             "rx_packets": link.rx_packets,
@@ -106,19 +108,20 @@ def _devices(ns: NetNs, version: int) -> list[Device]:
     return found
 
 
-def _qdisc_effect(ns: NetNs, device: str) -> str:
+def _qdisc_of(ns: NetNs, device: str) -> Impairment | None:
     queue = ns.devices[device].queue
-    if queue is None or queue.qdisc is None:
+    return None if queue is None or queue.qdisc is None else queue.qdisc.link.impairment
+
+
+def _qdisc_effect(impairment: Impairment | None) -> str:
+    if impairment is None:
         return ""
-    impairment = queue.qdisc.link.impairment
     return "loses all packets" if impairment.loss == 100 else impairment.describe()
 
 
-def _qdisc_impairs(ns: NetNs, device: str) -> bool:
-    queue = ns.devices[device].queue
-    if queue is None or queue.qdisc is None:
+def _qdisc_impairs(each: Impairment | None) -> bool:
+    if each is None:
         return False
-    each = queue.qdisc.link.impairment
     is_slow = each.delay_s + each.jitter_s >= NOTICEABLE_DELAY_S or 0 < each.rate < NOTICEABLE_RATE
     return is_slow or bool(each.loss or each.corrupt or each.duplicate or each.reorder)
 

@@ -7,6 +7,7 @@ connection, the sequence number and a token of a ping, a token in a UDP payload.
 from __future__ import annotations
 
 import asyncio
+import errno
 import os
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
@@ -90,6 +91,16 @@ class ProbeResult(NamedTuple):
     ok: bool
     text: str
     answered: bool
+    failure: str = ""
+
+
+def _not_sent(error: OSError) -> ProbeResult:
+    return ProbeResult(False, f"not sent: {error.strerror}", answered=False, failure="not-sent")
+
+
+def _error_response(number: int) -> ProbeResult:
+    failure = "refused" if number == errno.ECONNREFUSED else ""
+    return ProbeResult(False, f"response: {os.strerror(number)}", answered=True, failure=failure)
 
 
 def plan(request: Mapping[str, Any], rng: random.Random, ping: PingSocket | None) -> Probe:
@@ -135,7 +146,7 @@ async def send_tcp(ns: NetNs, probe: Probe, timeout_s: float) -> ProbeResult:
             Endpoint(parse_address(probe.dst), probe.port), iss=probe.number
         )
     except OSError as error:
-        return ProbeResult(False, f"not sent: {error.strerror}", answered=False)
+        return _not_sent(error)
     changed = asyncio.Event()
     is_open = False
 
@@ -155,7 +166,7 @@ async def send_tcp(ns: NetNs, probe: Probe, timeout_s: float) -> ProbeResult:
         connection.notify = _ignore
         connection.abort()
     if not is_open:
-        return ProbeResult(False, f"response: {os.strerror(connection.error)}", answered=True)
+        return _error_response(connection.error)
     target = join_host_port(probe.dst, probe.port)
     return ProbeResult(True, f"response: SYN,ACK; {target} is open", answered=True)
 
@@ -173,7 +184,7 @@ async def send_ping(sock: PingSocket, probe: Probe, timeout_s: float) -> ProbeRe
     except TimeoutError:
         return ProbeResult(False, f"no response within {timeout_s:g} s", answered=False)
     except OSError as error:
-        return ProbeResult(False, f"not sent: {error.strerror}", answered=False)
+        return _not_sent(error)
     return _ping_answer(answer)
 
 
@@ -210,7 +221,7 @@ async def send_udp(ns: NetNs, probe: Probe, timeout_s: float) -> ProbeResult:
     try:
         sock = ns.sockets.udp_bind(remote=Endpoint(parse_address(probe.dst), probe.port))
     except OSError as error:
-        return ProbeResult(False, f"not sent: {error.strerror}", answered=False)
+        return _not_sent(error)
     header = probe.number.to_bytes(2) + _QUERY_HEADER if probe.ident == DNS_QUERY else b""
     arrived = asyncio.Event()
     sock.notify = arrived.set
@@ -219,7 +230,7 @@ async def send_udp(ns: NetNs, probe: Probe, timeout_s: float) -> ProbeResult:
         async with asyncio.timeout(timeout_s):
             await arrived.wait()
         if number := sock.take_error():
-            return ProbeResult(False, f"response: {os.strerror(number)}", answered=True)
+            return _error_response(number)
         return ProbeResult(True, "response: UDP datagram", answered=True)
     except TimeoutError:
         return ProbeResult(
@@ -228,7 +239,7 @@ async def send_udp(ns: NetNs, probe: Probe, timeout_s: float) -> ProbeResult:
             answered=False,
         )
     except OSError as error:
-        return ProbeResult(False, f"not sent: {error.strerror}", answered=False)
+        return _not_sent(error)
     finally:
         sock.close()
 

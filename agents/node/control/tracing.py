@@ -178,6 +178,7 @@ class Tracer:
             finally:
                 sock.close()
         outcome: ProbeOutcome = {"ok": result.ok, "text": result.text, "answered": result.answered}
+        outcome["failure"] = result.failure
         if result.answered:
             outcome["round_trip_s"] = self._env.clock.monotonic() - began
         return outcome
@@ -237,7 +238,7 @@ class Tracer:
         )
         what = f"a packet of {size} bytes from {probe.src} to {probe.dst}"
         text = f"{what} is answered" if ok else f"small packets pass, but {what} is lost"
-        return {"ok": ok, "text": text, "answered": ok} if size else None
+        return {"ok": ok, "text": text, "answered": ok, "failure": ""} if size else None
 
     async def probe_release(self, call: Call) -> None:
         """Serve ``NodeClient.probe_release``."""

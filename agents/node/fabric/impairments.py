@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.agents.node.fabric.core.hops import Hop, HopFaults
 from podwire.emulator.net.faults import Impairment
 from podwire.emulator.net.stack.devices.link_impairments import LinkImpairments
+from podwire.emulator.net.steps import DropOrigin
 from podwire.emulator.net.wire import marked_frame
 
 if TYPE_CHECKING:
@@ -29,7 +30,8 @@ def properties_of(segment: Segment) -> tuple[Impairment, ...]:
     link = Impairment(segment.loss, "", segment.delay_s, segment.jitter_s, segment.rate)
     if link == Impairment():
         return ()
-    return (link._replace(reason=f"the link {segment.name} {link.describe()} (cluster file)"),)
+    reason = f"the link {segment.name} {link.describe()} (cluster file)"
+    return (link._replace(reason=reason, origin=DropOrigin.CLUSTER_FILE),)
 
 
 class NicImpairments:

@@ -83,8 +83,8 @@ async def status_of_components(
         endpoints = entry.pop("etcd_endpoints", endpoints)
         network = entry.pop("network", network)
     ranges = {key: plane.pop(key, "") for key in ("pod_cidr", "service_cidr")}
-    ipv6 = ("ip_family", "primary_family", "pod_cidr6", "service_cidr6")
-    ranges |= {key: plane.pop(key) for key in ipv6 if key in plane}
+    optional = ("ip_family", "primary_family", "pod_cidr6", "service_cidr6", "node_port_range")
+    ranges |= {key: plane.pop(key) for key in optional if key in plane}
     etcd = {"name": "etcd", "endpoints": endpoints, **await _etcd_process(endpoints, timeout_s)}
     topology = _topology_of(etcd, plane, nodes)
     clients = {machine.name for machine in topology.of_kind("client")}

@@ -33,7 +33,7 @@ MAX_DELAY_S: Final = 60.0
 def check_impairment(impairment: Impairment, prefix: str = "") -> None:
     """Raise UsageError unless the settings are valid; ``prefix`` precedes their names."""
     settings = impairment._asdict()
-    del settings["reason"]
+    del settings["reason"], settings["origin"]
     for field, value in settings.items():
         name = prefix + field.removesuffix("_s")
         is_integer = field in ("port", "mtu")

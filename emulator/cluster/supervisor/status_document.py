@@ -102,6 +102,8 @@ def range_fields(spec: ClusterSpec) -> dict[str, str]:
         ("service_cidr", spec.service_cidrs),
     ):
         fields |= {name if each.version == 4 else f"{name}6": str(each) for each in ranges}
+    if spec.node_ports != (30000, 32767):
+        fields["node_port_range"] = "-".join(map(str, spec.node_ports))
     return (
         fields
         if spec.families == (4,)

@@ -145,6 +145,8 @@ class ProbeOutcome(TypedDict):
     text: str
     answered: bool
     round_trip_s: NotRequired[float]
+    # "refused", "not-sent", or "" for any other result.
+    failure: NotRequired[str]
 
 
 class LookupOutcome(TypedDict):
@@ -169,6 +171,9 @@ class RequestOutcome(TypedDict):
     result: str
     text: str
     status: int
+    # Only of a failed handshake: OpenSSL's reason code, and why it distrusts the certificate.
+    tls_reason: NotRequired[str]
+    verify_message: NotRequired[str]
 
 
 class Step(TypedDict):
@@ -208,6 +213,14 @@ class Step(TypedDict):
     in_device: str
     # All live next hops of a multipath route; ``route`` has the one that the flow's hash chose.
     next_hops: list[Hop]
+    # The ``DropOrigin`` of a drop, or of the silence of a neighbor; otherwise "".
+    origin: str
+    # The description of the fault that loses the packet, or a daemon's note on the route.
+    note: str
+    # The MTU of the device that dropped the packet without an ICMP error.
+    link_mtu: int
+    # Whether a bridge sent the frame to all of its ports.
+    floods: bool
 
 
 class PodReport(TypedDict):

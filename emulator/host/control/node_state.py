@@ -30,6 +30,7 @@ class Device(TypedDict):
     qdisc_effect: str
     # Whether clients would notice it; a short delay or a generous rate limit is no fault.
     qdisc_impairs: bool
+    qdisc_loses: NotRequired[bool]
     # The VNI and UDP port of a VXLAN device; 0 for others.
     vni: int
     port: int
@@ -245,6 +246,8 @@ class Blocked(TypedDict):
 
     # Such as "BGP" or "flannel's VXLAN".
     purpose: str
+    # The ``Session.protocol`` of the sessions that need it, if there are any.
+    session: NotRequired[str]
     # What fails without it: "pods", "forwarding", "routes", "api", "kubelet", "node-ports", or
     # "transit" for what a router forwards.
     affects: str
@@ -275,6 +278,7 @@ class ImpairedLink(TypedDict):
     # A predicate, such as "is cut".
     effect: str
     loss: float
+    delays: NotRequired[bool]
 
 
 class Misconfigured(TypedDict):

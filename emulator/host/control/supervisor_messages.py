@@ -119,6 +119,8 @@ class ClusterStatus(TypedDict):
     primary_family: NotRequired[str]
     pod_cidr6: NotRequired[str]
     service_cidr6: NotRequired[str]
+    # Such as "8000-8999"; only if it is not Kubernetes' default.
+    node_port_range: NotRequired[str]
     # The time without a heartbeat after which a node becomes NotReady.
     not_ready_after_s: NotRequired[float]
     # None if the components were started separately.

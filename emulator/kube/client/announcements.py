@@ -18,6 +18,7 @@ ANNOUNCED: Final = "podwire.dev/Announced"
 BGP_PEERS: Final = "podwire.dev/established-bgp-peers"
 # Parts of the condition's message and of sessions' errors, by which others recognize them.
 BY_BGP: Final = 'protocol "bgp"'
+SEE_DIAGNOSE: Final = "see podwire diagnose"
 NO_SESSION: Final = "no selected node has an established BGP session"
 NO_COMMUNITY: Final = "a BGPAdvertisement waits for a Community"
 ADD_POOL: Final = "the pod network has the routers' sessions; add the pool to "

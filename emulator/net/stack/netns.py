@@ -380,6 +380,8 @@ class NetNs(Lookups):
                 packet = packet.as_packet()
             detail = f"{drop.reason}: {drop.detail}" if drop.detail else str(drop.reason)
             facts: Facts = {"reason": str(drop.reason), "device": device, "mtu": drop.mtu}
+            facts["origin"] = str(drop.origin or "")
+            facts["note"], facts["link_mtu"] = drop.note, drop.link_mtu
             carrier.trace.step(self.name, "drop", detail, packet, facts)
         return drop
 

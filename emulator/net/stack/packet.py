@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.flow_cache.log import FlowLog
     from podwire.emulator.net.stack.netfilter.conntrack.table import Connection
     from podwire.emulator.net.stack.trace import Trace
+    from podwire.emulator.net.steps import DropOrigin
 
 ICMP, IPIP, TCP, UDP, ICMPV6 = 1, 4, 6, 17, 58
 _PLAIN_SIZE: Final = ipv4.PLAIN_HEADER.size
@@ -187,6 +188,7 @@ class Drop(NamedTuple):
 
     ``icmp`` is the ICMP error to send to the source, with the next-hop ``mtu`` for ``TOO_BIG``.
     ``reset`` requests a TCP RST instead (REJECT --reject-with tcp-reset).
+    ``origin``, ``note`` and ``link_mtu`` are for traces; see ``Step``.
     """
 
     reason: DropReason
@@ -194,3 +196,6 @@ class Drop(NamedTuple):
     icmp: IcmpError | None = None
     mtu: int = 0
     reset: bool = False
+    origin: DropOrigin | None = None
+    note: str = ""
+    link_mtu: int = 0

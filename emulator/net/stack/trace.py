@@ -8,6 +8,7 @@ from podwire.emulator.net.addr import format_mac
 from podwire.emulator.net.stack.ip.family import family_of
 from podwire.emulator.net.stack.packet import ICMP, IPIP, TCP, UDP, Packet
 from podwire.emulator.net.stack.trace_headers import header_of, is_error, layers
+from podwire.emulator.net.steps import DropOrigin
 from podwire.emulator.net.wire import ethernet, icmpv4, ip, ipv4, sleeve, tcp, udp, vxlan
 from podwire.emulator.net.wire.describe import VXLAN_PORTS, describe_packet
 
@@ -58,6 +59,10 @@ class TraceStep(NamedTuple):
     route: ChosenRoute | None
     in_device: str
     next_hops: list[Hop]
+    origin: str
+    note: str
+    link_mtu: int
+    floods: bool
 
 
 class Trace(Protocol):
@@ -196,7 +201,7 @@ class TraceBuffer:
         _, text, header, outer, quoted = decoded
         known: Facts = facts or {}
         rule = known.get("rule")
-        if stage == "drop" and self.steps and self.steps[-1].detail in detail:
+        if known.get("origin") == DropOrigin.RULE and self.steps:
             rule = self.steps[-1].rule
         self.steps.append(
             TraceStep(
@@ -221,6 +226,10 @@ class TraceBuffer:
                 route=known.get("route"),
                 in_device=packet.in_dev,
                 next_hops=known.get("next_hops", []),
+                origin=known.get("origin", ""),
+                note=known.get("note", ""),
+                link_mtu=known.get("link_mtu", 0),
+                floods=known.get("floods", False),
             )
         )
 

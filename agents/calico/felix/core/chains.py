@@ -34,6 +34,7 @@ from podwire.agents.calico.felix.core.rules import (
     set_mark,
 )
 from podwire.emulator.net.addr import Prefix, format_ip
+from podwire.emulator.net.steps import ChainNote
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -467,15 +468,18 @@ def mangle_table() -> TableRules:
 # What the chains are about -------------------------------------------------------------------
 
 
-def chain_notes(state: State) -> dict[str, str]:
+def chain_notes(state: State) -> dict[str, ChainNote]:
     """The policy, profile or workload of each chain, by table and chain, for traces."""
-    notes: dict[str, str] = {}
+    notes: dict[str, ChainNote] = {}
     for policy in state.policies:
-        notes[names.limited(names.POLICY_IN, policy.name)] = f"policy {policy.name}, ingress"
-        notes[names.limited(names.POLICY_OUT, policy.name)] = f"policy {policy.name}, egress"
+        for prefix, word in ((names.POLICY_IN, "ingress"), (names.POLICY_OUT, "egress")):
+            text = f"policy {policy.name}, {word}"
+            notes[names.limited(prefix, policy.name)] = ChainNote(text, policy.name)
     for profile in state.profiles:
-        notes[names.limited(names.PROFILE_IN, profile.name)] = f"profile {profile.name}, ingress"
-        notes[names.limited(names.PROFILE_OUT, profile.name)] = f"profile {profile.name}, egress"
+        for prefix, word in ((names.PROFILE_IN, "ingress"), (names.PROFILE_OUT, "egress")):
+            notes[names.limited(prefix, profile.name)] = ChainNote(
+                f"profile {profile.name}, {word}"
+            )
     for each in state.local_endpoints():
         both = policies_of(state, each)
         who = f"workload {each.namespace}/{each.workload}"
@@ -483,10 +487,10 @@ def chain_notes(state: State) -> dict[str, str]:
             (names.TO_ENDPOINT, "ingress", both[0]),
             (names.FROM_ENDPOINT, "egress", both[1]),
         ):
-            note = f"{who}, {word}"
-            if policies:
-                note += f"; policies {', '.join(policy.name for policy in policies)}"
-            notes[names.limited(prefix, each.interface)] = note
+            text, consulted = f"{who}, {word}", tuple(policy.name for policy in policies)
+            if consulted:
+                text += f"; policies {', '.join(consulted)}"
+            notes[names.limited(prefix, each.interface)] = ChainNote(text, policies=consulted)
     by_table = {f"filter {chain}": note for chain, note in notes.items()}
-    by_table[f"raw {names.PREROUTING}"] = "a workload may send only from its own address"
+    by_table[f"raw {names.PREROUTING}"] = ChainNote("a workload may send only from its own address")
     return by_table

@@ -21,6 +21,7 @@ from podwire.emulator.net.addr import format_ip
 if TYPE_CHECKING:
     from podwire.agents.calico.felix.core.model import State
     from podwire.agents.calico.resources.selector import Selector
+    from podwire.emulator.net.steps import ChainNote
 
 
 # A hash:net set does not support /0; its two halves have the same effect.
@@ -44,7 +45,7 @@ class Desired(NamedTuple):
     tables: dict[str, TableRules]
     sets: dict[str, WantedSet]
     network: Network
-    notes: dict[str, str]
+    notes: dict[str, ChainNote]
     rejected: tuple[str, ...] = ()
 
 

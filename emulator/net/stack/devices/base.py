@@ -18,6 +18,7 @@ from podwire.emulator.net.wire.ethernet import (
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from podwire.emulator.net.faults import Impairment
     from podwire.emulator.net.stack.devices.bridge import Bridge
     from podwire.emulator.net.stack.devices.qdisc import TransmitQueue
     from podwire.emulator.net.stack.netns import NetNs
@@ -98,9 +99,9 @@ class Device:
     def address_added(self, ip: int) -> None:
         """The namespace has added or announced an address; a NIC reports it to its switch."""
 
-    def broken_link(self, ip: int) -> str:
-        """Why a neighbour cannot be reached, if the device knows it, or ""."""
-        return ""
+    def broken_link(self, ip: int) -> Impairment | None:
+        """Why a neighbour cannot be reached, if the device knows it."""
+        return None
 
     def destroy(self) -> None:
         """Remove what the device has registered elsewhere."""

@@ -211,7 +211,7 @@ class Bridge(Device):
                 skb,
                 "fdb",
                 f"{self.name}: {dst.hex(':')} is unknown, flooded",
-                {"mac": dst.hex(":")},
+                {"mac": dst.hex(":"), "floods": True},
             )
         self._flood(port, skb)
 
@@ -284,7 +284,7 @@ class Bridge(Device):
                 return
             # is_skb_forwardable: no ICMP error, as a bridge is not a router.
             detail = f"{len(skb.data)} bytes, {out.name} has mtu {out.mtu}"
-            self.ns.count_drop(Drop(DropReason.TOO_BIG, detail), skb, self.name)
+            self.ns.count_drop(Drop(DropReason.TOO_BIG, detail, link_mtu=out.mtu), skb, self.name)
             return
         out.transmit(skb)
 

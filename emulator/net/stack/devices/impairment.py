@@ -86,5 +86,6 @@ def traverse(
     for link in links:
         arriving = [each for at, data in arriving for each in link.carry(data, at, overhead)]
         if not arriving:
-            return Drop(DropReason.LINK_BROKEN, link.impairment.reason)
+            reason, origin = link.impairment.reason, link.impairment.origin
+            return Drop(DropReason.LINK_BROKEN, reason, origin=origin, note=reason)
     return arriving

@@ -57,12 +57,12 @@ class LinkImpairments:
             link = self._links[impairment] = ImpairedLink(impairment, self._rng)
         return link
 
-    def broken(self, ip: int) -> str:
-        """Return why a neighbour cannot answer ARP or a solicitation, or ""."""
+    def broken(self, ip: int) -> Impairment | None:
+        """Return why a neighbour cannot answer ARP or a solicitation, or None."""
         both = self._impairments(ip) + (
             () if self._return_links is None else self._return_links(ip)
         )
-        return next((each.reason for each in both if each.loss == 100), "")
+        return next((each for each in both if each.loss == 100), None)
 
     def carry(self, item: Egress, now: float) -> list[tuple[float, Egress]] | Drop:
         """Return when the datagrams of a batch arrive, or a Drop if none does."""

@@ -112,7 +112,8 @@ class Veth(Device):
             return self._unsent(skb, DropReason.DEVICE_DOWN, "is down")
         if len(skb.data) > peer.mtu and not skb.gso_size:
             peer.rx_dropped += 1
-            return self._unsent(skb, DropReason.TOO_BIG, f"has mtu {peer.mtu}")
+            drop = self._unsent(skb, DropReason.TOO_BIG, f"has mtu {peer.mtu}")
+            return drop._replace(link_mtu=peer.mtu)
         if skb.flow is not None:
             skb.flow.limit_length(peer.mtu, len(skb.data))
         if skb.hops > MAX_HOPS:

@@ -36,6 +36,7 @@ from podwire.emulator.net.wire.ethernet import (
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from podwire.emulator.net.faults import Impairment
     from podwire.emulator.net.stack.devices.link_impairments import LinkImpairments
     from podwire.emulator.net.stack.netns import NetNs
 
@@ -332,9 +333,9 @@ class Underlay(Device):
             return self.push_gso(GsoPacket(peer, kind, data[start:], skb.gso_size, src_port), skb)
         return self.push(Egress(peer, kind, data[start:], 0, src_port), skb)
 
-    def broken_link(self, ip: int) -> str:
+    def broken_link(self, ip: int) -> Impairment | None:
         """See ``Device``."""
-        return "" if self.impairments is None else self.impairments.broken(ip)
+        return None if self.impairments is None else self.impairments.broken(ip)
 
     # -- in --------------------------------------------------------------------------------------
 
@@ -454,7 +455,7 @@ class Underlay(Device):
         if length > self.mtu and self.up and not skb.gso_size:
             self.rx_dropped += 1
             detail = f"{length} bytes arrived at dev {self.name}, which has mtu {self.mtu}"
-            self.ns.count_drop(Drop(DropReason.TOO_BIG, detail), skb, self.name)
+            self.ns.count_drop(Drop(DropReason.TOO_BIG, detail, link_mtu=self.mtu), skb, self.name)
         else:
             self.receive(skb)
 

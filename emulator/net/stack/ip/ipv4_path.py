@@ -8,6 +8,7 @@ from podwire.emulator.net.addr import BROADCAST_MAC, IP_MAX, format_ip
 from podwire.emulator.net.stack.ip.fib import Route, RouteType
 from podwire.emulator.net.stack.ip.path import IpPath
 from podwire.emulator.net.stack.packet import IPIP, Drop, DropReason, IcmpError, Packet
+from podwire.emulator.net.steps import DropOrigin
 from podwire.emulator.net.wire import ipv4
 
 if TYPE_CHECKING:
@@ -75,7 +76,7 @@ class Ipv4Path(IpPath):
         if not ns.passes_rp_filter(src, packet.dst, dev.name, route, packet.mark):
             ns.sockets.mib["TcpExtIPReversePathFilter"] += 1
             detail = f"reverse path of {format_ip(src)} is not dev {dev.name}"
-            return Drop(DropReason.MARTIAN, detail)
+            return Drop(DropReason.MARTIAN, detail, origin=DropOrigin.RP_FILTER)
         return None
 
     def _is_routable_loopback(self, ip: int, dev: Device) -> bool:

@@ -126,9 +126,10 @@ class NeighbourTable:
         if packet.trace is not None:
             awaited = f"{'a' if ip_version(nexthop) == 6 else 'an'} {resolver.reply_name}"
             detail = f"{format_ip(nexthop)} dev {dev.name} INCOMPLETE: waiting for {awaited}"
-            if reason := dev.broken_link(nexthop):
-                detail += f", {reason}"
             facts = {"device": dev.name, "next_hop": format_ip(nexthop)}
+            if fault := dev.broken_link(nexthop):
+                detail += f", {fault.reason}"
+                facts["origin"], facts["note"] = str(fault.origin or ""), fault.reason
             packet.trace.step(self._ns.name, "neigh", detail, packet, facts)
         limit = self._setting("unres_qlen", entry)
         while entry.queue and len(entry.queue) >= limit:
@@ -297,10 +298,11 @@ class NeighbourTable:
         self._enter(entry, NeighState.FAILED, None)
         reply = self._ns.layer(entry.ip).resolver.reply_name
         detail = f"{format_ip(entry.ip)} dev {entry.dev.name}: no {reply}"
-        if reason := entry.dev.broken_link(entry.ip):
-            detail += f", {reason}"
+        drop = Drop(DropReason.NEIGH_FAILED, detail, icmp=IcmpError.HOST_UNREACHABLE)
+        if fault := entry.dev.broken_link(entry.ip):
+            detail += f", {fault.reason}"
+            drop = drop._replace(detail=detail, origin=fault.origin, note=fault.reason)
         for packet in queue:
-            drop = Drop(DropReason.NEIGH_FAILED, detail, icmp=IcmpError.HOST_UNREACHABLE)
             self._ns.discard(packet, drop)
 
     def _solicit(self, entry: Neighbour) -> None:

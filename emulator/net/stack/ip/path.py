@@ -194,7 +194,7 @@ class IpPath(ABC):
                     "route",
                     f"{format_ip(dst)} is {route.type}",
                     packet,
-                    _facts(self._layer, route),
+                    _facts(self._layer, route, ns.route_notes.get(route.dst, "")),
                 )
             return self._deliver(dev, packet)
         if not layer.forwards(dev.name):
@@ -303,7 +303,7 @@ class IpPath(ABC):
                 "route",
                 ns.route_text(route, packet.dst),
                 packet,
-                _facts(self._layer, route),
+                _facts(self._layer, route, ns.route_notes.get(route.dst, "")),
             )
         if packet.ttl <= 1:
             self._layer.count("Ip", "InHdrErrors")
@@ -457,7 +457,7 @@ class IpPath(ABC):
                 "route",
                 ns.route_text(route, packet.dst),
                 packet,
-                _facts(self._layer, route),
+                _facts(self._layer, route, ns.route_notes.get(route.dst, "")),
             )
         if route.type in _LOOPING_ROUTES:
             return self._loop_back(out, packet, route)
@@ -518,7 +518,7 @@ class IpPath(ABC):
         return lo.transmit(skb)
 
 
-def _facts(layer: IpLayer, route: Route) -> Facts:
+def _facts(layer: IpLayer, route: Route, note: str) -> Facts:
     """Describe a route, or one path of a multipath route, for a trace."""
     table = layer.tables().get(route.table)
     hops: list[Hop] = []
@@ -531,6 +531,7 @@ def _facts(layer: IpLayer, route: Route) -> Facts:
     return {
         "device": route.dev,
         "next_hops": hops,
+        "note": note,
         "route": {
             "dst": f"{format_ip(route.dst.network)}/{route.dst.length}",
             "via": "" if route.gateway is None else format_ip(route.gateway),

@@ -20,6 +20,7 @@ from podwire.emulator.net.stack.netfilter.checks import (
 )
 from podwire.emulator.net.stack.netfilter.extension import ParameterError, RuleScope
 from podwire.emulator.net.stack.netfilter.rules import Chain, Rule, RuleSpec, Table
+from podwire.emulator.net.steps import RuleOwner
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -89,13 +90,15 @@ class _Staged:
 class TableEdit:
     """Pending changes of one table.
 
-    ``owner`` is for kube-proxy, whose edits never name a pending chain and so materialize none.
+    New rules belong to ``writer``.  kube-proxy's edits never name a pending chain, and so
+    materialize none.
     """
 
-    def __init__(self, table: Table, sets: IpSets, *, owner: bool = False) -> None:
+    def __init__(self, table: Table, sets: IpSets, writer: RuleOwner = RuleOwner.DAEMON) -> None:
         self.table = table
         self._sets = sets
-        self._owner = owner
+        self._writer = writer
+        self._skips_pending = writer is RuleOwner.KUBE_PROXY
         self._staged: dict[str, _Staged | None] = {}
         # By how much the table's references and its number of rules change.
         self._references: dict[str, int] = {}
@@ -112,7 +115,7 @@ class TableEdit:
     def _has(self, name: str) -> bool:
         if name in self._staged:
             return self._staged[name] is not None
-        return name in self.table.present or (not self._owner and name in self.table.chains)
+        return name in self.table.present or (not self._skips_pending and name in self.table.chains)
 
     def _rules(self, name: str) -> list[Rule]:
         staged = self._staged.get(name)
@@ -154,13 +157,14 @@ class TableEdit:
         if old is not None:
             self._count((old,), -1)
         if new is not None:
+            new.owner = self._writer
             self._count((new,), 1)
         staged.put(index, old, new)
 
     def _empty(self, name: str) -> None:
         if not self._has(name):
             return
-        if not self._owner:
+        if not self._skips_pending:
             self.table.materialize(name)  # its endpoint chains outlive its rules
         known = None if name in self._staged else self.table.contribution(name)
         if known is None:
@@ -397,6 +401,18 @@ class TableEdit:
 
     # -- the end ---------------------------------------------------------------------------------
 
+    def _keep_owners(self, name: str, rules: list[Rule]) -> None:
+        """Let a daemon's rule stay the daemon's if a user saves, removes and restores it."""
+        former, chain = self.table.former_owners, self.table.present.get(name)
+        before, after = {*(chain.rules if chain else ())}, {*rules}
+        if len(former) > MAX_RULES:
+            former.clear()
+        for rule in before - after:
+            if rule.owner is not RuleOwner.USER:
+                former[name, rule.spec.save()] = rule.owner
+        for rule in after - before:
+            rule.owner = former.get((name, rule.spec.save()), RuleOwner.USER)
+
     def commit(self, operation: str, on_commit: Callable[[Table, bool], None]) -> None:
         """Check everything and put it in place; raises without having changed anything.
 
@@ -406,6 +422,9 @@ class TableEdit:
             return
         bounds = self.validate(operation)
         table, chains = self.table, self.table.present
+        if self._writer is RuleOwner.USER:
+            for name, staged in self._staged.items():
+                self._keep_owners(name, staged.rules if staged else [])
         for name, staged in self._staged.items():
             table.pending.pop(name, None)
             if staged is None:

@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.netfilter.conntrack.nat import Nat
     from podwire.emulator.net.stack.netfilter.matches.recent import RecentLists
     from podwire.emulator.net.stack.netfilter.sets.sets import IpSets
+    from podwire.emulator.net.steps import ChainNote
 
 # The values of ``Match.reads``.  The first includes devices, marks and the ctstate; the second
 # adds the destination port.
@@ -77,7 +78,7 @@ class RuleEnvironment(Protocol):
     nat: Nat
     recent: RecentLists
     sets: IpSets
-    notes: dict[str, str]
+    notes: dict[str, ChainNote]
 
     def owner_of(self, packet: Packet) -> tuple[int, int] | None:
         """Return the user and group of the socket that sent a packet; None without a socket."""

@@ -26,6 +26,7 @@ from podwire.emulator.net.stack.netfilter.edit import (
 )
 from podwire.emulator.net.stack.netfilter.iptables.restore import read_rule, restore
 from podwire.emulator.net.stack.netfilter.rules import Chain, LazyChain, Rule, Shape
+from podwire.emulator.net.steps import RuleOwner
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
@@ -167,7 +168,7 @@ def _materialize(
         made.lazy = _lazy(netfilter, name, each, source.write)
     # Those that jump elsewhere are counted already.
     table.count(0, Counter(spec.jump for spec in specs))
-    return [*map(Rule, first), *map(Rule, specs)]
+    return [Rule(spec, owner=RuleOwner.KUBE_PROXY) for spec in (*first, *specs)]
 
 
 def _lazy(
@@ -184,4 +185,5 @@ def _references(jumps: tuple[str, ...]) -> Mapping[str, int]:
 
 
 def _read(netfilter: Netfilter, name: str, write: Callable[[], Sequence[str]]) -> list[Rule]:
-    return [Rule(spec) for text in write() for spec in read_rule(netfilter, name, text)]
+    specs = (spec for text in write() for spec in read_rule(netfilter, name, text))
+    return [Rule(spec, owner=RuleOwner.KUBE_PROXY) for spec in specs]

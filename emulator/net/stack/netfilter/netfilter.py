@@ -49,6 +49,7 @@ from podwire.emulator.net.stack.netfilter.rules import TABLES, Chain, RuleSpec, 
 from podwire.emulator.net.stack.netfilter.sets.sets import IpSets
 from podwire.emulator.net.stack.netfilter.walk import Walker
 from podwire.emulator.net.stack.packet import IPIP, TCP, UDP, Drop, DropReason, Packet
+from podwire.emulator.net.steps import RuleOwner
 
 if TYPE_CHECKING:
     import random
@@ -56,6 +57,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.net.stack.netfilter.lazy import ChainSource, EndpointChains
     from podwire.emulator.net.stack.netfilter.nftables.ruleset import Ruleset
+    from podwire.emulator.net.steps import ChainNote
 
 _HOOK_NAMES: Final = tuple(hook.name for hook in Hook)
 _DEFAULTS: Final[Mapping[str, int]] = {}
@@ -141,7 +143,7 @@ class Netfilter(PacketFilter):
         self._has_chains = False
         # A note on a chain, by ``TABLE CHAIN``, e.g. the policy it belongs to: traces and drops
         # show it.
-        self.notes: dict[str, str] = {}
+        self.notes: dict[str, ChainNote] = {}
         # What restore() has parsed before, by the text after ``-A CHAIN ``.
         self.rule_cache: dict[str, tuple[RuleSpec, ...]] = {}
         self.rule_forms = FORMS[self.version]
@@ -431,8 +433,11 @@ class Netfilter(PacketFilter):
         return restore_in_steps(self, text)
 
     def insert(self, table: str, rules: Iterable[tuple[str, int, RuleSpec]]) -> None:
-        """Insert rules (chain, place from 1, content), all or nothing; raises UsageError."""
-        edit = TableEdit(self.table(table), self.sets)
+        """Insert kube-proxy's rules (chain, place from 1, content); raises UsageError.
+
+        Either all of them are inserted, or none.
+        """
+        edit = TableEdit(self.table(table), self.sets, RuleOwner.KUBE_PROXY)
         for chain, number, spec in rules:
             edit.insert(chain, number, (spec,), (0, 0))
         edit.commit("RULE_INSERT", self.rules_changed)

@@ -17,6 +17,7 @@ from podwire.emulator.net.stack.netfilter.iptables.lexer import (
     format_network,
 )
 from podwire.emulator.net.stack.packet import Counter
+from podwire.emulator.net.steps import RuleOwner
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -117,9 +118,12 @@ class RuleSpec(NamedTuple):
 class Rule:
     """One rule in one chain."""
 
-    __slots__ = ("counter", "spec")
+    __slots__ = ("counter", "owner", "spec")
 
-    def __init__(self, spec: RuleSpec, packets: int = 0, octets: int = 0) -> None:
+    def __init__(
+        self, spec: RuleSpec, packets: int = 0, octets: int = 0, owner: RuleOwner = RuleOwner.DAEMON
+    ) -> None:
+        self.owner = owner
         self.spec = spec
         self.counter = Counter()
         self.counter.add(packets, octets)
@@ -234,6 +238,8 @@ class Table:
         self.builtins = TABLES[name]
         self.present: dict[str, Chain] = {n: Chain(n, "ACCEPT") for n in self.builtins}
         self.chains = Chains(self)
+        # The owners of the daemons' rules that a user has removed, by chain and text.
+        self.former_owners: dict[tuple[str, str], RuleOwner] = {}
         self.pending: dict[str, LazyChain] = {}
         # The name prefixes of pending endpoint chains.
         self.pending_prefixes: dict[str, None] = {}

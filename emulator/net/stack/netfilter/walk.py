@@ -21,9 +21,13 @@ from podwire.emulator.net.stack.netfilter.extension import (
 )
 from podwire.emulator.net.stack.netfilter.matches.fields import CommentMatch, device_matches
 from podwire.emulator.net.stack.netfilter.matches.transport import TcpMatch, UdpMatch
-from podwire.emulator.net.stack.netfilter.rules import RuleSpec
+from podwire.emulator.net.stack.netfilter.rules import (
+    Rule,
+    RuleSpec,
+)
 from podwire.emulator.net.stack.netfilter.targets.plain import MarkTarget
 from podwire.emulator.net.stack.packet import TCP, Drop, DropReason, Packet
+from podwire.emulator.net.steps import ChainNote, DropOrigin, RuleOwner
 from podwire.emulator.net.wire import ipv4
 
 if TYPE_CHECKING:
@@ -35,7 +39,6 @@ if TYPE_CHECKING:
         Chain,
         Change,
         NetworkTest,
-        Rule,
         Table,
     )
     from podwire.emulator.net.steps import Facts
@@ -103,11 +106,13 @@ class CompiledChain:
             for rule in rules:
                 self._index(rule)
 
-    def text(self, entry: CompiledRule, notes: Mapping[str, str]) -> str:
+    def text(self, entry: CompiledRule, notes: Mapping[str, ChainNote]) -> str:
         """Name a rule as drops and traces do, with the note on its chain."""
         body = entry.rule.spec.save()
         note = notes.get(f"{entry.table_name} {self.name}")
-        place = f"{self.name} rule {self.rules.index(entry) + 1}" + (f" ({note})" if note else "")
+        place = f"{self.name} rule {self.rules.index(entry) + 1}" + (
+            f" ({note.text})" if note else ""
+        )
         return f"{entry.table_name} {place}: -A {self.name} {body}".rstrip()
 
     def _index(self, entry: CompiledRule) -> None:
@@ -196,9 +201,10 @@ class Walker:
                 return None
             detail = f"{table.name} {chain.name} policy DROP"
             if packet.trace is not None:
-                policy = _facts(table.name, chain.name, 0, RuleSpec(jump="DROP"), {})
+                rule = Rule(RuleSpec(jump="DROP"), owner=RuleOwner.USER)
+                policy = _facts(table.name, chain.name, 0, rule, {})
                 packet.trace.step(self._netns, "hook", detail, packet, policy)
-            return Drop(DropReason.NETFILTER_DROP, detail)
+            return Drop(DropReason.NETFILTER_DROP, detail, origin=DropOrigin.RULE)
         return verdict if isinstance(verdict, Drop) else None
 
     def _walk(
@@ -225,7 +231,7 @@ class Walker:
                     flow.counters.append(counter)
                 if packet.trace is not None:
                     number = compiled.rules.index(entry) + 1
-                    facts = _facts(table.name, chain.name, number, entry.rule.spec, notes)
+                    facts = _facts(table.name, chain.name, number, entry.rule, notes)
                     text = compiled.text(entry, notes)
                     packet.trace.step(self._netns, "hook", text, packet, facts)
                 if packet.nf_trace:
@@ -242,7 +248,8 @@ class Walker:
                 elif kind == VERDICT:
                     verdict = entry.verdict
                     if isinstance(verdict, Drop):
-                        return verdict._replace(detail=compiled.text(entry, notes))
+                        text = compiled.text(entry, notes)
+                        return verdict._replace(detail=text, origin=DropOrigin.RULE)
                     return verdict
                 else:
                     assert entry.action is not None
@@ -250,9 +257,8 @@ class Walker:
                     if verdict is None:
                         continue
                     if isinstance(verdict, Drop):
-                        return verdict._replace(
-                            detail=f"{compiled.text(entry, notes)} ({verdict.detail})"
-                        )
+                        text = f"{compiled.text(entry, notes)} ({verdict.detail})"
+                        return verdict._replace(detail=text, origin=DropOrigin.RULE)
                     return verdict
         if packet.nf_trace and not chain.policy:
             self._log(table, chain, f"return:{len(compiled.rules) + 1}", packet, in_dev, out_dev)
@@ -279,8 +285,11 @@ def _singles_out(entry: CompiledRule, packet: Packet, in_dev: str, out_dev: str)
     return all(test(packet, in_dev, out_dev) for test in entry.tests[: entry.general_tests])
 
 
-def _facts(table: str, chain: str, number: int, spec: RuleSpec, notes: Mapping[str, str]) -> Facts:
+def _facts(
+    table: str, chain: str, number: int, rule: Rule, notes: Mapping[str, ChainNote]
+) -> Facts:
     """Describe a rule for a trace."""
+    spec, note = rule.spec, notes.get(f"{table} {chain}", ChainNote())
     comments = [each.text for each in spec.matches if isinstance(each, CommentMatch)]
     return {
         "event": "rule",
@@ -291,9 +300,12 @@ def _facts(table: str, chain: str, number: int, spec: RuleSpec, notes: Mapping[s
             "number": number,
             "text": spec.save(),
             "comment": "; ".join(comments),
-            "note": notes.get(f"{table} {chain}", ""),
+            "note": note.text,
             "verdict": spec.jump,
             "jumps": bool(spec.next_chain),
+            "owner": str(rule.owner),
+            "policy": note.policy,
+            "policies": [*note.policies],
         },
     }
 

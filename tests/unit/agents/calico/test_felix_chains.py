@@ -180,7 +180,7 @@ def test_policies_apply_before_profiles_and_drop_what_they_do_not_pass() -> None
     # Outbound it selects nothing.
     outbound = chains["cali-fw-cali2d894f7a3f6"].rules
     assert all(rule.comment != "Start of policies" for rule in outbound)
-    assert desired.notes["filter cali-tw-cali2d894f7a3f6"] == (
+    assert desired.notes["filter cali-tw-cali2d894f7a3f6"].text == (
         "workload default/cali2d894f7a3f6, ingress; policies default/knp.default.web"
     )
 

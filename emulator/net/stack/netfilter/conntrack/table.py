@@ -44,6 +44,7 @@ from podwire.emulator.net.stack.netfilter.conntrack.tcp_states import (
     segment_kind,
 )
 from podwire.emulator.net.stack.packet import ICMP, ICMPV6, TCP, UDP, Drop, DropReason
+from podwire.emulator.net.steps import DropOrigin
 from podwire.emulator.net.wire import icmpv6, tcp
 
 if TYPE_CHECKING:
@@ -249,7 +250,9 @@ class ConntrackTable:
         connection, reply = found
         if self.incidents is not None:
             if self.incidents.loses_dns_race(connection, packet, now):
-                return self._lose_race("dns-race", "a parallel query inserted the same tuple first")
+                return self._lose_race(
+                    DropOrigin.DNS_RACE, "a parallel query inserted the same tuple first"
+                )
             self.incidents.add_stray_segment(connection, packet, reply)
         if self.listeners:
             is_valid = self._advance_and_notify(connection, packet, reply, now)
@@ -297,7 +300,9 @@ class ConntrackTable:
                 self.without_port = connection, self._clock()
             return Drop(DropReason.NAT_EXHAUSTED, detail)
         if self.incidents is not None and self.incidents.loses_snat_race(connection):
-            return self._lose_race("snat-race", "another connection took the same port first")
+            return self._lose_race(
+                DropOrigin.SNAT_RACE, "another connection took the same port first"
+            )
         now = self._clock()
         connection.status |= CONFIRMED
         connection.expire_at = now + connection.timeout_s
@@ -311,11 +316,11 @@ class ConntrackTable:
             self.notify(Event.NEW, connection)
         return None
 
-    def _lose_race(self, incident: str, cause: str) -> Drop:
+    def _lose_race(self, incident: DropOrigin, cause: str) -> Drop:
         self.statistics.insert_failed += 1
         self.statistics.drop += 1
         detail = f"nf_conntrack: {cause} (incident {incident}; podwire heal)"
-        return Drop(DropReason.NETFILTER_DROP, detail)
+        return Drop(DropReason.NETFILTER_DROP, detail, origin=incident)
 
     def _create(self, packet: Packet, key: Tuple, now: float) -> Drop | None:
         connection = Connection(key, ident=self._next_ident, now=now)

@@ -33,6 +33,7 @@ from podwire.emulator.net.stack.netfilter.iptables.listing import (
 from podwire.emulator.net.stack.netfilter.iptables.restore import RestoreError, restore
 from podwire.emulator.net.stack.netfilter.result import CommandResult
 from podwire.emulator.net.stack.netfilter.rules import TABLES
+from podwire.emulator.net.steps import RuleOwner
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -74,13 +75,17 @@ def usage(program: str, style: Style) -> str:
 
 
 def run_iptables(
-    netfilter: Netfilter, argv: Sequence[str], *, style: Style = MODERN
+    netfilter: Netfilter,
+    argv: Sequence[str],
+    *,
+    style: Style = MODERN,
+    writer: RuleOwner = RuleOwner.DAEMON,
 ) -> CommandResult:
     """Run ``iptables`` with the arguments after the program's name."""
     program = PROGRAMS[netfilter.version]
     try:
         command = CommandParser(argv, version=netfilter.version).parse()
-        return CommandResult(0, _run(netfilter, command, style), command.warning)
+        return CommandResult(0, _run(netfilter, command, style, writer), command.warning)
     except BadArgumentError as error:
         return CommandResult(2, "", f"{error}\n{_try(program)}")
     except ParameterError as error:
@@ -100,7 +105,7 @@ def _try(program: str) -> str:
     return f"Try `{program} -h' or '{program} --help' for more information.\n"
 
 
-def _run(netfilter: Netfilter, command: Command, style: Style) -> str:
+def _run(netfilter: Netfilter, command: Command, style: Style, writer: RuleOwner) -> str:
     letter, chain = command.letter, command.chain
     if letter == "V":
         return f"{PROGRAMS[netfilter.version]} {style.version}\n"
@@ -128,14 +133,14 @@ def _run(netfilter: Netfilter, command: Command, style: Style) -> str:
         )
         if command.zeroes:
             command.letter = "Z"
-            text += _run(netfilter, command, style)
+            text += _run(netfilter, command, style, writer)
         return text
     if letter == "C":
         edit = TableEdit(netfilter.table(command.table), netfilter.sets)
         for spec in command.specs:
             edit.check(chain, spec)
         return _verbose_text(command, edit) if command.verbose else ""
-    edit = TableEdit(netfilter.table(command.table), netfilter.sets)
+    edit = TableEdit(netfilter.table(command.table), netfilter.sets, writer)
     apply_command(edit, command)
     edit.commit(_OPERATIONS.get(letter, "RULE_APPEND"), netfilter.rules_changed)
     return _verbose_text(command, edit) if command.verbose else ""
@@ -193,7 +198,7 @@ def run_iptables_save(
 def run_iptables_restore(
     netfilter: Netfilter, argv: Sequence[str], stdin: str, *, style: Style = MODERN
 ) -> CommandResult:
-    """Run ``iptables-restore [-n] [-c] [-t] [-v] [-w [s]] [-T table]`` on a rule file."""
+    """Run ``iptables-restore [-n] [-c] [-t] [-v] [-w [s]] [-T table]`` on a user's rule file."""
     program = f"{PROGRAMS[netfilter.version]}-restore"
     noflush = counters = test = verbose = False
     only = ""
@@ -225,7 +230,15 @@ def run_iptables_restore(
             text = f"{program}: unrecognized option '{word}'\n{hint}\n"
             return CommandResult(1, "", text)
     try:
-        restore(netfilter, stdin, noflush=noflush, counters=counters, test=test, only=only)
+        restore(
+            netfilter,
+            stdin,
+            noflush=noflush,
+            counters=counters,
+            test=test,
+            only=only,
+            writer=RuleOwner.USER,
+        )
     except RestoreError as error:
         return CommandResult(error.exit_code, "", _restore_text(error, program, style))
     comments = (line for line in stdin.splitlines(keepends=True) if line.startswith("#"))

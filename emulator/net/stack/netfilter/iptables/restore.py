@@ -21,6 +21,7 @@ from podwire.emulator.net.stack.netfilter.iptables.command import CommandParser,
 from podwire.emulator.net.stack.netfilter.iptables.forms import FORMS
 from podwire.emulator.net.stack.netfilter.iptables.lexer import PROGRAMS, tokenize
 from podwire.emulator.net.stack.netfilter.rules import TABLES
+from podwire.emulator.net.steps import RuleOwner
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -67,13 +68,16 @@ def restore(
     counters: bool = False,
     test: bool = False,
     only: str = "",
+    writer: RuleOwner = RuleOwner.DAEMON,
 ) -> None:
     """Take a rule file in iptables-save's format; raises RestoreError.
 
     ``noflush`` keeps the chains the file does not name; ``counters`` takes the counters it gives;
     ``test`` checks and changes nothing; ``only`` names one table to take from the file.
     """
-    reader = _Reader(netfilter, noflush=noflush, counters=counters, test=test, only=only)
+    reader = _Reader(
+        netfilter, noflush=noflush, counters=counters, test=test, only=only, writer=writer
+    )
     for _ in _steps(reader, text):
         pass
 
@@ -83,7 +87,9 @@ def restore_in_steps(netfilter: Netfilter, text: str) -> Iterator[None]:
 
     Others may change the same tables concurrently.  It is for the program that created lazy chains.
     """
-    return _steps(_Reader(netfilter, noflush=True, counters=True, owner=True), text)
+    return _steps(
+        _Reader(netfilter, noflush=True, counters=True, writer=RuleOwner.KUBE_PROXY), text
+    )
 
 
 def _steps(reader: _Reader, text: str) -> Iterator[None]:
@@ -134,11 +140,11 @@ class _Reader:
         counters: bool,
         test: bool = False,
         only: str = "",
-        owner: bool = False,
+        writer: RuleOwner = RuleOwner.DAEMON,
     ) -> None:
         self._netfilter = netfilter
         self._program = f"{PROGRAMS[netfilter.version]}-restore"
-        self._owner = owner
+        self._writer = writer
         self._noflush = noflush
         self._counters = counters
         self._test = test
@@ -191,7 +197,7 @@ class _Reader:
                 f"{self._program}: line {self.line_number} table name {shown}invalid"
             )
         table = self._netfilter.table(name)
-        self._edit = TableEdit(table, self._netfilter.sets, owner=self._owner)
+        self._edit = TableEdit(table, self._netfilter.sets, self._writer)
         self._lines = {}
         # A table that does not exist yet may be made by others, and one of both would be lost.
         self.may_pause = self._noflush and name in self._netfilter.tables

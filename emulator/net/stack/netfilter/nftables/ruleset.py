@@ -12,6 +12,7 @@ from podwire.emulator.net.stack.netfilter.checks import MAX_JUMP_DEPTH
 from podwire.emulator.net.stack.netfilter.nftables.stage import Stage
 from podwire.emulator.net.stack.netfilter.nftables.statements import Balance, Control, Go, Place
 from podwire.emulator.net.stack.packet import Drop, Packet
+from podwire.emulator.net.steps import DropOrigin, RuleOwner
 
 if TYPE_CHECKING:
     from podwire.emulator.net.stack.hooks import Hook
@@ -117,7 +118,7 @@ class Ruleset:
                     return verdict
             elif isinstance(outcome, Drop):
                 text = _text(at.table, name, number, rule, outcome)
-                return outcome._replace(detail=text)
+                return outcome._replace(detail=text, origin=DropOrigin.RULE)
             elif outcome is not None:
                 return outcome
         return None
@@ -143,6 +144,10 @@ def _facts(table: Table, chain: str, number: int, rule: Rule, outcome: Outcome) 
             "note": "",
             "verdict": verdict,
             "jumps": isinstance(outcome, Go),
+            # The nft command adds no rules, and no other daemon uses nftables.
+            "owner": str(RuleOwner.KUBE_PROXY),
+            "policy": "",
+            "policies": [],
         },
     }
 

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.net.stack.netfilter.iptables.listing import LEGACY, MODERN
 from podwire.emulator.net.stack.netfilter.iptables.programs import run_iptables
 from podwire.emulator.net.stack.netfilter.netfilter import Netfilter
+from podwire.emulator.net.steps import RuleOwner
 from podwire.emulator.userland.shell.context import Command, ShellContext
 from podwire.emulator.userland.shell.options import OptionError, not_emulated
 
@@ -47,7 +48,8 @@ async def iptables(ctx: ShellContext, argv: list[str]) -> int:
     netfilter = netfilter_of(ctx, argv[0])
     if argv[0].endswith("-nft" if ctx.tools.has_legacy_iptables else "-legacy"):
         return print_result(ctx, _run_unused_backend(netfilter, argv))
-    return print_result(ctx, run_iptables(netfilter, argv[1:], style=style_of(ctx)))
+    result = run_iptables(netfilter, argv[1:], style=style_of(ctx), writer=RuleOwner.USER)
+    return print_result(ctx, result)
 
 
 def _run_unused_backend(used: Netfilter, argv: list[str]) -> CommandResult:

@@ -22,7 +22,7 @@ def test_behind_the_gateway_the_ip_header_selects_the_impaired_machine() -> None
     )
     for neighbour in (gateway, server):
         lost = Egress(neighbour, "carrier", packet(9, server), 0)
-        assert links.carry(lost, 0.0) == Drop(DropReason.LINK_BROKEN, "cut")
+        assert links.carry(lost, 0.0) == Drop(DropReason.LINK_BROKEN, "cut", note="cut")
         intact = Egress(neighbour, "carrier", packet(9, node), 0)
         assert links.carry(intact, 0.0) == [(0.0, intact)]
     # A pod's packet, which is sent to its node as it is.
