@@ -84,6 +84,7 @@ nav:
       - extension-api.md
       - cluster-file.md
       - features.md
+      - findings.md
       - benchmarks.md
   - Project:
       - repository/CONTRIBUTING.md

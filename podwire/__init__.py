@@ -17,7 +17,7 @@ from podwire.exports import lazy
 
 if TYPE_CHECKING:
     from podwire.emulator.base.errors import PodwireError, UsageError
-    from podwire.emulator.diagnosis.core.finding import Depth, Finding, Subject
+    from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, Subject
     from podwire.emulator.diagnosis.core.matrix import Matrix
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.errors import ApiError
@@ -92,6 +92,7 @@ __all__ = [
     "FaultRemoved",
     "FaultRetargeted",
     "Finding",
+    "FindingKind",
     "Hop",
     "Impairment",
     "Incident",
@@ -134,7 +135,7 @@ __all__ = [
 
 _SOURCES = {
     "emulator.base.errors": "PodwireError UsageError",
-    "emulator.diagnosis.core.finding": "Depth Finding Subject",
+    "emulator.diagnosis.core.finding": "Depth Finding FindingKind Subject",
     "emulator.diagnosis.core.matrix": "Matrix",
     "emulator.kube.apimachinery.objects": "Object",
     "emulator.kube.client.errors": "ApiError",

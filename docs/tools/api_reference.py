@@ -41,6 +41,7 @@ RESULTS: Final = (
     observed.Hop,
     podwire.Matrix,
     podwire.Finding,
+    podwire.FindingKind,
     podwire.Depth,
     podwire.Subject,
     observed.CapturedPacket,

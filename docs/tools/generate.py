@@ -4,7 +4,14 @@ from __future__ import annotations
 
 import json
 
-from docs.tools import ROOT, api_reference, cli_reference, cluster_reference, sync_stub
+from docs.tools import (
+    ROOT,
+    api_reference,
+    cli_reference,
+    cluster_reference,
+    finding_reference,
+    sync_stub,
+)
 from podwire.agents import networks
 from podwire.emulator.cluster.spec.schema import cluster_schema, schema_text
 
@@ -19,6 +26,7 @@ def generated() -> dict[str, str]:
         "docs/python-api.md": api_reference.generate(),
         "docs/extension-api.md": api_reference.generate_extensions(),
         "docs/cluster-file.md": cluster_reference.generate(page, cluster_schema(networks.NAMES)),
+        "docs/findings.md": finding_reference.generate(),
         "docs/cluster.schema.json": schema_text(networks.NAMES),
         "chart/files/cluster.schema.json": _chart_schema(),
         "emulator/testing/sync_methods.pyi": sync_stub.generate(),

@@ -107,7 +107,9 @@ def evidence_of(
         4: (status.get("pod_cidr") or "", status.get("service_cidr") or ""),
         6: (status.get("pod_cidr6", ""), status.get("service_cidr6", "")),
     }
+    first_port, _, last_port = status.get("node_port_range", "30000-32767").partition("-")
     return Evidence(
+        node_ports=range(int(first_port), int(last_port) + 1),
         network=status["network"],
         pod_cidr=ranges[4][0],
         service_cidr=ranges[4][1],

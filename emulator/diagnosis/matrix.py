@@ -9,13 +9,7 @@ from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cluster.client.status import check_node, machines_of
 from podwire.emulator.diagnosis.core.exchanges import result_of
 from podwire.emulator.diagnosis.core.families import only, pod_in, service_in
-from podwire.emulator.diagnosis.core.matrix import (
-    Column,
-    Matrix,
-    columns,
-    is_running,
-    verdict,
-)
+from podwire.emulator.diagnosis.core.matrix import Column, Matrix, columns, is_running, verdict
 from podwire.emulator.diagnosis.gather import versions_of, why_down
 from podwire.emulator.diagnosis.targets import Targets, addresses_of
 from podwire.emulator.host.control.node import NodeClient, OutdatedNodeError

@@ -7,19 +7,15 @@ import math
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
+from podwire.emulator.diagnosis.core import earlier_releases
 from podwire.emulator.diagnosis.core.attempt import Attempt, Lookup
-from podwire.emulator.diagnosis.core.exchanges import (
-    Probed,
-    arrival,
-    probed,
-    summarize,
-)
+from podwire.emulator.diagnosis.core.exchanges import Probed, arrival, probed, summarize
 from podwire.emulator.diagnosis.core.families import version_of
 from podwire.emulator.diagnosis.targets import DEFAULT_PORTS
 from podwire.emulator.net.addr import address_or_none, join_host_port
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Awaitable, Callable, Sequence
 
     from podwire.emulator.diagnosis.core.attempt import Destination, Exchange, Result
     from podwire.emulator.diagnosis.core.exchanges import Summary
@@ -102,6 +98,7 @@ class Prober:
             tuple(losses),
             self._sender.routers,
             tuple(self._mtus),
+            self._sender.nics,
         )
 
     # The lookup
@@ -136,22 +133,7 @@ class Prober:
                 if found["error"] != "unreachable":
                     break
         if found["source"] == "dns" and found["servers"]:
-            is_silent = found["error"] == "timeout"
-            queries = await self._query(found, LOSS_PROBES if is_silent else 1, self._timeout_s)
-            is_blocked = all(q.exchange.failed and q.has_ended for q in queries)
-            if is_silent and not (is_blocked and len(found["servers"]) == 1):
-                is_lossy = any(each.has_ended for each in queries)
-                for _ in range(MAX_LOOKUPS if is_lossy and not is_blocked else 1):
-                    found = await resolve(self._options.timeout_s or LOOKUP_TIMEOUT_S) or found
-                    if found["error"] != "timeout":
-                        break
-            is_answered = found["error"] not in _UNANSWERED
-            if is_answered and all(each.exchange.failed for each in queries):
-                timeout_s = self._timeout_s + found["duration_s"]
-                queries = await self._query(found, LOSS_PROBES, timeout_s)
-            # With several servers or endpoints, show a query that fared like the resolver's.
-            alike = [each for each in queries if each.exchange.failed != is_answered]
-            self.probes += alike[:1]
+            found = await self._trace_queries(found, resolve)
         return Lookup(
             target.name,
             found["source"],
@@ -162,6 +144,27 @@ class Prober:
             tuple(found["search"]),
             found["duration_s"],
         )
+
+    async def _trace_queries(
+        self, found: LookupOutcome, resolve: Callable[[float], Awaitable[LookupOutcome | None]]
+    ) -> LookupOutcome:
+        """Record a query like the resolver's, and repeat a lookup that may succeed later."""
+        is_silent = found["error"] == "timeout"
+        queries = await self._query(found, LOSS_PROBES if is_silent else 1, self._timeout_s)
+        is_blocked = all(q.exchange.failed and q.has_ended for q in queries)
+        if is_silent and not (is_blocked and len(found["servers"]) == 1):
+            is_lossy = any(each.has_ended for each in queries)
+            for _ in range(MAX_LOOKUPS if is_lossy and not is_blocked else 1):
+                found = await resolve(self._options.timeout_s or LOOKUP_TIMEOUT_S) or found
+                if found["error"] != "timeout":
+                    break
+        is_answered = found["error"] not in _UNANSWERED
+        if is_answered and all(each.exchange.failed for each in queries):
+            queries = await self._query(found, LOSS_PROBES, self._timeout_s + found["duration_s"])
+        # With several servers or endpoints, show a query that had the resolver's result.
+        alike = [each for each in queries if each.exchange.failed != is_answered]
+        self.probes += alike[:1]
+        return found
 
     async def _has_endpoints(self, servers: Sequence[str]) -> bool:
         return bool(servers) and (await self._targets.endpoints(servers[0], DNS_PORT)).total > 0
@@ -339,8 +342,11 @@ class Prober:
             insecure=self._options.insecure,
             timeout_s=self._patience_s,
         )
+        tls_reason, verify_message = earlier_releases.tls_failure(outcome)
         exchange = replace(
             connect.exchange,
+            tls_reason=tls_reason,
+            verify_message=verify_message,
             purpose="request",
             result=cast("Result", outcome["result"]),
             text=outcome["text"],

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final, Self, TypeVar
 from podwire.emulator.base.commands import suggest
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.client.status import check_node, machines_of
+from podwire.emulator.diagnosis.core import earlier_releases
 from podwire.emulator.diagnosis.core.causal_order import Offset, in_causal_order, unreceived
 from podwire.emulator.diagnosis.core.exchanges import (
     RETRANSMITTED_S,
@@ -45,13 +46,13 @@ class Sender:
         self.client = client
         self._machines = {each["name"]: each for each in machines_of(status)}
         self._topology = Topology.from_json(status.get("topology") or Topology().to_json())
-        self._nics = {nic.name for each in self._topology.machines for nic in each.interfaces}
+        self.nics = frozenset(nic.name for m in self._topology.machines for nic in m.interfaces)
         self.routers = frozenset(each.name for each in self._topology.of_kind("router"))
         self._owners = {format_ip(ip): each.name for ip, each in self._topology.by_address.items()}
         # The real machine of each node, and what is known about the clocks of those machines.
         self._hosts = {name: each.get("machine", "") for name, each in self._machines.items()}
         self._offsets: dict[str, Offset] = {}
-        self._transport = transport
+        self._transport, self._network = transport, status["network"]
         self._is_supervised = status["supervisor"] is not None
         self._stack = contextlib.AsyncExitStack()
         self.nodes: dict[str, NodeClient] = {}
@@ -154,7 +155,7 @@ class Sender:
             return True
         lost = [each.exchange.steps for each in found if each.exchange.result == "timeout"]
         vanished = [steps for steps in lost if not is_dropped(steps)]
-        macs = {step["mac"] for steps in vanished for step in unreceived(steps, self._nics)}
+        macs = {step["mac"] for steps in vanished for step in unreceived(steps, self.nics)}
         receivers = [
             each.name
             for each in (self._topology.machines if macs else ())
@@ -191,8 +192,9 @@ class Sender:
             self._offsets[host] = known.narrowed(asked_at, its_time, clock())
 
     def _in_order(self, steps: Sequence[Step]) -> list[Step]:
+        steps = [earlier_releases.completed_step(each, self._network) for each in steps]
         if self._offsets:
-            ordered = in_causal_order(steps, self._hosts, self._offsets, self._nics)
+            ordered = in_causal_order(steps, self._hosts, self._offsets, self.nics)
         else:
             ordered = sorted(steps, key=lambda step: step["at"])
         return with_directions(ordered, self.routers) if self.routers else ordered

@@ -15,6 +15,7 @@ from podwire.emulator.diagnosis.core.families import only, version_of
 from podwire.emulator.diagnosis.gather import versions_of
 from podwire.emulator.kube.apimachinery.labels import format_label_selector, format_labels
 from podwire.emulator.kube.apimachinery.names import port_name
+from podwire.emulator.kube.apimachinery.objects import items
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.meta import pod_ips, service_versions
 from podwire.emulator.kube.client.pod_references import find_pod, kind_called
@@ -122,8 +123,8 @@ class Targets:
         port = await self._port(name, port_text) if colon else 0
         if udp and not port:
             raise UsageError(f"TO: a UDP probe needs a port: {name}:PORT")
-        protocol: Protocol = "udp" if udp else "tcp" if port else "icmp"
-        wanted = Destination(label, name, port, protocol)
+        transport: Protocol = "udp" if udp else "tcp"
+        wanted = Destination(label, name, port, transport if port else "icmp")
         kind, slash, own = name.partition("/")
         if slash and kind.lower().partition(".")[0] in _INGRESS:
             if udp:
@@ -168,7 +169,7 @@ class Targets:
         self, wanted: Destination, name: str, namespace: str
     ) -> Target | None:
         service = await self._get(SERVICES, name, namespace)
-        ports = () if service is None else service["spec"].get("ports") or ()
+        ports = items(service, "spec", "ports")
         # The name of both a pod and a Service, as of 'podwire run', means the Service at its ports.
         if not any(each.get("port") == wanted.port for each in ports) and (
             pod := await self._get(PODS, name, namespace)
@@ -338,13 +339,13 @@ class Targets:
             first, _, rest = name.rpartition("/")[2].partition(".")
             namespace = rest.partition(".")[0] or self._namespace
             service = await self._get(SERVICES, first, namespace)
-            for each in () if service is None else service["spec"].get("ports") or ():
+            for each in items(service, "spec", "ports"):
                 if each.get("name") == text:
                     return int(each["port"])
             if kind_called(name) not in (None, SERVICES):
                 first = await find_pod(self._api, name, namespace)
             pod = await self._get(PODS, first, namespace)
-            for container in () if pod is None else pod["spec"].get("containers") or ():
+            for container in items(pod, "spec", "containers"):
                 for each in container.get("ports") or ():
                     if each.get("name") == text:
                         return int(each["containerPort"])

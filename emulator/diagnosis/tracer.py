@@ -14,7 +14,7 @@ from podwire.emulator.diagnosis.core import symptoms
 from podwire.emulator.diagnosis.core.attempt import Attempt
 from podwire.emulator.diagnosis.core.causes import explain
 from podwire.emulator.diagnosis.core.explainers.service_failures import judged
-from podwire.emulator.diagnosis.core.finding import Depth, Finding, Subject
+from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, Subject
 from podwire.emulator.diagnosis.core.objects import external_addresses
 from podwire.emulator.diagnosis.core.policies.addons import check_addon_policies
 from podwire.emulator.diagnosis.core.routing.settings import unconnected_pods
@@ -183,7 +183,7 @@ def _without_address(attempt: Attempt, evidence: Evidence) -> Finding | None:
             return obstacle.finding
     pod = evidence.get(*subject)
     return (pod and why_not_ready(pod, evidence)) or Finding(
-        "no-address",
+        FindingKind.NO_ADDRESS,
         Depth.WORKLOAD,
         f"Pod {subject.name} has no address yet.",
         f"See '{Command('kubectl describe pod', (subject.name, '-n', subject.namespace))}'.",

@@ -14,6 +14,7 @@ from podwire.emulator.diagnosis.lasting_findings import settled_findings
 from podwire.emulator.diagnosis.matrix import trace_matrix
 from podwire.emulator.kube.client.pod_references import locate_pod
 from podwire.emulator.net.fault_settings import impairment_of, parse_setting
+from podwire.emulator.net.faults import ProcessFault
 from podwire.emulator.testing.blocks import (
     block,
     check_switches,
@@ -234,7 +235,8 @@ class ClusterFaults(ClusterObjects):
         began_at = cluster_time()
         await injector.add(faults)
         try:
-            with self._journal.fault("; ".join(map(str, faults)), began_at):
+            kills = any(isinstance(each, ProcessFault) and not each.keeps_state for each in faults)
+            with self._journal.fault("; ".join(map(str, faults)), began_at, kills=kills):
                 yield
         finally:
             await (await self._injector()).heal(faults)

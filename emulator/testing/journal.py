@@ -33,6 +33,8 @@ class Journal:
         # Times and texts, and how many were ever added.
         self.entries: deque[tuple[float, str]] = deque(maxlen=MAX_ENTRIES)
         self.added = 0
+        # The times of the faults that killed containers.
+        self.kills: deque[float] = deque(maxlen=MAX_ENTRIES)
         # Only in virtual time, whose components have no log files: the last lines of each.
         self.logs: dict[str, deque[str]] = {}
         # Set during a test; it reads the cluster's state, and receives the occasion.
@@ -47,9 +49,11 @@ class Journal:
         self.added += 1
 
     @contextlib.contextmanager
-    def fault(self, text: str, began_at: float) -> Generator[None]:
+    def fault(self, text: str, began_at: float, *, kills: bool = False) -> Generator[None]:
         """Record a fault that is active during the block."""
         self.add(f"fault: {text}", began_at)
+        if kills:
+            self.kills.append(self.entries[-1][0])
         try:
             yield
         finally:

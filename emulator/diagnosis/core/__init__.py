@@ -1,1 +1,7 @@
-"""Derives causes from the state of a cluster; no I/O."""
+"""Derives causes from the state of a cluster; no I/O.
+
+The inputs are the ``evidence`` and, for a trace, the ``attempt``; the result is a ``finding``.
+``causes`` combines the layers, each of which imports only the later ones: ``dns`` and
+``policies``; ``explainers``; ``reach``, which surveys all obstacles; ``fabric``; ``datapath``;
+``routing`` and ``services``.  Decisions use fields, not the wording of Podwire's messages.
+"""

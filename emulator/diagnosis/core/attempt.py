@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from podwire.emulator.diagnosis.core.families import only
+from podwire.emulator.net.topology import NIC
 
 if TYPE_CHECKING:
     from podwire.emulator.host.control.node_messages import Step
@@ -74,6 +75,9 @@ class Exchange:
     endpoint_port: int = 0
     round_trip_s: float | None = None
     http_status: int = 0
+    # See ``RequestOutcome``.
+    tls_reason: str = ""
+    verify_message: str = ""
 
     @property
     def failed(self) -> bool:
@@ -118,3 +122,5 @@ class Attempt:
     routers: frozenset[str] = frozenset()
     # The routers that rejected a full-size packet, each with the MTU that it reported.
     mtus: tuple[tuple[str, int], ...] = ()
+    # The names of the machines' network interfaces.
+    nics: frozenset[str] = frozenset([NIC])

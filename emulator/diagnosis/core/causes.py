@@ -8,10 +8,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.diagnosis.core.datapath.addresses import explain_duplicate
 from podwire.emulator.diagnosis.core.datapath.anomalies import explain_race, explain_reset
 from podwire.emulator.diagnosis.core.datapath.checks import check_kernels
-from podwire.emulator.diagnosis.core.datapath.diversions import (
-    check_addresses,
-    explain_redirect,
-)
+from podwire.emulator.diagnosis.core.datapath.diversions import check_addresses, explain_redirect
 from podwire.emulator.diagnosis.core.dns.clients import check_clients
 from podwire.emulator.diagnosis.core.dns.lookups import explain_lookup
 from podwire.emulator.diagnosis.core.dns.names import check_aliases
@@ -20,14 +17,11 @@ from podwire.emulator.diagnosis.core.explainers import consequences
 from podwire.emulator.diagnosis.core.explainers.kernel_losses import explain_loss
 from podwire.emulator.diagnosis.core.explainers.service_failures import explain as explain_services
 from podwire.emulator.diagnosis.core.families import version_of
-from podwire.emulator.diagnosis.core.finding import Depth
+from podwire.emulator.diagnosis.core.finding import Depth, FindingKind
 from podwire.emulator.diagnosis.core.policies.addons import check_addon_policies
 from podwire.emulator.diagnosis.core.policies.blocks import check_blocks
 from podwire.emulator.diagnosis.core.policies.drops import explain_drop
-from podwire.emulator.diagnosis.core.policies.ineffective import (
-    check_policies,
-    explain_not_blocked,
-)
+from podwire.emulator.diagnosis.core.policies.ineffective import check_policies, explain_not_blocked
 from podwire.emulator.diagnosis.core.policies.ports import check_ports
 from podwire.emulator.diagnosis.core.reach import obstacles, survey
 from podwire.emulator.diagnosis.core.services.checks import check as check_services
@@ -99,7 +93,13 @@ CHECKS: Final[tuple[Callable[[Evidence], Iterable[Finding]], ...]] = (
 _OF_PRIMARY: Final = (check_server, check_clients, check_aliases)
 _PER_VERSION: Final = (Depth.FIREWALL, Depth.KERNEL, Depth.SESSION)
 # A device serves both versions, even if only one of them reports its fault.
-_OF_DEVICES: Final = ("mtu", "device-down", "pod-detached", "bridge-missing", "hairpin-off")
+_OF_DEVICES: Final = (
+    FindingKind.MTU,
+    FindingKind.DEVICE_DOWN,
+    FindingKind.POD_DETACHED,
+    FindingKind.BRIDGE_MISSING,
+    FindingKind.HAIRPIN_OFF,
+)
 
 
 def explain(attempt: Attempt, evidence: Evidence) -> Finding | None:

@@ -39,6 +39,7 @@ class Evidence:
     network: str = ""
     pod_cidr: str = ""
     service_cidr: str = ""
+    node_ports: range = range(30000, 32768)
     topology: Topology = field(default_factory=Topology)
     objects: Mapping[str, Sequence[Object]] = field(default_factory=dict)
     api_error: str = ""

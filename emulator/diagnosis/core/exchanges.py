@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
+from podwire.emulator.diagnosis.core import earlier_releases
 from podwire.emulator.diagnosis.core.attempt import Exchange
 
 if TYPE_CHECKING:
@@ -62,15 +63,14 @@ def with_directions(steps: Sequence[Step], routers: Container[str]) -> list[Step
         for step in steps
         if step["direction"] == "request" and step["node"] not in routers
     }
-    return [
-        {**step, "direction": "reply"}
-        if step["node"] in routers
-        and step["direction"] == "request"
-        and step["header"]["protocol"] != "icmp"
-        and (step["header"]["dst"], step["header"]["dport"]) in clients
-        else step
-        for step in steps
-    ]
+
+    def is_reply(step: Step) -> bool:
+        header = step["header"]
+        is_guessed = step["node"] in routers and step["direction"] == "request"
+        is_to_client = (header["dst"], header["dport"]) in clients
+        return is_guessed and is_to_client and header["protocol"] != "icmp"
+
+    return [{**step, "direction": "reply"} if is_reply(step) else step for step in steps]
 
 
 def probed(
@@ -106,12 +106,12 @@ def probed(
 
 def result_of(outcome: ProbeOutcome) -> Result:
     """Classify the outcome of a probe."""
-    text = outcome["text"]
     if outcome["ok"]:
         return "ok" if outcome["answered"] else "no-reply"
+    failure = earlier_releases.probe_failure(outcome)
     if outcome["answered"]:
-        return "refused" if "refused" in text else "unreachable"
-    return "not-sent" if text.startswith("not sent") else "timeout"
+        return "refused" if failure == "refused" else "unreachable"
+    return "not-sent" if failure == "not-sent" else "timeout"
 
 
 def summarize(probes: Sequence[Probed]) -> Summary:

@@ -74,7 +74,7 @@ def _distinct(steps: Sequence[Step]) -> list[Step]:
 
 def _without_bystanders(steps: Sequence[Step]) -> list[Step]:
     """Omit the pods that only got a copy of a frame that a bridge flooded."""
-    flooding = {s["node"] for s in steps if s["event"] == "fdb" and s["detail"].endswith("flooded")}
+    flooding = {s["node"] for s in steps if s["floods"]}
     bystanders = {
         place_of(step)
         for step in steps

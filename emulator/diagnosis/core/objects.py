@@ -8,7 +8,7 @@ from difflib import get_close_matches
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.commands import Command
-from podwire.emulator.diagnosis.core.finding import Depth, Finding, Subject
+from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, Subject
 from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
 from podwire.emulator.net.addr import format_ip
 
@@ -83,7 +83,9 @@ def subject(kind: str, obj: Object) -> Subject:
     return Subject(kind, name_of(obj), namespace_of(obj))
 
 
-def about_service(kind: str, service: Object, cause: str, remedy: str, node: str = "") -> Finding:
+def about_service(
+    kind: FindingKind, service: Object, cause: str, remedy: str, node: str = ""
+) -> Finding:
     """Return a finding about a Service."""
     return Finding(kind, Depth.SERVICE, cause, remedy, subject("Service", service), node=node)
 

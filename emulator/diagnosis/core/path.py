@@ -15,6 +15,7 @@ from podwire.emulator.diagnosis.core.journey import (
     place_of,
     source_of,
 )
+from podwire.emulator.net.steps import RuleOwner
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
@@ -37,12 +38,8 @@ _DROP_STAGES: Final = {
 }
 # The stages that show a route.
 _ROUTED: Final = ("route", "router", "wire", "delivery")
-_NIC: Final = re.compile(r"eth\d+")
 # kube-proxy names a Service in the comment of a rule, or in the name of an nftables chain.
 _SERVICE: Final = re.compile(r"(?:^|^endpoint-\w+-)([a-z0-9-]+/[a-z0-9-]+)(?:[:/]|$)")
-# The notes on the chain of one policy, and on the chain that consults a pod's policies.
-_POLICY: Final = re.compile(r"^(?:Network)?[Pp]olicy [^\s,]+")
-_POLICIES: Final = re.compile(r"\bpolicies (.+)")
 _COMMENT: Final = re.compile(r'(?:-m comment --)?comment (?:"(?:[^"\\]|\\.)*"|\S+) ?')
 # Shorter times on the wire are the emulator's own.
 _NOTABLE_DELAY_S: Final = 0.02
@@ -74,6 +71,8 @@ class Stage(TypedDict):
     outer: Header | None
     # Whether the attempt failed here.
     dropped: bool
+    # The time on the wire, if it is long enough to be shown; otherwise 0.
+    delay_s: float
     steps: list[Step]
 
 
@@ -89,13 +88,13 @@ def short_path(attempt: Attempt, pods: Mapping[str, str]) -> list[Stage]:
         stages.append(_lookup(attempt, attempt.lookup, queries))
         lost = [each for each in queries if each.failed]
         if attempt.lookup.error and lost:
-            return stages + _Builder(lost[0], pods, attempt.routers).stages()
+            return stages + _Builder(lost[0], pods, attempt).stages()
     if not probes:
         return stages
     shown = next((each for each in probes if each.failed), probes[0])
     if shown.purpose == "connect" or journey_of(shown).end is not None:
-        return stages + _Builder(shown, pods, attempt.routers).stages()
-    stages += _Builder(probes[0], pods, attempt.routers).stages()
+        return stages + _Builder(shown, pods, attempt).stages()
+    stages += _Builder(probes[0], pods, attempt).stages()
     return [*stages, _at_client(attempt, shown.purpose, shown.text, shown.steps, shown.failed)]
 
 
@@ -131,6 +130,7 @@ def _at_client(
         "after": None,
         "outer": None,
         "dropped": failed,
+        "delay_s": 0.0,
         "steps": [*steps],
     }
 
@@ -138,11 +138,9 @@ def _at_client(
 class _Builder:
     """Divides a journey into stages; each ends with the step that gives it its name."""
 
-    def __init__(
-        self, exchange: Exchange, pods: Mapping[str, str], routers: frozenset[str]
-    ) -> None:
+    def __init__(self, exchange: Exchange, pods: Mapping[str, str], attempt: Attempt) -> None:
         self._journey: Journey = journey_of(exchange)
-        self._pods, self._routers = pods, routers
+        self._pods, self._routers, self._nics = pods, attempt.routers, attempt.nics
         self._stages: list[Stage] = []
         self._pending: list[Step] = []
 
@@ -153,6 +151,8 @@ class _Builder:
             self._pending.append(step)
             for kind, summary in self._milestones(request, index):
                 self._add(kind, summary, step)
+                if kind == "wire":
+                    self._stages[-1]["delay_s"] = _delay_s(request[index - 1], step)
             if step is end:
                 self._add(*self._loss(step), step, dropped=True)
         if self._stages:
@@ -183,7 +183,7 @@ class _Builder:
             yield "send", f"{_packet(header)} {source_of(header)} → {destination_of(header)}"
             return
         previous = steps[index - 1]
-        if step["node"] != previous["node"] or _is_back(previous, step):
+        if step["node"] != previous["node"] or self._is_back(previous, step):
             yield "wire", self._wire(previous, step)
         elif self._is_forwarding(step):
             yield "router", _forwarding(step)
@@ -199,18 +199,22 @@ class _Builder:
         elif event == "snat":
             yield "masquerade", f"source {previous['header']['src']} becomes {header['src']}"
         elif event == "route" and step["route"] and _is_onward(steps[index:]):
-            _, mark, note = step["detail"].partition("  # ")
-            yield "route", _choice(step) + mark + note
+            yield "route", "  # ".join(filter(None, (_choice(step), step["note"])))
         elif event == "rule" and _policy_of(step) and _is_admitted(steps[index + 1 :]):
-            policy = _policy_of(step)
-            yield "policy", f"{policy} admits it"
+            yield "policy", f"policy {_policy_of(step)} admits it"
         elif event == "deliver" and not any(s["event"] == "drop" for s in steps[index:][:2]):
             yield "delivery", self._delivery(step)
 
+    def _is_back(self, previous: Step, step: Step) -> bool:
+        """Whether the packet left the machine by its NIC and came back."""
+        is_nic = previous["device"] == step["device"] and step["device"] in self._nics
+        is_root = previous["netns"] == step["netns"] == ROOT
+        return (previous["event"], step["event"]) == ("transmit", "receive") and is_nic and is_root
+
     def _wire(self, sent: Step, arrived: Step) -> str:
         header = arrived["outer"] or arrived["header"]
-        seconds = arrived["at"] - sent["at"]
-        delay = f", {duration(seconds)}" if seconds >= _NOTABLE_DELAY_S else ""
+        seconds = _delay_s(sent, arrived)
+        delay = f", {duration(seconds)}" if seconds else ""
         return f"{sent['node']} → {arrived['node']} as {header['src']} → {header['dst']}{delay}"
 
     def _rewrite(self, previous: Step, step: Step, later: Sequence[Step]) -> str:
@@ -239,21 +243,21 @@ class _Builder:
                 return "wire", f"no {answer} from {step['next_hop']} on {step['device']}"
             hops = [s["next_hop"] for s in self._journey.steps if s["event"] == "neigh"]
             if step["event"] == "transmit":
-                target = f" for {hops[-1]}" if hops and _is_nic(step) else ""
+                target = f" for {hops[-1]}" if hops and step["device"] in self._nics else ""
                 return "wire", f"leaves by {step['device']}{target} and is not seen again"
             return "wire", f"last seen: {step['detail']}"
         kind, rule = _DROP_STAGES.get(step["reason"], "route"), step["rule"]
         verb = "rejected" if step["reason"] == "netfilter_reject" else "dropped"
         if rule is not None:
             if policy := _policy_of(step):
-                return "policy", f"{verb} by {policy}"
-            if found := _POLICIES.search(rule["note"]):
-                return "policy", f"{verb}: no rule of {found[1]} admits it"
+                return "policy", f"{verb} by policy {policy}"
+            if rule["policies"]:
+                return "policy", f"{verb}: no rule of {', '.join(rule['policies'])} admits it"
             return kind, f"{verb} by {rule_text(rule)}"
         if step["reason"] == "no_socket":
             header = step["header"]
             return kind, f"no {header['protocol'].upper()} socket at {destination_of(header)}"
-        return kind, f"{verb}: {step_detail(step).partition(': ')[2] or step['reason']}"
+        return kind, f"{verb}: " + step_detail(step).removeprefix(f"{step['reason']}: ")
 
     def _add_reply(self, first: Step, last: Step) -> None:
         end = self._journey.end
@@ -294,6 +298,7 @@ class _Builder:
                 "after": step["header"],
                 "outer": step["outer"],
                 "dropped": dropped,
+                "delay_s": 0.0,
                 "steps": steps,
             }
         )
@@ -319,15 +324,9 @@ def _choice(step: Step) -> str:
     return route_text(route) + (f" (by hash; also {', '.join(others)})" if others else "")
 
 
-def _is_nic(step: Step) -> bool:
-    return _NIC.fullmatch(step["device"]) is not None
-
-
-def _is_back(previous: Step, step: Step) -> bool:
-    """Whether the packet left the machine by its NIC and came back."""
-    events = previous["event"], step["event"]
-    is_nic = previous["device"] == step["device"] and _is_nic(step) and step["netns"] == ROOT
-    return events == ("transmit", "receive") and is_nic and previous["netns"] == ROOT
+def _delay_s(sent: Step, arrived: Step) -> float:
+    seconds = arrived["at"] - sent["at"]
+    return seconds if seconds >= _NOTABLE_DELAY_S else 0.0
 
 
 def _is_onward(steps: Sequence[Step]) -> bool:
@@ -348,9 +347,7 @@ def _is_admitted(later: Sequence[Step]) -> bool:
 
 def _policy_of(step: Step) -> str:
     """Return the network policy to which the rule of a step belongs, or ""."""
-    rule = step["rule"]
-    found = _POLICY.search(rule["note"]) if rule else None
-    return found[0] if found else ""
+    return step["rule"]["policy"] if step["rule"] else ""
 
 
 def _machines(steps: Sequence[Step]) -> list[str]:
@@ -368,17 +365,19 @@ def _packet(header: Header) -> str:
 
 def service_of(rule: MatchedRule) -> str:
     """Return the Service to which a rule of kube-proxy belongs, as NAMESPACE/NAME, or ""."""
+    if rule["owner"] != RuleOwner.KUBE_PROXY:
+        return ""
     found = _SERVICE.search(rule["comment"]) or _SERVICE.search(rule["chain"])
     return found[1] if found else ""
 
 
 def route_text(route: ChosenRoute) -> str:
     """Return a route as ``ip route`` prints it."""
+    prefix = route["dst"]
+    short = prefix.removesuffix("/128" if ":" in prefix else "/32")
     words = (
         "" if route["type"] == "unicast" else route["type"],
-        "default"
-        if route["dst"] in DEFAULT_ROUTES.values()
-        else route["dst"].removesuffix("/128" if ":" in route["dst"] else "/32"),
+        "default" if prefix in DEFAULT_ROUTES.values() else short,
         route["via"] and f"via {route['via']}",
         route["device"] and f"dev {route['device']}",
         "" if route["table"] in ("main", "local") else f"table {route['table']}",

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from podwire.emulator.base.commands import Command, suggest
-from podwire.emulator.diagnosis.core.finding import Finding, Subject
+from podwire.emulator.diagnosis.core.finding import Finding, FindingKind, about_machine
 from podwire.emulator.diagnosis.core.journey import ROOT
-from podwire.emulator.diagnosis.core.objects import kubectl, label, machine_of
+from podwire.emulator.diagnosis.core.objects import kubectl, label, machine_of, subject
 from podwire.emulator.diagnosis.core.obstacle import words
 from podwire.emulator.net.addr import Prefix, parse_address
 
@@ -56,15 +56,20 @@ class Place:
         enter = () if self.is_machine else ("ip", "netns", "exec", self.state["name"])
         return suggest("exec", self.node, "--", *enter, *argv)
 
-    def finding(self, kind: str, depth: Depth, cause: str, remedy: str, peer: str = "") -> Finding:
-        """Return a finding about this place."""
-        subject = Subject("Machine", self.node)
-        if self.pod is not None:
-            meta = self.pod["metadata"]
-            subject = Subject("Pod", meta["name"], meta.get("namespace", ""))
-        if cause.startswith(("pod ", "namespace ")):
-            cause = cause[0].upper() + cause[1:]
-        return Finding(kind, depth, f"{cause}.", remedy, subject, node=self.node, peer=peer)
+    def finding(
+        self,
+        kind: FindingKind,
+        depth: Depth,
+        problem: str,
+        remedy: str,
+        peer: str = "",
+        so: str = "",
+    ) -> Finding:
+        """Return a finding about this place; ``so`` is the consequence of the problem."""
+        if problem.startswith(("pod ", "namespace ")):
+            problem = problem[0].upper() + problem[1:]
+        found = about_machine(kind, depth, self.node, problem, remedy, peer, so)
+        return found if self.pod is None else replace(found, subject=subject("Pod", self.pod))
 
 
 def _place(evidence: Evidence, node: str, state: NamespaceState) -> Place:

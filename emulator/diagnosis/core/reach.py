@@ -6,13 +6,7 @@ from typing import TYPE_CHECKING
 
 from podwire.emulator.diagnosis.core.finding import Depth
 from podwire.emulator.diagnosis.core.obstacle import API_SERVER, ETCD, Breaks
-from podwire.emulator.diagnosis.core.routing import (
-    firewalls,
-    kernels,
-    machines,
-    sessions,
-    settings,
-)
+from podwire.emulator.diagnosis.core.routing import firewalls, kernels, machines, sessions, settings
 
 if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.evidence import Evidence

@@ -30,6 +30,7 @@ def finding_as_json(finding: Finding) -> dict[str, Any]:
     """Return a finding as plain values."""
     return {
         **asdict(finding),
+        "kind": finding.kind.value,
         "depth": finding.depth.name.lower(),
         "subject": finding.subject._asdict(),
         "effects": list(finding.effects),

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.commands import suggest
 from podwire.emulator.cluster.client.trace_text import heading, last_seen
-from podwire.emulator.diagnosis.core.finding import Depth, Finding, Subject
+from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, Subject
 from podwire.emulator.diagnosis.core.journey import journey_of
 from podwire.emulator.diagnosis.core.path import duration
 from podwire.emulator.net.addr import join_host_port
@@ -52,13 +52,13 @@ def _last_hop(exchange: Exchange, pods: Mapping[str, str]) -> str:
 def _of_request(attempt: Attempt, failed: Exchange) -> tuple[str, str]:
     host, port = attempt.destination.host, failed.port
     target = join_host_port(host, port)
-    if failed.result == "tls-error" and "certificate" in failed.text:
-        reason = failed.text.rpartition(": ")[2]
+    if failed.tls_reason == "CERTIFICATE_VERIFY_FAILED":
+        reason = failed.verify_message
         return (
             f"{attempt.client.label} does not trust the certificate of {target}: {reason}.",
             "Give the client the certificate's authority, or skip the check with --insecure.",
         )
-    if failed.result == "tls-error" and "wrong version number" in failed.text:
+    if failed.tls_reason == "WRONG_VERSION_NUMBER":
         return (
             f"Port {port} of {host} does not speak TLS; it replies in plain text, as HTTP does.",
             f"Use http://{target}, or the server's TLS port.",
@@ -79,4 +79,4 @@ def _of_request(attempt: Attempt, failed: Exchange) -> tuple[str, str]:
 def _finding(attempt: Attempt, cause: str, remedy: str) -> Finding:
     target = attempt.destination
     subject = Subject(target.kind or "Address", target.name or target.host, target.namespace)
-    return Finding("symptom", Depth.UNKNOWN, cause, remedy, subject)
+    return Finding(FindingKind.SYMPTOM, Depth.UNKNOWN, cause, remedy, subject)

@@ -69,8 +69,7 @@ def _lines(stages: Sequence[Stage], hidden_comments: str) -> Iterator[str]:
 
 def _is_implied(previous: Stage, stage: Stage) -> bool:
     """Whether a stage is a link without delay, to which a router's line already leads."""
-    is_delayed = stage["summary"].endswith((" ms", " s"))
-    return _is_between(stage) and previous["kind"] == "router" and not is_delayed
+    return _is_between(stage) and previous["kind"] == "router" and not stage["delay_s"]
 
 
 def _is_between(stage: Stage) -> bool:

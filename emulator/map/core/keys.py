@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.diagnosis.core.finding import FindingKind
 from podwire.emulator.map.core.snapshot import key
 
 if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.evidence import Object
     from podwire.emulator.diagnosis.core.finding import Finding
+
+
+_OF_LINKS: Final = (FindingKind.LINK_CUT, FindingKind.LINK_IMPAIRED, FindingKind.LINK_LOSS)
 
 
 def object_key(kind: str, obj: Object) -> str:
@@ -27,6 +31,6 @@ def finding_key(finding: Finding) -> str:
     if kind in ("Pod", "Service"):
         return key(kind.lower(), name, namespace)
     machine = name if kind == "Machine" else finding.node
-    if machine and finding.peer and finding.kind.startswith("link-"):
+    if machine and finding.peer and finding.kind in _OF_LINKS:
         return link_key(machine, finding.peer)
     return key("machine", machine) if machine else ""

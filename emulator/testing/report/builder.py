@@ -147,9 +147,9 @@ def _causes(observations: list[Observation], start: float) -> Iterator[str]:
 
 def _pods(observations: list[Observation]) -> list[str]:
     lines = {
-        line.partition(":")[0]: f"{line} ({seen.occasion})" if seen.occasion else line
+        key: f"{key}: {state}" + (f" ({seen.occasion})" if seen.occasion else "")
         for seen in observations
-        for line in not_ready(seen.evidence.all("Pod"))
+        for key, state in not_ready(seen.evidence.all("Pod"))
     }
     return _first([*lines.values()])
 
@@ -168,8 +168,7 @@ def _container_logs(observations: list[Observation]) -> Iterator[str]:
 
 def _timeline(journal: Journal, observations: list[Observation], start: float) -> list[str]:
     events = {each["metadata"]["uid"]: each for each in versions(observations, "Event")}
-    omitted, pods = journal.added - len(journal.entries), versions(observations, "Pod")
-    return timeline(journal.entries, omitted, events.values(), pods, start, journal.revision)
+    return timeline(journal, events.values(), versions(observations, "Pod"), start)
 
 
 def _component_logs(cluster: Cluster) -> dict[str, str]:

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.cluster.client.container_watch import OUTSIDE_PROGRAM
 from podwire.emulator.diagnosis.core import causes
+from podwire.emulator.diagnosis.core.finding import FindingKind, Subject
 from podwire.emulator.kube.apimachinery.objects import dig
 from podwire.emulator.kube.client.meta import key_of
 
@@ -14,6 +15,17 @@ if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.finding import Finding
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.testing.report.observation import Observation
+
+
+_OF_SELECTORS: Final = (FindingKind.SELECTOR_MISMATCH, FindingKind.SELECTOR_NAMESPACE)
+# The findings about policies that depend on which pods exist.
+_OF_POLICIES: Final = (
+    FindingKind.POLICY_SELECTS_NO_POD,
+    FindingKind.POLICY_DNS,
+    FindingKind.POLICY_DENY,
+    FindingKind.POLICY_PORT,
+    FindingKind.POLICY_FAMILY,
+)
 
 
 def lasting_findings(seen: Observation) -> list[Finding]:
@@ -30,13 +42,14 @@ def lasting_findings(seen: Observation) -> list[Finding]:
     if not deleted or not seen.findings:
         return seen.findings
 
-    def diagnose(pods: list[Object]) -> set[tuple[str, object]]:
+    def diagnose(pods: list[Object]) -> set[tuple[FindingKind, Subject]]:
         objects = {**seen.evidence.objects, "Pod": [*existing, *pods]}
         found = causes.diagnose(replace(seen.evidence, objects=objects))
         return {(each.kind, each.subject) for each in found}
 
     pods, now = [*deleted.values()], diagnose([])
     served = [each for each in pods if dig(each, "metadata", "annotations", OUTSIDE_PROGRAM)]
-    false = {each for each in now - diagnose(pods) if each[0].startswith("policy-")}
-    false |= {each for each in now - diagnose(served) if each[0].startswith("selector-")}
+    false: set[tuple[FindingKind, Subject]] = set()
+    false |= {(kind, about) for kind, about in now - diagnose(pods) if kind in _OF_POLICIES}
+    false |= {(kind, about) for kind, about in now - diagnose(served) if kind in _OF_SELECTORS}
     return [each for each in seen.findings if (each.kind, each.subject) not in false]

@@ -50,12 +50,12 @@ def failing_containers(
                 yield meta["namespace"], meta["name"], each["name"], runs
 
 
-def not_ready(pods: Iterable[Object]) -> Iterator[str]:
-    """Describe the pods that are not ready, except those that are being deleted."""
+def not_ready(pods: Iterable[Object]) -> Iterator[tuple[str, str]]:
+    """Yield the key and state of each unready pod, except those that are being deleted."""
     for pod in pods:
         if is_ready(pod) or pod["metadata"].get("deletionTimestamp"):
             continue
         status = pod.get("status") or {}
         unmet = [each["message"] for each in status.get("conditions") or () if each.get("message")]
         reasons = containers_that_wait(status) or dict.fromkeys(unmet)
-        yield "; ".join([f"{key_of(pod)}: {status.get('phase')}", *reasons])
+        yield key_of(pod), "; ".join([str(status.get("phase")), *reasons])

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import math
-import re
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 
 from podwire.emulator.diagnosis.core.objects import label
 from podwire.emulator.kube.client.meta import parse_time
@@ -14,6 +13,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
     from podwire.emulator.kube.apimachinery.objects import Object
+    from podwire.emulator.testing.journal import Journal
 
 # Of each: faults that began or ended, and everything else.
 MAX_FAULTS: Final = 40
@@ -23,9 +23,14 @@ STARTUP_S: Final = 5.0
 # Events of type Normal that are not routine.
 NOTABLE: Final = frozenset(("NodeNotReady", "TaintManagerEviction", "Preempted", "SandboxChanged"))
 
-Entry = tuple[float, str]
-# The faults that kill containers.
-_KILLING: Final = re.compile("fault: .*(crashed|no power)")
+
+class _Entry(NamedTuple):
+    """An event, or the exit or restart of a container; ``about`` names its object."""
+
+    at: float
+    about: str
+    text: str
+    kind: Literal["event", "back-off", "exit", "restart"]
 
 
 def offset(at: float, start: float) -> str:
@@ -34,40 +39,36 @@ def offset(at: float, start: float) -> str:
 
 
 def timeline(
-    faults: Iterable[Entry],
-    omitted: int,
-    events: Iterable[Object],
-    pods: Iterable[Object],
-    start: float,
-    revision: int,
+    journal: Journal, events: Iterable[Object], pods: Iterable[Object], start: float
 ) -> list[str]:
     """Return the lines in order; ``pods`` may have several versions of each pod."""
-    own = [*faults]
+    own = [*journal.entries]
+    omitted = journal.added - len(own)
 
     # The API truncates times to seconds.  Within a second, a container's runs give the order.
     ranks = {
-        each: math.inf if "BackOff" in each[1] else -1 for each in _events(events, start, revision)
+        each: math.inf if each.kind == "back-off" else -1
+        for each in _events(events, start, journal.revision)
     }
     for entry, rank in _exits(pods, start):
         ranks[entry] = min(rank, ranks.get(entry, rank))
-    others = sorted(ranks, key=lambda each: (each[0], ranks[each], each[1]))
+    others = sorted(ranks, key=lambda each: (each.at, ranks[each], f"{each.about}: {each.text}"))
     omitted += max(0, len(own) - MAX_FAULTS) + max(0, len(others) - MAX_EVENTS)
     kept = own[-MAX_FAULTS:]
     latest: dict[str, float] = {}
-    for at, text in others[-MAX_EVENTS:]:
+    for at, about, text, kind in others[-MAX_EVENTS:]:
         # An effect must follow its fault, and the earlier entries about its object.
         causes = [t for t, _ in own if at <= t < at + 1] or [at]
-        when = max(causes) if " restarted " in text else min(causes)
-        if " exited with code " in text:
-            when = next((t for t, fault in own if t in causes and _KILLING.match(fault)), when)
-        about = text.partition(":")[0]
+        when = max(causes) if kind == "restart" else min(causes)
+        if kind == "exit":
+            when = next((t for t in causes if t in journal.kills), when)
         latest[about] = max(when, latest.get(about, when))
-        kept.append((latest[about], text))
+        kept.append((latest[about], f"{about}: {text}"))
     lines = [f"{offset(at, start):>8}  {text}" for at, text in sorted(kept, key=lambda e: e[0])]
     return [f"({omitted} earlier entries omitted)", *lines] if omitted else lines
 
 
-def _events(events: Iterable[Object], start: float, revision: int) -> Iterator[Entry]:
+def _events(events: Iterable[Object], start: float, revision: int) -> Iterator[_Entry]:
     for event in events:
         if event.get("type") != "Warning" and event.get("reason") not in NOTABLE:
             continue
@@ -80,29 +81,30 @@ def _events(events: Iterable[Object], start: float, revision: int) -> Iterator[E
         is_starting = about.get("namespace") == "kube-system" and last < start + STARTUP_S
         if is_starting and event.get("reason") == "Unhealthy" and not revision:
             continue
-        text = f"{about.get('kind', '').lower()}/{label({'metadata': about})}: "
-        text += f"{event.get('reason', '')}: {' '.join(event.get('message', '').split())}"
+        name = f"{about.get('kind', '').lower()}/{label({'metadata': about})}"
+        text = f"{event.get('reason', '')}: {' '.join(event.get('message', '').split())}"
         if first >= int(start) and (count := event.get("count") or 1) > 1:
             text += f" ({count} times until {offset(last, start)})"
-        yield first if first >= int(start) else last, text
+        # The message is the kubelet's; it has the reason CrashLoopBackOff or ImagePullBackOff.
+        is_back_off = "BackOff" in text
+        at = first if first >= int(start) else last
+        yield _Entry(at, name, text, "back-off" if is_back_off else "event")
 
 
-def _exits(pods: Iterable[Object], start: float) -> Iterator[tuple[Entry, int]]:
+def _exits(pods: Iterable[Object], start: float) -> Iterator[tuple[_Entry, int]]:
     """Yield exits and restarts, each with its position in the life of its container."""
     for pod in pods:
         for each in () if pod["metadata"].get("deletionTimestamp") else statuses(pod):
-            where = f"pod/{label(pod)}: container {each['name']}"
+            name, where = f"pod/{label(pod)}", f"container {each['name']}"
             count = each.get("restartCount") or 0
             for state in ("state", "lastState"):
                 ended = exit_of(each, state, start)
                 if ended and (ended["exitCode"] or state == "lastState"):
                     text = f"{where} exited with code {ended['exitCode']}"
                     is_last = state == "state" or "waiting" in (each.get("state") or {})
-                    yield (
-                        (parse_time(ended["finishedAt"]), text),
-                        2 * count + (1 if is_last else -1),
-                    )
+                    entry = _Entry(parse_time(ended["finishedAt"]), name, text, "exit")
+                    yield entry, 2 * count + (1 if is_last else -1)
             running = (each.get("state") or {}).get("running") or {}
             at = parse_time(running.get("startedAt"))
             if count and at >= int(start):
-                yield (at, f"{where} restarted (restart {count})"), 2 * count
+                yield _Entry(at, name, f"{where} restarted (restart {count})", "restart"), 2 * count

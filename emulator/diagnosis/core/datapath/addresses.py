@@ -6,15 +6,10 @@ from typing import TYPE_CHECKING
 
 from podwire.emulator.diagnosis.core.datapath import routes
 from podwire.emulator.diagnosis.core.families import ANSWERS
-from podwire.emulator.diagnosis.core.finding import Depth
+from podwire.emulator.diagnosis.core.finding import Depth, FindingKind
 from podwire.emulator.diagnosis.core.objects import listed
 from podwire.emulator.diagnosis.core.path import route_text
-from podwire.emulator.diagnosis.core.places import (
-    is_router,
-    nics_of,
-    place_at,
-    place_with,
-)
+from podwire.emulator.diagnosis.core.places import is_router, nics_of, place_at, place_with
 from podwire.emulator.net.addr import parse_address
 from podwire.emulator.net.topology import NIC
 
@@ -38,8 +33,10 @@ def _on_nics(evidence: Evidence) -> dict[str, dict[str, str]]:
     for name, node in evidence.nodes.items():
         nics = _nics(evidence, name)
         for device in node["namespaces"][0]["devices"]:
-            for each in device["addresses"] if device["name"] in nics and device["up"] else ():
-                found.setdefault(each.partition("/")[0], {})[name] = f"{each} dev {device['name']}"
+            if device["name"] in nics and device["up"]:
+                for each in device["addresses"]:
+                    owners = found.setdefault(each.partition("/")[0], {})
+                    owners[name] = f"{each} dev {device['name']}"
     return found
 
 
@@ -50,13 +47,13 @@ def duplicates(evidence: Evidence) -> dict[str, Finding]:
         rightful = evidence.topology.by_address.get(parse_address(address))
         name = max(owners, key=lambda each: (rightful is None or each != rightful.name, each))
         if len(owners) > 1 and (place := place_at(evidence, name)):
-            cause = (
-                f"{listed(sorted(owners))} have the same address {address}, so clients reach "
-                f"the one whose {ANSWERS[evidence.version]} they accepted"
-            )
+            cause = f"{listed(sorted(owners))} have the same address {address}"
+            so = f"clients reach the one whose {ANSWERS[evidence.version]} they accepted"
             line = place.command(f"ip addr del {owners[name]}")
             remedy = f"Keep it on one machine: {line}"
-            found[address] = place.finding("duplicate-address", Depth.KERNEL, cause, remedy)
+            found[address] = place.finding(
+                FindingKind.DUPLICATE_ADDRESS, Depth.KERNEL, cause, remedy, so=so
+            )
     return found
 
 
@@ -83,16 +80,18 @@ def wrong_link(place: Place, route: Route, address: str, evidence: Evidence) -> 
         f"{owner} has that address and is reached by {NIC}"
     )
     line = f"ip route replace {address} dev {NIC}"
-    return place.finding("stray-route", Depth.KERNEL, cause, f"Correct it: {place.command(line)}")
+    remedy = f"Correct it: {place.command(line)}"
+    return place.finding(FindingKind.STRAY_ROUTE, Depth.KERNEL, cause, remedy)
 
 
 def reverse_path(place: Place, source: str, device: str, evidence: Evidence) -> Finding:
     """Describe that rp_filter drops the packets that arrive on a device from a source."""
     owner, back = place_with(evidence, source), routes.routes_to(place, source)
     way = f"by '{route_text(back[0])}'" if back else "nowhere"
+    sender = f"{owner} ({source})" if owner else source
     cause = (
-        f"rp_filter on {place} drops packets from {f'{owner} ({source})' if owner else source}: "
-        f"they arrive on {device}, but the route back leads {way}"
+        f"rp_filter on {place} drops packets from {sender}: they arrive on {device}, but the "
+        f"route back leads {way}"
     )
     remedy = f"Correct the route, so that replies leave by {device}: {place.command('ip route')}"
     if is_router(evidence, place.node):
@@ -101,7 +100,9 @@ def reverse_path(place: Place, source: str, device: str, evidence: Evidence) -> 
         remedy = (
             f"Correct the route, or allow asymmetric paths: {place.command(f'sysctl -w {strict}')}"
         )
-    return place.finding("rp-filter", Depth.KERNEL, cause, remedy, owner.node if owner else "")
+    return place.finding(
+        FindingKind.RP_FILTER, Depth.KERNEL, cause, remedy, owner.node if owner else ""
+    )
 
 
 def filtered_sources(place: Place, evidence: Evidence) -> Iterator[Finding]:
@@ -111,10 +112,7 @@ def filtered_sources(place: Place, evidence: Evidence) -> Iterator[Finding]:
     if mode != 1 or not place.state["drops"].get("martian"):
         return
     for address, owners in _on_nics(evidence).items():
-        back = [] if place.node in owners else routes.routes_to(place, address)
-        if (
-            back
-            and back[0]["type"] == "unicast"
-            and back[0]["device"] not in _nics(evidence, place.node)
-        ):
+        if place.node in owners or not (back := routes.routes_to(place, address)):
+            continue
+        if back[0]["type"] == "unicast" and back[0]["device"] not in _nics(evidence, place.node):
             yield reverse_path(place, address, NIC, evidence)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.diagnosis.core.finding import Depth
+from podwire.emulator.diagnosis.core.finding import Depth, FindingKind
 from podwire.emulator.diagnosis.core.places import place_at, place_with
 from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.net.faults import DNS_RACE, INVALID_RESET, SNAT_RACE, VXLAN_CHECKSUM
@@ -16,7 +16,6 @@ if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.places import Place
     from podwire.emulator.host.control.node_state import Anomaly
 
-NAT_EXHAUSTED: Final = "nat-exhausted"
 # No resolver repeats a query sooner.
 _RETRY_S: Final = 1.0
 
@@ -33,29 +32,30 @@ def describe(place: Place, anomaly: Anomaly, evidence: Evidence) -> Finding:
         source = place_with(evidence, anomaly["source"]) or anomaly["source"]
         cause = (
             f"{place}'s conntrack drops one of two parallel DNS queries of {source} in a race "
-            f"({counter}), so lookups wait seconds for the retry"
+            f"({counter})"
         )
+        so = "lookups wait seconds for the retry"
         remedy = "Add the option single-request-reopen to the pod's dnsConfig; musl ignores it"
     elif kind == SNAT_RACE:
         cause = (
             f"{place} drops SYNs to {target}, because masqueraded connections race for the same "
             f"source port ({counter})"
         )
+        so = ""
         remedy = f"Add --random-fully to {rule}; list the rules with: {show_rules}"
     elif kind == INVALID_RESET:
         cause = (
             f"{place}'s conntrack leaves out-of-window segments from {target} untranslated "
-            f"({counter}), so the client's RST ends long transfers"
+            f"({counter})"
         )
+        so = "the client's RST ends long transfers"
         line = "sysctl -w net.netfilter.nf_conntrack_tcp_be_liberal=1"
         remedy = f"Drop INVALID packets, or make conntrack accept them: {place.command(line)}"
     else:
-        cause = (
-            f"{place} has no free source port to translate new connections to {target}, so it "
-            f"drops their first packets ({counter})"
-        )
+        cause = f"{place} has no free source port to translate new connections to {target}"
+        so = f"it drops their first packets ({counter})"
         remedy = f"Widen the port range of {rule}; list the rules with: {show_rules}"
-    return place.finding(kind, Depth.KERNEL, cause, remedy)
+    return place.finding(FindingKind.of(kind), Depth.KERNEL, cause, remedy, so=so)
 
 
 def bad_checksum(sender: Place, device: str) -> Finding:
@@ -65,7 +65,8 @@ def bad_checksum(sender: Place, device: str) -> Finding:
         f"checksum offload on {device} fails after a Service's NAT"
     )
     line = sender.command(f"ethtool -K {device} tx-checksum-ip-generic off")
-    return sender.finding("bad-checksum", Depth.KERNEL, cause, f"Disable the offload: {line}")
+    remedy = f"Disable the offload: {line}"
+    return sender.finding(FindingKind.BAD_CHECKSUM, Depth.KERNEL, cause, remedy)
 
 
 def recorded(place: Place, kind: str, evidence: Evidence, source: str = "") -> Finding | None:
@@ -94,9 +95,11 @@ def explain_reset(attempt: Attempt, evidence: Evidence) -> Finding | None:
     if any(each.failed and each.http_status for each in attempt.exchanges):
         return None
     machine = place_at(evidence, attempt.client.node)
+    if machine is None:
+        return None
     tried = {(attempt.client.ip, each.address, each.port) for each in attempt.exchanges}
-    for each in machine.state["anomalies"] if machine else ():
+    for each in machine.state["anomalies"]:
         is_tried = (each["source"], each["destination"], each["port"]) in tried
-        if machine and each["kind"] == INVALID_RESET and is_tried:
+        if each["kind"] == INVALID_RESET and is_tried:
             return describe(machine, each, evidence)
     return None

@@ -12,15 +12,12 @@ from podwire.emulator.diagnosis.core.datapath import (
     routes,
     settings,
 )
-from podwire.emulator.diagnosis.core.finding import Depth
+from podwire.emulator.diagnosis.core.finding import Depth, FindingKind
 from podwire.emulator.diagnosis.core.objects import listed
 from podwire.emulator.diagnosis.core.obstacle import reported
-from podwire.emulator.diagnosis.core.places import (
-    is_in,
-    is_node,
-    is_router,
-    places,
-)
+from podwire.emulator.diagnosis.core.places import is_in, is_node, is_router, places
+from podwire.emulator.diagnosis.core.saved_rules import parse_rule
+from podwire.emulator.host.control.wants import BRIDGE_FILTERING_OF, FORWARDING_OF
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
@@ -32,15 +29,18 @@ if TYPE_CHECKING:
 
 # The kinds and aspects of the mismatches by which a daemon reports the same fault.
 _MISMATCHES: Final = {
-    "not-forwarding": ("sysctl",),
-    "bridge-nf-call": ("sysctl",),
-    "hairpin-off": ("hairpin",),
-    "mtu": ("mtu",),
-    "device-down": ("down",),
-    "pod-detached": ("master",),
-    "bridge-missing": ("missing",),
-    "pod-route-missing": ("route",),
-    "stray-route": ("shadow",),
+    FindingKind.HAIRPIN_OFF: ("hairpin",),
+    FindingKind.MTU: ("mtu",),
+    FindingKind.DEVICE_DOWN: ("down",),
+    FindingKind.POD_DETACHED: ("master",),
+    FindingKind.BRIDGE_MISSING: ("missing",),
+    FindingKind.POD_ROUTE_MISSING: ("route",),
+    FindingKind.STRAY_ROUTE: ("shadow",),
+}
+# The same for sysctls, by IP version.
+_SYSCTLS: Final = {
+    FindingKind.NOT_FORWARDING: FORWARDING_OF,
+    FindingKind.BRIDGE_NF_CALL: BRIDGE_FILTERING_OF,
 }
 
 
@@ -66,12 +66,13 @@ def check_kernels(evidence: Evidence) -> list[Finding]:
 
 def _is_reported(finding: Finding, evidence: Evidence) -> bool:
     """Whether a daemon's mismatch already describes a finding."""
-    kinds = _MISMATCHES.get(finding.kind, ())
-    return bool(kinds) and any(
-        (each["aspect"] or each["kind"]) in kinds
-        and (each["kind"] != "sysctl" or each["subject"].rpartition(".")[2] in finding.cause)
-        for each in evidence.nodes[finding.node]["mismatches"]
-    )
+    if finding.kind not in (*_SYSCTLS, *_MISMATCHES):
+        return False
+    mismatches = evidence.nodes[finding.node]["mismatches"]
+    if finding.kind in _SYSCTLS:
+        name, _ = _SYSCTLS[finding.kind][evidence.version]
+        return any(each["subject"] == name for each in mismatches)
+    return any((e["aspect"] or e["kind"]) in _MISMATCHES[finding.kind] for e in mismatches)
 
 
 def _of_any(place: Place, evidence: Evidence) -> Iterator[Finding | None]:
@@ -87,23 +88,25 @@ def _of_any(place: Place, evidence: Evidence) -> Iterator[Finding | None]:
         yield settings.conntrack_full(place)
     yield from (anomalies.describe(place, each, evidence) for each in state["anomalies"])
     yield settings.filtered_discovery(place)
-    yield from _pod_firewall(place)
+    if not place.is_machine:
+        yield from _pod_firewall(place)
 
 
 def _pod_firewall(place: Place) -> Iterator[Finding]:
     by_rule: dict[str, list[FilteredTraffic]] = {}
-    for each in () if place.is_machine else place.state["filtered"]:
+    for each in place.state["filtered"]:
         if each["kind"] != "ndp":
             by_rule.setdefault(each["rule"], []).append(each)
     for rule, group in by_rule.items():
         ports = [each["port"] for each in group if each["port"]]
-        traffic = [f"connections to its port{'s' * (len(ports) > 1)} {listed(ports)}"] * bool(ports)
+        plural = "s" if len(ports) > 1 else ""
+        traffic = [f"connections to its port{plural} {listed(ports)}"] if ports else []
         traffic += ["its outgoing connections" for each in group if not each["port"]]
-        verb = "rejects" if "-j REJECT" in rule else "drops"
+        verb = "rejects" if parse_rule(rule).rejects else "drops"
         cause = f"{place}'s own firewall {verb} {' and '.join(traffic)} by '{rule}'"
         repair = place.command(reported(group[0]["repair"]))
         remedy = f"Accept this traffic, or remove the rule: {repair}"
-        yield place.finding("firewall-drop", Depth.FIREWALL, cause, remedy)
+        yield place.finding(FindingKind.FIREWALL_DROP, Depth.FIREWALL, cause, remedy)
 
 
 def _black_hole(place: Place, carriers: Sequence[Device], evidence: Evidence) -> Finding | None:
@@ -116,7 +119,7 @@ def _black_hole(place: Place, carriers: Sequence[Device], evidence: Evidence) ->
     name, mtu = small[0]["name"], small[0]["mtu"]
     cause = (
         f"Packets over {mtu} bytes are dropped at {place}'s {name}, and {place}'s firewall drops "
-        f"the {devices.ICMP_NAMES[place.version]} error that reports it, so large transfers hang"
+        f"the {devices.ICMP_NAMES[place.version]} error that reports it"
     )
     if small[0]["kind"] in devices.TUNNELS:
         higher = devices.higher_tunnel_mtu(place, small[0], evidence)
@@ -126,7 +129,9 @@ def _black_hole(place: Place, carriers: Sequence[Device], evidence: Evidence) ->
     remedy = devices.with_icmp_allowed(
         remedy, place.version, place.command(reported(rule["repair"]))
     )
-    return place.finding("mtu-black-hole", Depth.FIREWALL, cause, remedy)
+    return place.finding(
+        FindingKind.MTU_BLACK_HOLE, Depth.FIREWALL, cause, remedy, so=devices.TRANSFERS_HANG
+    )
 
 
 def _is_comparable(device: Device, evidence: Evidence) -> bool:
@@ -153,7 +158,8 @@ def _of_machine(
     if any(device["kind"] == "veth" for device in place.state["devices"]):
         yield from (settings.not_forwarding(place, device["name"]) for device in carriers)
     yield settings.bridge_bypasses_rules(place)
-    yield None if place.node in evidence.starting else routes.no_gateway(place, evidence)
+    if place.node not in evidence.starting:
+        yield routes.no_gateway(place, evidence)
     for route in place.state["routes"]:
         is_specific = route["dst"] not in routes.DEFAULTS and route["table"] == "main"
         if is_specific and routes.may_be_stray(place, route, evidence):

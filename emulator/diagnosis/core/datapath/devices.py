@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.commands import Command
 from podwire.emulator.diagnosis.core.families import host_prefix
-from podwire.emulator.diagnosis.core.finding import Depth
+from podwire.emulator.diagnosis.core.finding import Depth, FindingKind
 from podwire.emulator.diagnosis.core.objects import kubectl
 from podwire.emulator.diagnosis.core.places import is_in, place_at, place_with
 
@@ -19,21 +19,23 @@ if TYPE_CHECKING:
 
 TUNNELS: Final = ("vxlan", "ipip")
 ICMP_NAMES: Final = {4: "ICMP", 6: "ICMPv6"}
+TRANSFERS_HANG: Final = "large transfers hang"
 
 
 def down(place: Place, name: str) -> Finding:
     """Describe a device that is down."""
     device = place.device(name)
     carries = {"vxlan": "the tunnel", "ipip": "the tunnel", "bridge": "the bridge"}
-    what = f"{carries.get(device['kind'] if device else '', '')} {name}".strip()
-    cause = f"{place} has {what} down, so it neither sends nor receives packets there"
+    role = carries.get(device["kind"], "") if device else ""
+    cause = f"{place} has {f'{role} {name}'.strip()} down"
+    so = "it neither sends nor receives packets there"
     remedy = f"Set it up, then restore its routes: {place.command(f'ip link set {name} up')}"
     if place.pod is not None:
         # The pod's routes went with the device, and only its CNI plugin knows them.
         remedy = (
             f"Recreate the pod, which restores its routes: {kubectl('delete', place.pod, 'pod')}"
         )
-    return place.finding("device-down", Depth.LINK, cause, remedy)
+    return place.finding(FindingKind.DEVICE_DOWN, Depth.LINK, cause, remedy, so=so)
 
 
 def host_end(pod: Place, machine: Place) -> Device | None:
@@ -58,7 +60,7 @@ def detached(pod: Place, evidence: Evidence) -> Finding | None:
     if not end["up"]:
         cause = f"{pod} is disconnected: {name}, its veth on {machine}, is down"
         remedy = f"Set it up: {machine.command(f'ip link set {name} up')}"
-        return pod.finding("device-down", Depth.LINK, cause, remedy)
+        return pod.finding(FindingKind.DEVICE_DOWN, Depth.LINK, cause, remedy)
     if bridge := machine.device(end["master"]):
         return None if bridge["up"] else down(machine, bridge["name"])
     if any(route["device"] == name for route in machine.state["routes"]):
@@ -80,9 +82,10 @@ def _unattached(pod: Place, machine: Place, veth: str, evidence: Evidence) -> Fi
         holes = (route for route in machine.state["routes"] if route["type"] == "blackhole")
         hole = next((route["dst"] for route in holes if is_in(address, route["dst"])), "")
         effect = f"the blackhole route of its block {hole} takes" if hole else "nothing delivers"
-        cause = f"{machine} has lost the route to {pod} ({address}), so {effect} its packets"
+        cause = f"{machine} has lost the route to {pod} ({address})"
+        so = f"{effect} its packets"
         remedy = f"Restore it: {machine.command(f'ip route add {address} dev {veth}')}"
-        return pod.finding("pod-route-missing", Depth.KERNEL, cause, remedy)
+        return pod.finding(FindingKind.POD_ROUTE_MISSING, Depth.KERNEL, cause, remedy, so=so)
     if bridge and machine.device(bridge):
         cause = (
             f"{pod} is attached to nothing: its veth {veth} is not in {machine}'s bridge {bridge}"
@@ -91,14 +94,15 @@ def _unattached(pod: Place, machine: Place, veth: str, evidence: Evidence) -> Fi
         if any(each["hairpin"] for root in roots for each in root["devices"]):
             line = f"brctl hairpin {bridge} {veth} on"
             remedy += f"; and restore hairpin mode: {machine.command(line)}"
-        return pod.finding("pod-detached", Depth.KERNEL, cause, remedy)
-    cause = f"{machine}'s bridge {bridge}".strip() + " is gone, so its pods are attached to nothing"
+        return pod.finding(FindingKind.POD_DETACHED, Depth.KERNEL, cause, remedy)
+    cause = f"{machine}'s bridge {bridge}".strip() + " is gone"
+    so = "its pods are attached to nothing"
     selector = f"spec.nodeName={pod.pod['spec']['nodeName']}"
     show = Command("kubectl get pods -A --field-selector", (selector,))
     remedy = (
         f"Recreate the node's pods, which also recreates the bridge; they are listed by: {show}"
     )
-    return machine.finding("bridge-missing", Depth.KERNEL, cause, remedy)
+    return machine.finding(FindingKind.BRIDGE_MISSING, Depth.KERNEL, cause, remedy, so=so)
 
 
 def hairpin_off(pod: Place, evidence: Evidence) -> Finding | None:
@@ -109,10 +113,12 @@ def hairpin_off(pod: Place, evidence: Evidence) -> Finding | None:
         return None
     cause = (
         f"Hairpin mode is off on {end['name']}, the port of {pod} in {machine}'s bridge "
-        f"{end['master']}, so the pod cannot reach itself through a Service"
+        f"{end['master']}"
     )
+    so = "the pod cannot reach itself through a Service"
     line = f"brctl hairpin {end['master']} {end['name']} on"
-    return pod.finding("hairpin-off", Depth.KERNEL, cause, f"Switch it on: {machine.command(line)}")
+    remedy = f"Switch it on: {machine.command(line)}"
+    return pod.finding(FindingKind.HAIRPIN_OFF, Depth.KERNEL, cause, remedy, so=so)
 
 
 def qdisc(place: Place, device: Device) -> Finding | None:
@@ -122,7 +128,7 @@ def qdisc(place: Place, device: Device) -> Finding | None:
     name = device["name"]
     cause = f"A qdisc that tc added to {name} of {place} {device['qdisc_effect']}"
     remedy = f"Remove it: {place.command(f'tc qdisc del dev {name} root')}"
-    return place.finding("qdisc", Depth.LINK, cause, remedy)
+    return place.finding(FindingKind.QDISC, Depth.LINK, cause, remedy)
 
 
 def wrong_neighbour(place: Place, entry: Neighbour, evidence: Evidence) -> Finding | None:
@@ -147,7 +153,7 @@ def wrong_neighbour(place: Place, entry: Neighbour, evidence: Evidence) -> Findi
     if real["kind"] == "vxlan":
         line, verb = f"ip neigh replace {ip} lladdr {real['mac']} dev {name}", "Correct"
     remedy = f"{verb} the entry: {place.command(line)}"
-    return place.finding("wrong-neighbour", Depth.KERNEL, cause, remedy, owner.node)
+    return place.finding(FindingKind.WRONG_NEIGHBOUR, Depth.KERNEL, cause, remedy, owner.node)
 
 
 def usual_mtus(evidence: Evidence) -> dict[str, int]:
@@ -174,29 +180,29 @@ def higher_tunnel_mtu(place: Place, tunnel: Device, evidence: Evidence) -> int:
 
 def with_icmp_allowed(remedy: str, version: int, command: Command) -> str:
     """Add the command that unblocks ICMP errors to the remedy for an MTU, which may be ""."""
-    return f"{f'{remedy}; and let' if remedy else 'Let'} {ICMP_NAMES[version]} pass: {command}"
+    start = f"{remedy}; and let" if remedy else "Let"
+    return f"{start} {ICMP_NAMES[version]} pass: {command}"
 
 
 def carriers(root: NamespaceState) -> list[Device]:
     """Return a machine's NIC, tunnels and bridges that are in use."""
     used = {route["device"] for route in root["routes"]}
     masters = {each["master"] for each in root["devices"]}
-    return [
-        each
-        for each in root["devices"]
-        if each["name"] in (masters if each["kind"] == "bridge" else used)
-        and each["kind"] in (*TUNNELS, "bridge", "underlay")
-    ]
+
+    def carries(device: Device) -> bool:
+        if device["kind"] == "bridge":
+            return device["name"] in masters
+        return device["kind"] in (*TUNNELS, "underlay") and device["name"] in used
+
+    return [*filter(carries, root["devices"])]
 
 
 def unequal_mtu(place: Place, device: Device, usual: int) -> Finding:
     """Describe a device whose MTU differs from that of the other machines."""
     name, mtu = device["name"], device["mtu"]
-    cause = (
-        f"{place}'s {name} has MTU {mtu} and the other machines have {usual}, so packets over "
-        f"{min(mtu, usual)} bytes can be lost while small ones pass"
-    )
+    cause = f"{place}'s {name} has MTU {mtu} and the other machines have {usual}"
+    so = f"packets over {min(mtu, usual)} bytes can be lost while small ones pass"
     remedy = f"Make the MTUs equal: {place.command(f'ip link set {name} mtu {usual}')}"
     if usual > (limit := device.get("mtu_limit", usual)):
         remedy = f"First raise the MTU of {place}'s uplink, which limits {name} to {limit}."
-    return place.finding("mtu", Depth.KERNEL, cause, remedy)
+    return place.finding(FindingKind.MTU, Depth.KERNEL, cause, remedy, so=so)

@@ -5,18 +5,14 @@ from __future__ import annotations
 from ipaddress import ip_address
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.diagnosis.core.datapath.drops import is_managed, removal
-from podwire.emulator.diagnosis.core.finding import Depth
+from podwire.emulator.diagnosis.core.datapath.drops import removal
+from podwire.emulator.diagnosis.core.finding import Depth, FindingKind
 from podwire.emulator.diagnosis.core.journey import destination_of, journey_of, place_of
 from podwire.emulator.diagnosis.core.objects import kubectl, label, machine_of
 from podwire.emulator.diagnosis.core.path import rule_text
-from podwire.emulator.diagnosis.core.places import (
-    Place,
-    machine_with,
-    place_at,
-    place_with,
-)
+from podwire.emulator.diagnosis.core.places import Place, machine_with, place_at, place_with
 from podwire.emulator.diagnosis.core.services.addresses import services_at
+from podwire.emulator.net.steps import RuleOwner
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -43,7 +39,7 @@ def _translations(
             continue
         # Without such a rule, conntrack has translated the packet.
         is_rules = rule["verdict"].upper() in ("DNAT", "REDIRECT", "SNAT")
-        is_foreign = not is_managed(rule, evidence) and not rule["chain"].startswith("CNI-")
+        is_foreign = rule["owner"] == RuleOwner.USER
         if is_rules and is_foreign and (place := place_at(evidence, *place_of(step))):
             yield place, rule, step
 
@@ -57,11 +53,9 @@ def unowned_source(journey: Journey, evidence: Evidence) -> Finding | None:
     for place, rule, step in _translations(journey, "snat", evidence):
         source = step["header"]["src"]
         if machine_with(evidence, source) != place.node:
-            cause = (
-                f"{place} changes the source to {source}, which is not its address, so no reply "
-                f"returns ({rule_text(rule)})"
-            )
-            return place.finding("foreign-nat", Depth.FIREWALL, cause, _removal(place, rule))
+            cause = f"{place} changes the source to {source}, which is not its address"
+            so, remedy = f"no reply returns ({rule_text(rule)})", _removal(place, rule)
+            return place.finding(FindingKind.FOREIGN_NAT, Depth.FIREWALL, cause, remedy, so=so)
     return None
 
 
@@ -78,7 +72,8 @@ def explain_redirect(attempt: Attempt, evidence: Evidence) -> Finding | None:
                 f"{place} redirects packets for {what} to {destination_of(step['header'])}, which "
                 f"{result} ({rule_text(rule)})"
             )
-            return place.finding("foreign-nat", Depth.FIREWALL, cause, _removal(place, rule))
+            remedy = _removal(place, rule)
+            return place.finding(FindingKind.FOREIGN_NAT, Depth.FIREWALL, cause, remedy)
     return None
 
 
@@ -92,7 +87,7 @@ def taken_locally(place: Place, end: Step, evidence: Evidence) -> Finding | None
             f"{address} is the client itself"
         )
         remedy = "Use the name of the server's Service, or start a server on this port"
-        return place.finding("no-listener", Depth.WORKLOAD, cause, remedy)
+        return place.finding(FindingKind.NO_LISTENER, Depth.WORKLOAD, cause, remedy)
     if owner is None or owner == place:
         return None
     for device in place.state["devices"]:
@@ -101,7 +96,9 @@ def taken_locally(place: Place, end: Step, evidence: Evidence) -> Finding | None
                 name = device["name"]
                 cause = f"{place} has the address {address} of {owner} on {name}, and so takes "
                 remedy = f"Remove it: {place.command(f'ip addr del {each} dev {name}')}"
-                return place.finding("stray-address", Depth.KERNEL, f"{cause}its packets", remedy)
+                return place.finding(
+                    FindingKind.STRAY_ADDRESS, Depth.KERNEL, f"{cause}its packets", remedy
+                )
     return None
 
 
@@ -116,7 +113,7 @@ def expired(place: Place, end: Step, journey: Journey, evidence: Evidence) -> Fi
         return None
     cause = f"{sender} sends packets with TTL {ttl}, which expires at {place} (Time Exceeded)"
     remedy = f"Raise it: {sender.command(f'sysctl -w {_DEFAULT_TTL}={_USUAL_TTL}')}"
-    return sender.finding("ttl-expired", Depth.KERNEL, cause, remedy)
+    return sender.finding(FindingKind.TTL_EXPIRED, Depth.KERNEL, cause, remedy)
 
 
 def lost_address(address: str, evidence: Evidence) -> Finding | None:
@@ -131,9 +128,10 @@ def lost_address(address: str, evidence: Evidence) -> Finding | None:
         veths = [each for each in state["devices"] if each["kind"] == "veth"]
         if veths and not any(each["addresses"] for each in veths):
             place = Place(node, state, pod)
-            cause = f"{place} has lost its address {address}, so it cannot send or receive packets"
+            cause = f"{place} has lost its address {address}"
+            so = "it cannot send or receive packets"
             remedy = f"Recreate the pod: {kubectl('delete', pod, 'pod')}"
-            return place.finding("address-missing", Depth.KERNEL, cause, remedy)
+            return place.finding(FindingKind.ADDRESS_MISSING, Depth.KERNEL, cause, remedy, so=so)
     return None
 
 

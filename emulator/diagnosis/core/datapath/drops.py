@@ -2,16 +2,10 @@
 
 from __future__ import annotations
 
-import re
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.diagnosis.core.datapath import (
-    addresses,
-    anomalies,
-    devices,
-    settings,
-)
-from podwire.emulator.diagnosis.core.finding import Depth
+from podwire.emulator.diagnosis.core.datapath import addresses, anomalies, devices, settings
+from podwire.emulator.diagnosis.core.finding import Depth, FindingKind
 from podwire.emulator.diagnosis.core.journey import destination_of, place_of
 from podwire.emulator.diagnosis.core.obstacle import heal_all
 from podwire.emulator.diagnosis.core.path import TUNNELS, rule_text
@@ -23,8 +17,10 @@ from podwire.emulator.diagnosis.core.places import (
     place_at,
     place_with,
 )
-from podwire.emulator.net.faults import SNAT_RACE
+from podwire.emulator.diagnosis.core.saved_rules import parse_rule
+from podwire.emulator.net.faults import HEAL_HINT, SNAT_RACE
 from podwire.emulator.net.stack.netfilter.iptables.lexer import saved_arguments
+from podwire.emulator.net.steps import DropOrigin, RuleOwner
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -35,27 +31,18 @@ if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.journey import Journey
     from podwire.emulator.diagnosis.core.places import Place
     from podwire.emulator.host.control.node_messages import Step
+    from podwire.emulator.host.control.node_state import Device
     from podwire.emulator.net.steps import MatchedRule
 
     Explainer = Callable[[Place, Step, Journey, Evidence], Finding | None]
 
 _IGNORES_PINGS: Final = {4: "net.ipv4.icmp_echo_ignore_all", 6: "net.ipv6.icmp.echo_ignore_all"}
-_NODE_PORTS: Final = range(30000, 32768)
-# A pod network's chains begin with at least this much of its name.
-_CHAIN_PREFIX_LENGTH: Final = 4
 
 
 def explain_drop(place: Place, drop: Step, journey: Journey, evidence: Evidence) -> Finding | None:
     """Return the cause of a drop, or None if it is the consequence of another fault."""
     explainer = _EXPLAINERS.get(drop["reason"])
     return explainer(place, drop, journey, evidence) if explainer else None
-
-
-def is_managed(rule: MatchedRule, evidence: Evidence) -> bool:
-    """Whether a rule is in a chain of kube-proxy, the kubelet or the pod network."""
-    prefixes = ("kube-", evidence.network[:_CHAIN_PREFIX_LENGTH] or "kube-")
-    names = rule["chain"].lower(), rule["table"]
-    return any(name.startswith(prefixes) for name in names)
 
 
 def removal(place: Place, rule: MatchedRule) -> Command:
@@ -80,7 +67,7 @@ def _traffic(drop: Step, journey: Journey, evidence: Evidence) -> str:
     if drop["direction"] == "reply":
         return f"the {protocol} reply to {header['dst']}"
     owner = place_with(evidence, header["dst"])
-    if owner and owner.is_machine and header["dport"] in _NODE_PORTS:
+    if owner and owner.is_machine and header["dport"] in evidence.node_ports:
         return f"{protocol} packets to the node port {header['dport']}"
     rules = (step["rule"] for step in journey.steps if place_of(step) == place_of(drop))
     is_forwarded = any(rule and rule["chain"] == "FORWARD" for rule in rules)
@@ -89,18 +76,18 @@ def _traffic(drop: Step, journey: Journey, evidence: Evidence) -> str:
 
 def _firewall(place: Place, drop: Step, journey: Journey, evidence: Evidence) -> Finding | None:
     rule = drop["rule"]
-    if "took the same port" in drop["detail"]:
+    if drop["origin"] == DropOrigin.SNAT_RACE:
         return anomalies.recorded(place, SNAT_RACE, evidence)
-    if rule is None or is_managed(rule, evidence):
+    if rule is None or rule["owner"] != RuleOwner.USER:
         return None
     verb = "rejects" if rule["verdict"] == "REJECT" else "drops"
     traffic = _traffic(drop, journey, evidence)
-    if "-m statistic" in rule["text"]:
+    if parse_rule(rule["text"]).is_random:
         verb = f"sometimes {verb}"
     cause = f"{place}'s firewall {verb} {traffic} by {rule_text(rule)}"
     action = "Remove the rule" if rule["number"] else "Accept this traffic, or change the policy"
     remedy = f"{action}: {removal(place, rule)}"
-    return place.finding("firewall-drop", Depth.FIREWALL, cause, remedy)
+    return place.finding(FindingKind.FIREWALL_DROP, Depth.FIREWALL, cause, remedy)
 
 
 def _not_forwarding(place: Place, drop: Step, _: Journey, evidence: Evidence) -> Finding | None:
@@ -119,23 +106,12 @@ def _too_big(place: Place, drop: Step, journey: Journey, evidence: Evidence) -> 
     device = next((each for each in candidates if each["mtu"] < length), None)
     limit = drop["mtu"] or (device["mtu"] if device else 0)
     where = f"{place}'s {device['name']}" if device else f"a route of {place}"
-    if not limit and (stated := re.search(r"mtu (\d+)", drop["detail"])):
-        limit, where = int(stated[1]), f"a link of {place}"
+    if not limit and drop["link_mtu"]:
+        limit, where = drop["link_mtu"], f"a link of {place}"
     cause = f"Packets over {limit} bytes are dropped at {where}"
     remedy = "Make the MTUs on the path equal"
-    nics = nics_of(evidence, place.node) if place.is_machine and evidence.topology.is_routed else {}
-    if device is not None and (nic := nics.get(device["name"])):
-        remedy = f"Restore the MTU: {place.command(f'ip link set {nic.name} mtu {nic.mtu}')}"
-        if nic.mtu <= limit:
-            remedy = "Raise the link's 'mtu' in the cluster file, or lower the pod network's MTU"
-    elif device is not None and device["kind"] in devices.TUNNELS:
-        higher = devices.higher_tunnel_mtu(place, device, evidence)
-        line = f"ip link set {device['name']} mtu {higher}"
-        remedy = f"Raise the MTU: {place.command(line)}" if higher else ""
-    elif device is not None:
-        usual = devices.usual_mtus(evidence).get(device["name"], 0) if place.is_machine else 0
-        line = f"ip link set {device['name']} mtu {usual if usual > limit else length}"
-        remedy = f"Raise the MTU: {place.command(line)}"
+    if device is not None:
+        remedy = _mtu_remedy(place, device, limit, length, evidence)
     lost = next((step for step in journey.errors if step["event"] == "drop"), None)
     blocker = lost and place_at(evidence, *place_of(lost))
     icmp = devices.ICMP_NAMES[place.version]
@@ -145,11 +121,26 @@ def _too_big(place: Place, drop: Step, journey: Journey, evidence: Evidence) -> 
     elif not journey.errors:
         cause += f" without an {icmp} error"
     remedy = remedy or f"Let the {icmp} errors reach the sender, or lower its MTU to {limit}"
-    return place.finding("mtu", Depth.KERNEL, f"{cause}, so large transfers hang", remedy)
+    return place.finding(FindingKind.MTU, Depth.KERNEL, cause, remedy, so=devices.TRANSFERS_HANG)
+
+
+def _mtu_remedy(place: Place, device: Device, limit: int, length: int, evidence: Evidence) -> str:
+    """Return how to make a device carry ``length`` bytes; "" if its MTU should stay."""
+    name, is_routed = device["name"], place.is_machine and evidence.topology.is_routed
+    if is_routed and (nic := nics_of(evidence, place.node).get(name)):
+        if nic.mtu <= limit:
+            return "Raise the link's 'mtu' in the cluster file, or lower the pod network's MTU"
+        return f"Restore the MTU: {place.command(f'ip link set {name} mtu {nic.mtu}')}"
+    if device["kind"] in devices.TUNNELS:
+        higher = devices.higher_tunnel_mtu(place, device, evidence)
+    else:
+        usual = devices.usual_mtus(evidence).get(name, 0) if place.is_machine else 0
+        higher = usual if usual > limit else length
+    return f"Raise the MTU: {place.command(f'ip link set {name} mtu {higher}')}" if higher else ""
 
 
 def _martian(place: Place, drop: Step, _: Journey, evidence: Evidence) -> Finding | None:
-    if not drop["detail"].startswith("martian: reverse path"):
+    if drop["origin"] != DropOrigin.RP_FILTER:
         return None
     source = (drop["outer"] or drop["header"])["src"]
     return addresses.reverse_path(place, source, drop["device"], evidence)
@@ -164,18 +155,14 @@ def _qdisc(place: Place, drop: Step, *_: object) -> Finding | None:
     return device and devices.qdisc(place, device)
 
 
-def _link(place: Place, drop: Step, _: Journey, evidence: Evidence) -> Finding:
-    return broken_link(place, drop["detail"].partition(": ")[2], drop, evidence)
-
-
-def broken_link(place: Place, reason: str, step: Step, evidence: Evidence) -> Finding:
-    """Describe a link by the reason that its device gives for losing a packet."""
-    text = reason.removesuffix(" (podwire heal)")
-    peer = machine_with(evidence, (step["outer"] or step["header"])["dst"])
-    if "↔" in text or "→" in text:
-        text = f"The link {text}"
-    cause = f"{text}, so the {step['direction']} is lost at {place}"
-    return place.finding("link", Depth.LINK, cause, heal_all(), "" if peer == place.node else peer)
+def broken_link(place: Place, step: Step, _: Journey, evidence: Evidence) -> Finding:
+    """Describe the fault that loses a packet, or that keeps its next hop from responding."""
+    cause = step["note"].removesuffix(HEAL_HINT)
+    if step["origin"] == DropOrigin.LINK_FAULT:
+        cause = f"The link {cause}"
+    far = machine_with(evidence, (step["outer"] or step["header"])["dst"])
+    peer, so = "" if far == place.node else far, f"the {step['direction']} is lost at {place}"
+    return place.finding(FindingKind.LINK, Depth.LINK, cause, heal_all(), peer, so)
 
 
 def _bad_checksum(_: Place, drop: Step, journey: Journey, evidence: Evidence) -> Finding | None:
@@ -187,7 +174,7 @@ def _bad_checksum(_: Place, drop: Step, journey: Journey, evidence: Evidence) ->
 
 
 def _nat_exhausted(place: Place, _drop: Step, _: Journey, evidence: Evidence) -> Finding | None:
-    return anomalies.recorded(place, anomalies.NAT_EXHAUSTED, evidence)
+    return anomalies.recorded(place, FindingKind.NAT_EXHAUSTED, evidence)
 
 
 def _no_socket(place: Place, drop: Step, journey: Journey, evidence: Evidence) -> Finding | None:
@@ -203,7 +190,7 @@ def _no_socket(place: Place, drop: Step, journey: Journey, evidence: Evidence) -
         "the conntrack entry that translated the request"
     )
     remedy = "Make the reply return the way the request came, or masquerade the request"
-    return place.finding("untranslated-reply", Depth.KERNEL, cause, remedy)
+    return place.finding(FindingKind.UNTRANSLATED_REPLY, Depth.KERNEL, cause, remedy)
 
 
 def _not_for_us(place: Place, drop: Step, *_: object) -> Finding | None:
@@ -212,7 +199,7 @@ def _not_for_us(place: Place, drop: Step, *_: object) -> Finding | None:
         return None
     cause = f"{place} receives the ping and ignores it, because {name} is 1"
     remedy = f"Probe a port instead, or: {place.command(f'sysctl -w {name}=0')}"
-    return place.finding("pings-ignored", Depth.KERNEL, cause, remedy)
+    return place.finding(FindingKind.PINGS_IGNORED, Depth.KERNEL, cause, remedy)
 
 
 _EXPLAINERS: Final[Mapping[str, Explainer]] = {
@@ -223,7 +210,7 @@ _EXPLAINERS: Final[Mapping[str, Explainer]] = {
     "martian": _martian,
     "conntrack_full": _conntrack_full,
     "qdisc_drop": _qdisc,
-    "link_broken": _link,
+    "link_broken": broken_link,
     "bad_checksum": _bad_checksum,
     "nat_exhausted": _nat_exhausted,
     "no_socket": _no_socket,

@@ -6,7 +6,15 @@ from itertools import pairwise
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.commands import suggest
-from podwire.emulator.diagnosis.core.finding import Depth, Finding, Subject
+from podwire.emulator.diagnosis.core import earlier_releases
+from podwire.emulator.diagnosis.core.finding import (
+    Depth,
+    Finding,
+    FindingKind,
+    Subject,
+    about_machine,
+    causing,
+)
 from podwire.emulator.diagnosis.core.obstacle import heal_all
 from podwire.emulator.diagnosis.core.path import duration
 from podwire.emulator.net.faults import MACHINE, LinkFault, ProcessFault
@@ -30,11 +38,11 @@ def pod_links(evidence: Evidence) -> Iterator[tuple[ActiveFault, LinkFault]]:
             yield active, active.fault
 
 
-def pod_link_finding(active: ActiveFault, effect: str = "") -> Finding:
+def pod_link_finding(active: ActiveFault) -> Finding:
     """Describe one of ``pod_links``."""
     namespace, _, name = active.pods[0][0].rpartition("/")
-    cause = f"The link {active.fault}{effect}."
-    return Finding("link", Depth.LINK, cause, heal_all(), Subject("Pod", name, namespace))
+    cause = f"The link {active.fault}."
+    return Finding(FindingKind.LINK, Depth.LINK, cause, heal_all(), Subject("Pod", name, namespace))
 
 
 def failed_pods(evidence: Evidence) -> Iterator[tuple[str, Finding]]:
@@ -44,12 +52,11 @@ def failed_pods(evidence: Evidence) -> Iterator[tuple[str, Finding]]:
         if isinstance(fault, ProcessFault) and fault.pods is not None:
             for key, address in active.pods:
                 namespace, _, name = key.rpartition("/")
-                cause = (
-                    f"Pod {name if namespace == 'default' else key} has an injected fault: {fault}."
-                )
+                label = name if namespace == "default" else key
+                cause = f"Pod {label} has an injected fault: {fault}."
                 remedy = str(suggest("heal", fault.place))
                 subject = Subject("Pod", name, namespace)
-                yield address, Finding("pod-fault", Depth.LINK, cause, remedy, subject)
+                yield address, Finding(FindingKind.POD_FAULT, Depth.LINK, cause, remedy, subject)
 
 
 def degraded(attempt: Attempt, journey: Journey, evidence: Evidence) -> Finding | None:
@@ -57,22 +64,28 @@ def degraded(attempt: Attempt, journey: Journey, evidence: Evidence) -> Finding 
     connects = (each for each in attempt.exchanges if each.purpose == "connect")
     slowest = max((each.round_trip_s or 0.0 for each in connects), default=0.0)
     if attempt.lost:
-        effect, word = f", so {attempt.lost} of {attempt.sent} probes were lost", "loses"
+        so = f"{attempt.lost} of {attempt.sent} probes were lost"
     elif slowest >= SLOW_S:
-        effect, word = f", so the round trip takes {duration(slowest)}", "delays"
+        so = f"the round trip takes {duration(slowest)}"
     else:
         return None
+
+    def explains(loss: float, delays: bool) -> bool:
+        return loss < 100 and (loss > 0 if attempt.lost else delays)
+
     for near, far in pairwise(step["node"] for step in journey.steps):
-        for link in evidence.nodes[near]["links"] if near in evidence.nodes else ():
-            if far != near and far in link["peers"] and word in link["effect"]:
-                cause = f"The link between {near} and {far} {link['effect']}{effect}."
-                subject = Subject("Machine", near)
-                return Finding("link", Depth.LINK, cause, heal_all(), subject, node=near, peer=far)
+        if near == far or near not in evidence.nodes:
+            continue
+        for link in evidence.nodes[near]["links"]:
+            if far in link["peers"] and explains(link["loss"], earlier_releases.link_delays(link)):
+                cause = f"The link between {near} and {far} {link['effect']}"
+                return about_machine(FindingKind.LINK, Depth.LINK, near, cause, heal_all(), far, so)
     passed = {step["header"]["src"] for step in journey.steps}
     for active, fault in pod_links(evidence):
         ends = len(passed & {address for _, address in active.pods})
         # A machine on one side of the link is not among its pods.
         has_two_pods = fault.far and all(each.kind != MACHINE for each in fault.targets)
-        if ends >= (2 if has_two_pods else 1) and word in fault.impairment.describe():
-            return pod_link_finding(active, effect)
+        delays = bool(fault.impairment.delay_s or fault.impairment.jitter_s)
+        if ends >= (2 if has_two_pods else 1) and explains(fault.impairment.loss, delays):
+            return causing(pod_link_finding(active), so)
     return None

@@ -5,14 +5,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.diagnosis.core.families import DEFAULT_ROUTES, only
-from podwire.emulator.diagnosis.core.finding import Depth
+from podwire.emulator.diagnosis.core.finding import Depth, FindingKind
 from podwire.emulator.diagnosis.core.path import route_text
-from podwire.emulator.diagnosis.core.places import (
-    is_in,
-    machine_with,
-    place_at,
-    place_with,
-)
+from podwire.emulator.diagnosis.core.places import is_in, machine_with, place_at, place_with
 from podwire.emulator.diagnosis.core.routing.machines import default_route
 from podwire.emulator.net.addr import format_ip
 
@@ -31,7 +26,12 @@ def routes_to(place: Place, address: str) -> list[Route]:
     """Return the routes of the main table that cover an address, the longest first."""
     main = (route for route in place.state["routes"] if route["table"] == "main")
     found = [route for route in main if is_in(address, route["dst"])]
-    return sorted(found, key=lambda route: -int(route["dst"].partition("/")[2]))
+    return sorted(found, key=prefix_length, reverse=True)
+
+
+def prefix_length(route: Route) -> int:
+    """Return the length of a route's prefix."""
+    return int(route["dst"].partition("/")[2])
 
 
 def may_be_stray(place: Place, route: Route, evidence: Evidence) -> bool:
@@ -56,11 +56,7 @@ def stray(place: Place, route: Route, address: str, evidence: Evidence) -> Findi
         if (others[0]["via"], others[0]["device"]) == (route["via"], route["device"]):
             return None
     text, whom = route_text(route), _whom(address, evidence)
-    remove = f"ip route del {text.partition(' via ')[0].partition(' dev ')[0]}"
-    if route["via"]:
-        remove += f" via {route['via']}"
-    if not is_main and route["type"] == "unicast":
-        remove += f" table {route['table']}"
+    remove = f"ip route del {route_text({**route, 'device': ''})}"
     if route["type"] != "unicast":
         cause = f"{place} discards packets for {whom}: it has the route '{text}'"
     elif is_main:
@@ -73,7 +69,7 @@ def stray(place: Place, route: Route, address: str, evidence: Evidence) -> Findi
         cause = f"An ip rule on {place} sends packets for {whom} away by the route '{text}'"
     remedy = f"Remove the route: {place.command(remove)}"
     peer = machine_with(evidence, address)
-    return place.finding("stray-route", Depth.KERNEL, cause, remedy, peer)
+    return place.finding(FindingKind.STRAY_ROUTE, Depth.KERNEL, cause, remedy, peer)
 
 
 def _whom(address: str, evidence: Evidence) -> str:
@@ -84,8 +80,9 @@ def _whom(address: str, evidence: Evidence) -> str:
 def missing(place: Place, address: str, evidence: Evidence, *, is_reply: bool) -> Finding:
     """Describe a route that a machine or pod lacks."""
     peer = machine_with(evidence, address)
-    start = f"The request arrives, but {place} has no route back" if is_reply else ""
-    start = start or f"{place} has no route"
+    start = f"{place} has no route"
+    if is_reply:
+        start = f"The request arrives, but {start} back"
     if not place.is_machine or address not in evidence.pods_by_address:
         cause = f"{start} to {_whom(address, evidence)}, not even a default route"
         remedy = "Recreate the pod, which restores its routes"
@@ -93,16 +90,13 @@ def missing(place: Place, address: str, evidence: Evidence, *, is_reply: bool) -
             machine = evidence.topology.by_name.get(place.node)
             via = format_ip(machine.gateways[0]) if machine and machine.gateways else "GATEWAY"
             remedy = f"Restore it: {place.command(f'ip route add default via {via}')}"
-        return place.finding("route-missing", Depth.KERNEL, cause, remedy, peer)
+        return place.finding(FindingKind.ROUTE_MISSING, Depth.KERNEL, cause, remedy, peer)
     # The owner knows the subnet, and any third node the way to it.
-    machines = (place_at(evidence, name) for name in evidence.nodes if name != place.node)
-    known = [
-        (machine.node == peer, route)
-        for machine in machines
-        if machine is not None
-        for route in routes_to(machine, address)[::-1]
-        if route["dst"] not in DEFAULTS
-    ]
+    others = (place_at(evidence, name) for name in evidence.nodes if name != place.node)
+    known: list[tuple[bool, Route]] = []
+    for other in filter(None, others):
+        specific = (e for e in routes_to(other, address)[::-1] if e["dst"] not in DEFAULTS)
+        known += ((other.node == peer, each) for each in specific)
     is_own, route = min(known, key=lambda each: each[0], default=(True, None))
     subnet = route["dst"] if route else address
     cause = f"{start} to {subnet}, the subnet of {_whom(address, evidence)} on {peer}"
@@ -110,7 +104,7 @@ def missing(place: Place, address: str, evidence: Evidence, *, is_reply: bool) -
     if route and not is_own and peer != place.node and place.device(route["device"]):
         line = f"ip route add {route_text(route)}" + (" onlink" if route["via"] else "")
         remedy = f"Add it: {place.command(line)}"
-    return place.finding("route-missing", Depth.KERNEL, cause, remedy, peer)
+    return place.finding(FindingKind.ROUTE_MISSING, Depth.KERNEL, cause, remedy, peer)
 
 
 def no_default(place: Place, evidence: Evidence) -> Finding | None:
@@ -118,9 +112,9 @@ def no_default(place: Place, evidence: Evidence) -> Finding | None:
     address = evidence.service_cidr.partition("/")[0]
     if not address or any(is_in(address, each["dst"]) for each in place.state["routes"]):
         return None
-    cause = f"{place} has no default route, so it reaches neither Services nor cluster DNS"
+    cause, so = f"{place} has no default route", "it reaches neither Services nor cluster DNS"
     remedy = "Recreate the pod, which restores its routes"
-    return place.finding("route-missing", Depth.KERNEL, cause, remedy)
+    return place.finding(FindingKind.ROUTE_MISSING, Depth.KERNEL, cause, remedy, so=so)
 
 
 def no_gateway(machine: Place, evidence: Evidence) -> Finding | None:
@@ -133,7 +127,7 @@ def no_gateway(machine: Place, evidence: Evidence) -> Finding | None:
     if nic is None or not nic["up"] or not nic["addresses"]:
         return None
     own = machine.state["routes"]
-    if any(int(each["dst"].partition("/")[2]) <= 1 for each in own):
+    if any(prefix_length(each) <= 1 for each in own):
         return None
     effect = "it and its pods reach nothing outside its own subnets"
     if gateway := unproxied_gateway(machine, evidence):
@@ -142,9 +136,9 @@ def no_gateway(machine: Place, evidence: Evidence) -> Finding | None:
             "can send nothing"
         )
     (line,) = default_route(known)
-    cause = f"{machine} has no default route, so {effect}"
+    cause = f"{machine} has no default route"
     remedy = f"Restore it: {machine.command(line)}"
-    return machine.finding("no-default-route", Depth.KERNEL, cause, remedy)
+    return machine.finding(FindingKind.NO_DEFAULT_ROUTE, Depth.KERNEL, cause, remedy, so=effect)
 
 
 def unproxied_gateway(machine: Place, evidence: Evidence) -> str:
@@ -166,4 +160,4 @@ def unencapsulated(place: Place, route: Route, address: str, evidence: Evidence)
         "Encapsulate the traffic between subnets (VXLAN, or an IP pool's ipipMode CrossSubnet), "
         "or give the router routes to the pods"
     )
-    return place.finding("no-tunnel", Depth.CONFIGURATION, cause, remedy, peer)
+    return place.finding(FindingKind.NO_TUNNEL, Depth.CONFIGURATION, cause, remedy, peer)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.diagnosis.core.finding import Depth
+from podwire.emulator.diagnosis.core.finding import Depth, FindingKind
 from podwire.emulator.diagnosis.core.obstacle import on_node, reported
 from podwire.emulator.host.control.wants import BRIDGE_FILTERING_OF, FORWARDING_OF
 
@@ -32,9 +32,9 @@ def not_forwarding(place: Place, device: str, *, is_router: bool = False) -> Fin
     effect = (
         "the flows routed to it are lost" if is_router else "its pods are cut off from other nodes"
     )
-    cause = f"{place} {what}, because {name} is 0, so {effect}"
+    cause = f"{place} {what}, because {name} is 0"
     remedy = f"Enable forwarding: {place.command(f'sysctl -w {name}=1')}"
-    return place.finding("not-forwarding", Depth.KERNEL, cause, remedy)
+    return place.finding(FindingKind.NOT_FORWARDING, Depth.KERNEL, cause, remedy, so=effect)
 
 
 def bridge_bypasses_rules(place: Place) -> Finding | None:
@@ -43,12 +43,13 @@ def bridge_bypasses_rules(place: Place) -> Finding | None:
     name = BRIDGE_FILTERING_OF[place.version][0]
     if not bridge or place.state["sysctls"].get(name):
         return None
-    cause = (
-        f"{name.rpartition('.')[2]} is 0 on {place}, so replies between its pods cross {bridge} "
-        "past iptables and keep the pod's address instead of the Service's"
+    cause = f"{name.rpartition('.')[2]} is 0 on {place}"
+    so = (
+        f"replies between its pods cross {bridge} past iptables and keep the pod's address "
+        "instead of the Service's"
     )
     remedy = f"Set it to 1: {place.command(f'sysctl -w {name}=1')}"
-    return place.finding("bridge-nf-call", Depth.KERNEL, cause, remedy)
+    return place.finding(FindingKind.BRIDGE_NF_CALL, Depth.KERNEL, cause, remedy, so=so)
 
 
 def filtered_discovery(place: Place) -> Finding | None:
@@ -58,20 +59,19 @@ def filtered_discovery(place: Place) -> Finding | None:
         return None
     cause = (
         f"{place}'s firewall drops ICMPv6 neighbor discovery by '{found['rule']}'; unlike ARP it "
-        "passes ip6tables, so IPv6 fails when the neighbor entries expire"
+        "passes ip6tables"
     )
+    so = "IPv6 fails when the neighbor entries expire"
     repair = place.command(reported(found["repair"]))
     remedy = f"Accept ICMPv6 types 135 and 136, or remove the rule: {repair}"
-    return place.finding("ndp-filtered", Depth.FIREWALL, cause, remedy)
+    return place.finding(FindingKind.NDP_FILTERED, Depth.FIREWALL, cause, remedy, so=so)
 
 
 def conntrack_full(place: Place) -> Finding:
     """Describe a conntrack table that has reached its limit."""
     limit = place.state["conntrack_max"]
-    cause = (
-        f"The conntrack table of {place} is full (nf_conntrack_max is {limit}), so it drops the "
-        "first packet of new connections"
-    )
+    cause = f"The conntrack table of {place} is full (nf_conntrack_max is {limit})"
+    so = "it drops the first packet of new connections"
     larger = max(2 * limit, _AMPLE_CONNTRACK_MAX)
     remedy = f"Raise the limit: {on_node(place.node, [f'sysctl -w {_CONNTRACK_MAX}={larger}'])}"
-    return place.finding("conntrack-full", Depth.KERNEL, cause, remedy)
+    return place.finding(FindingKind.CONNTRACK_FULL, Depth.KERNEL, cause, remedy, so=so)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.emulator.diagnosis.core.datapath import devices
-from podwire.emulator.diagnosis.core.finding import Depth
+from podwire.emulator.diagnosis.core.finding import Depth, FindingKind
 from podwire.emulator.diagnosis.core.places import is_node, machine_with, place_at
 from podwire.emulator.net.addr import format_ip
 
@@ -30,7 +30,7 @@ def lost_device(place: Place, peer: Place) -> Finding | None:
         ours = place.device(theirs["name"])
         if ours is None:
             cause = f"{place} has lost its tunnel device {theirs['name']}, and its routes with it"
-            return place.finding("device-missing", Depth.KERNEL, cause, _restart(place))
+            return place.finding(FindingKind.DEVICE_MISSING, Depth.KERNEL, cause, _restart(place))
         if not ours["up"]:
             return devices.down(place, ours["name"])
     return None
@@ -49,16 +49,17 @@ def broken_tunnel(steps: Sequence[Step], far: Place, evidence: Evidence) -> Find
     mac = next(sent, "")
     repair = near.command(f"bridge fdb replace {mac} dev {name} dst {address}")
     if end["reason"] == "fdb_miss" and entered is None:
-        cause = f"{near}'s {name} has no forwarding entry for {far} ({mac}), so it has no way there"
-        return near.finding("fdb-missing", Depth.KERNEL, cause, f"Restore it: {repair}", far.node)
+        cause = f"{near}'s {name} has no forwarding entry for {far} ({mac})"
+        remedy, so = f"Restore it: {repair}", "it has no way there"
+        return near.finding(FindingKind.FDB_MISSING, Depth.KERNEL, cause, remedy, far.node, so)
     if entered is None:
         return None
-    if not is_node(evidence, machine_with(evidence, entered["next_hop"])) or (
-        end["reason"] == "not_for_us" and end["device"] == name and end["node"] != far.node
-    ):
+    is_misaddressed = end["reason"] == "not_for_us" and end["device"] == name
+    leads_to_node = is_node(evidence, machine_with(evidence, entered["next_hop"]))
+    if not leads_to_node or (is_misaddressed and end["node"] != far.node):
         cause = f"{near}'s tunnel to {far} leads to {entered['next_hop']}, but {far} is {address}"
         remedy = f"Correct the entry: {repair}" if mac else _restart(near)
-        return near.finding("wrong-tunnel-end", Depth.KERNEL, cause, remedy, far.node)
+        return near.finding(FindingKind.WRONG_TUNNEL_END, Depth.KERNEL, cause, remedy, far.node)
     theirs = far.device(name)
     if theirs is None or not theirs["up"]:
         return lost_device(far, near)
@@ -67,8 +68,8 @@ def broken_tunnel(steps: Sequence[Step], far: Place, evidence: Evidence) -> Find
             f"{near}'s {name} uses VNI {device['vni']} on UDP {device['port']}, but {far}'s uses "
             f"VNI {theirs['vni']} on UDP {theirs['port']}"
         )
-        return far.finding("tunnel-mismatch", Depth.KERNEL, cause, _restart(far), near.node)
-    if end["reason"] == "not_for_us" and end["device"] == name and theirs["mac"] != mac:
+    elif is_misaddressed and theirs["mac"] != mac:
         cause = f"{far}'s {name} has the MAC address {theirs['mac']}, but {near} sends to {mac}"
-        return far.finding("tunnel-mismatch", Depth.KERNEL, cause, _restart(far), near.node)
-    return None
+    else:
+        return None
+    return far.finding(FindingKind.TUNNEL_MISMATCH, Depth.KERNEL, cause, _restart(far), near.node)

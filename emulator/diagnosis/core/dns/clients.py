@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from ipaddress import ip_address, ip_network
 from typing import TYPE_CHECKING
 
 from podwire.agents.networkpolicy.core.flows import Flow
 from podwire.emulator.diagnosis.core.dns import server
-from podwire.emulator.diagnosis.core.finding import Depth, Finding
+from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, causing
 from podwire.emulator.diagnosis.core.objects import (
     endpoints_of,
     external_addresses,
@@ -16,6 +15,7 @@ from podwire.emulator.diagnosis.core.objects import (
     listed,
     subject,
 )
+from podwire.emulator.diagnosis.core.places import is_in
 from podwire.emulator.diagnosis.core.policies import drops, rules
 from podwire.emulator.kube.apimachinery.objects import items, name_of, namespace_of
 
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.evidence import Evidence, Object
 
 
-def _about(kind: str, pod: Object, cause: str, remedy: str) -> Finding:
+def _about(kind: FindingKind, pod: Object, cause: str, remedy: str) -> Finding:
     return Finding(kind, Depth.WORKLOAD, cause, remedy, subject("Pod", pod))
 
 
@@ -43,12 +43,10 @@ def asks_node(pod: Object) -> Finding | None:
         why = "hostNetwork with dnsPolicy ClusterFirst"
     else:
         return None
-    cause = (
-        f"Pod {label(pod)} has {why}, so it asks the node's resolver instead of cluster DNS, "
-        "and that knows no Services"
-    )
+    so = "it asks the node's resolver instead of cluster DNS, and that knows no Services"
     better = "ClusterFirstWithHostNet" if is_on_host else "ClusterFirst"
-    return _about("dns-policy", pod, cause, f"Recreate the pod with dnsPolicy: {better}")
+    remedy = f"Recreate the pod with dnsPolicy: {better}"
+    return causing(_about(FindingKind.DNS_POLICY, pod, f"Pod {label(pod)} has {why}", remedy), so)
 
 
 def wrong_server(pod: Object, servers: Sequence[str], evidence: Evidence) -> Finding | None:
@@ -67,7 +65,7 @@ def wrong_server(pod: Object, servers: Sequence[str], evidence: Evidence) -> Fin
     remedy = f"Recreate the pod with {address} first in its dnsConfig, or dnsPolicy: ClusterFirst"
     if not is_own_choice:
         remedy = f"Restore the pod's /etc/resolv.conf, or give kube-dns the ClusterIP {servers[0]}"
-    return _about("dns-server", pod, cause, remedy)
+    return _about(FindingKind.DNS_SERVER, pod, cause, remedy)
 
 
 def wrong_search(pod: Object, lookup: Lookup, full_name: str) -> Finding | None:
@@ -81,21 +79,23 @@ def wrong_search(pod: Object, lookup: Lookup, full_name: str) -> Finding | None:
     }
     ndots = str(options.get("ndots") or (1 if _policy_of(pod) == "None" else 5))
     if name.endswith("."):
-        cause = f"{name} ends with a dot, so the search domains of {label(pod)} do not apply"
+        cause, so = f"{name} ends with a dot", f"the search domains of {label(pod)} do not apply"
         remedy = "omit the dot"
     elif suffix == full_name:
         cause = f"{name} does not exist; the Service's full name is {full_name}"
-        return _about("name-domain", pod, cause, f"Use the name {full_name}")
+        return _about(FindingKind.NAME_DOMAIN, pod, cause, f"Use the name {full_name}")
     elif suffix not in lookup.search:
         has = f"only {listed(lookup.search)}" if lookup.search else "no domains"
-        cause = f"Pod {label(pod)} searches {has}, so it never asks for {full_name}"
+        cause, so = f"Pod {label(pod)} searches {has}", f"it never asks for {full_name}"
         remedy = f"add {suffix} to its dnsConfig.searches"
     elif ndots.isdigit() and name.count(".") >= int(ndots):
-        cause = f"Pod {label(pod)} has ndots:{ndots}, so its resolver takes {name} for a full name"
+        cause = f"Pod {label(pod)} has ndots:{ndots}"
+        so = f"its resolver takes {name} for a full name"
         remedy = f"set ndots to {name.count('.') + 1} or more in its dnsConfig"
     else:
         return None
-    return _about("dns-search", pod, cause, f"Use the name {full_name}, or {remedy}")
+    remedy = f"Use the name {full_name}, or {remedy}"
+    return causing(_about(FindingKind.DNS_SEARCH, pod, cause, remedy), so)
 
 
 def shadowed(pod: Object, lookup: Lookup, service: Object, evidence: Evidence) -> Finding | None:
@@ -116,24 +116,26 @@ def shadowed(pod: Object, lookup: Lookup, service: Object, evidence: Evidence) -
         f"In pod {label(pod)}, {lookup.name} is {listed(lookup.addresses)} because of {source}, "
         f"which hides Service {label(service)}"
     )
-    return _about("hosts-shadow", pod, cause, remedy)
+    return _about(FindingKind.HOSTS_SHADOW, pod, cause, remedy)
 
 
 def check_clients(evidence: Evidence) -> Iterator[Finding]:
     """Yield the pods whose name server does not exist, and the policies that forget DNS."""
     for pod in evidence.all("Pod"):
         servers = items(pod, "spec", "dnsConfig", "nameservers")
-        if (
-            _policy_of(pod) == "None"
-            and servers
-            and evidence.service_cidr
-            and not has_finished(pod)
-            and ip_address(servers[0]) in ip_network(evidence.service_cidr)
-            and not server.may_serve(servers[0], evidence)
-            and (found := wrong_server(pod, servers, evidence))
-        ):
+        if _policy_of(pod) != "None" or not servers or has_finished(pod):
+            continue
+        is_vacant = is_in(servers[0], evidence.service_cidr) and not server.may_serve(
+            servers[0], evidence
+        )
+        if is_vacant and (found := wrong_server(pod, servers, evidence)):
             yield found
     yield from {each.subject: each for each in _dropped_queries(evidence)}.values()
+
+
+def _allows_pods(policy: Object) -> bool:
+    peers = (peer for rule in items(policy, "spec", "egress") for peer in items(rule, "to"))
+    return any("podSelector" in peer for peer in peers)
 
 
 def _dropped_queries(evidence: Evidence) -> Iterator[Finding]:
@@ -145,16 +147,10 @@ def _dropped_queries(evidence: Evidence) -> Iterator[Finding]:
         drops.end_at(each.ip, server.PORT, evidence)
         for each in endpoints_of(service, None, evidence)
     ]
-    policies = [
-        policy
-        for policy in evidence.all("NetworkPolicy")
-        if any(
-            "podSelector" in peer
-            for rule in items(policy, "spec", "egress")
-            for peer in items(rule, "to")
-        )
-    ]
-    for address, pod in evidence.pods_by_address.items() if policies and ends else ():
+    policies = [*filter(_allows_pods, evidence.all("NetworkPolicy"))]
+    if not policies or not ends:
+        return
+    for address, pod in evidence.pods_by_address.items():
         flows = [Flow("egress", "udp", drops.end_at(address, 0, evidence), each) for each in ends]
         if (
             _policy_of(pod).startswith("ClusterFirst")

@@ -9,11 +9,18 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.base.commands import suggest
 from podwire.emulator.diagnosis.core.attempt import Attempt, Destination
 from podwire.emulator.diagnosis.core.dns import clients, names, server
-from podwire.emulator.diagnosis.core.finding import Depth, Finding, Subject
+from podwire.emulator.diagnosis.core.finding import (
+    Depth,
+    Finding,
+    FindingKind,
+    Subject,
+    with_effect,
+)
 from podwire.emulator.diagnosis.core.objects import label, listed, quoted
 from podwire.emulator.diagnosis.core.path import duration
 from podwire.emulator.diagnosis.core.services.pods import TRANSIENT
 from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
+from podwire.emulator.net.steps import DropOrigin
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -37,14 +44,16 @@ def explain_lookup(attempt: Attempt, evidence: Evidence, explain: Explainer) -> 
     case = _Case(attempt, lookup, evidence, explain)
     probes = tuple(each for each in attempt.exchanges if each.purpose != "lookup")
     has_failed = any(each.failed for each in probes)
+    if not lookup.error and has_failed:
+        return case.wrong_address()
     if not lookup.error:
-        return case.wrong_address() if has_failed else None if attempt.lost else case.slowness()
+        return None if attempt.lost else case.slowness()
     found = case.failure() or case.unknown()
     if has_failed and lookup.error in _SILENT:
         # The Service's address was tried too.  What breaks both is best shown by the connection.
         other = explain(replace(attempt, lookup=None, exchanges=probes), evidence)
         if other is not None and _is_root(other, found, attempt.client.pod):
-            return replace(other, effects=(*other.effects, f"{lookup.name} does not resolve"))
+            return with_effect(other, f"{lookup.name} does not resolve")
     return found
 
 
@@ -124,8 +133,7 @@ class _Case:
         query = self._query
         if query is None or query.result == "ok" or self._is_unanswered():
             return None
-        drops = [each for each in query.steps if each["event"] == "drop"]
-        if any("cluster DNS" in each["detail"] for each in drops):
+        if any(each.get("origin") == DropOrigin.DNS_FAULT for each in query.steps):
             return server.not_responding()
         # Unlike other datagrams, a query that is not answered has failed.
         found = self._explain_as_packet(
@@ -133,11 +141,11 @@ class _Case:
         )
         if found is None or found.depth is Depth.UNKNOWN:
             return None
-        if found.kind == "policy-dns":
+        if found.kind == FindingKind.POLICY_DNS:
             return found
         effect = f"the DNS queries of {self._attempt.client.label} are lost"
         cause = f"{effect[0].upper()}{effect[1:]}: {found.cause}"
-        return replace(found, cause=cause, effects=(*found.effects, effect))
+        return with_effect(replace(found, cause=cause), effect)
 
     def _explain_as_packet(self, query: Exchange) -> Finding | None:
         target = Destination(query.address, query.address, query.port, query.protocol)
@@ -159,7 +167,8 @@ class _Case:
         elif self._service is not None and lookup.error not in _SILENT:
             cause += f", although Service {label(self._service)} exists"
             remedy = f"Check the Corefile, and make CoreDNS load it: {server.RESTART}"
-        return Finding("unknown", Depth.UNKNOWN, cause, remedy, Subject("Name", lookup.name))
+        about = Subject("Name", lookup.name)
+        return Finding(FindingKind.UNKNOWN, Depth.UNKNOWN, cause, remedy, about)
 
     def wrong_address(self) -> Finding | None:
         """Return a finding if the hosts file misled a client whose connection then failed."""
@@ -187,7 +196,8 @@ class _Case:
         if found is None or found.depth is Depth.UNKNOWN:
             cause = f"{took}: DNS queries or their responses are lost or late"
             remedy = f"Trace it again, or watch the queries with '{suggest('capture')}'"
-            return Finding("dns-slow", Depth.UNKNOWN, cause, remedy, Subject("Name", lookup.name))
+            about = Subject("Name", lookup.name)
+            return Finding(FindingKind.DNS_SLOW, Depth.UNKNOWN, cause, remedy, about)
         return replace(found, cause=f"{took}. {found.cause}")
 
     def _slow_server(self, query: Exchange) -> Finding | None:

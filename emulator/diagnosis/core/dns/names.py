@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.diagnosis.core.dns import server
-from podwire.emulator.diagnosis.core.finding import Depth, Finding, Subject
+from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, Subject, as_clause
 from podwire.emulator.diagnosis.core.objects import (
     about_service,
     is_headless,
@@ -68,7 +68,7 @@ def parse_name(name: str, namespace: str, evidence: Evidence) -> ServiceName | N
     return None
 
 
-def _about_name(kind: str, name: ServiceName, cause: str, remedy: str) -> Finding:
+def _about_name(kind: FindingKind, name: ServiceName, cause: str, remedy: str) -> Finding:
     about = Subject("Service", name.service, name.namespace)
     return Finding(kind, Depth.SERVICE, cause, remedy, about)
 
@@ -81,10 +81,11 @@ def why_no_service(name: ServiceName, evidence: Evidence) -> Finding:
     if spaces := [namespace_of(each) for each in services if name_of(each) == wanted]:
         space = similar(name.namespace, spaces) or spaces[0]
         cause = f"{absent}; {wanted} is in namespace {listed(spaces)}"
-        return _about_name("name-namespace", name, cause, f"Use the name {wanted}.{space}")
+        remedy = f"Use the name {wanted}.{space}"
+        return _about_name(FindingKind.NAME_NAMESPACE, name, cause, remedy)
     if near := similar(wanted, here):
         return _about_name(
-            "name-misspelled",
+            FindingKind.NAME_MISSPELLED,
             name,
             f"{absent}; there is {near}",
             f"Use the name {near}" + ("" if name.namespace == "default" else f".{name.namespace}"),
@@ -93,14 +94,14 @@ def why_no_service(name: ServiceName, evidence: Evidence) -> Finding:
         if (found := evidence.get(kind, wanted, name.namespace)) is not None:
             cause = f"{absent}; {wanted} is a {kind}, which has no DNS name without a Service"
             remedy = f"Create a Service: {kubectl('expose', found, kind.lower(), '--port=PORT')}"
-            return _about_name("name-not-a-service", name, cause, remedy)
+            return _about_name(FindingKind.NAME_NOT_A_SERVICE, name, cause, remedy)
     by_name = {name_of(each): each for each in services if namespace_of(each) != server.NAMESPACE}
     if near := similar(wanted, by_name):
         space = namespace_of(by_name[near])
         cause = f"{absent}; there is {near} in namespace {space}"
-        return _about_name("name-misspelled", name, cause, f"Use the name {near}.{space}")
+        return _about_name(FindingKind.NAME_MISSPELLED, name, cause, f"Use the name {near}.{space}")
     remedy = "Create it, or use a name from: kubectl get services -A"
-    return _about_name("name-unknown", name, absent, remedy)
+    return _about_name(FindingKind.NAME_UNKNOWN, name, absent, remedy)
 
 
 def why_no_records(
@@ -124,14 +125,14 @@ def why_no_records(
         cause = f"Service {label(service)} has no ready pod with the hostname {name.host}"
         cause += f"; it has {listed(hosts)}" if hosts else ""
         remedy = f"Use a ready pod that has hostname {name.host} and subdomain {name.service}"
-        return about_service("name-no-host", service, cause, remedy)
+        return about_service(FindingKind.NAME_NO_HOST, service, cause, remedy)
     return None
 
 
 def _alias(service: Object, why: str, remedy: str) -> Finding:
     target = service["spec"]["externalName"]
     cause = f"Service {label(service)} is an alias of {target}, which does not resolve: {why}"
-    return about_service("external-name", service, cause, remedy)
+    return about_service(FindingKind.EXTERNAL_NAME, service, cause, remedy)
 
 
 def _broken_alias(service: Object, evidence: Evidence) -> Finding | None:
@@ -149,8 +150,8 @@ def _broken_alias(service: Object, evidence: Evidence) -> Finding | None:
     if evidence.get("Service", name.service, name.namespace) is None:
         if name.domain != server.DOMAIN:
             return None
-        why = why_no_service(name, evidence).cause
-        return _alias(service, why[0].lower() + why[1:], f"Correct its externalName: {edit}")
+        why = as_clause(why_no_service(name, evidence).cause)
+        return _alias(service, why, f"Correct its externalName: {edit}")
     if not name.domain:
         full = ".".join(
             filter(None, (name.host, name.service, name.namespace, "svc", server.DOMAIN))
@@ -164,25 +165,30 @@ def _external_alias(service: Object, lookup: Lookup, evidence: Evidence) -> Find
     target = service["spec"]["externalName"]
     name = parse_name(target, namespace_of(service), evidence)
     behind = name and evidence.get("Service", name.service, name.namespace)
-    found = why_no_endpoints(behind, evidence) if behind else _no_upstream(target, lookup, evidence)
-    remedy = f"Correct its externalName: {kubectl('edit', service, 'service')}"
-    if found is None:
-        if name is None:
-            remedy = f"Set 'externalDNS: true' in the cluster file if it is off, or c{remedy[1:]}"
-        return _alias(service, "cluster DNS gets no address for it", remedy)
-    why = found.cause.removeprefix(f"{target} is outside the cluster, and ")
-    return _alias(service, why, f"{found.remedy}; or c{remedy[1:]}")
+    edit = f"its externalName: {kubectl('edit', service, 'service')}"
+    if behind and (found := why_no_endpoints(behind, evidence)):
+        return _alias(service, found.cause, f"{found.remedy}; or correct {edit}")
+    if not behind and (problem := _upstream_problem(target, lookup, evidence)):
+        return _alias(service, problem[0], f"{problem[1]}; or correct {edit}")
+    remedy = f"Correct {edit}"
+    if name is None:
+        remedy = f"Set 'externalDNS: true' in the cluster file if it is off, or correct {edit}"
+    return _alias(service, "cluster DNS gets no address for it", remedy)
 
 
 def why_not_external(lookup: Lookup, evidence: Evidence) -> Finding:
     """Return the reason why a name outside the cluster does not resolve."""
-    cause = f"{lookup.name} is not a Service, and the upstream name server has no address for it"
     about = Subject("Name", lookup.name)
-    unknown = Finding("name-unknown", Depth.SERVICE, cause, "Check the name's spelling", about)
-    return _no_upstream(lookup.name, lookup, evidence) or unknown
+    if problem := _upstream_problem(lookup.name, lookup, evidence):
+        cause = f"{lookup.name} is outside the cluster, and {problem[0]}"
+        return Finding(FindingKind.DNS_UPSTREAM, Depth.CONFIGURATION, cause, problem[1], about)
+    cause = f"{lookup.name} is not a Service, and the upstream name server has no address for it"
+    remedy = "Check the name's spelling"
+    return Finding(FindingKind.NAME_UNKNOWN, Depth.SERVICE, cause, remedy, about)
 
 
-def _no_upstream(name: str, lookup: Lookup, evidence: Evidence) -> Finding | None:
+def _upstream_problem(name: str, lookup: Lookup, evidence: Evidence) -> tuple[str, str] | None:
+    """Return why no upstream server responds to queries for a name, and the remedy."""
     is_direct = not any(server.service_at(each, evidence) for each in lookup.servers)
     upstreams = [_NODE_RESOLVER] if is_direct else server.upstreams(evidence, name)
     if not is_direct and server.has_no_upstream(evidence, name):
@@ -199,8 +205,7 @@ def _no_upstream(name: str, lookup: Lookup, evidence: Evidence) -> Finding | Non
     else:
         why = f"the upstream name server does not answer ({lookup.error})"
         remedy = "Check externalDNS in the cluster file, and that CoreDNS can reach its upstream"
-    cause = f"{name} is outside the cluster, and {why}"
-    return Finding("dns-upstream", Depth.CONFIGURATION, cause, remedy, Subject("Name", name))
+    return why, remedy
 
 
 def check_aliases(evidence: Evidence) -> Iterator[Finding]:

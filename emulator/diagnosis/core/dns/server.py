@@ -7,18 +7,12 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.commands import Command, suggest
-from podwire.emulator.diagnosis.core.finding import Depth, Finding, Subject
-from podwire.emulator.diagnosis.core.objects import (
-    listed,
-    ports_of,
-    quoted,
-    selected_pods,
-    subject,
-)
+from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, Subject, causing
+from podwire.emulator.diagnosis.core.objects import listed, ports_of, quoted, selected_pods, subject
 from podwire.emulator.diagnosis.core.path import duration
 from podwire.emulator.diagnosis.core.services.endpoints import why_no_endpoints
 from podwire.emulator.diagnosis.core.services.pods import TRANSIENT, is_ready, why_not_ready
-from podwire.emulator.kube.apimachinery.objects import dig, name_of
+from podwire.emulator.kube.apimachinery.objects import dig, items, name_of
 from podwire.emulator.userland.dns.core.corefile import CorefileError, parse_corefile
 
 if TYPE_CHECKING:
@@ -65,15 +59,15 @@ def may_serve(address: str, evidence: Evidence) -> bool:
 def not_responding() -> Finding:
     """Return the finding that the DNS pods discard queries."""
     cause = "Cluster DNS does not answer: its pods are ready, but drop every query on port 53"
-    return Finding(
-        "dns-down", Depth.DAEMON, cause, f"Restore it: {suggest('heal', 'dns')}", _SERVICE
-    )
+    remedy = f"Restore it: {suggest('heal', 'dns')}"
+    return Finding(FindingKind.DNS_DOWN, Depth.DAEMON, cause, remedy, _SERVICE)
 
 
 def slow(delay_s: float) -> Finding:
     """Return the finding that the DNS pods delay their responses."""
     cause = f"Cluster DNS is slow: it delays each response by {duration(delay_s)}"
-    return Finding("dns-slow", Depth.DAEMON, cause, f"End the delay: {suggest('heal')}", _SERVICE)
+    remedy = f"End the delay: {suggest('heal')}"
+    return Finding(FindingKind.DNS_SLOW, Depth.DAEMON, cause, remedy, _SERVICE)
 
 
 def why_down(service: Object, evidence: Evidence) -> Finding | None:
@@ -84,10 +78,10 @@ def why_down(service: Object, evidence: Evidence) -> Finding | None:
     known = next(_logged_problems(service, evidence), None)
     if known is not None:
         return known
-    cause = found.cause.partition(", so Service")[0]
     return replace(
         found,
-        cause=f"Cluster DNS has no ready pod: {cause}",
+        cause=f"Cluster DNS has no ready pod: {found.problem}",
+        consequence="",
         effects=("Names do not resolve in pods",),
         depth=min(found.depth, Depth.WORKLOAD),
     )
@@ -96,32 +90,36 @@ def why_down(service: Object, evidence: Evidence) -> Finding | None:
 def _logged_problems(service: Object, evidence: Evidence) -> Iterator[Finding]:
     """Yield the causes that the logs of unready pods show."""
     pods = selected_pods(service, evidence)
-    effect = "" if any(map(is_ready, pods)) else ", so cluster DNS has no ready pod"
+    so = "" if any(map(is_ready, pods)) else "cluster DNS has no ready pod"
     for pod in pods:
-        log = "" if is_ready(pod) else evidence.dns_logs.get(name_of(pod), "")
-        errors = [line for line in log.splitlines() if _COREFILE_ERROR.search(line)]
-        if "plugin/loop: Loop" in log:
-            to = f" ('forward' names {listed(targets)})" if (targets := upstreams(evidence)) else ""
-            cause = f"CoreDNS crashes in a loop because it forwards queries to itself{to}{effect}"
-            remedy = f"Forward to a real upstream server, such as /etc/resolv.conf: {EDIT_COREFILE}"
-            yield Finding("dns-loop", Depth.CONFIGURATION, cause, remedy, _COREFILE)
-        elif errors:
-            cause = f"CoreDNS rejects its Corefile ({quoted(errors[-1])}){effect}"
-            remedy = f"Correct the Corefile: {EDIT_COREFILE}"
-            yield Finding("dns-corefile", Depth.CONFIGURATION, cause, remedy, _COREFILE)
-        elif denials := _FORBIDDEN.findall(log):
-            account = denials[-1][0]
-            resources = listed(sorted(resource for _, _, resource in denials))
-            cause = (
-                f"CoreDNS is not ready: RBAC forbids its service account {account} to list "
-                f"{resources}{effect}"
-            )
-            bind = Command(
-                "kubectl create clusterrolebinding system:coredns",
-                ("--clusterrole=system:coredns", f"--serviceaccount={account}"),
-            )
-            remedy = f"Restore the ClusterRole system:coredns and its binding: {bind}"
-            yield Finding("dns-forbidden", Depth.CONFIGURATION, cause, remedy, subject("Pod", pod))
+        if not is_ready(pod) and (found := _logged_problem(pod, evidence)):
+            yield causing(found, so)
+
+
+def _logged_problem(pod: Object, evidence: Evidence) -> Finding | None:
+    log = evidence.dns_logs.get(name_of(pod), "")
+    if "plugin/loop: Loop" in log:
+        to = f" ('forward' names {listed(targets)})" if (targets := upstreams(evidence)) else ""
+        cause = f"CoreDNS crashes in a loop because it forwards queries to itself{to}"
+        remedy = f"Forward to a real upstream server, such as /etc/resolv.conf: {EDIT_COREFILE}"
+        return Finding(FindingKind.DNS_LOOP, Depth.CONFIGURATION, cause, remedy, _COREFILE)
+    if errors := [line for line in log.splitlines() if _COREFILE_ERROR.search(line)]:
+        cause = f"CoreDNS rejects its Corefile ({quoted(errors[-1])})"
+        remedy = f"Correct the Corefile: {EDIT_COREFILE}"
+        return Finding(FindingKind.DNS_COREFILE, Depth.CONFIGURATION, cause, remedy, _COREFILE)
+    if not (denials := _FORBIDDEN.findall(log)):
+        return None
+    account, resources = denials[-1][0], listed(sorted(resource for _, _, resource in denials))
+    cause = f"CoreDNS is not ready: RBAC forbids its service account {account} to list {resources}"
+    bind = Command(
+        "kubectl create clusterrolebinding system:coredns",
+        ("--clusterrole=system:coredns", f"--serviceaccount={account}"),
+    )
+    remedy, about = (
+        f"Restore the ClusterRole system:coredns and its binding: {bind}",
+        subject("Pod", pod),
+    )
+    return Finding(FindingKind.DNS_FORBIDDEN, Depth.CONFIGURATION, cause, remedy, about)
 
 
 def _no_file(path: str) -> str:
@@ -147,13 +145,9 @@ def upstreams(evidence: Evidence, name: str = "") -> list[str]:
     if name:
         zones = [zone for each in blocks for zone in each.zones if _is_under(name, zone)]
         blocks = [each for each in blocks if max(zones, key=len, default="") in each.zones]
-    return [
-        server
-        for block in blocks
-        for each in block.directives
-        if each.name == "forward" and each.args and (not name or _is_under(name, each.args[0]))
-        for server in each.args[1:]
-    ]
+    forwards = (e.args for block in blocks for e in block.directives if e.name == "forward")
+    applying = (args for args in forwards if args and (not name or _is_under(name, args[0])))
+    return [server for args in applying for server in args[1:]]
 
 
 def has_no_upstream(evidence: Evidence, name: str) -> bool:
@@ -175,15 +169,11 @@ def wrong_zone(evidence: Evidence, namespace: str = "") -> Finding | None:
         return None
     plugins = [(b, each) for b in blocks for each in b.directives if each.name == "kubernetes"]
     zones = [zone.strip(".") for block, each in plugins for zone in each.args or block.zones]
-    limits = [
-        word.text
-        for _, each in plugins
-        for line in each.block
-        if line.words[0].text == "namespaces"
-        for word in line.words[1:]
-    ]
+    lines = ([word.text for word in line.words] for _, each in plugins for line in each.block)
+    limits = [name for option, *names in lines if option == "namespaces" for name in names]
+    so = ""
     if not plugins:
-        cause = f"The Corefile has no kubernetes plugin, so CoreDNS knows no names in {DOMAIN}"
+        cause, so = "The Corefile has no kubernetes plugin", f"CoreDNS knows no names in {DOMAIN}"
         remedy = f"Add 'kubernetes {DOMAIN} in-addr.arpa ip6.arpa'"
     elif DOMAIN not in zones:
         served = listed(zone or "." for zone in zones if not zone.endswith(".arpa"))
@@ -194,18 +184,22 @@ def wrong_zone(evidence: Evidence, namespace: str = "") -> Finding | None:
         remedy = f"Add {namespace} to 'namespaces' in the Corefile"
     else:
         return None
-    return Finding("dns-zone", Depth.CONFIGURATION, cause, f"{remedy}: {EDIT_COREFILE}", _COREFILE)
+    remedy += f": {EDIT_COREFILE}"
+    return causing(Finding(FindingKind.DNS_ZONE, Depth.CONFIGURATION, cause, remedy, _COREFILE), so)
 
 
 def missing_service(address: str = "") -> Finding:
     """Return the finding that the Service of cluster DNS was deleted."""
-    cause = f"Service {NAMESPACE}/kube-dns does not exist, so nothing answers the queries of pods"
+    cause = f"Service {NAMESPACE}/kube-dns does not exist"
+    so, cluster_ip = "nothing answers the queries of pods", "its old ClusterIP"
+    if address:
+        so, cluster_ip = f"{so} at {address}", f"the ClusterIP {address}"
     remedy = (
-        f"Create it again with {f'the ClusterIP {address}' if address else 'its old ClusterIP'}, "
-        "the selector k8s-app=kube-dns, and port 53 for UDP and TCP"
+        f"Create it again with {cluster_ip}, the selector k8s-app=kube-dns, and port 53 for UDP "
+        "and TCP"
     )
-    cause += f" at {address}" if address else ""
-    return Finding("dns-service-missing", Depth.CONFIGURATION, cause, remedy, _SERVICE)
+    found = Finding(FindingKind.DNS_SERVICE_MISSING, Depth.CONFIGURATION, cause, remedy, _SERVICE)
+    return causing(found, so)
 
 
 def check_server(evidence: Evidence) -> Iterator[Finding]:
@@ -226,9 +220,9 @@ def check_server(evidence: Evidence) -> Iterator[Finding]:
     reasons = filter(None, (why_not_ready(each, evidence) for each in pods))
     found = why_down(service, evidence) or next(_logged_problems(service, evidence), None)
     found = found or next((each for each in reasons if each.kind not in TRANSIENT), None)
-    if found is not None and found.kind not in (*TRANSIENT, "endpoints-stale"):
+    if found is not None and found.kind not in (*TRANSIENT, FindingKind.ENDPOINTS_STALE):
         yield found
-    if any(name_of(each).startswith("coredns-") for each in pods) and (
-        zone := wrong_zone(evidence)
-    ):
+    volumes = (each for pod in pods for each in items(pod, "spec", "volumes"))
+    uses_corefile = any(dig(each, "configMap", "name") == _COREFILE.name for each in volumes)
+    if uses_corefile and (zone := wrong_zone(evidence)):
         yield zone

@@ -6,11 +6,9 @@ from typing import TYPE_CHECKING
 
 from podwire.emulator.diagnosis.core.finding import Depth
 from podwire.emulator.diagnosis.core.obstacle import API_SERVER, Breaks
-from podwire.emulator.diagnosis.core.reach import (
-    is_idle_daemon,
-    obstacles,
-    why_unreachable,
-)
+from podwire.emulator.diagnosis.core.reach import is_idle_daemon, obstacles, why_unreachable
+from podwire.emulator.kube.apimachinery.labels import from_label_selector
+from podwire.emulator.kube.apimachinery.objects import namespace_of
 from podwire.emulator.net.addr import parse_address
 
 if TYPE_CHECKING:
@@ -29,7 +27,11 @@ def root_of(finding: Finding, evidence: Evidence, found: Sequence[Obstacle]) -> 
     if not suspects or finding.depth < Depth.WORKLOAD:
         return None
     pods = _pods_of(finding.subject, evidence)
-    roots = [next((o for o in suspects if _disables(o, pod, evidence)), None) for pod in pods]
+
+    def root_for(pod: Object) -> Obstacle | None:
+        return next((each for each in suspects if _disables(each, pod, evidence)), None)
+
+    roots = [*map(root_for, pods)]
     return roots[0] if roots and all(roots) else None
 
 
@@ -61,13 +63,13 @@ def _pods_of(subject: Subject, evidence: Evidence) -> Sequence[Object]:
     if about is None or subject.kind == "Pod":
         return [about] if about else []
     selector = about.get("spec", {}).get("selector") or {}
-    labels = selector if subject.kind == "Service" else selector.get("matchLabels") or {}
-    return [
-        pod
-        for pod in (evidence.all("Pod") if labels else ())
-        if pod["metadata"].get("namespace") == subject.namespace
-        and labels.items() <= (pod["metadata"].get("labels") or {}).items()
-    ]
+    parsed = from_label_selector(
+        {"matchLabels": selector} if subject.kind == "Service" else selector
+    )
+    if parsed is None or not parsed.requirements:
+        return []
+    pods = (pod for pod in evidence.all("Pod") if namespace_of(pod) == subject.namespace)
+    return [pod for pod in pods if parsed.matches(pod["metadata"].get("labels"))]
 
 
 def _disables(obstacle: Obstacle, pod: Object, evidence: Evidence) -> bool:

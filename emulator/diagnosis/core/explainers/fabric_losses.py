@@ -7,10 +7,18 @@ from typing import TYPE_CHECKING
 
 from podwire.emulator.base.commands import suggest
 from podwire.emulator.diagnosis.core.datapath import drops
-from podwire.emulator.diagnosis.core.explainers.kernel_losses import as_clause
+from podwire.emulator.diagnosis.core.explainers.kernel_losses import REJECTING_ROUTES
 from podwire.emulator.diagnosis.core.fabric import balancers, routes
 from podwire.emulator.diagnosis.core.fabric.paths import Crossing
-from podwire.emulator.diagnosis.core.finding import Depth, Finding, Subject
+from podwire.emulator.diagnosis.core.finding import (
+    Depth,
+    Finding,
+    FindingKind,
+    Subject,
+    about_machine,
+    as_clause,
+    causing,
+)
 from podwire.emulator.diagnosis.core.journey import ROOT, journey_of
 from podwire.emulator.diagnosis.core.objects import external_addresses, punctuated
 from podwire.emulator.diagnosis.core.obstacle import listed
@@ -18,6 +26,7 @@ from podwire.emulator.diagnosis.core.places import machine_with, place_at
 from podwire.emulator.diagnosis.core.services import addresses
 from podwire.emulator.diagnosis.core.services.endpoints import why_no_endpoints
 from podwire.emulator.net.addr import parse_address
+from podwire.emulator.net.steps import DropOrigin
 
 if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.attempt import Attempt
@@ -50,11 +59,8 @@ class _Loss:
     def cause(self) -> Finding | None:
         """Return the cause, or None."""
         end, fabric = self._end, self._fabric
-        if end["event"] != "drop" or end["reason"] in (
-            "link_broken",
-            "neigh_failed",
-            "device_down",
-        ):
+        is_on_link = end["reason"] in ("link_broken", "neigh_failed", "device_down")
+        if end["event"] != "drop" or is_on_link:
             return self._on_link()
         if end["reason"] == "ttl_expired":
             return self._loop()
@@ -64,7 +70,7 @@ class _Loss:
         if end["reason"] == "no_route":
             return self._of_reply(self._no_route(end["node"]))
         found = fabric.lookup(end["node"], self._ip)
-        if found and end["reason"].startswith(found[0]["type"]):
+        if found and found[0]["type"] == REJECTING_ROUTES.get(end["reason"]):
             return routes.useless(end["node"], found[0])
         return drops.explain_drop(place, end, self._journey, self._evidence)
 
@@ -78,12 +84,12 @@ class _Loss:
         end, fabric = self._end, self._fabric
         name = end["node"]
         own = [s for s in self._steps if s["node"] == name and s["netns"] == ROOT and s["route"]]
-        route = own[-1]["route"] if own and end["netns"] == ROOT else None
-        nic = fabric.nic(name, route["device"]) if route else None
-        if route is None or nic is None:
+        if end["netns"] != ROOT or not own or not (route := own[-1]["route"]):
+            return None
+        if (nic := fabric.nic(name, route["device"])) is None:
             return None
         far = fabric.neighbour(nic, parse_address(route["via"]) if route["via"] else self._ip)
-        if obstacle := fabric.blocking(Crossing(name, far, nic.segment)) if far else None:
+        if far and (obstacle := fabric.blocking(Crossing(name, far, nic.segment))):
             return obstacle.finding
         if not far and name in fabric.routers:
             if route["protocol"] != "kernel":
@@ -92,29 +98,23 @@ class _Loss:
         segment = next(each for each in fabric.topology.segments if each.name == nic.segment)
         # A lost ARP request or reply leaves no drop, but an injected fault would be named.
         is_asking = end["event"] == "neigh" or end["reason"] == "neigh_failed"
-        is_own = "(cluster file)" in end["detail"] or (is_asking and "heal" not in end["detail"])
+        is_own = end["origin"] == DropOrigin.CLUSTER_FILE or (is_asking and not end["origin"])
         if not far or not segment.loss or not is_own:
             return None
-        attempt = self._attempt
-        count = f", so {attempt.lost} of {attempt.sent} probes were lost" if attempt.lost else ""
-        return Finding(
-            "link-loss",
-            Depth.LINK,
-            f"The cluster file makes the link between {listed({name, far})} lose "
-            f"{segment.loss:g} % of packets{count}.",
-            "Lower the link's 'loss' in the cluster file; 'podwire heal' does not change it",
-            Subject("Machine", name),
-            node=name,
-            peer=far,
-        )
+        attempt, link = self._attempt, f"the link between {listed({name, far})}"
+        cause = f"The cluster file makes {link} lose {segment.loss:g} % of packets"
+        so = f"{attempt.lost} of {attempt.sent} probes were lost" if attempt.lost else ""
+        remedy = "Lower the link's 'loss' in the cluster file; 'podwire heal' does not change it"
+        return about_machine(FindingKind.LINK_LOSS, Depth.LINK, name, cause, remedy, far, so)
 
     def _unowned(self, router: str) -> Finding | None:
         if not addresses.is_unused(self._address, self._evidence):
             return None
-        cause = f"No machine has the address {self._address}, so {router} cannot deliver to it."
+        cause = f"No machine has the address {self._address}."
         remedy = f"Use the address or name of a machine: {suggest('status')}"
         subject = Subject("Address", self._address)
-        return Finding("unused-address", Depth.SERVICE, cause, remedy, subject)
+        found = Finding(FindingKind.UNUSED_ADDRESS, Depth.SERVICE, cause, remedy, subject)
+        return causing(found, f"{router} cannot deliver to it")
 
     def _loop(self) -> Finding | None:
         passed = [s["node"] for s in self._steps if s["event"] == "receive" and s["netns"] == ROOT]

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.diagnosis.core import earlier_releases
 from podwire.emulator.diagnosis.core.datapath import (
     addresses,
     devices,
@@ -15,11 +16,11 @@ from podwire.emulator.diagnosis.core.datapath import (
     settings,
     tunnels,
 )
-from podwire.emulator.diagnosis.core.families import ANSWERS
-from podwire.emulator.diagnosis.core.finding import Depth, Finding
+from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, as_clause
 from podwire.emulator.diagnosis.core.journey import ROOT, journey_of, place_of
 from podwire.emulator.diagnosis.core.path import route_text
 from podwire.emulator.diagnosis.core.places import (
+    is_in,
     is_node,
     machine_with,
     place_at,
@@ -27,7 +28,6 @@ from podwire.emulator.diagnosis.core.places import (
 )
 from podwire.emulator.diagnosis.core.reach import is_idle_daemon, why_unreachable
 from podwire.emulator.host.control.node_state import Route
-from podwire.emulator.net.addr import Prefix
 from podwire.emulator.net.topology import NIC
 
 if TYPE_CHECKING:
@@ -39,7 +39,12 @@ if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.places import Place
     from podwire.emulator.host.control.node_messages import Step
 
-_REJECTING_ROUTES: Final = ("blackhole", "unreachable", "prohibited")
+# The types of the routes that reject packets, by the reason of their drops.
+REJECTING_ROUTES: Final = {
+    "blackhole": "blackhole",
+    "unreachable": "unreachable",
+    "prohibited": "prohibit",
+}
 
 
 def explain_loss(attempt: Attempt, evidence: Evidence) -> Finding | None:
@@ -99,15 +104,11 @@ def _unsent(attempt: Attempt, evidence: Evidence) -> Finding | None:
 def _qdisc_on(journey: Journey, evidence: Evidence, is_degraded: bool) -> Finding | None:
     """Return the first qdisc that impairs a journey."""
     for step in journey.steps:
-        place = place_at(evidence, *place_of(step)) if step["event"] == "queue" else None
-        device = place.device(step["device"]) if place else None
-        if (
-            place
-            and device
-            and (is_degraded or device["qdisc_impairs"])
-            and (found := devices.qdisc(place, device))
-        ):
-            return found
+        if step["event"] != "queue" or not (place := place_at(evidence, *place_of(step))):
+            continue
+        device = place.device(step["device"])
+        if device and device["qdisc_effect"] and (is_degraded or device["qdisc_impairs"]):
+            return devices.qdisc(place, device)
     return None
 
 
@@ -122,6 +123,8 @@ class _Loss:
         self._address = end["header"]["dst"]
         self._near = self._steps[0]["node"]
         self._far = machine_with(evidence, self._address)
+        # The last lookup of a neighbor; the packet got past the earlier ones.
+        self._neighbour = next((s for s in reversed(self._steps) if s["event"] == "neigh"), None)
 
     def candidates(self) -> Iterator[Finding | None]:
         """Yield the possible causes, the most certain first."""
@@ -150,15 +153,19 @@ class _Loss:
         if end["rule"] is not None:
             return
         yield diversions.lost_address(self._address, evidence)
-        yield from self._filtered_discovery()
-        yield from self._lossy_arp()
-        yield self._unproxied_arp()
+        asked = self._neighbour if self._neighbour and not self._neighbour["mac"] else None
+        if asked and (asker := place_at(evidence, *place_of(asked))):
+            yield from self._filtered_discovery(asked, asker)
+            yield from self._lossy_arp(asked, asker)
+        if asked and asked["netns"] != ROOT:
+            yield self._unproxied_arp(asked)
         yield self._between_machines()
         yield from self._machines()
         yield from self._missing_routes()
         if receiver:
             yield devices.detached(receiver, evidence)
-        yield self._unanswered_arp()
+        if asked:
+            yield self._unanswered_arp(asked)
         if end["event"] == "neigh" or end["reason"] == "neigh_failed":
             for place, route, address in self._routed():
                 yield addresses.wrong_link(place, route, address, evidence)
@@ -170,10 +177,11 @@ class _Loss:
             address = (step["outer"] or step["header"])["dst"]
             if place and step["route"] and step["route"]["type"] == "unicast":
                 yield place, Route(**step["route"]), address
-            elif place and step["reason"] in _REJECTING_ROUTES:
-                for route in place.state["routes"]:
-                    if step["detail"].endswith(f"{route['type']} {_short(route['dst'])}"):
-                        yield place, route, address
+            elif place and (kind := REJECTING_ROUTES.get(step["reason"])):
+                rejecting = (each for each in place.state["routes"] if each["type"] == kind)
+                covering = [each for each in rejecting if is_in(address, each["dst"])]
+                if covering:
+                    yield place, max(covering, key=routes.prefix_length), address
 
     def _stray_routes(self) -> Iterator[Finding | None]:
         for place, route, address in self._routed():
@@ -181,8 +189,8 @@ class _Loss:
                 yield routes.stray(place, route, address, self._evidence)
 
     def _wrong_neighbours(self) -> Iterator[Finding | None]:
-        """Check the ARP entry that was used last; the packet got past the earlier ones."""
-        step = next((s for s in reversed(self._steps) if s["event"] == "neigh"), None)
+        """Check the ARP entry that was used last."""
+        step = self._neighbour
         place = step and place_at(self._evidence, *place_of(step))
         if step is None or place is None or not step["mac"]:
             return
@@ -206,7 +214,7 @@ class _Loss:
         if found and self._end["direction"] == "reply":
             cause = as_clause(found.cause)
             lack = next(filter(None, self._missing_routes()), None)
-            if lack and lack.kind == "route-missing":
+            if lack and lack.kind == FindingKind.ROUTE_MISSING:
                 cause = f"{lack.node} has no route back: {cause}"
             return replace(found, cause=f"The request arrives, but {cause}")
         return found
@@ -218,9 +226,8 @@ class _Loss:
         device = self._place.device(end["device"])
         if end["reason"] == "device_down" and device and not device["up"]:
             yield devices.down(self._place, device["name"])
-        # The step of a packet that waits for its neighbor ends with the reason for the silence.
-        if reason := end["detail"].partition(f"{ANSWERS[evidence.version]}, ")[2]:
-            yield drops.broken_link(self._place, reason, end, evidence)
+        if end["note"] and (end["event"] == "neigh" or end["reason"] == "neigh_failed"):
+            yield drops.broken_link(self._place, end, self._journey, evidence)
         if here is None or far is None or self._near == self._far:
             return
         if is_node(evidence, far.node):
@@ -249,24 +256,16 @@ class _Loss:
         is_reply = self._end["direction"] == "reply"
         return routes.missing(place, address, self._evidence, is_reply=is_reply)
 
-    def _filtered_discovery(self) -> Iterator[Finding | None]:
+    def _filtered_discovery(self, asked: Step, place: Place) -> Iterator[Finding | None]:
         """Check the firewalls at both ends of an unanswered neighbor solicitation."""
-        asked = next((s for s in reversed(self._steps) if s["event"] == "neigh"), None)
-        place = asked and place_at(self._evidence, *place_of(asked))
-        if asked is None or place is None or asked["mac"]:
-            return
         # Several machines can have the link-local gateway of a pod.
         is_gateway = asked["next_hop"].startswith("fe80:") and not place.is_machine
         evidence, hop = self._evidence, asked["next_hop"]
         owner = place_at(evidence, place.node) if is_gateway else place_with(evidence, hop)
         yield from map(settings.filtered_discovery, filter(None, (place, owner)))
 
-    def _lossy_arp(self) -> Iterator[Finding | None]:
+    def _lossy_arp(self, asked: Step, place: Place) -> Iterator[Finding | None]:
         """Check the qdiscs that an unanswered ARP request and its reply have to pass."""
-        asked = next((s for s in reversed(self._steps) if s["event"] == "neigh"), None)
-        place = asked and place_at(self._evidence, *place_of(asked))
-        if asked is None or place is None or asked["mac"]:
-            return
         passed = [(place, place.device(asked["device"]))]
         if owner := place_with(self._evidence, asked["next_hop"]):
             prefix = f"{asked['next_hop']}/"
@@ -281,43 +280,25 @@ class _Loss:
                 if owner and owner.node != place.node:
                     passed.append((machine, machine.device(NIC)))
         for where, each in passed:
-            if each and each["qdisc_effect"].startswith("loses"):
+            if each and earlier_releases.qdisc_loses(each):
                 yield devices.qdisc(where, each)
 
-    def _unproxied_arp(self) -> Finding | None:
+    def _unproxied_arp(self, asked: Step) -> Finding | None:
         """Explain a pod whose node has no route to the gateway for which it should answer."""
-        asked = next((s for s in reversed(self._steps) if s["event"] == "neigh"), None)
-        if asked is None or asked["netns"] == ROOT:
-            return None
         machine = place_at(self._evidence, asked["node"])
-        if machine is None or asked["mac"]:
+        if machine is None:
             return None
         is_cause = asked["next_hop"] == routes.unproxied_gateway(machine, self._evidence)
         return routes.no_gateway(machine, self._evidence) if is_cause else None
 
-    def _unanswered_arp(self) -> Finding | None:
+    def _unanswered_arp(self, asked: Step) -> Finding | None:
         """Explain a gateway that does not exist."""
-        asked = next((s for s in reversed(self._steps) if s["event"] == "neigh"), None)
-        taken = [each for each in self._routed() if asked and each[1]["via"] == asked["next_hop"]]
-        if asked is None or asked["mac"] or not taken:
+        taken = [each for each in self._routed() if each[1]["via"] == asked["next_hop"]]
+        if not taken:
             return None
         place, route, _ = taken[-1]
         if machine_with(self._evidence, route["via"]) or route["dst"] in routes.DEFAULTS:
             return None
         cause = f"{place}'s route '{route_text(route)}' leads to a gateway that no machine has"
         remedy = f"Correct or remove it: {place.command(f'ip route del {route_text(route)}')}"
-        return place.finding("stray-route", Depth.KERNEL, cause, remedy)
-
-
-def _short(prefix: str) -> str:
-    return str(Prefix.parse_any(prefix))
-
-
-def as_clause(sentence: str) -> str:
-    """Return a sentence as a clause; names and abbreviations keep their capitals."""
-    first, space, rest = sentence.partition(" ")
-    return (
-        (first.lower() if first in ("The", "A", "An", "No", "Pod", "Router", "Packets") else first)
-        + space
-        + rest
-    )
+        return place.finding(FindingKind.STRAY_ROUTE, Depth.KERNEL, cause, remedy)

@@ -2,22 +2,27 @@
 
 from __future__ import annotations
 
-import re
-from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
-from podwire.emulator.diagnosis.core.finding import Depth, Finding, Subject
+from podwire.emulator.diagnosis.core.finding import (
+    Depth,
+    Finding,
+    FindingKind,
+    Subject,
+    causing,
+    with_effect,
+)
 from podwire.emulator.diagnosis.core.objects import label
 from podwire.emulator.diagnosis.core.obstacle import on_node
 from podwire.emulator.diagnosis.core.reach import why_stale
 from podwire.emulator.net.addr import join_host_port
+from podwire.emulator.net.stack.netfilter.iptables.lexer import saved_arguments
+from podwire.emulator.net.steps import RuleOwner
 
 if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.attempt import Exchange
     from podwire.emulator.diagnosis.core.evidence import Evidence, Object
     from podwire.emulator.net.steps import MatchedRule
-
-_BYPASS: Final = re.compile(r"-j (ACCEPT|RETURN|NOTRACK)\b|--notrack")
 
 
 def former_endpoint(
@@ -41,7 +46,7 @@ def not_translated(
     steps = [each for each in exchange.steps if (each["node"], each["netns"]) == (node, "root")]
     steps = [each for each in steps if each["direction"] == "request"]
     drop = next((each for each in steps if each["event"] == "drop"), None)
-    is_rejected = bool(drop and drop["rule"] and _is_kube_proxys(drop["rule"]))
+    is_rejected = bool(drop and drop["rule"] and drop["rule"]["owner"] == RuleOwner.KUBE_PROXY)
     has_passed = any(
         each["reason"] == "no_socket" or (each["event"] == "transmit" and drop is None)
         for each in steps
@@ -55,35 +60,37 @@ def not_translated(
     if is_rejected:
         return None
     for rule in (each["rule"] for each in steps if each["rule"]):
-        is_early = rule["table"] in ("nat", "raw") and rule["chain"] in ("PREROUTING", "OUTPUT")
-        found = _BYPASS.search(rule["text"])
-        if is_early and found and (rule["table"] == "raw") == ("TRACK" in found[0].upper()):
+        if _bypasses_nat(rule):
             where = f"{rule['chain']} {rule['number']}"
             cause = (
                 f"The rule '{rule['text']}' ({rule['table']} {where}) on {node} bypasses "
-                f"kube-proxy's rules, so the address of Service {name} is not translated"
+                "kube-proxy's rules"
             )
             tool = "ip6tables" if evidence.version == 6 else "iptables"
             line = f"{tool} -t {rule['table']} -D {where}"
             remedy = f"Remove it: {on_node(node, [line])}"
-            return _about_node("service-bypassed", node, cause, remedy)
+            found = _about_node(FindingKind.SERVICE_BYPASSED, node, cause, remedy)
+            return causing(found, f"the address of Service {name} is not translated")
     cause = f"No rule of kube-proxy on {node} matched Service {name}, although it has endpoints"
     remedy = (
         "Try again, as kube-proxy may have written its rules since; "
         f"otherwise: {on_node(node, ['systemctl restart kube-proxy'])}"
     )
-    return _about_node("no-service-rule", node, cause, remedy)
+    return _about_node(FindingKind.NO_SERVICE_RULE, node, cause, remedy)
 
 
-def _about_node(kind: str, node: str, cause: str, remedy: str) -> Finding:
+def _about_node(kind: FindingKind, node: str, cause: str, remedy: str) -> Finding:
     return Finding(kind, Depth.KERNEL, cause, remedy, Subject("Node", node), node=node)
 
 
-def _is_kube_proxys(rule: MatchedRule) -> bool:
-    return rule["chain"].startswith("KUBE-") or "kube-proxy" in rule["table"]
+def _bypasses_nat(rule: MatchedRule) -> bool:
+    if rule["chain"] not in ("PREROUTING", "OUTPUT"):
+        return False
+    if rule["table"] == "raw":
+        return rule["verdict"] == "NOTRACK" or "--notrack" in saved_arguments(rule["text"])
+    return rule["table"] == "nat" and rule["verdict"] in ("ACCEPT", "RETURN")
 
 
 def _with_effect(root: Finding, effect: str) -> Finding:
     """Replace the general consequence in a cause with the specific one."""
-    cause = f"{root.cause.partition(', so ')[0].removesuffix('.')}, so {effect}"
-    return replace(root, cause=cause, effects=(*root.effects, effect))
+    return with_effect(causing(root, effect), effect)

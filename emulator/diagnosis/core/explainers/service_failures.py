@@ -6,6 +6,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from podwire.emulator.diagnosis.core.explainers.proxies import former_endpoint, not_translated
+from podwire.emulator.diagnosis.core.finding import FindingKind
 from podwire.emulator.diagnosis.core.objects import (
     about_service,
     endpoints_of,
@@ -75,7 +76,7 @@ def _no_address(attempt: Attempt, lookup: Lookup, evidence: Evidence) -> Finding
         remedy = (
             f"Set externalName to an existing, full name: {kubectl('edit', service, 'service')}"
         )
-        return about_service("external-name", service, cause, remedy)
+        return about_service(FindingKind.EXTERNAL_NAME, service, cause, remedy)
     return why_no_endpoints(service, evidence) if is_headless(service) else None
 
 
@@ -165,9 +166,8 @@ def _closed_port(attempt: Attempt, exchange: Exchange, evidence: Evidence) -> Fi
 def _service_of(attempt: Attempt, evidence: Evidence) -> Object | None:
     """Return the Service whose endpoints an attempt probed, or None."""
     connects = (each for each in attempt.exchanges if each.purpose == "connect")
-    frontend = next(
-        filter(None, (addresses.frontend_of(each, evidence) for each in connects)), None
-    )
+    frontends = (addresses.frontend_of(each, evidence) for each in connects)
+    frontend = next(filter(None, frontends), None)
     return frontend.service if frontend else _named_service(attempt, evidence)
 
 

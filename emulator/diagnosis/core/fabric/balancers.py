@@ -4,19 +4,15 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.diagnosis.core.finding import Depth, Finding
-from podwire.emulator.diagnosis.core.objects import (
-    endpoints_of,
-    label,
-    machine_of,
-    subject,
-)
+from podwire.emulator.diagnosis.core.finding import Finding, FindingKind, causing
+from podwire.emulator.diagnosis.core.objects import about_service, endpoints_of, label, machine_of
 from podwire.emulator.diagnosis.core.obstacle import listed, on_node
 from podwire.emulator.kube.apimachinery.objects import items
 from podwire.emulator.kube.client.announcements import (
     ADD_POOL,
     BY_BGP,
     NO_SESSION,
+    SEE_DIAGNOSE,
     announced_condition,
     uses_bgp,
 )
@@ -37,7 +33,9 @@ def unreachable_balancers(fabric: Fabric) -> Iterator[Finding]:
     """Yield the addresses that clients cannot reach; an obstacle gets them as effects."""
     known = fabric.topology.by_name
     clients = [name for name in fabric.groups() if known[name].kind == "client"]
-    for service in fabric.evidence.all("Service") if clients else ():
+    if not clients:
+        return
+    for service in fabric.evidence.all("Service"):
         entries = items(service, "status", "loadBalancer", "ingress")
         if not endpoints_of(service, None, fabric.evidence):
             continue
@@ -81,11 +79,11 @@ def unannounced(fabric: Fabric, router: str, service: Object, ip: int) -> Findin
     address, owner = _address(service, ip), dict(fabric.topology.floating).get(ip, "")
     informed = [name for name in fabric.routers if name != router and fabric.lookup(name, ip)]
     routes, condition = fabric.lookup(router, ip), announced_condition(service)
-    message = condition.get("message", "")
+    message, so = condition.get("message", ""), ""
     is_on_link = any(ip in nic.addresses[0].subnet for nic in fabric.nics(owner))
     # If BGP is meant to carry the address, ARP is not the cause.
     if owner and not is_on_link and not uses_bgp(service):
-        kind = "layer-2-behind-router"
+        kind = FindingKind.LAYER_2_BEHIND_ROUTER
         effect = (
             f"asks for it on another link ({routes[0]['dst']})" if routes else "has no route to it"
         )
@@ -98,7 +96,7 @@ def unannounced(fabric: Fabric, router: str, service: Object, ip: int) -> Findin
             "address from the subnet of the nodes"
         )
     elif informed and not routes:
-        kind = "route-missing"
+        kind = FindingKind.ROUTE_MISSING
         cause = f"{router} has no route to {address}, unlike {listed(informed, 'routers')}"
         remedy = f"Add a route there, or see what BGP brings: {on_node(router, ['ip route'])}"
         if BY_BGP in message:
@@ -108,11 +106,12 @@ def unannounced(fabric: Fabric, router: str, service: Object, ip: int) -> Findin
                 + on_node(router, ["ip route"])
             )
     else:
-        kind = "not-announced"
+        kind = FindingKind.NOT_ANNOUNCED
         effect = "gets no ARP reply for it" if routes else "has no route to it"
-        cause = f"No node announces {address}{'' if routes else ' by BGP'}, so {router} {effect}"
+        cause = f"No node announces {address}" + ("" if routes else " by BGP")
+        so = f"{router} {effect}"
         if message and (owner or condition.get("status") == "False"):
-            cause += f" ({message.removesuffix('; see podwire diagnose')})"
+            so += f" ({message.removesuffix(f'; {SEE_DIAGNOSE}')})"
         remedy = (
             "Check that an advertisement covers the address, that the nodes peer with their "
             "routers, and that they lack the label "
@@ -127,4 +126,4 @@ def unannounced(fabric: Fabric, router: str, service: Object, ip: int) -> Findin
                 f"Make a node in {routes[0]['dst']} eligible (with externalTrafficPolicy Local, it "
                 "needs an endpoint), or announce the address by BGP"
             )
-    return Finding(kind, Depth.SERVICE, f"{cause}.", remedy, subject("Service", service))
+    return causing(about_service(kind, service, f"{cause}.", remedy), so)

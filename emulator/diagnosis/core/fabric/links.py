@@ -2,19 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from podwire.emulator.base.commands import suggest
 from podwire.emulator.diagnosis.core.fabric.paths import address_of
-from podwire.emulator.diagnosis.core.finding import Depth, Finding, Subject
-from podwire.emulator.diagnosis.core.obstacle import (
-    Breaks,
-    Obstacle,
-    listed,
-    on_node,
-    sides,
-)
+from podwire.emulator.diagnosis.core.finding import Depth, FindingKind, about_machine, causing
+from podwire.emulator.diagnosis.core.obstacle import Breaks, Obstacle, listed, on_node, sides
 from podwire.emulator.diagnosis.core.routing.machines import default_route, is_multihomed
 
 if TYPE_CHECKING:
@@ -51,17 +44,16 @@ def failed_interfaces(fabric: Fabric, roots: Sequence[Obstacle]) -> Iterator[Obs
     yield from sorted(found, key=lambda each: each.finding.cause)
     for machine, nic in sorted(dark, key=lambda each: each[0].name):
         name, others = machine.name, fabric.others_on(machine.name, nic)
-        causes = (
-            each
-            for each in (*roots, *found)
-            if each.is_physical and Breaks.PODS in each.breaks and each.segment in ("", nic.segment)
-            if any(each.adjoins(name, port.machine.name) for port in others)
-        )
+        physical = (e for e in (*roots, *found) if e.is_physical and Breaks.PODS in e.breaks)
+        on_link = (each for each in physical if each.segment in ("", nic.segment))
+        causes = (e for e in on_link if any(e.adjoins(name, port.machine.name) for port in others))
         if root := next(causes, None):
             root.add_effects([f"{name}'s {nic.name} has no carrier."])
         else:
             remedy = f"Check that the other end of the link runs and is up: {suggest('status')}"
-            found.append(_failed(fabric, name, nic, "no-carrier", "has no carrier", remedy))
+            found.append(
+                _failed(fabric, name, nic, FindingKind.NO_CARRIER, "has no carrier", remedy)
+            )
             yield found[-1]
 
 
@@ -76,31 +68,29 @@ def _wrong_settings(
         pass  # ``failed_links`` reports that the whole machine is cut off
     elif not device["up"]:
         remedy = f"Set it up: {on_node(name, [f'ip link set {nic.name} up', *route])}"
-        yield _failed(fabric, name, nic, "nic-down", "is down", remedy)
+        yield _failed(fabric, name, nic, FindingKind.NIC_DOWN, "is down", remedy)
     elif str(address).partition("/")[0] not in present:
         remedy = f"Restore it: {on_node(name, [f'ip addr add {address} dev {nic.name}', *route])}"
-        yield _failed(fabric, name, nic, "nic-address", f"has lost its address {address}", remedy)
+        yield _failed(
+            fabric, name, nic, FindingKind.NIC_ADDRESS, f"has lost its address {address}", remedy
+        )
     if (mtu := device["mtu"]) != nic.mtu:
         ends = (_device(fabric, e.machine.name, e.interface) for e in fabric.others_on(name, nic))
         if other := next((each["mtu"] for each in ends if each and each["mtu"] != mtu), 0):
-            cause = (
-                f"{_described(fabric, name, nic)} has MTU {mtu} and the other end has {other}, so "
-                f"packets over {min(mtu, other)} bytes can be lost while small ones pass."
-            )
+            cause = f"{_described(fabric, name, nic)} has MTU {mtu} and the other end has {other}"
+            so = f"packets over {min(mtu, other)} bytes can be lost while small ones pass"
             remedy = f"Restore it: {on_node(name, [f'ip link set {nic.name} mtu {nic.mtu}'])}"
-            finding = Finding(
-                "mtu", Depth.KERNEL, cause, remedy, Subject("Machine", name), (), name
-            )
+            finding = about_machine(FindingKind.MTU, Depth.KERNEL, name, cause, remedy, so=so)
             yield Obstacle(finding, Breaks.NOTHING, frozenset([name]))
 
 
 def _failed(
-    fabric: Fabric, name: str, nic: Interface, kind: str, predicate: str, remedy: str
+    fabric: Fabric, name: str, nic: Interface, kind: FindingKind, predicate: str, remedy: str
 ) -> Obstacle:
     peers = frozenset(each.machine.name for each in fabric.others_on(name, nic))
-    cause = f"{_described(fabric, name, nic)} {predicate}, so no packet passes that link."
+    cause, so = f"{_described(fabric, name, nic)} {predicate}", "no packet passes that link"
     peer = min(peers) if len(peers) == 1 else ""
-    finding = Finding(kind, Depth.LINK, cause, remedy, Subject("Machine", name), (), name, peer)
+    finding = about_machine(kind, Depth.LINK, name, cause, remedy, peer, so)
     # Without peers, an obstacle would separate the machine from all others.
     breaks = Breaks.EVERYTHING if peers else Breaks.NOTHING
     return Obstacle(finding, breaks, frozenset([name]), peers, segment=nic.segment)
@@ -133,8 +123,7 @@ def state_consequence(fabric: Fabric, obstacle: Obstacle) -> None:
         consequence = "traffic takes the remaining paths, with less capacity and redundancy"
     else:
         return
-    cause = f"{obstacle.finding.cause.rpartition(', so ')[0]}, so {consequence}."
-    obstacle.finding = replace(obstacle.finding, cause=cause)
+    obstacle.finding = causing(obstacle.finding, consequence)
 
 
 def _has_detour(fabric: Fabric, obstacle: Obstacle) -> bool:

@@ -116,10 +116,8 @@ class Fabric:
         for name in queue:
             for crossing in self._crossings_from(name, goal, last):
                 is_routed = needs_sessions or self.routers >= {name, crossing.far}
-                if crossing.far in paths or any(
-                    _blocks(each, crossing) and (is_routed or Breaks.PODS in each.breaks)
-                    for each in obstacles
-                ):
+                relevant = (each for each in obstacles if is_routed or Breaks.PODS in each.breaks)
+                if crossing.far in paths or any(_blocks(each, crossing) for each in relevant):
                     continue
                 paths[crossing.far] = [*paths[name], crossing]
                 if crossing.far == goal:
@@ -163,18 +161,9 @@ class Fabric:
 
     def lookup(self, name: str, ip: int) -> list[Route]:
         """Return a machine's best route to an address, once for each next hop."""
-        if name not in self._tables:
-            table: dict[int, dict[int, list[Route]]] = {}
-            state = self.evidence.nodes.get(name)
-            for route in state["namespaces"][0]["routes"] if state else ():
-                if route["table"] == "main":
-                    prefix = Prefix.parse_any(route["dst"])
-                    hops = table.setdefault(prefix.length, {}).setdefault(prefix.network, [])
-                    # A route of another protocol has a higher metric.
-                    if not hops or hops[0]["protocol"] == route["protocol"]:
-                        hops.append(route)
-            self._tables[name] = dict(sorted(table.items(), reverse=True))
-        for length, routes in self._tables[name].items():
+        if name not in self._tables and name in self.evidence.nodes:
+            self._tables[name] = _main_table(self.evidence.nodes[name]["namespaces"][0]["routes"])
+        for length, routes in self._tables.get(name, {}).items():
             if found := routes.get(Prefix.of(ip, length).network):
                 return found
         return []
@@ -249,14 +238,15 @@ class Fabric:
         for host in self.hosts:
             if host.name in self.evidence.silent or host.name in self.evidence.starting:
                 continue
-            own = host.name in named and [
-                (host.name in each.nodes, host.name in each.peers) for each in self.obstacles
-            ]
-            key = tuple(each.segment for each in host.interfaces), tuple(own or ())
+            # Hosts that no obstacle names have the same roles in all of them.
+            obstacles = self.obstacles if host.name in named else ()
+            roles = tuple((host.name in e.nodes, host.name in e.peers) for e in obstacles)
+            key = tuple(each.segment for each in host.interfaces), roles
             static = tuple(address_of(host) in each for each in self._static_prefixes)
             alike.setdefault((key, static), []).append(host.name)
         known = self.evidence.nodes
-        return {next((n for n in names if n in known), names[0]): names for names in alike.values()}
+        # The first host whose state is known represents its group.
+        return {min(names, key=lambda name: name not in known): names for names in alike.values()}
 
     @cached_property
     def _static_prefixes(self) -> list[Prefix]:
@@ -291,6 +281,19 @@ class Fabric:
             joined = frozenset(name for each in found if each & names for name in each)
             found = [each for each in found if not each & names] + [joined]
         return found
+
+
+def _main_table(routes: Sequence[Route]) -> dict[int, dict[int, list[Route]]]:
+    """Return the best routes of the main table by prefix length, longest first, and network."""
+    table: dict[int, dict[int, list[Route]]] = {}
+    for route in routes:
+        if route["table"] == "main":
+            prefix = Prefix.parse_any(route["dst"])
+            hops = table.setdefault(prefix.length, {}).setdefault(prefix.network, [])
+            # A route of another protocol has a higher metric.
+            if not hops or hops[0]["protocol"] == route["protocol"]:
+                hops.append(route)
+    return dict(sorted(table.items(), reverse=True))
 
 
 def address_of(machine: Machine) -> int:

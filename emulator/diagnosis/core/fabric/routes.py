@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from podwire.emulator.diagnosis.core.datapath import addresses, settings
 from podwire.emulator.diagnosis.core.fabric.paths import address_of
-from podwire.emulator.diagnosis.core.finding import Depth, Finding, Subject
+from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, about_machine
 from podwire.emulator.diagnosis.core.obstacle import (
     Breaks,
     Obstacle,
@@ -43,9 +43,10 @@ def dead_ends(fabric: Fabric) -> Iterator[Obstacle]:
                 targets = groups.get(target.name, [target.name])
                 pairs |= {(near, far) for near in groups[source] for far in targets}
     for router in sorted(fabric.routers - fabric.evidence.starting):
-        place = place_at(fabric.evidence, router)
-        for nic in fabric.nics(router) if place else ():
-            if place and (finding := settings.not_forwarding(place, nic.name, is_router=True)):
+        if (place := place_at(fabric.evidence, router)) is None:
+            continue
+        for nic in fabric.nics(router):
+            if finding := settings.not_forwarding(place, nic.name, is_router=True):
                 found.setdefault(finding.cause, (finding, set()))
     for finding, pairs in found.values():
         yield Obstacle(
@@ -65,15 +66,12 @@ def _pod_pairs(fabric: Fabric) -> Iterator[tuple[str, Machine, int]]:
     """Yield the pods' subnets that nodes send to a router without a tunnel."""
     for source in fabric.groups():
         for name, state in fabric.evidence.nodes.items():
-            for subnet in _subnets(state)[:1] if name != source else ():
-                ip = subnet.network + 1
-                routes = fabric.lookup(source, ip)
-                if (
-                    routes
-                    and Prefix.parse_any(routes[0]["dst"]) == subnet
-                    and name in fabric.topology.by_name
-                ):
-                    yield source, fabric.topology.by_name[name], ip
+            if name == source or name not in fabric.topology.by_name:
+                continue
+            for subnet in _subnets(state)[:1]:
+                routes = fabric.lookup(source, subnet.network + 1)
+                if routes and Prefix.parse_any(routes[0]["dst"]) == subnet:
+                    yield source, fabric.topology.by_name[name], subnet.network + 1
 
 
 def withdrawn_by(
@@ -117,11 +115,8 @@ def describe(fabric: Fabric, end: DeadEnd, target: Machine, ip: int) -> Finding 
         source = format_ip(address_of(fabric.topology.by_name[end.path[0]]))
         return addresses.reverse_path(place, source, end.device, fabric.evidence)
     assert end.route is not None
-    return (
-        useless(place.node, end.route)
-        if end.kind != "no-answer" or end.route["protocol"] != "kernel"
-        else None
-    )
+    is_on_link = end.kind == "no-answer" and end.route["protocol"] == "kernel"
+    return None if is_on_link else useless(place.node, end.route)
 
 
 def useless(router: str, route: Route) -> Finding:
@@ -133,7 +128,7 @@ def useless(router: str, route: Route) -> Finding:
     elif not route["via"]:
         effect = "has no gateway, and looks for these addresses on the wrong link"
     remedy = f"Correct or remove it: {on_node(router, [f'ip route del {text}'])}"
-    return _finding("stray-route", router, f"{router}'s route '{text}' {effect}", remedy)
+    return _finding(FindingKind.STRAY_ROUTE, router, f"{router}'s route '{text}' {effect}", remedy)
 
 
 def _prefix(fabric: Fabric, target: Machine, ip: int) -> Prefix:
@@ -164,7 +159,7 @@ def missing(fabric: Fabric, router: str, target: Machine, ip: int) -> Finding:
     if not path:
         cause += ": no links through routers lead there"
         remedy = "Connect them in the cluster file's links, or use an address on a common link"
-        return _finding("route-missing", router, cause, remedy, target.name)
+        return _finding(FindingKind.ROUTE_MISSING, router, cause, remedy, target.name)
     known = fabric.topology.by_name
     static = [each.near for each in path if not known[each.near].speaks_bgp]
     lacking = [each for each in path if not fabric.lookup(each.near, ip)]
@@ -173,21 +168,21 @@ def missing(fabric: Fabric, router: str, target: Machine, ip: int) -> Finding:
         for each in lacking or path[:1]
     )
     state = fabric.evidence.nodes.get(router)
-    lost = (each for each in (state["mismatches"] if state else ()) if each["kind"] == "route")
+    mismatches = state["mismatches"] if state else []
+    lost = (each for each in mismatches if each["kind"] == "route")
     if wanted := next((each for each in lost if ip in Prefix.parse_any(each["subject"])), None):
         cause += f"; {wanted['daemon']} has learned one, but the kernel lacks it"
         repair = reported(wanted["repair"]) or f"systemctl restart {wanted['daemon']}"
         remedy = f"Restore it: {on_node(router, [repair])}"
     elif static:
-        verb = "learns" if router in static else "announces"
-        who = "it" if router in static else static[0]
+        who, verb = ("it", "learns") if router in static else (static[0], "announces")
         cause += f"; {who} has 'bgp: false', and {verb} no routes by itself"
     elif ip not in target.addresses:
         cause += ": nodes send pods' packets without a tunnel, and none announces them by BGP"
         remedy = "Use a tunnel between subnets, or let the nodes peer with their routers"
     else:
         remedy = f"See what its neighbors announce: {on_node(router, ['birdc show route all'])}"
-    return _finding("route-missing", router, cause, remedy, target.name)
+    return _finding(FindingKind.ROUTE_MISSING, router, cause, remedy, target.name)
 
 
 def loop(fabric: Fabric, routers: Sequence[str], target: Machine | None, ip: int) -> Finding:
@@ -219,9 +214,8 @@ def loop(fabric: Fabric, routers: Sequence[str], target: Machine | None, ip: int
                 prefixes = _prefix(fabric, target, ip), Prefix.parse_any(route["dst"])
                 line = f"ip route replace {max(prefixes, key=lambda each: each.length)} via {via}"
         remedy = f"Correct the route: {on_node(name, [line])}"
-    return _finding("routing-loop", name, cause, remedy)
+    return _finding(FindingKind.ROUTING_LOOP, name, cause, remedy)
 
 
-def _finding(kind: str, router: str, cause: str, remedy: str, peer: str = "") -> Finding:
-    subject = Subject("Machine", router)
-    return Finding(kind, Depth.KERNEL, f"{cause}.", remedy, subject, node=router, peer=peer)
+def _finding(kind: FindingKind, router: str, cause: str, remedy: str, peer: str = "") -> Finding:
+    return about_machine(kind, Depth.KERNEL, router, cause, remedy, peer)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from podwire.emulator.diagnosis.core.finding import Depth, Finding
+from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind
 from podwire.emulator.diagnosis.core.objects import label, listed, subject
 from podwire.emulator.kube.client.addon_kinds import why_unenforced
 
@@ -23,4 +23,5 @@ def check_addon_policies(evidence: Evidence) -> Iterator[Finding]:
             cause = f"{kind} {listed(map(label, policies))} ({group}) {verb} no effect"
             remedy = "Use a NetworkPolicy of networking.k8s.io, or Calico and its own policies."
             about = subject(qualified, policies[0])
-            yield Finding("policy-unenforced", Depth.SERVICE, f"{cause}: {reason}.", remedy, about)
+            cause += f": {reason}."
+            yield Finding(FindingKind.POLICY_UNENFORCED, Depth.SERVICE, cause, remedy, about)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.diagnosis.core.families import DEFAULT_ROUTES, only
-from podwire.emulator.diagnosis.core.finding import Depth, Finding
+from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind
 from podwire.emulator.diagnosis.core.objects import kubectl, label, subject
 from podwire.emulator.diagnosis.core.policies import rules
 from podwire.emulator.kube.apimachinery.objects import items
@@ -31,7 +31,7 @@ def check_blocks(evidence: Evidence) -> Iterator[Finding]:
             if DEFAULT_ROUTES[other] not in _blocks(policy, direction):
                 continue
             pods = (pod for pod in evidence.pods_by_address.values() if rules.selects(policy, pod))
-            if any(not any(rules.selects(each, pod) for each in allowing) for pod in pods):
+            if not all(_is_selected(pod, allowing) for pod in pods):
                 cause = (
                     f"NetworkPolicy {label(policy)} allows {direction} {word} "
                     f"{DEFAULT_ROUTES[other]} but has no IPv{version} ipBlock, and an IPv{other} "
@@ -40,7 +40,11 @@ def check_blocks(evidence: Evidence) -> Iterator[Finding]:
                 edit = kubectl("edit", policy, "networkpolicy")
                 remedy = f"Add an ipBlock for {DEFAULT_ROUTES[version]}: {edit}"
                 about = subject("NetworkPolicy", policy)
-                yield Finding("policy-family", Depth.SERVICE, cause, remedy, about)
+                yield Finding(FindingKind.POLICY_FAMILY, Depth.SERVICE, cause, remedy, about)
+
+
+def _is_selected(pod: Object, policies: list[Object]) -> bool:
+    return any(rules.selects(each, pod) for each in policies)
 
 
 def _blocks(policy: Object, direction: str) -> list[str]:

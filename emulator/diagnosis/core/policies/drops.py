@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import re
+from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents import networks
 from podwire.agents.networkpolicy.core.flows import End, Flow, distance
 from podwire.emulator.diagnosis.core.families import host_prefix
-from podwire.emulator.diagnosis.core.finding import Depth, Finding, Subject
+from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, Subject, causing
 from podwire.emulator.diagnosis.core.objects import (
     external_addresses,
     label,
@@ -18,6 +19,7 @@ from podwire.emulator.diagnosis.core.objects import (
 )
 from podwire.emulator.diagnosis.core.policies.rules import DNS_PORT, applies, ruling_of
 from podwire.emulator.kube.apimachinery.objects import dig, namespace_of
+from podwire.emulator.net.steps import RuleOwner
 
 if TYPE_CHECKING:
     from podwire.agents.networkpolicy.core.flows import Direction, Ruling
@@ -68,6 +70,8 @@ def dropped_flow(exchange: Exchange, evidence: Evidence) -> Flow | None:
     for step in exchange.steps:
         if step["stage"] != "drop" or step["direction"] != "request":
             continue
+        if step["rule"] and step["rule"]["owner"] == RuleOwner.USER:
+            continue
         for direction in _DIRECTIONS:
             if direction in patterns and re.search(patterns[direction], step["detail"]):
                 header = step["header"]
@@ -90,7 +94,7 @@ def why_denied(flow: Flow, evidence: Evidence) -> Finding:
         if later := next((each for each in found if each.action == "allow"), None):
             cause += f", before {later}, which allows it, is evaluated"
             remedy = f"Narrow that rule, or give {denial.name} a higher order than {later.name}"
-        return _finding("policy-deny", denial, cause, remedy)
+        return _finding(FindingKind.POLICY_DENY, denial, cause, remedy)
     closest = _closest(found)
     others = [each.name for each in found if each is not closest]
     rest = f" (no rule of {listed(others)} matches either)" if others else ""
@@ -101,19 +105,19 @@ def why_denied(flow: Flow, evidence: Evidence) -> Finding:
         )
         if closest.misses and distance(closest.misses) < 2:
             cause = f"{closest} drops the DNS queries of {flow.source.name}: it {_only(closest)}"
-        remedy = f"Allow {flow.direction} on port 53, UDP and TCP, {word} " + (
-            f"namespace {flow.peer.namespace}" if flow.peer.pod else flow.peer.ip
-        )
-        return _finding("policy-dns", closest, cause, remedy)
+        servers = f"namespace {flow.peer.namespace}" if flow.peer.pod else flow.peer.ip
+        remedy = f"Allow {flow.direction} on port 53, UDP and TCP, {word} {servers}"
+        return _finding(FindingKind.POLICY_DNS, closest, cause, remedy)
     if not closest.misses:
-        cause = f"{closest} isolates {own} and allows no {flow.direction}, so {traffic} is dropped"
+        cause = f"{closest} isolates {own} and allows no {flow.direction}"
         remedy = f"Add an {flow.direction} rule that allows {flow.port_text} {word} {peer}"
-        return _finding("policy-isolation", closest, cause, remedy)
+        isolation = _finding(FindingKind.POLICY_ISOLATION, closest, cause, remedy)
+        return causing(isolation, f"{traffic} is dropped")
     owner = f"ingress to {own}" if flow.direction == "ingress" else f"egress from {own}"
     cause = f"{closest} {_only(closest, f' {owner}')}{rest}"
     first, *more = dict.fromkeys(each.remedy for each in closest.misses)
     remedy = "; ".join([first, *(each[0].lower() + each[1:] for each in more)])
-    return _finding("policy-mismatch", closest, cause, remedy)
+    return _finding(FindingKind.POLICY_MISMATCH, closest, cause, remedy)
 
 
 def _closest(found: list[Ruling]) -> Ruling:
@@ -125,7 +129,7 @@ def _only(ruling: Ruling, what: str = "") -> str:
     return f"allows{what} only {wanted}; {' and '.join(each.found for each in ruling.misses)}"
 
 
-def _finding(kind: str, ruling: Ruling, cause: str, remedy: str) -> Finding:
+def _finding(kind: FindingKind, ruling: Ruling, cause: str, remedy: str) -> Finding:
     subject = Subject(ruling.kind.split()[-1], ruling.name, ruling.namespace)
     return Finding(kind, Depth.CONFIGURATION, cause, f"{remedy}: {ruling.edit_command}", subject)
 
@@ -148,7 +152,8 @@ def _translation(
             f"{ruling} allows port {exchange.port}, but policies see the pod's port, not the "
             f"Service's: the packet reaches {end.name} on port {end.port}"
         )
-        return _finding("policy-service-port", ruling, cause, f"Allow {flow.port_text} instead")
+        remedy = f"Allow {flow.port_text} instead"
+        return _finding(FindingKind.POLICY_SERVICE_PORT, ruling, cause, remedy)
     as_sent = flow._replace(destination=End(exchange.address, exchange.address, exchange.port))
     is_rewritten = flow.direction == "egress" and exchange.address != end.ip
     if is_rewritten and (ruling := _allowing(as_sent, evidence)):
@@ -156,12 +161,11 @@ def _translation(
             f"{ruling} allows the Service address {exchange.address}, but it is rewritten to "
             f"{end.ip} ({end.name}) before policies see the packet"
         )
-        remedy = (
-            "Select the Service's pods with a podSelector"
-            if end.pod
-            else f"Allow {host_prefix(end.ip)}"
-        )
-        return _finding("policy-service-address", ruling, cause, f"{remedy} on {flow.port_text}")
+        remedy = f"Allow {host_prefix(end.ip)}"
+        if end.pod:
+            remedy = "Select the Service's pods with a podSelector"
+        remedy = f"{remedy} on {flow.port_text}"
+        return _finding(FindingKind.POLICY_SERVICE_ADDRESS, ruling, cause, remedy)
     as_sent = flow._replace(source=end_at(attempt.client.ip, flow.source.port, evidence))
     if attempt.client.ip != flow.source.ip and (ruling := _allowing(as_sent, evidence)):
         return _masquerade(attempt, exchange, flow, ruling, evidence)
@@ -176,7 +180,8 @@ def _masquerade(
         f"{ruling} allows {client.pod or client.node} ({client.ip}), but {source.name} replaced "
         f"the source with its own address {source.ip} before the policy saw it"
     )
-    finding = _finding("policy-masquerade", ruling, cause, f"Also allow {host_prefix(source.ip)}")
+    remedy = f"Also allow {host_prefix(source.ip)}"
+    finding = _finding(FindingKind.POLICY_MASQUERADE, ruling, cause, remedy)
     for service in evidence.all("Service"):
         is_node_port = any(each.get("nodePort") == exchange.port for each in ports_of(service))
         is_external = is_node_port or exchange.address in external_addresses(service)
@@ -185,5 +190,5 @@ def _masquerade(
                 "Keep the source with externalTrafficPolicy Local, and connect to a node that has "
                 f"a pod: {patch_service(service, 'externalTrafficPolicy', 'Local')}"
             )
-            return Finding(finding.kind, finding.depth, cause, remedy, finding.subject)
+            return replace(finding, remedy=remedy)
     return finding

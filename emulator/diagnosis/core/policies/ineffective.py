@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.networkpolicy.core.flows import Flow
-from podwire.emulator.diagnosis.core.finding import Depth, Finding
+from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, causing
 from podwire.emulator.diagnosis.core.objects import kubectl, label, listed, subject
 from podwire.emulator.diagnosis.core.policies import rules
 from podwire.emulator.diagnosis.core.policies.drops import end_at, is_allowed
@@ -48,8 +48,9 @@ def explain_not_blocked(attempt: Attempt, evidence: Evidence) -> Finding | None:
         if selecting and _is_unenforced(evidence) and not is_allowed(flow, evidence):
             traffic = f"{flow.port_text} from {flow.source.name} to {flow.destination.name}"
             return _unenforced(selecting, f"would drop {traffic}, but", evidence)
-        # Policies only add permissions, so one more would not block what another one allows.
-        for policy in () if selecting else covering:
+        if selecting:
+            continue  # policies only add permissions, so one more would block nothing
+        for policy in covering:
             pod = dict(flow.own.pod or {})
             denies_all = not items(policy, "spec", flow.direction)
             if (
@@ -92,7 +93,7 @@ def _unenforced(policies: Sequence[Object], predicate: str, evidence: Evidence) 
     )
     remedy = "Use Calico, Weave, or flannel with 'networkPolicies: true' in the cluster file"
     about = subject("NetworkPolicy", policies[0])
-    return Finding("policy-unenforced", Depth.SERVICE, cause, remedy, about)
+    return Finding(FindingKind.POLICY_UNENFORCED, Depth.SERVICE, cause, remedy, about)
 
 
 def _selects_nothing(policy: Object, evidence: Evidence) -> bool:
@@ -114,14 +115,13 @@ def _is_near_miss(policy: Object, pod: Object) -> bool:
 
 def _selects_no_pod(policy: Object, pod: Object | None) -> Finding:
     selector = policy["spec"]["podSelector"]
-    cause = (
-        f"NetworkPolicy {label(policy)} selects no pod, so it has no effect: its podSelector is "
-        f"{rules.selector_text(selector)}"
-    )
+    cause = f"NetworkPolicy {label(policy)} selects no pod"
+    so = f"it has no effect: its podSelector is {rules.selector_text(selector)}"
     if pod is not None:
         labels = pod["metadata"].get("labels") or {}
         has = rules.relevant_labels(rules.unmet(selector, labels), labels)
-        cause += f", and {name_of(pod)} has {has}"
+        so += f", and {name_of(pod)} has {has}"
     remedy = f"Correct its podSelector: {kubectl('edit', policy, 'networkpolicy')}"
     about = subject("NetworkPolicy", policy)
-    return Finding("policy-selects-no-pod", Depth.SERVICE, cause, remedy, about)
+    found = Finding(FindingKind.POLICY_SELECTS_NO_POD, Depth.SERVICE, cause, remedy, about)
+    return causing(found, so)

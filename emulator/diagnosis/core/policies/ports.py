@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from podwire.emulator.diagnosis.core.finding import Depth, Finding
+from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, causing
 from podwire.emulator.diagnosis.core.objects import (
     endpoints_of,
     kubectl,
@@ -58,7 +58,9 @@ def _may_allow(policy: Object, protocol: str, number: int) -> bool:
 def _wrong_port(policy: Object, service: Object, port: int, target: int) -> Finding:
     cause = (
         f"NetworkPolicy {label(policy)} allows port {port} of Service {label(service)}, but "
-        f"policies apply after translation to its targetPort {target}, so connections are dropped."
+        f"policies apply after translation to its targetPort {target}."
     )
     remedy = f"Allow port {target} instead: {kubectl('edit', policy, 'networkpolicy')}"
-    return Finding("policy-port", Depth.SERVICE, cause, remedy, subject("NetworkPolicy", policy))
+    about = subject("NetworkPolicy", policy)
+    found = Finding(FindingKind.POLICY_PORT, Depth.SERVICE, cause, remedy, about)
+    return causing(found, "connections are dropped")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.diagnosis.core.finding import Depth, Finding, Subject
+from podwire.emulator.diagnosis.core.finding import Depth, FindingKind, about_machine
 from podwire.emulator.diagnosis.core.obstacle import Breaks, Obstacle, listed
 from podwire.emulator.kube.client.announcements import OFF_LINK, PEER_ASN, TAKEN
 
@@ -43,16 +43,11 @@ def _obstacle(
     else:
         breaks, router = Breaks.ROUTES, evidence.topology.by_name.get(peer)
         asn = router.asn if router is not None and router.speaks_bgp else 0
-        why = f"Bad peer AS: {why}, but the peer is in {f'AS {asn}' if asn else 'another AS'}"
+        actual = f"AS {asn}" if asn else "another AS"
+        why = f"Bad peer AS: {why}, but the peer is in {actual}"
         remedy = f"Set peerASN of {which} to {asn or 'the number in the configuration of the peer'}"
-    cause = f"MetalLB's speaker on {listed(nodes)} has no BGP session with {peer} ({why})."
-    finding = Finding(
-        "session-down",
-        Depth.SESSION,
-        cause,
-        f"{remedy}; to find it: {_LIST}",
-        Subject("Machine", min(nodes)),
-        node=min(nodes),
-        peer=peer,
-    )
+    cause = f"MetalLB's speaker on {listed(nodes)} has no BGP session with {peer} ({why})"
+    remedy += f"; to find it: {_LIST}"
+    kind = FindingKind.SESSION_DOWN
+    finding = about_machine(kind, Depth.SESSION, min(nodes), cause, remedy, peer)
     return Obstacle(finding, breaks, nodes, frozenset([peer]))

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-import re
+from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.diagnosis.core.finding import Depth, Finding, Subject
+from podwire.emulator.diagnosis.core import earlier_releases
+from podwire.emulator.diagnosis.core.finding import Depth, FindingKind, about_machine
 from podwire.emulator.diagnosis.core.obstacle import (
     API_SERVER,
     ETCD,
@@ -17,12 +18,13 @@ from podwire.emulator.diagnosis.core.obstacle import (
     on_node,
     reported,
 )
+from podwire.emulator.diagnosis.core.saved_rules import parse_rule
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from podwire.emulator.diagnosis.core.evidence import Evidence
-    from podwire.emulator.host.control.node_state import Blocked
+    from podwire.emulator.host.control.node_state import Blocked, Tunnel
 
 # By ``Blocked.affects``, the most serious first.
 _EFFECTS: Final = {
@@ -34,17 +36,12 @@ _EFFECTS: Final = {
     "node-ports": (Breaks.NOTHING, "clients cannot reach Services at this node's address"),
     "kubelet": (Breaks.NOTHING, "a real API server could not fetch logs or run commands there"),
 }
-_CHAIN: Final = re.compile(r"(?:-t (\w+) )?-[AP] (\S+)")
 
 
 def blocking_firewalls(evidence: Evidence) -> Iterator[Obstacle]:
     """Yield an obstacle for each group of related rules; nodes with equal rules share it."""
     alike: dict[str, tuple[list[str], list[Blocked]]] = {}
-    tunnels = {
-        ("udp" if each["port"] else each["kind"], each["port"])
-        for node in evidence.nodes.values()
-        for each in node["tunnels"]
-    }
+    tunnels = {_transport(each) for node in evidence.nodes.values() for each in node["tunnels"]}
     for name, node in evidence.nodes.items():
         # A router does not know which tunnels the nodes use.
         needed = [
@@ -58,6 +55,10 @@ def blocking_firewalls(evidence: Evidence) -> Iterator[Obstacle]:
             alike.setdefault(repr(group), ([], group))[0].append(name)
     for names, group in alike.values():
         yield _obstacle(evidence, names, group)
+
+
+def _transport(tunnel: Tunnel) -> tuple[str, int]:
+    return ("udp", tunnel["port"]) if tunnel["port"] else (tunnel["kind"], 0)
 
 
 def _related(blocked: Sequence[Blocked]) -> list[list[Blocked]]:
@@ -77,53 +78,55 @@ def _related(blocked: Sequence[Blocked]) -> list[list[Blocked]]:
 def _obstacle(evidence: Evidence, names: Sequence[str], group: list[Blocked]) -> Obstacle:
     name = names[0]
     group = sorted(group, key=lambda each: list(_EFFECTS).index(each["affects"]))
-    purposes = list(dict.fromkeys(each["purpose"] for each in group))
-    traffic = [_traffic([each for each in group if each["purpose"] == p]) for p in purposes]
-    shown = traffic if len(traffic) < MAX_NAMES else [traffic[0], "other traffic"]
+    by_purpose: dict[str, list[Blocked]] = {}
+    for each in group:
+        by_purpose.setdefault(each["purpose"], []).append(each)
+    traffic = [*map(_traffic, by_purpose.values())]
+    shown, hidden = traffic, []
+    if len(traffic) >= MAX_NAMES:
+        shown, hidden = [traffic[0], "other traffic"], traffic[1:]
     peers = {peer for each in group for peer in _peers(evidence, each)}
-    is_general = any(not each["peers"] for each in group if each["purpose"] == purposes[0])
-    others = "other nodes" if is_general else listed(peers)
-    consequence = _EFFECTS[group[0]["affects"]][1].format(peers=others)
-    failed = [
-        each
-        for each in evidence.nodes[name]["sessions"]
-        if not each["up"] and each["protocol"].lower() in purposes[0].lower()
-    ]
-    if failed and group[0]["affects"] == "routes" and purposes[0] != ETCD:
-        lost = listed({each["peer"] or each["address"] for each in failed})
-        consequence = (
-            f"its {failed[0]['protocol']} session{'s' if failed[1:] else ''} with {lost} "
-            f"{'are' if failed[1:] else 'is'} down and no routes are exchanged"
-        )
-    rules = list(dict.fromkeys(each["rule"] for each in group))
-    verb = "rejects" if all("-j REJECT" in rule for rule in rules) else "drops"
-    places = in_order(" ".join(filter(None, m.groups())) for m in map(_CHAIN.match, rules) if m)
-    is_policy = all("-P " in rule[:13] for rule in rules)
-    where = f"by the policy of {places}" if is_policy else f"in {places}"
-    action = f"Remove the rule{'s' if rules[1:] else ''}"
-    if is_policy:
-        action = "Accept this traffic, or change the policy"
+    is_general = any(not each["peers"] for each in by_purpose[group[0]["purpose"]])
+    rules = [*map(parse_rule, dict.fromkeys(each["rule"] for each in group))]
+    verb = "rejects" if all(each.rejects for each in rules) else "drops"
+    places = in_order(each.place for each in rules)
+    where, action = f"in {places}", "Remove the rules" if rules[1:] else "Remove the rule"
+    if all(each.is_policy for each in rules):
+        where, action = f"by the policy of {places}", "Accept this traffic, or change the policy"
     firewall = f"{name}'s firewall"
     if names[1:]:
         firewall, action = f"On {listed(names)}, the firewall", f"{action} on each node, as in"
-        consequence = _EFFECTS[group[0]["affects"]][1].format(peers=others)
-    if group[0]["affects"] == "forwarding" and all(each["port"] for each in group):
-        consequence = "such connections to or from its pods fail"
-    finding = Finding(
-        "firewall-drop",
-        Depth.FIREWALL,
-        f"{firewall} {verb} {in_order(shown)} {where}, so {consequence}.",
-        f"{action}: {on_node(name, (reported(each['repair']) for each in group))}",
-        Subject("Machine", name),
-        () if shown is traffic else tuple(f"It also blocks {each}." for each in traffic[1:]),
-        name,
-        min(peers) if not is_general and len(peers) == 1 else "",
+    cause = f"{firewall} {verb} {in_order(shown)} {where}"
+    so = _consequence(evidence, names, group, "other nodes" if is_general else listed(peers))
+    remedy = f"{action}: {on_node(name, (reported(each['repair']) for each in group))}"
+    peer = min(peers) if not is_general and len(peers) == 1 else ""
+    finding = about_machine(
+        FindingKind.FIREWALL_DROP, Depth.FIREWALL, name, cause, remedy, peer, so
     )
+    finding = replace(finding, effects=tuple(f"It also blocks {each}." for each in hidden))
     breaks = Breaks.NOTHING
     for each in group:
         breaks |= _EFFECTS[each["affects"]][0]
     is_transit = any(each["affects"] == "transit" for each in group)
     return Obstacle(finding, breaks, frozenset(names), frozenset(peers), filters_transit=is_transit)
+
+
+def _consequence(evidence: Evidence, names: Sequence[str], group: list[Blocked], peers: str) -> str:
+    """Describe what fails because of the first, most serious entry."""
+    first = group[0]
+    if first["affects"] == "forwarding" and all(each["port"] for each in group):
+        return "such connections to or from its pods fail"
+    if first["affects"] == "routes" and first["purpose"] != ETCD and len(names) == 1:
+        protocol, sessions = (
+            earlier_releases.session_protocol(first),
+            evidence.nodes[names[0]]["sessions"],
+        )
+        failed = [each for each in sessions if each["protocol"] == protocol and not each["up"]]
+        if failed:
+            lost = listed({each["peer"] or each["address"] for each in failed})
+            noun, verb = ("sessions", "are") if failed[1:] else ("session", "is")
+            return f"its {protocol} {noun} with {lost} {verb} down and no routes are exchanged"
+    return _EFFECTS[first["affects"]][1].format(peers=peers)
 
 
 def _peers(evidence: Evidence, blocked: Blocked) -> Sequence[str]:

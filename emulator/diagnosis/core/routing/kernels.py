@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.commands import Command, log_of
 from podwire.emulator.diagnosis.core.families import version_of
-from podwire.emulator.diagnosis.core.finding import Depth, Finding, Subject
+from podwire.emulator.diagnosis.core.finding import Depth, FindingKind, about_machine
 from podwire.emulator.diagnosis.core.obstacle import (
     MAX_NAMES,
     Breaks,
@@ -16,6 +17,7 @@ from podwire.emulator.diagnosis.core.obstacle import (
     reported,
 )
 from podwire.emulator.diagnosis.core.places import is_router
+from podwire.emulator.host.control.wants import BRIDGE_FILTERING_OF
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -78,15 +80,17 @@ def mismatches(evidence: Evidence, roots: Sequence[Obstacle]) -> Iterator[Obstac
         for (kind, _), group in groups.items():
             if found is not None and kind == "neighbour":
                 found.add_effects(f"{_describe(name, each)}." for each in group)
+            elif found is not None and group is changed:
+                yield found
             else:
-                yield found if found and group is changed else _obstacle(evidence, name, group)
+                yield _obstacle(evidence, name, group)
 
 
 def _explains(root: Obstacle, name: str, mismatch: Mismatch) -> bool:
     """Return whether an obstacle is why a daemon's state is not in a node's kernel."""
     if root.daemon:
         return root.daemon == mismatch["daemon"]
-    if root.finding.kind in ("nic-down", "nic-address"):
+    if root.finding.kind in (FindingKind.NIC_DOWN, FindingKind.NIC_ADDRESS):
         return name in root.nodes and (mismatch["daemon"] == "node" or mismatch["kind"] == "route")
     # The kernel rejected what an unworkable setting made the daemon want.
     return root.finding.depth is Depth.CONFIGURATION and bool(mismatch["reason"]) and not root.pods
@@ -108,7 +112,7 @@ def _obstacle(evidence: Evidence, name: str, group: Sequence[Mismatch]) -> Obsta
         breaks, consequence = Breaks.SERVICES, "connections to Services fail there"
     elif key in _CONSEQUENCES:
         breaks, consequence = Breaks.NOTHING, _CONSEQUENCES[key].format(pod=pod_name)
-    elif "bridge-nf" in first["subject"]:
+    elif any(first["subject"] == sysctl for sysctl, _ in BRIDGE_FILTERING_OF.values()):
         breaks, consequence = Breaks.NOTHING, "replies between its pods bypass Service translation"
     elif pod_name:
         breaks, consequence = Breaks.NOTHING, f"the pod {pod_name} is unreachable"
@@ -124,16 +128,10 @@ def _obstacle(evidence: Evidence, name: str, group: Sequence[Mismatch]) -> Obsta
     elif not repairs:
         log = log_of(name, is_supervised=evidence.is_supervised)
         remedy = f"Check {daemon}'s settings and the node's log: {log}"
-    finding = Finding(
-        f"{first['kind']}-mismatch",
-        Depth.KERNEL,
-        f"{_describe(name, first)}, so {consequence}.",
-        remedy,
-        Subject("Machine", name),
-        tuple(f"{_describe(name, each)}." for each in others),
-        name,
-        first["peer"] if len(peers) == 1 else "",
-    )
+    kind, cause = FindingKind.of(f"{first['kind']}-mismatch"), _describe(name, first)
+    peer = first["peer"] if len(peers) == 1 else ""
+    finding = about_machine(kind, Depth.KERNEL, name, cause, remedy, peer, consequence)
+    finding = replace(finding, effects=tuple(f"{_describe(name, each)}." for each in others))
     return Obstacle(finding, breaks, frozenset([name]), peers)
 
 

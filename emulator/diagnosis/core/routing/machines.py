@@ -6,7 +6,7 @@ from itertools import product
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.commands import Command, log_of, suggest
-from podwire.emulator.diagnosis.core.finding import Depth, Finding, Subject
+from podwire.emulator.diagnosis.core.finding import Depth, FindingKind, about_machine, with_effect
 from podwire.emulator.diagnosis.core.obstacle import (
     API_SERVER,
     ETCD,
@@ -18,7 +18,7 @@ from podwire.emulator.diagnosis.core.obstacle import (
     sides,
 )
 from podwire.emulator.net.addr import format_ip
-from podwire.emulator.net.faults import MACHINE, LinkFault, impairments
+from podwire.emulator.net.faults import MACHINE, Impairment, LinkFault, impairments
 from podwire.emulator.net.faults import machine as endpoint
 from podwire.emulator.net.topology import MANAGEMENT
 
@@ -66,19 +66,20 @@ def failed_machines(evidence: Evidence) -> Iterator[Obstacle]:
         label, consequence = _SERVERS.get(name, (name, "it and its pods are unreachable"))
         if name in known and known[name].kind == "router":
             label, consequence = f"Router {name}", "it forwards no packets"
-        cause = f"{label} {_STATES.get(state, 'does not respond')}, so {consequence}."
+        cause = f"{label} {_STATES.get(state, 'does not respond')}"
         remedy = f"Restore it: {suggest('heal', name)}"
         if state not in _STATES or name not in evidence.healable:
             remedy = _restart(evidence, name)
-        effects = (reason,) if state not in _STATES else ()
-        subject = Subject("Machine", name)
-        finding = Finding("machine-down", Depth.MACHINE, cause, remedy, subject, effects, name)
+        kind = FindingKind.MACHINE_DOWN
+        finding = about_machine(kind, Depth.MACHINE, name, cause, remedy, so=consequence)
+        if state not in _STATES:
+            finding = with_effect(finding, reason)
         yield Obstacle(finding, Breaks.EVERYTHING, frozenset([name]))
     for name, pause_s in evidence.slow.items():
         label = _SERVERS.get(name, (name,))[0]
-        cause = f"{label} is slow: it pauses for {pause_s:g} s at a time, which delays its replies."
-        remedy, subject = f"Restore it: {suggest('heal', name)}", Subject("Machine", name)
-        finding = Finding("machine-slow", Depth.MACHINE, cause, remedy, subject, node=name)
+        cause = f"{label} is slow: it pauses for {pause_s:g} s at a time, which delays its replies"
+        remedy = f"Restore it: {suggest('heal', name)}"
+        finding = about_machine(FindingKind.MACHINE_SLOW, Depth.MACHINE, name, cause, remedy)
         yield Obstacle(finding, Breaks.NOTHING, frozenset([name]))
 
 
@@ -103,12 +104,12 @@ def _lost_hosts(evidence: Evidence) -> Iterator[Obstacle]:
         nodes = [name for name in names if name not in _SERVERS]
         parts = ["the API server"] if API_SERVER in names else []
         parts += [f"the pods of {listed(nodes)}"] if nodes else []
-        cause = f"{sentence[:1].upper()}{sentence[1:]}, so nothing reaches {' or '.join(parts)}."
+        cause, so = sentence[:1].upper() + sentence[1:], f"nothing reaches {' or '.join(parts)}"
         remedy = "Check that machine's network, and start Podwire there again"
         remove = suggest("machines remove", host)
         remedy += "." if API_SERVER in names else f", or remove it: {remove}"
-        subject = Subject("Machine", names[0])
-        finding = Finding("machine-lost", Depth.MACHINE, cause, remedy, subject, node=names[0])
+        kind = FindingKind.MACHINE_LOST
+        finding = about_machine(kind, Depth.MACHINE, names[0], cause, remedy, so=so)
         yield Obstacle(finding, Breaks.EVERYTHING, frozenset(names))
 
 
@@ -118,19 +119,11 @@ def failed_links(evidence: Evidence, failed: frozenset[str]) -> Iterator[Obstacl
     for name, node in evidence.nodes.items():
         machine = evidence.topology.by_name.get(name)
         # A machine with several links is not cut off by one of them.
-        machine = None if machine is None or is_multihomed(machine) else machine
-        nic = machine.nic.name if machine is not None and machine.interfaces else ""
-        root = node["namespaces"][0]
-        if machine is not None and any(d["name"] == nic and not d["up"] for d in root["devices"]):
-            cause = f"{name}'s {nic} is down, so the node and its pods reach no other machine."
-            command = on_node(name, [f"ip link set {nic} up", *default_route(machine)])
-            remedy = f"Set it up, and restore the default route that Linux removed: {command}"
-            subject = Subject("Machine", name)
-            finding = Finding("nic-down", Depth.LINK, cause, remedy, subject, node=name)
-            yield Obstacle(finding, Breaks.EVERYTHING, frozenset([name]))
-        elif machine is not None and nic and name not in evidence.starting:
-            yield from _lost_addresses(machine, root)
-        for link in node["links"] if name not in failed else ():
+        if machine is not None and machine.interfaces and not is_multihomed(machine):
+            yield from _failed_nic(machine, node["namespaces"][0], evidence)
+        if name in failed:
+            continue
+        for link in node["links"]:
             found = pairs.setdefault((link["effect"], link["loss"] == 100), [])
             found += [(name, peer) for peer in link["peers"] if peer not in failed]
     machines = {each.name for each in evidence.topology.machines if each.interfaces} - failed
@@ -139,22 +132,31 @@ def failed_links(evidence: Evidence, failed: frozenset[str]) -> Iterator[Obstacl
         for near, far in sides(found):
             is_isolated = len(far) > 1 and machines <= near | far
             others = "all other machines" if is_isolated else listed(far, "machines")
-            consequence = ", so no packet passes between them" if is_cut else ""
-            if is_cut and (relays := _relays(evidence, near, far)):
-                consequence = f", so their pods' packets go through {listed(relays, 'machines')}"
-            elif is_cut and (way := _one_way(evidence, near, far)):
-                consequence = f" in one direction, so no packet passes {way}"
-            first = min(near)
-            finding = Finding(
-                "link-cut" if is_cut else "link-impaired",
-                Depth.LINK,
-                f"The link between {listed(near, 'machines')} and {others} {effect}{consequence}.",
-                _heal(evidence, near, far),
-                Subject("Machine", first),
-                node=first,
-                peer=min(far) if len(far) == 1 else "",
-            )
+            cause = f"The link between {listed(near, 'machines')} and {others} {effect}"
+            if not is_cut:
+                so = ""
+            elif relays := _relays(evidence, near, far):
+                so = f"their pods' packets go through {listed(relays, 'machines')}"
+            elif way := _one_way(evidence, near, far):
+                cause, so = f"{cause} in one direction", f"no packet passes {way}"
+            else:
+                so = "no packet passes between them"
+            kind = FindingKind.LINK_CUT if is_cut else FindingKind.LINK_IMPAIRED
+            remedy, peer = _heal(evidence, near, far), min(far) if len(far) == 1 else ""
+            finding = about_machine(kind, Depth.LINK, min(near), cause, remedy, peer, so)
             yield Obstacle(finding, Breaks.EVERYTHING if is_cut else Breaks.NOTHING, near, far)
+
+
+def _link_faults(evidence: Evidence) -> list[LinkFault]:
+    return [each.fault for each in evidence.topology.faults if isinstance(each.fault, LinkFault)]
+
+
+def _between(
+    faults: list[LinkFault], sources: frozenset[str], targets: frozenset[str]
+) -> Iterator[Impairment]:
+    """Yield the impairments that the faults apply in one direction."""
+    for source, target in product(sources, targets):
+        yield from impairments(faults, endpoint(source), endpoint(target))
 
 
 def _relays(evidence: Evidence, near: frozenset[str], far: frozenset[str]) -> frozenset[str]:
@@ -169,13 +171,9 @@ def _relays(evidence: Evidence, near: frozenset[str], far: frozenset[str]) -> fr
 def _heal(evidence: Evidence, near: frozenset[str], far: frozenset[str]) -> str:
     """Return the remedy for a link, which spares other faults if only one can be responsible."""
     faults = [
-        each.fault
-        for each in evidence.topology.faults
-        if isinstance(each.fault, LinkFault)
-        and any(
-            impairments([each.fault], endpoint(source), endpoint(target))
-            for source, target in (*product(near, far), *product(far, near))
-        )
+        each
+        for each in _link_faults(evidence)
+        if any(_between([each], near, far)) or any(_between([each], far, near))
     ]
     if len(faults) != 1 or any(each.kind != MACHINE for each in faults[0].targets):
         return heal_all()
@@ -185,15 +183,10 @@ def _heal(evidence: Evidence, near: frozenset[str], far: frozenset[str]) -> str:
 
 def _one_way(evidence: Evidence, near: frozenset[str], far: frozenset[str]) -> str:
     """Return "from a to b" if the link is cut in only that direction, otherwise ""."""
-    faults = [each.fault for each in evidence.topology.faults if isinstance(each.fault, LinkFault)]
     ways = [
         f"from {listed(sources, 'machines')} to {listed(targets, 'machines')}"
         for sources, targets in ((near, far), (far, near))
-        if any(
-            each.loss == 100
-            for source, target in product(sources, targets)
-            for each in impairments(faults, endpoint(source), endpoint(target))
-        )
+        if any(each.loss == 100 for each in _between(_link_faults(evidence), sources, targets))
     ]
     return ways[0] if len(ways) == 1 else ""
 
@@ -210,19 +203,25 @@ def default_route(machine: Machine) -> list[str]:
     return [f"ip route replace default {hops}"] if hops else []
 
 
-def _lost_addresses(machine: Machine, root: NamespaceState) -> Iterator[Obstacle]:
-    name, nic = machine.name, machine.nic
+def _failed_nic(machine: Machine, root: NamespaceState, evidence: Evidence) -> Iterator[Obstacle]:
+    """Yield an obstacle if a machine's only NIC is down or has lost its address."""
+    name, nic = machine.name, machine.nic.name
+    address = str(machine.nic.addresses[0]) if machine.nic.addresses else ""
     present = {each.partition("/")[0] for d in root["devices"] for each in d["addresses"]}
-    for address in map(str, nic.addresses[:1]):
-        if address.partition("/")[0] not in present:
-            cause = (
-                f"{name}'s {nic.name} has lost its address {address}, so no other machine reaches "
-                "the node or its pods."
-            )
-            commands = [f"ip addr add {address} dev {nic.name}", *default_route(machine)]
-            remedy, subject = f"Restore it: {on_node(name, commands)}", Subject("Machine", name)
-            finding = Finding("nic-address", Depth.LINK, cause, remedy, subject, node=name)
-            yield Obstacle(finding, Breaks.EVERYTHING, frozenset([name]))
+    if any(each["name"] == nic and not each["up"] for each in root["devices"]):
+        kind, cause = FindingKind.NIC_DOWN, f"{name}'s {nic} is down"
+        so = "the node and its pods reach no other machine"
+        action = "Set it up, and restore the default route that Linux removed"
+        line = f"ip link set {nic} up"
+    elif address and address.partition("/")[0] not in present and name not in evidence.starting:
+        kind, cause = FindingKind.NIC_ADDRESS, f"{name}'s {nic} has lost its address {address}"
+        so = "no other machine reaches the node or its pods"
+        action, line = "Restore it", f"ip addr add {address} dev {nic}"
+    else:
+        return
+    remedy = f"{action}: {on_node(name, [line, *default_route(machine)])}"
+    finding = about_machine(kind, Depth.LINK, name, cause, remedy, so=so)
+    yield Obstacle(finding, Breaks.EVERYTHING, frozenset([name]))
 
 
 def failed_daemons(evidence: Evidence) -> Iterator[Obstacle]:
@@ -247,12 +246,6 @@ def failed_daemons(evidence: Evidence) -> Iterator[Obstacle]:
         if state == "no-pod":
             remedy = "Check its DaemonSet and pods: kubectl get daemonsets,pods -A -o wide"
         who = f"{daemon} on {listed(names)}" if names[1:] else f"{first}'s {daemon}"
-        finding = Finding(
-            f"daemon-{state}",
-            Depth.DAEMON,
-            f"{who} {predicate}, so {consequence}.",
-            remedy,
-            Subject("Machine", first),
-            node=first,
-        )
+        kind, cause = FindingKind.of(f"daemon-{state}"), f"{who} {predicate}"
+        finding = about_machine(kind, Depth.DAEMON, first, cause, remedy, so=consequence)
         yield Obstacle(finding, breaks, frozenset(names), daemon=daemon)

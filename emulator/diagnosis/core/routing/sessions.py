@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.commands import Command
-from podwire.emulator.diagnosis.core.finding import Depth, Finding, Subject
+from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, about_machine
 from podwire.emulator.diagnosis.core.obstacle import (
     API_SERVER,
     ETCD,
@@ -25,6 +24,9 @@ if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.evidence import Evidence
     from podwire.emulator.host.control.node_state import Session
 
+    # By node and peer.
+    _Sessions = dict[tuple[str, str], Session]
+
 # What a failed session with a server disrupts; all others spread routes.
 _SERVERS: Final = {"API": Breaks.SERVICES | Breaks.KUBELET, "etcd": Breaks.ROUTES}
 
@@ -36,8 +38,30 @@ def failed_sessions(
 
     It examines either the sessions that have a router at one end, or the others.
     """
+    routers = {each.name for each in evidence.topology.of_kind("router")}
+    for protocol, sessions in _down_sessions(evidence, with_routers).items():
+        sample = next(iter(sessions.values()))
+        candidates = [root for root in roots if _may_break(root, sample, routers, with_routers)]
+        by_root: dict[int, list[tuple[str, str]]] = {}
+        for pair in sessions:
+            found = (at for at, root in enumerate(candidates) if root.separates(*pair))
+            by_root.setdefault(next(found, -1), []).append(pair)
+        unexplained = {pair: sessions[pair] for pair in by_root.pop(-1, ())}
+        for at, pairs in by_root.items():
+            candidates[at].add_effects(f"{_down(protocol, *each)}." for each in sides(pairs))
+        for mistake in bgp_peers.mistakes(unexplained, evidence):
+            yield mistake
+            unexplained = {x: each for x, each in unexplained.items() if not mistake.adjoins(*x)}
+        for near, far in sides(unexplained):
+            own = {pair: each for pair, each in sessions.items() if {*pair} <= near | far}
+            finding = _describe(own, near, far, evidence)
+            yield Obstacle(finding, _SERVERS.get(protocol, Breaks.ROUTES), near, far)
+
+
+def _down_sessions(evidence: Evidence, with_routers: bool) -> dict[str, _Sessions]:
+    """Return the sessions that should be up and are not, by protocol."""
     routers = {each.name: each for each in evidence.topology.of_kind("router")}
-    failed: dict[str, dict[tuple[str, str], Session]] = {}
+    failed: dict[str, _Sessions] = {}
     for name, node in evidence.nodes.items():
         for each in node["sessions"]:
             if each["up"] or (name in routers or each["peer"] in routers) != with_routers:
@@ -50,57 +74,43 @@ def failed_sessions(
             if not (is_planned or evidence.starting & {name, each["peer"]}):
                 pair = name, each["peer"] or each["address"]
                 failed.setdefault(each["protocol"], {})[pair] = each
-    for protocol, sessions in failed.items():
-        daemon = next(iter(sessions.values()))["daemon"]
-        breaks = _SERVERS.get(protocol, Breaks.ROUTES)
-        candidates = [
-            root
-            for root in roots
-            if (root.daemon in ("", daemon) or root.nodes <= routers.keys())
-            and (
-                breaks & root.breaks
-                or (root.filters_transit and not with_routers)
-                or protocol.lower() in root.finding.cause.lower()
-            )
-        ]
-        by_root: dict[int, list[tuple[str, str]]] = {}
-        for pair in sessions:
-            found = (at for at, root in enumerate(candidates) if root.separates(*pair))
-            by_root.setdefault(next(found, -1), []).append(pair)
-        for at, pairs in by_root.items():
-            if at >= 0:
-                candidates[at].add_effects(f"{_down(protocol, *each)}." for each in sides(pairs))
-        unexplained = {pair: sessions[pair] for pair in by_root.get(-1, ())}
-        for mistake in bgp_peers.mistakes(unexplained, evidence):
-            yield mistake
-            unexplained = {x: each for x, each in unexplained.items() if not mistake.adjoins(*x)}
-        for near, far in sides(unexplained):
-            own = {pair: each for pair, each in sessions.items() if {*pair} <= near | far}
-            (name, _), session = max(own.items(), key=lambda item: bool(item[1]["error"]))
-            state = ": ".join(filter(None, (session["state"], session["error"])))
-            consequence = "changes do not arrive" if protocol in _SERVERS else "routes are missing"
-            finding = Finding(
-                "session-down",
-                Depth.SESSION,
-                f"{_down(protocol, near, far)} ({state}), so {consequence}.",
-                "Compare the settings of both ends, and read the log: "
-                + on_node(name, [f"journalctl -u {session['daemon']}"]),
-                Subject("Machine", min(near & evidence.nodes.keys(), default=name)),
-                node=min(near & evidence.nodes.keys(), default=name),
-                peer=min(far) if len(far) == 1 else "",
-            )
-            if all(_is_absent(each, evidence) for each in own.values()):
-                peer = session["peer"]
-                finding = replace(
-                    finding,
-                    cause=f"{peer} is not running, so its {protocol} sessions are down.",
-                    remedy=f"Start its container, or repeat '{Command('podwire node', (), peer)}' "
-                    "with its earlier options",
-                )
-            elif disabled := {at for (at, _), each in own.items() if each["error"] == DISABLED}:
-                commands = (on_node(at, ["birdc enable all"]) for at in sorted(disabled))
-                finding = replace(finding, remedy=f"Enable the sessions: {' && '.join(commands)}")
-            yield Obstacle(finding, breaks, near, far)
+    return failed
+
+
+def _may_break(root: Obstacle, session: Session, routers: set[str], with_routers: bool) -> bool:
+    """Whether an obstacle between the ends of such a session can be why it is down."""
+    if root.daemon not in ("", session["daemon"]) and not root.nodes <= routers:
+        return False
+    is_disrupted = bool(_SERVERS.get(session["protocol"], Breaks.ROUTES) & root.breaks)
+    # A slow daemon, server or link breaks nothing by itself, but can let a session time out.
+    server = {"API": API_SERVER, "etcd": ETCD}.get(session["protocol"])
+    is_delayed = root.daemon == session["daemon"] or server in root.nodes | root.peers
+    return is_disrupted or is_delayed or (root.filters_transit and not with_routers)
+
+
+def _describe(
+    own: _Sessions, near: frozenset[str], far: frozenset[str], evidence: Evidence
+) -> Finding:
+    """Describe the sessions between two groups of machines that no obstacle explains."""
+    (name, _), session = max(own.items(), key=lambda item: bool(item[1]["error"]))
+    protocol, state = (
+        session["protocol"],
+        ": ".join(filter(None, (session["state"], session["error"]))),
+    )
+    cause = f"{_down(protocol, near, far)} ({state})"
+    so = "changes do not arrive" if protocol in _SERVERS else "routes are missing"
+    log = on_node(name, [f"journalctl -u {session['daemon']}"])
+    remedy = f"Compare the settings of both ends, and read the log: {log}"
+    if all(_is_absent(each, evidence) for each in own.values()):
+        cause, so = f"{session['peer']} is not running", f"its {protocol} sessions are down"
+        start = Command("podwire node", (), session["peer"])
+        remedy = f"Start its container, or repeat '{start}' with its earlier options"
+    elif disabled := {at for (at, _), each in own.items() if each["error"] == DISABLED}:
+        commands = (on_node(at, ["birdc enable all"]) for at in sorted(disabled))
+        remedy = f"Enable the sessions: {' && '.join(commands)}"
+    node = min(near & evidence.nodes.keys(), default=name)
+    peer = min(far) if len(far) == 1 else ""
+    return about_machine(FindingKind.SESSION_DOWN, Depth.SESSION, node, cause, remedy, peer, so)
 
 
 def _is_absent(session: Session, evidence: Evidence) -> bool:

@@ -6,7 +6,7 @@ import re
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.commands import Command, suggest
-from podwire.emulator.diagnosis.core.finding import Depth, Finding, Subject
+from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, Subject, causing
 from podwire.emulator.diagnosis.core.obstacle import Breaks, Obstacle, listed
 from podwire.emulator.net.addr import Prefix
 from podwire.emulator.net.topology import Address
@@ -29,7 +29,7 @@ def misconfigurations(evidence: Evidence) -> Iterator[Obstacle]:
                 continue
             is_local = each["is_local"]
             finding = Finding(
-                each["kind"],
+                FindingKind.of(each["kind"]),
                 Depth.CONFIGURATION,
                 each["cause"],
                 _remedy(each),
@@ -55,10 +55,10 @@ def unconnected_pods(evidence: Evidence) -> Iterator[Obstacle]:
     for event in evidence.all("Event"):
         if event.get("reason") != "FailedCreatePodSandBox":
             continue
-        about = event.get("involvedObject", {})
-        key = about.get("namespace", ""), about.get("name", "")
+        target = event.get("involvedObject", {})
+        key = target.get("namespace", ""), target.get("name", "")
         pod = evidence.get("Pod", key[1], key[0])
-        if pod is None or pod["metadata"].get("uid") != about.get("uid"):
+        if pod is None or pod["metadata"].get("uid") != target.get("uid"):
             continue
         if not pod.get("status", {}).get("podIP") and not pod["metadata"].get("deletionTimestamp"):
             message = " ".join(event.get("message", "").split())
@@ -68,24 +68,26 @@ def unconnected_pods(evidence: Evidence) -> Iterator[Obstacle]:
         (namespace, first), message = min(pods.items())
         names = listed([name for _, name in pods], "pods")
         stuck = f"{names} stay{'' if len(pods) > 1 else 's'} in ContainerCreating"
-        kind = "no-pod-network"
-        cause = f"{node}'s network plugin fails, so {stuck}: {message.rpartition('(add): ')[2]}"
+        kind, depth = FindingKind.NO_POD_NETWORK, Depth.WORKLOAD
+        cause, so = f"{node}'s network plugin fails", f"{stuck}: {message.rpartition('(add): ')[2]}"
         describe = Command("kubectl describe pod", ("-n", namespace, first))
         remedy = f"Read the plugin's error: {describe}"
         if is_full:
-            kind = "no-free-address"
-            cause = f"{node}'s {_range_of(evidence, node)} has no free address, so {stuck}."
+            kind, depth = FindingKind.NO_FREE_ADDRESS, Depth.CONFIGURATION
+            cause, so = f"{node}'s {_range_of(evidence, node)} has no free address.", stuck
             remedy = "Delete pods or move them to other nodes, or use larger subnets or pools."
-        depth = Depth.CONFIGURATION if is_full else Depth.WORKLOAD
-        finding = Finding(kind, depth, cause, remedy, Subject("Machine", node), node=node)
+        about = Subject("Machine", node)
+        finding = causing(Finding(kind, depth, cause, remedy, about, node=node), so)
         yield Obstacle(finding, Breaks.NOTHING, frozenset([node]), pods=frozenset(pods))
 
 
 def _range_of(evidence: Evidence, node: str) -> str:
     """Name the range of a node's pods: the subnet of its bridge, if that is in the pod network."""
-    state = evidence.nodes.get(node)
-    for device in state["namespaces"][0]["devices"] if state and evidence.pod_cidr else ():
-        for address in device["addresses"] if device["kind"] == "bridge" else ():
+    if node in evidence.nodes and evidence.pod_cidr:
+        bridges = (
+            d for d in evidence.nodes[node]["namespaces"][0]["devices"] if d["kind"] == "bridge"
+        )
+        for address in (each for bridge in bridges for each in bridge["addresses"]):
             subnet = Address.parse(address).subnet
             if subnet.network in Prefix.parse_any(evidence.pod_cidr):
                 return f"subnet {subnet}"

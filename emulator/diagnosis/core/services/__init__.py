@@ -1,1 +1,5 @@
-"""Explains failures of Services, their pods, kube-proxy and Ingresses."""
+"""Explains failures of Services, their pods and Ingresses from the API's objects.
+
+A request needs a Service's ``addresses``, a node that forwards its ``traffic``, ``endpoints``,
+ready ``pods`` and their ``listeners``.  ``checks`` examines all objects without a probe.
+"""

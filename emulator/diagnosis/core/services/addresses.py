@@ -5,7 +5,7 @@ from __future__ import annotations
 import ipaddress
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
-from podwire.emulator.diagnosis.core.finding import Depth, Finding, Subject
+from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, Subject
 from podwire.emulator.diagnosis.core.objects import (
     about_service,
     container_ports,
@@ -77,14 +77,16 @@ def frontend_of(exchange: Exchange, evidence: Evidence) -> Frontend | None:
             if (port["port"], protocol_of(port)) == wanted:
                 is_external = ip in external_addresses(service)
                 return Frontend(service, port, "external" if is_external else "cluster")
-    for service in evidence.all("Service") if node_at(ip, evidence) else ():
+    if not node_at(ip, evidence):
+        return None
+    for service in evidence.all("Service"):
         for port in ports_of(service):
             if (port.get("nodePort"), protocol_of(port)) == wanted:
                 return Frontend(service, port, "node")
     return None
 
 
-def _about_address(kind: str, ip: str, cause: str, remedy: str) -> Finding:
+def _about_address(kind: FindingKind, ip: str, cause: str, remedy: str) -> Finding:
     return Finding(kind, Depth.SERVICE, cause, remedy, Subject("Address", ip))
 
 
@@ -94,7 +96,7 @@ def not_routed(client: Client, ip: str, evidence: Evidence) -> Finding | None:
         if is_outside(client, evidence) and is_within(ip, cidr):
             cause = f"{client.node} is outside the cluster, where {what} ({cidr}) are not routed"
             remedy = "Use a Service of type NodePort or LoadBalancer"
-            return _about_address("outside-cluster", ip, cause, remedy)
+            return _about_address(FindingKind.OUTSIDE_CLUSTER, ip, cause, remedy)
     return None
 
 
@@ -111,13 +113,13 @@ def wrong_service_port(service: Object, exchange: Exchange) -> Finding:
             f"its ports: {shown}"
         )
         remedy = f"Test a port instead: {name_of(service)}:{usable[0]['port']}" if ports else remedy
-        return about_service("service-ping", service, cause, remedy)
+        return about_service(FindingKind.SERVICE_PING, service, cause, remedy)
     cause = f"Service {name} has no port {number}/{exchange.protocol.upper()}; its ports: {shown}"
     if same := next((each for each in ports if each["port"] == number), None):
         has, used = protocol_of(same).upper(), exchange.protocol.upper()
         cause = f"Service {name} has port {number} for {has} only, and the client uses {used}"
         remedy = f"Use {has}, or set the port's protocol to {used}: {edit}"
-        return about_service("service-protocol", service, cause, remedy)
+        return about_service(FindingKind.SERVICE_PROTOCOL, service, cause, remedy)
     for each in ports:
         if number in (each.get("nodePort"), each.get("targetPort")):
             where = "nodes" if number == each.get("nodePort") else "its pods (targetPort)"
@@ -126,7 +128,7 @@ def wrong_service_port(service: Object, exchange: Exchange) -> Finding:
                 f"on its address {exchange.address} the port is {each['port']}"
             )
             remedy = f"Use port {each['port']}"
-    return about_service("service-port", service, cause, remedy)
+    return about_service(FindingKind.SERVICE_PORT, service, cause, remedy)
 
 
 def wrong_node_port(exchange: Exchange, node: str, evidence: Evidence) -> Finding | None:
@@ -142,13 +144,14 @@ def wrong_node_port(exchange: Exchange, node: str, evidence: Evidence) -> Findin
             f"runs, and not on {node}"
         )
         remedy = f"Connect to {nodes[0]}:{number}, or use a NodePort Service, which all nodes serve"
-        return Finding("host-port", Depth.SERVICE, cause, remedy, subject("Pod", hosts[0]))
+        about = subject("Pod", hosts[0])
+        return Finding(FindingKind.HOST_PORT, Depth.SERVICE, cause, remedy, about)
     ports = [(each, port) for each in evidence.all("Service") for port in ports_of(each)]
     for service, port in ports:
         if port.get("nodePort") == number:
             has = protocol_of(port).upper()
             cause = f"Service {label(service)} has node port {number} for {has} only"
-            return about_service("service-protocol", service, cause, f"Use {has}")
+            return about_service(FindingKind.SERVICE_PROTOCOL, service, cause, f"Use {has}")
     meant = [
         (service, port)
         for service, port in ports
@@ -160,7 +163,8 @@ def wrong_node_port(exchange: Exchange, node: str, evidence: Evidence) -> Findin
         others = listed(f"{label(s)} has {p['nodePort']}" for s, p in exposed[1:])
         cause = f"On nodes, Service {label(service)} has port {port['nodePort']}, not {number}"
         cause += f"; {others}" if others else ""
-        return about_service("node-port", service, cause, f"Use {node}:{port['nodePort']}")
+        remedy = f"Use {node}:{port['nodePort']}"
+        return about_service(FindingKind.NODE_PORT, service, cause, remedy)
     if meant:
         service = meant[0][0]
         cause = (
@@ -168,20 +172,19 @@ def wrong_node_port(exchange: Exchange, node: str, evidence: Evidence) -> Findin
             "but no node port"
         )
         patch = patch_service(service, "type", "NodePort")
-        return about_service("node-port", service, cause, f"Use its ClusterIP, or: {patch}")
+        remedy = f"Use its ClusterIP, or: {patch}"
+        return about_service(FindingKind.NODE_PORT, service, cause, remedy)
     return None
 
 
 def _host_port_pods(number: int, protocol: str, evidence: Evidence) -> list[Object]:
-    return [
-        pod
-        for pod in evidence.all("Pod")
-        if pod["spec"].get("nodeName") and not has_finished(pod)
-        if any(
-            (each.get("hostPort"), protocol_of(each)) == (number, protocol)
-            for each in container_ports(pod)
-        )
-    ]
+
+    def has_port(pod: Object) -> bool:
+        ports = container_ports(pod)
+        return (number, protocol) in ((each.get("hostPort"), protocol_of(each)) for each in ports)
+
+    scheduled = (pod for pod in evidence.all("Pod") if pod["spec"].get("nodeName"))
+    return [pod for pod in scheduled if not has_finished(pod) and has_port(pod)]
 
 
 def is_unused(ip: str, evidence: Evidence) -> bool:
@@ -203,10 +206,10 @@ def unused_address(ip: str, evidence: Evidence) -> Finding | None:
         if is_within(ip, cidr):
             cause = f"No {kind} has the address {ip}, which is in the {kind} range ({cidr})"
             remedy = f"Use the name of a Service; a {kind}'s address changes when it is recreated"
-            return _about_address("unused-address", ip, cause, remedy)
+            return _about_address(FindingKind.UNUSED_ADDRESS, ip, cause, remedy)
     if ipaddress.ip_address(ip).is_global:
         cause = f"{ip} is an Internet address, and the cluster has no Internet access"
-        return _about_address("no-internet", ip, cause, "Run the server in the cluster")
+        return _about_address(FindingKind.NO_INTERNET, ip, cause, "Run the server in the cluster")
     return None
 
 
@@ -222,4 +225,4 @@ def invalid_endpoint(service: Object, ip: str, evidence: Evidence) -> Finding | 
         return None
     cause = f"The manually created endpoint {ip} of Service {label(service)} {what}"
     remedy = "Correct the address in its Endpoints or EndpointSlice, or give the Service a selector"
-    return about_service("endpoint-address", service, cause, remedy)
+    return about_service(FindingKind.ENDPOINT_ADDRESS, service, cause, remedy)

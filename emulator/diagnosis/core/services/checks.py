@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.diagnosis.core.finding import Finding, Subject
+from podwire.emulator.diagnosis.core.finding import Finding, FindingKind, Subject
 from podwire.emulator.diagnosis.core.objects import (
     endpoints_of,
     is_headless,
@@ -17,11 +17,7 @@ from podwire.emulator.diagnosis.core.objects import (
 from podwire.emulator.diagnosis.core.services.addresses import invalid_endpoint, is_within
 from podwire.emulator.diagnosis.core.services.endpoints import why_no_endpoints
 from podwire.emulator.diagnosis.core.services.fallback_pool import uses_fallback_pool
-from podwire.emulator.diagnosis.core.services.ingresses import (
-    backend_of,
-    class_problem,
-    routes_of,
-)
+from podwire.emulator.diagnosis.core.services.ingresses import backend_of, class_problem, routes_of
 from podwire.emulator.diagnosis.core.services.listeners import (
     is_closed,
     listeners_at,
@@ -43,7 +39,7 @@ if TYPE_CHECKING:
 # The checks of the DNS layer cover this Service and its pods.
 _CLUSTER_DNS: Final = Subject("Service", "kube-dns", "kube-system")
 _REFUSALS_AT_START: Final = 3
-_NOT_REPORTED: Final = TRANSIENT | {"endpoints-stale"}
+_NOT_REPORTED: Final = TRANSIENT | {FindingKind.ENDPOINTS_STALE}
 
 
 def check(evidence: Evidence) -> list[Finding]:
@@ -64,7 +60,9 @@ def _problems(evidence: Evidence) -> Iterator[Finding | None]:
             yield from _of_service(service, evidence)
     for pod in evidence.all("Pod"):
         problem = None if subject("Pod", pod) in dns_pods else why_not_ready(pod, evidence)
-        if problem and not (problem.kind == "pod-probe" and _is_warming_up(pod, evidence)):
+        if problem and not (
+            problem.kind == FindingKind.POD_PROBE and _is_warming_up(pod, evidence)
+        ):
             yield problem
     for ingress in evidence.all("Ingress"):
         yield class_problem(ingress, evidence)
@@ -76,9 +74,8 @@ def _problems(evidence: Evidence) -> Iterator[Finding | None]:
 def _is_warming_up(pod: Object, evidence: Evidence) -> bool:
     """Whether a pod's probes may fail only because its server has not started yet."""
     statuses = items(pod, "status", "containerStatuses")
-    if not statuses or any(
-        "running" not in each["state"] or each["restartCount"] for each in statuses
-    ):
+    is_first_run = all("running" in each["state"] and not each["restartCount"] for each in statuses)
+    if not statuses or not is_first_run:
         return False
     if not all(each.get("started", True) for each in statuses):
         return True
@@ -113,7 +110,6 @@ def _of_service(service: Object, evidence: Evidence) -> Iterator[Finding | None]
                 continue
             if evidence.owners[each.ip].namespace["redirects"]:
                 continue
-            if protocol_of(port) != "sctp" and is_closed(
-                each.ip, each.port, protocol_of(port), evidence
-            ):
+            protocol = protocol_of(port)
+            if protocol != "sctp" and is_closed(each.ip, each.port, protocol, evidence):
                 yield why_endpoint_closed(service, port, each, evidence)

@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.commands import Command, suggest
-from podwire.emulator.diagnosis.core.finding import Depth, Finding
+from podwire.emulator.diagnosis.core.finding import (
+    Depth,
+    Finding,
+    FindingKind,
+    causing,
+    with_effect,
+)
 from podwire.emulator.diagnosis.core.objects import (
     about_service,
     condition,
@@ -55,7 +60,7 @@ def why_no_endpoints(
     ready = [pod for pod, reason in zip(pods, reasons, strict=True) if reason is None]
     if ready:
         return _unknown_port_name(service, port, ready) or about_service(
-            "endpoints-stale",
+            FindingKind.ENDPOINTS_STALE,
             service,
             f"Service {label(service)} has no endpoints although pod {label(ready[0])} is ready: "
             "the EndpointSlice controller has not added it yet",
@@ -64,7 +69,7 @@ def why_no_endpoints(
     first = min(filter(None, reasons), key=lambda each: each.kind in TRANSIENT)
     effect = f"Service {label(service)} has no endpoints"
     count = f" (none of its {len(pods)} pods is ready)" if len(pods) > 1 else ""
-    return replace(first, cause=f"{first.cause}, so {effect}{count}", effects=(effect,))
+    return with_effect(causing(first, effect + count), effect)
 
 
 def _pairs(labels: Object) -> str:
@@ -80,15 +85,16 @@ def _no_selector(service: Object, port: Object | None, evidence: Evidence) -> Fi
             f"but its manually created endpoints have {names or 'no ports'}"
         )
         remedy = "Give the port the same name in the Service and in its endpoints"
-        return about_service("endpoints-port-name", service, cause, remedy)
+        return about_service(FindingKind.ENDPOINTS_PORT_NAME, service, cause, remedy)
     if any(items(each, "endpoints") for each in slices):
         cause = f"Service {name} has no selector, and none of its manual endpoints is marked ready"
-        return about_service("endpoints-not-ready", service, cause, "Mark an endpoint as ready")
+        remedy = "Mark an endpoint as ready"
+        return about_service(FindingKind.ENDPOINTS_NOT_READY, service, cause, remedy)
     if found := endpoints_of_other_family(service, evidence):
         return found
     cause = f"Service {name} has no selector and no endpoints"
     remedy = f"Add a selector, or create an EndpointSlice: {kubectl('edit', service, 'service')}"
-    return about_service("no-selector", service, cause, remedy)
+    return about_service(FindingKind.NO_SELECTOR, service, cause, remedy)
 
 
 def _no_replicas(service: Object, evidence: Evidence) -> Finding | None:
@@ -103,34 +109,32 @@ def _no_replicas(service: Object, evidence: Evidence) -> Finding | None:
     ]
     if not found:
         return None
-    first = min(found, key=lambda each: each.kind == "scaled-to-zero")
-    return replace(first, cause=f"{first.cause}, so {effect}", effects=(effect,))
+    first = min(found, key=lambda each: each.kind == FindingKind.SCALED_TO_ZERO)
+    return with_effect(causing(first, effect), effect)
 
 
 def why_no_pods(kind: str, workload: Object, evidence: Evidence) -> Finding:
     """Return the reason why a Deployment, StatefulSet or DaemonSet has no pods."""
-    resource = kind.lower()
+    resource, status = kind.lower(), workload.get("status") or {}
     describe = kubectl("describe", workload, resource)
     failure = condition(workload, "ReplicaFailure").get("message") or last_warning(
         workload, evidence, "FailedCreate"
     )
     if workload["spec"].get("replicas") == 0:
-        name, text = "scaled-to-zero", "is scaled to 0 replicas"
+        name, text = FindingKind.SCALED_TO_ZERO, "is scaled to 0 replicas"
         remedy = f"Scale it up: {kubectl('scale', workload, resource, '--replicas=1')}"
     elif failure:
         why = quoted(failure.rpartition("is forbidden: ")[2])
-        name, text = "pods-not-created", f"cannot create pods: {why}"
+        name, text = FindingKind.PODS_NOT_CREATED, f"cannot create pods: {why}"
         remedy = f"Correct what rejects its pods; see: {describe}"
     elif workload["spec"].get("paused"):
-        name, text = "rollout-paused", "is paused and has created no pods"
+        name, text = FindingKind.ROLLOUT_PAUSED, "is paused and has created no pods"
         remedy = f"Resume it: {kubectl('rollout resume', workload, resource)}"
-    elif dig(workload, "status", "desiredNumberScheduled") == 0 and dig(
-        workload, "status", "observedGeneration"
-    ):
-        name, text = "no-matching-node", "matches no node"
+    elif status.get("desiredNumberScheduled") == 0 and status.get("observedGeneration"):
+        name, text = FindingKind.NO_MATCHING_NODE, "matches no node"
         remedy = f"Correct its node selector or tolerations; see: {describe}"
     else:
-        name, text = "pod-starting", "has not created its pods yet"
+        name, text = FindingKind.POD_STARTING, "has not created its pods yet"
         remedy = f"Wait for it: {kubectl('rollout status', workload, resource)}"
     cause = f"{kind} {label(workload)} {text}"
     return Finding(name, Depth.WORKLOAD, cause, remedy, subject(kind, workload))
@@ -147,19 +151,19 @@ def _no_match(service: Object, evidence: Evidence) -> Finding:
             f"{name_of(other)} has these labels in namespace {there}"
         )
         remedy = f"Create the Service in namespace {there}, or the pods in {namespace}"
-        return about_service("selector-namespace", service, cause, remedy)
+        return about_service(FindingKind.SELECTOR_NAMESPACE, service, cause, remedy)
     near = [(*_nearest(selector, p), p) for p in pods if namespace_of(p) == namespace]
     score, labels, pod = max(near, key=lambda each: each[0], default=(0, {}, service))
     cause = f"Service {name} selects {wanted}, but no pod matches"
     if not score:
         show = Command("kubectl get pods", ("-n", namespace, "--show-labels"))
         remedy = f"Start a pod with these labels, or correct the selector; compare: {show}"
-        return about_service("selector-mismatch", service, cause, remedy)
+        return about_service(FindingKind.SELECTOR_MISMATCH, service, cause, remedy)
     lacks = [key for key in selector if key not in labels and not similar(key, labels)]
     cause += f"; {name_of(pod)} has {_pairs(labels)}"
     cause += f" and no label {listed(lacks)}" if lacks else ""
     remedy = f"Correct the selector: {kubectl('set selector', service, 'service', _pairs(labels))}"
-    return about_service("selector-mismatch", service, cause, remedy)
+    return about_service(FindingKind.SELECTOR_MISMATCH, service, cause, remedy)
 
 
 def _nearest(selector: Object, pod: Object) -> tuple[int, Object]:
@@ -195,5 +199,5 @@ def _unknown_port_name(service: Object, port: Object | None, pods: list[Object])
                 f"it declares {has or 'none'}"
             )
             remedy = f"Correct the targetPort: {kubectl('edit', service, 'service')}"
-            return about_service("target-port-name", service, cause, remedy)
+            return about_service(FindingKind.TARGET_PORT_NAME, service, cause, remedy)
     return None

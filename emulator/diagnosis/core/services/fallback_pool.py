@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from podwire.emulator.diagnosis.core.finding import FindingKind
 from podwire.emulator.diagnosis.core.objects import about_service, label
 from podwire.emulator.kube.client.announcements import addresses_of
 from podwire.emulator.kube.client.meta import annotations_of
@@ -28,4 +29,4 @@ def uses_fallback_pool(service: Object) -> Finding | None:
         "Give one IPAddressPool free addresses of all the Service's IP families, and let it assign "
         f"them automatically or name it in the annotation metallb.io/address-pool: {pools}"
     )
-    return about_service("load-balancer-fallback", service, cause, remedy)
+    return about_service(FindingKind.LOAD_BALANCER_FALLBACK, service, cause, remedy)

@@ -4,14 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.diagnosis.core.finding import Depth, Finding
-from podwire.emulator.diagnosis.core.objects import (
-    kubectl,
-    label,
-    punctuated,
-    quoted,
-    subject,
-)
+from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind
+from podwire.emulator.diagnosis.core.objects import kubectl, label, punctuated, quoted, subject
 from podwire.emulator.kube.apimachinery.objects import dig, items, namespace_of
 from podwire.emulator.kube.client.addon_kinds import GATEWAY_GROUP
 
@@ -23,10 +17,13 @@ if TYPE_CHECKING:
 _CONDITIONS: Final = ("Accepted", "Programmed", "ResolvedRefs")
 _GATEWAY: Final = f"Gateway.{GATEWAY_GROUP}"
 # The kinds of findings, and their remedies.
-_REJECTED: Final = ("gateway-condition", "Correct what the controller reports")
-_UNCLAIMED: Final = ("gateway-unclaimed", "Run a Gateway API controller, or correct the reference")
+_REJECTED: Final = (FindingKind.GATEWAY_CONDITION, "Correct what the controller reports")
+_UNCLAIMED: Final = (
+    FindingKind.GATEWAY_UNCLAIMED,
+    "Run a Gateway API controller, or correct the reference",
+)
 
-_Problem = tuple[tuple[str, str], str]
+_Problem = tuple[tuple[FindingKind, str], str]
 
 
 def check_gateways(evidence: Evidence) -> Iterator[Finding]:
@@ -54,7 +51,9 @@ def _of_gateway(gateway: Object, evidence: Evidence) -> Iterator[_Problem]:
         yield _UNCLAIMED, f"is not claimed by any controller: {_class_problem(gateway, evidence)}"
     statuses = {str(dig(each, "name")): each for each in items(gateway, "status", "listeners")}
     # A controller that rejects a whole Gateway reports on no listener.
-    for listener in items(gateway, "spec", "listeners") if statuses else ():
+    if not statuses:
+        return
+    for listener in items(gateway, "spec", "listeners"):
         if (name := str(dig(listener, "name"))) not in statuses:
             yield _UNCLAIMED, f"has the listener {name}, which no controller has claimed"
         elif failures := _failures(statuses[name]):

@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.emulator.diagnosis.core.finding import Depth, Finding, Subject
+from podwire.emulator.diagnosis.core.finding import (
+    Depth,
+    Finding,
+    FindingKind,
+    Subject,
+    with_effect,
+)
 from podwire.emulator.diagnosis.core.objects import (
     endpoints_of,
     external_addresses,
@@ -18,10 +23,7 @@ from podwire.emulator.diagnosis.core.objects import (
     subject,
 )
 from podwire.emulator.diagnosis.core.services.endpoints import why_no_endpoints
-from podwire.emulator.diagnosis.core.services.listeners import (
-    is_closed,
-    why_endpoint_closed,
-)
+from podwire.emulator.diagnosis.core.services.listeners import is_closed, why_endpoint_closed
 from podwire.emulator.diagnosis.core.services.traffic import pending_load_balancer
 from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
 
@@ -81,7 +83,7 @@ def is_controller(pod: Object | None) -> bool:
     return pod is not None and _CONTROLLER_COMMAND in _arguments(pod)
 
 
-def _about(kind: str, ingress: Object, cause: str, remedy: str) -> Finding:
+def _about(kind: FindingKind, ingress: Object, cause: str, remedy: str) -> Finding:
     remedy = f"{remedy}: {kubectl('edit', ingress, 'ingress')}"
     return Finding(kind, Depth.SERVICE, cause, remedy, subject("Ingress", ingress))
 
@@ -104,16 +106,14 @@ def class_problem(ingress: Object, evidence: Evidence) -> Finding | None:
         or any(word.startswith("--watch-ingress-without-class") for word in flags)
     ):
         return None
-    why = (
-        f"its class {wanted} does not exist"
-        if wanted
-        else "it has no class, and none is the default"
-    )
+    why = "it has no class, and none is the default"
+    if wanted:
+        why = f"its class {wanted} does not exist"
     cause = f"No controller serves Ingress {label(ingress)}: {why}"
     cause += f"; the cluster has {listed(known)}" if known else "; the cluster has no IngressClass"
     choice = similar(wanted or "", known) or next(iter(known), "")
     remedy = f"Set ingressClassName to {choice}" if choice else "Install a controller, and name it"
-    return _about("ingress-class", ingress, cause, remedy)
+    return _about(FindingKind.INGRESS_CLASS, ingress, cause, remedy)
 
 
 def why_no_address(ingress: Object, evidence: Evidence) -> Finding | None:
@@ -126,23 +126,24 @@ def why_no_address(ingress: Object, evidence: Evidence) -> Finding | None:
     named = evidence.get("IngressClass", ingress["spec"].get("ingressClassName", ""))
     if named and (controller := dig(named, "spec", "controller")) != _CONTROLLER:
         cause += f": the controller {controller} of its class {name_of(named)} has published none"
-        return _about("ingress-class", ingress, cause, "Install it, or use another class")
+        return _about(FindingKind.INGRESS_CLASS, ingress, cause, "Install it, or use another class")
     for service in _controller_services(evidence):
         if found := why_no_endpoints(service, evidence) or pending_load_balancer(service, evidence):
-            return replace(found, effects=(*found.effects, cause))
+            return with_effect(found, cause)
         if not external_addresses(service):
             cause += f": its controller's Service {label(service)} has no load balancer address"
             remedy = "Set loadBalancerPool in the cluster file, or use that Service's node port"
-            return Finding(
-                "ingress-address", Depth.SERVICE, cause, remedy, subject("Ingress", ingress)
-            )
+            about = subject("Ingress", ingress)
+            return Finding(FindingKind.INGRESS_ADDRESS, Depth.SERVICE, cause, remedy, about)
     return None
 
 
 def _controller_services(evidence: Evidence) -> Iterator[Object]:
     for workload in (*evidence.all("Deployment"), *evidence.all("DaemonSet")):
         template = workload["spec"]["template"]
-        for each in evidence.all("Service") if is_controller(template) else ():
+        if not is_controller(template):
+            continue
+        for each in evidence.all("Service"):
             is_selected = selects(each["spec"].get("selector") or {}, template.get("metadata"))
             if is_selected and namespace_of(each) == namespace_of(workload):
                 yield each
@@ -165,7 +166,7 @@ def backend_of(route: Route, evidence: Evidence) -> tuple[Object, Object] | Find
             cause += f" in its namespace; there is one in {namespace_of(other)}"
         elif near := similar(name, (name_of(s) for s in services if namespace_of(s) == namespace)):
             cause += f"; there is a Service {near}"
-        return _about("ingress-backend", ingress, cause, "Correct the backend")
+        return _about(FindingKind.INGRESS_BACKEND, ingress, cause, "Correct the backend")
     requested = dig(wanted, "port", "name") or dig(wanted, "port", "number")
     for port in ports_of(service):
         if requested in (port.get("name"), port["port"]):
@@ -181,7 +182,7 @@ def backend_of(route: Route, evidence: Evidence) -> tuple[Object, Object] | Find
         f"which has only {has}"
     )
     remedy = f"Set the backend's port to {ports_of(service)[0]['port']}"
-    return _about("ingress-backend", ingress, cause, remedy)
+    return _about(FindingKind.INGRESS_BACKEND, ingress, cause, remedy)
 
 
 def _backend_problem(route: Route, evidence: Evidence) -> Finding | None:
@@ -194,15 +195,15 @@ def _backend_problem(route: Route, evidence: Evidence) -> Finding | None:
         if found is None and is_closed(each.ip, each.port, "tcp", evidence):
             found = why_endpoint_closed(service, port, each, evidence)
     effect = f"Ingress {label(route.ingress)} cannot reach its backend"
-    return replace(found, effects=(*found.effects, effect)) if found else None
+    return with_effect(found, effect) if found else None
 
 
 def _for_host(routes: list[Route], host: str) -> list[Route]:
     wildcard = f"*.{host.partition('.')[2]}"
-    by_precedence = (
-        [each for each in routes if each.host == name] for name in (host, wildcard, "")
-    )
-    return next(filter(None, by_precedence), [])
+    for name in (host, wildcard, ""):
+        if found := [each for each in routes if each.host == name]:
+            return found
+    return []
 
 
 def why_request_failed(host: str, path: str, status: int, evidence: Evidence) -> Finding | None:
@@ -213,11 +214,8 @@ def why_request_failed(host: str, path: str, status: int, evidence: Evidence) ->
     served = [each for each in candidates if not class_problem(each.ingress, evidence)]
     path = path.partition("?")[0] or "/"
     matching = [each for each in served if each.matches(path)]
-    if any(
-        dig(each.ingress, "metadata", "annotations", name)
-        for each in served
-        for name in _REGEX_ANNOTATIONS
-    ):
+    annotations = (each.ingress["metadata"].get("annotations") or {} for each in served)
+    if any(each.get(name) for each in annotations for name in _REGEX_ANNOTATIONS):
         # The paths are regular expressions, so the route is certain only if it is the only one.
         is_certain = len(served) == 1 and status in _GATEWAY_ERRORS
         return _backend_problem(served[0], evidence) if is_certain else None
@@ -232,10 +230,11 @@ def why_request_failed(host: str, path: str, status: int, evidence: Evidence) ->
         ingress = candidates[0].ingress
         paths = listed(f"{each.path} ({each.path_type})" for each in candidates)
         cause = f"Ingress {label(ingress)} has no rule for the path {path} of {host}, only {paths}"
-        return _about("ingress-path", ingress, cause, "Request one of these paths, or add a rule")
+        remedy = "Request one of these paths, or add a rule"
+        return _about(FindingKind.INGRESS_PATH, ingress, cause, remedy)
     hosts = [each.host for each in routes]
     cause = f"No Ingress has a rule for the host {host}"
     cause += f"; there are rules for {listed(hosts)}" if hosts else ""
     choice = similar(host, hosts) or next(iter(hosts), "")
     remedy = f"Request the host {choice}, or add a rule" if choice else "Create an Ingress for it"
-    return Finding("ingress-host", Depth.SERVICE, cause, remedy, Subject("Address", host))
+    return Finding(FindingKind.INGRESS_HOST, Depth.SERVICE, cause, remedy, Subject("Address", host))

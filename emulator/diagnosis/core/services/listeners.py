@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.diagnosis.core.families import ANY_ADDRESS, version_of
-from podwire.emulator.diagnosis.core.finding import Depth, Finding, Subject
+from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, Subject, causing
 from podwire.emulator.diagnosis.core.objects import (
     about_service,
     endpoints_of,
@@ -25,6 +25,10 @@ if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.evidence import Evidence, Object
     from podwire.emulator.diagnosis.core.objects import Endpoint
     from podwire.emulator.host.control.node_state import Listener
+
+
+# A failing probe or gate does not close a port.
+_ONLY_UNREADY: Final = (FindingKind.POD_PROBE, FindingKind.POD_PROBE_FAMILY, FindingKind.POD_GATE)
 
 
 def listeners_at(ip: str, evidence: Evidence) -> list[Listener]:
@@ -57,9 +61,14 @@ def _owner(ip: str, evidence: Evidence) -> str:
     return f"pod {label(pod)}" if pod else evidence.owners[ip].node
 
 
-def _listens_on(ip: str, port: int, protocol: str, evidence: Evidence) -> str:
+def _other_protocol(ip: str, port: int, protocol: str, evidence: Evidence) -> str:
+    """Return the other one of TCP and UDP if the port is open for it, otherwise ""."""
     other = "udp" if protocol == "tcp" else "tcp"
-    if port in _open_ports(ip, other, evidence):
+    return other if port in _open_ports(ip, other, evidence) else ""
+
+
+def _listens_on(ip: str, port: int, protocol: str, evidence: Evidence) -> str:
+    if other := _other_protocol(ip, port, protocol, evidence):
         return f"listens on port {port} for {other.upper()} only"
     ports = _open_ports(ip, protocol, evidence)
     return f"listens on {listed(ports)}" if ports else f"listens on no {protocol.upper()} port"
@@ -75,10 +84,12 @@ def why_closed(ip: str, port: int, protocol: str, evidence: Evidence) -> Finding
     )
     ports = [each for each in _open_ports(ip, protocol, evidence) if each != port]
     remedy = f"Start a server on port {port}" + (f", or use port {ports[0]}" if ports else "")
-    return _about_owner("no-listener", ip, cause, remedy, evidence)
+    return _about_owner(FindingKind.NO_LISTENER, ip, cause, remedy, evidence)
 
 
-def _about_owner(kind: str, ip: str, cause: str, remedy: str, evidence: Evidence) -> Finding:
+def _about_owner(
+    kind: FindingKind, ip: str, cause: str, remedy: str, evidence: Evidence
+) -> Finding:
     pod, node = evidence.pods_by_address.get(ip), evidence.owners[ip].node
     about = subject("Pod", pod) if pod else Subject("Node", node)
     return Finding(kind, Depth.WORKLOAD, cause, remedy, about, node=node)
@@ -93,34 +104,28 @@ def _server_problem(ip: str, port: int, protocol: str, evidence: Evidence) -> Fi
     ]
     version = version_of(ip)
     other = 4 if version == 6 else 6
+    pod, server = evidence.pods_by_address.get(ip), f"The server in {_owner(ip, evidence)}"
     if ANY_ADDRESS[other] in bound:
-        cause = (
-            f"The server in {_owner(ip, evidence)} listens on {ANY_ADDRESS[other]} for "
-            f"IPv{other} only, so port {port} is closed on its IPv{version} address {ip}"
-        )
+        kind = FindingKind.LISTENER_FAMILY
+        cause = f"{server} listens on {ANY_ADDRESS[other]} for IPv{other} only"
+        so = f"port {port} is closed on its IPv{version} address {ip}"
         remedy = f"Make the server also listen on {join_host_port(ANY_ADDRESS[version], port)}"
-        return _about_owner("listener-family", ip, cause, remedy, evidence)
-    if bound:
-        cause = (
-            f"The server in {_owner(ip, evidence)} listens on {listed(bound)} only, "
-            f"so port {port} is closed on its address {ip}"
-        )
+    elif bound:
+        kind, cause = FindingKind.LISTENER_ADDRESS, f"{server} listens on {listed(bound)} only"
+        so = f"port {port} is closed on its address {ip}"
         remedy = f"Bind the server to {ANY_ADDRESS[version]}"
-        return _about_owner("listener-address", ip, cause, remedy, evidence)
-    pod = evidence.pods_by_address.get(ip)
-    if pod and (image := missing_image(pod, port)):
-        cause = (
-            f"Pod {label(pod)} runs a stand-in for the unavailable image {image}, so nothing "
-            f"listens on {protocol.upper()} port {port}"
-        )
+    elif pod and (image := missing_image(pod, port)):
+        kind = FindingKind.STAND_IN
+        cause = f"Pod {label(pod)} runs a stand-in for the unavailable image {image}"
+        so = f"nothing listens on {protocol.upper()} port {port}"
         remedy = (
             "Load the image with 'podwire images load', set 'images: {source: local}' in the "
             "cluster file and recreate the pod, or use a built-in image"
         )
-        return _about_owner("stand-in", ip, cause, remedy, evidence)
-    problem = why_not_ready(pod, evidence) if pod else None
-    # A failing probe does not close a port.
-    return problem if problem and not problem.kind.startswith(("pod-probe", "pod-gate")) else None
+    else:
+        problem = why_not_ready(pod, evidence) if pod else None
+        return None if problem and problem.kind in _ONLY_UNREADY else problem
+    return causing(_about_owner(kind, ip, cause, remedy, evidence), so)
 
 
 def missing_image(pod: Object, port: int) -> str:
@@ -134,14 +139,13 @@ def missing_image(pod: Object, port: int) -> str:
     if not stand_ins:
         return ""
     containers = [*spec["containers"], *spec.get("initContainers", ())]
-    declaring = [
-        each
-        for each in containers
-        if any(declared.get("containerPort") == port for declared in each.get("ports") or ())
-    ]
-    return next(
-        (each["image"] for each in declaring or containers if each["name"] in stand_ins), ""
-    )
+    declaring = [each for each in containers if port in _declared_ports(each)]
+    images = (each["image"] for each in declaring or containers if each["name"] in stand_ins)
+    return next(images, "")
+
+
+def _declared_ports(container: Object) -> list[int]:
+    return [each.get("containerPort") for each in container.get("ports") or ()]
 
 
 def why_endpoint_closed(
@@ -164,11 +168,11 @@ def why_endpoint_closed(
         )
         remedy = f"Narrow the selector so that it excludes {_owner(ip, evidence)}: {edit}"
         remedy = f"Remove {ip} from the Service's endpoints" if is_manual else remedy
-        return about_service("endpoint-closed", service, cause, remedy)
+        return about_service(FindingKind.ENDPOINT_CLOSED, service, cause, remedy)
     cause = f"Service {name} sends to {protocol.upper()} port {number}, but "
     cause += f"{_owner(ip, evidence)} {listens}"
     ports = _open_ports(ip, protocol, evidence)
-    if listens.endswith("only"):
+    if _other_protocol(ip, number, protocol, evidence):
         remedy = f"Correct the protocol of the Service's port: {edit}"
     elif not ports:
         remedy = f"Start a server on port {number} in {_owner(ip, evidence)}"
@@ -178,7 +182,7 @@ def why_endpoint_closed(
         remedy = f"Set the containerPort named '{port['targetPort']}' to {ports[0]}"
     else:
         remedy = f"Set targetPort to {ports[0]}: {edit}"
-    return about_service("target-port", service, cause, remedy)
+    return about_service(FindingKind.TARGET_PORT, service, cause, remedy)
 
 
 def headless_port(service: Object, ip: str, port: Object, evidence: Evidence) -> Finding | None:
@@ -188,9 +192,10 @@ def headless_port(service: Object, ip: str, port: Object, evidence: Evidence) ->
         return None
     if is_closed(ip, endpoint.port, protocol_of(port), evidence):
         return None
-    cause = (
-        f"Service {label(service)} is headless, so it does not map port {port['port']} to its "
-        f"targetPort; {_owner(ip, evidence)} listens on {endpoint.port}"
+    cause = f"Service {label(service)} is headless"
+    so = (
+        f"it does not map port {port['port']} to its targetPort; {_owner(ip, evidence)} listens "
+        f"on {endpoint.port}"
     )
     remedy = f"Connect to {name_of(service)}:{endpoint.port}, or give the Service a ClusterIP"
-    return about_service("headless-port", service, cause, remedy)
+    return causing(about_service(FindingKind.HEADLESS_PORT, service, cause, remedy), so)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.diagnosis.core.finding import FindingKind
 from podwire.emulator.diagnosis.core.objects import (
     about_service,
     endpoints_of,
@@ -43,7 +44,7 @@ def explain_other_family(attempt: Attempt, evidence: Evidence) -> Finding | None
             f"primary family, IPv{versions[0]}."
         )
         remedy = f"Connect to it over IPv{versions[0]}."
-    return about_service("service-family", service, cause, remedy)
+    return about_service(FindingKind.SERVICE_FAMILY, service, cause, remedy)
 
 
 def endpoints_of_other_family(service: Object, evidence: Evidence) -> Finding | None:
@@ -62,7 +63,7 @@ def endpoints_of_other_family(service: Object, evidence: Evidence) -> Finding | 
             f"cluster's primary family, IPv{other}"
         )
         remedy = f"Restore its single family: {_set_policy(service, 'SingleStack')}"
-    return about_service("endpoints-family", service, cause, remedy)
+    return about_service(FindingKind.ENDPOINTS_FAMILY, service, cause, remedy)
 
 
 def _set_policy(service: Object, policy: str) -> Command:

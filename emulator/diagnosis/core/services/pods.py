@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.commands import suggest
 from podwire.emulator.diagnosis.core.families import ANY_ADDRESS, version_of
-from podwire.emulator.diagnosis.core.finding import Depth, Finding
+from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind
 from podwire.emulator.diagnosis.core.objects import (
     condition,
     has_finished,
@@ -27,13 +27,15 @@ if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.evidence import Evidence, Object
 
 # The kinds of findings that also occur in a healthy cluster, and pass without intervention.
-TRANSIENT: Final = frozenset(("pod-starting", "pod-terminating", "pod-finished"))
+TRANSIENT: Final = frozenset(
+    (FindingKind.POD_STARTING, FindingKind.POD_TERMINATING, FindingKind.POD_FINISHED)
+)
 _PULL_ERRORS: Final = ("ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName")
 _STARTING: Final = ("", "ContainerCreating", "PodInitializing")
 _HTTP_STATUS: Final = re.compile(r"statuscode: (\d+)")
 
 # A finding's kind, what follows the pod's name in its cause, and its remedy.
-_Problem = tuple[str, str, str]
+_Problem = tuple[FindingKind, str, str]
 
 
 def is_ready(pod: Object) -> bool:
@@ -56,7 +58,7 @@ def why_not_ready(pod: Object, evidence: Evidence) -> Finding | None:
         or _container_problem(pod, evidence)
         or _setup_problem(pod, node, evidence)
         or _gate_problem(pod)
-        or ("pod-starting", "is still starting", f"Wait for it: {_wait(pod)}")
+        or (FindingKind.POD_STARTING, "is still starting", f"Wait for it: {_wait(pod)}")
     )
     cause = f"Pod {label(pod)} {text}"
     return Finding(kind, Depth.WORKLOAD, cause, remedy, subject("Pod", pod), node=node)
@@ -71,42 +73,49 @@ def _node_problem(pod: Object, node: str, evidence: Evidence) -> _Problem | None
         return None
     if node in evidence.silent:
         text = f"is on {node}, which is down"
-        return "pod-node-down", text, f"Restore {node}, or run the pod on another node"
+        return FindingKind.POD_NODE_DOWN, text, f"Restore {node}, or run the pod on another node"
     registered = evidence.get("Node", pod["spec"]["nodeName"])
     if registered is None:
         text = f"is assigned to the node {node}, which does not exist"
-        return "pod-node-missing", text, "Recreate the pod with a nodeName from: kubectl get nodes"
+        remedy = "Recreate the pod with a nodeName from: kubectl get nodes"
+        return FindingKind.POD_NODE_MISSING, text, remedy
     ready = condition(registered, "Ready")
     if ready.get("status", "True") != "True":
         text = f"is on {node}, which is not ready: {quoted(ready.get('message', 'no status'))}"
-        return "pod-node-down", text, f"Check the node: {kubectl('describe', registered, 'node')}"
+        remedy = f"Check the node: {kubectl('describe', registered, 'node')}"
+        return FindingKind.POD_NODE_DOWN, text, remedy
     return None
 
 
 def _lifecycle_problem(pod: Object) -> _Problem | None:
     describe = kubectl("describe", pod, "pod")
     if "deletionTimestamp" in pod["metadata"]:
-        return "pod-terminating", "is terminating", "Wait for its replacement, or create one"
+        remedy = "Wait for its replacement, or create one"
+        return FindingKind.POD_TERMINATING, "is terminating", remedy
     if dig(pod, "status", "reason") == "SysctlForbidden":
         why = pod["status"].get("message", "").removeprefix("Pod was rejected: ")
         remedy = (
             "Remove the sysctl from its securityContext; a privileged init container can set it"
         )
         # A workload's rejected pods remain after it has been corrected.
-        kind = "pod-finished" if pod["metadata"].get("ownerReferences") else "pod-rejected"
+        kind = (
+            FindingKind.POD_FINISHED
+            if pod["metadata"].get("ownerReferences")
+            else FindingKind.POD_REJECTED
+        )
         return kind, f"was rejected by the kubelet: {quoted(why)}", remedy
     if has_finished(pod):
         states = [dig(each, "state", "terminated") for each in _statuses(pod)]
         code = max((each["exitCode"] for each in states if each), default=None)
         how = f"exit code {code}" if code is not None else pod["status"].get("message", "no status")
         text = f"has finished ({quoted(how)}) and will not be restarted"
-        return "pod-finished", text, f"Find out why, then recreate it: {describe}"
+        return FindingKind.POD_FINISHED, text, f"Find out why, then recreate it: {describe}"
     scheduled = condition(pod, "PodScheduled")
     if scheduled.get("status") == "False":
         why = scheduled.get("message", "no node fits").partition(" preemption:")[0]
         why = why.partition(" no new claims")[0]
         remedy = f"Change its requirements or the nodes; see: {describe}"
-        return "pod-unschedulable", f"cannot be scheduled: {quoted(why)}", remedy
+        return FindingKind.POD_UNSCHEDULABLE, f"cannot be scheduled: {quoted(why)}", remedy
     return None
 
 
@@ -123,7 +132,7 @@ def _container_problem(pod: Object, evidence: Evidence) -> _Problem | None:
         fault = active.fault
         if isinstance(fault, ProcessFault) and fault.pods is not None and key in dict(active.pods):
             text = f"has an injected fault: {fault}"
-            return "pod-fault", text, str(suggest("heal", fault.place))
+            return FindingKind.POD_FAULT, text, str(suggest("heal", fault.place))
     inits = {each["name"]: each for each in items(pod, "spec", "initContainers")}
     specs = inits | {each["name"]: each for each in items(pod, "spec", "containers")}
     for status in _statuses(pod):
@@ -142,7 +151,8 @@ def _container_problem(pod: Object, evidence: Evidence) -> _Problem | None:
         if problem:
             return problem
         if is_init and dig(status, "state", "running") is not None:
-            return "pod-starting", f"is waiting for {what} to finish", f"Read its log: {logs}"
+            remedy = f"Read its log: {logs}"
+            return FindingKind.POD_STARTING, f"is waiting for {what} to finish", remedy
     return None
 
 
@@ -152,7 +162,7 @@ def _exited(pod: Object, spec: Object, status: Object, what: str) -> _Problem | 
     if not ended or policy == "Always" or (policy == "OnFailure" and ended["exitCode"]):
         return None
     text = f"is not ready: {what} has ended with exit code {ended['exitCode']}"
-    return "pod-finished", text, "Recreate the pod with restartPolicy Always"
+    return FindingKind.POD_FINISHED, text, "Recreate the pod with restartPolicy Always"
 
 
 def _not_created(pod: Object, spec: Object, status: Object, what: str) -> _Problem | None:
@@ -160,11 +170,12 @@ def _not_created(pod: Object, spec: Object, status: Object, what: str) -> _Probl
     reason = waiting.get("reason", "")
     if reason in _PULL_ERRORS:
         text = f"cannot pull the image {spec.get('image')} ({reason})"
-        return "pod-image", text, "Correct the image's name; 'podwire images' lists the known ones"
+        remedy = "Correct the image's name; 'podwire images' lists the known ones"
+        return FindingKind.POD_IMAGE, text, remedy
     if reason not in (*_STARTING, "CrashLoopBackOff"):
         text = f"cannot start {what}: {quoted(waiting.get('message', reason))}"
         remedy = f"Correct the pod or create what it needs; see: {kubectl('describe', pod, 'pod')}"
-        return "pod-configuration", text, remedy
+        return FindingKind.POD_CONFIGURATION, text, remedy
     return None
 
 
@@ -177,15 +188,15 @@ def _crash(status: Object, what: str, logs: str, *, is_init: bool) -> _Problem |
     # The kubelet reports this reason for the containers that ended with their node.
     if ended.get("reason") == "Unknown":
         text = f"is starting again: {what} ended when its node restarted"
-        return "pod-starting", text, "Wait for the kubelet to restart it"
+        return FindingKind.POD_STARTING, text, "Wait for the kubelet to restart it"
     code = ended["exitCode"]
     if not code:
         text = f"keeps restarting: {what} ends with exit code 0 instead of running"
-        return "pod-crash", text, "Give the container a command that keeps running"
+        return FindingKind.POD_CRASH, text, "Give the container a command that keeps running"
     detail = ended.get("message") or ended.get("reason", "Error")
     note = "" if detail == "Error" else f" ({quoted(detail)})"
     text = f"keeps crashing: {what} ends with exit code {code}{note}"
-    return "pod-crash", text, f"Read its log: {logs}"
+    return FindingKind.POD_CRASH, text, f"Read its log: {logs}"
 
 
 def _probe_failure(
@@ -206,8 +217,9 @@ def _probe_failure(
     state = "keeps being restarted" if was_killed and kind != "readiness" else "is not ready"
     text = f"{state}: its {kind} probe {_probe_target(probe)} {_probe_result(output)}"
     if "connection refused" in output and (wrong := _other_family(pod, spec, probe, evidence)):
-        return "pod-probe-family", f"{text}, because {wrong[0]}", wrong[1]
-    return "pod-probe", text, f"Correct the {kind}Probe of container {spec['name']}, or the server"
+        return FindingKind.POD_PROBE_FAMILY, f"{text}, because {wrong[0]}", wrong[1]
+    remedy = f"Correct the {kind}Probe of container {spec['name']}, or the server"
+    return FindingKind.POD_PROBE, text, remedy
 
 
 def _other_family(
@@ -265,10 +277,11 @@ def _setup_problem(pod: Object, node: str, evidence: Evidence) -> _Problem | Non
     if "sandbox" in message:
         why = message.rpartition("failed (add): ")[2].rpartition("container init: ")[2]
         text = f"cannot get a network sandbox on {node}: {quoted(why)}"
-        return "pod-sandbox", text, f"Correct the error, which is shown in full by: {describe}"
+        remedy = f"Correct the error, which is shown in full by: {describe}"
+        return FindingKind.POD_SANDBOX, text, remedy
     if message:
         text = f"cannot mount a volume: {quoted(message)}"
-        return "pod-volume", text, f"Create what the volume refers to; see: {describe}"
+        return FindingKind.POD_VOLUME, text, f"Create what the volume refers to; see: {describe}"
     return None
 
 
@@ -278,5 +291,6 @@ def _gate_problem(pod: Object) -> _Problem | None:
             name = gate["conditionType"]
             if condition(pod, name).get("status") != "True":
                 text = f"is not ready: its readiness gate {name} is not True"
-                return "pod-gate", text, "Set the condition in the pod's status, or remove the gate"
+                remedy = "Set the condition in the pod's status, or remove the gate"
+                return FindingKind.POD_GATE, text, remedy
     return None

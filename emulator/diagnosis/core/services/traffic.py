@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.emulator.diagnosis.core.families import host_prefix
+from podwire.emulator.diagnosis.core.finding import FindingKind
 from podwire.emulator.diagnosis.core.objects import (
     about_service,
     endpoints_of,
@@ -18,13 +19,13 @@ from podwire.emulator.diagnosis.core.objects import (
     quoted,
 )
 from podwire.emulator.diagnosis.core.places import is_router
-from podwire.emulator.diagnosis.core.services.addresses import (
-    is_outside,
-    is_within,
-    node_at,
-)
+from podwire.emulator.diagnosis.core.services.addresses import is_outside, is_within, node_at
 from podwire.emulator.kube.apimachinery.objects import items
-from podwire.emulator.kube.client.announcements import addresses_of, announced_condition
+from podwire.emulator.kube.client.announcements import (
+    SEE_DIAGNOSE,
+    addresses_of,
+    announced_condition,
+)
 
 if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.attempt import Client, Exchange
@@ -57,7 +58,7 @@ def source_not_allowed(frontend: Frontend, client: Client, address: str) -> Find
         f"{client.label} has the address {client.ip}"
     )
     remedy = f"Add {host_prefix(client.ip)} to the ranges: {kubectl('edit', service, 'service')}"
-    return about_service("source-ranges", service, cause, remedy)
+    return about_service(FindingKind.SOURCE_RANGES, service, cause, remedy)
 
 
 def no_local_endpoint(
@@ -80,7 +81,7 @@ def no_local_endpoint(
     other = (
         f"Connect to {nodes[0]}" if nodes and frontend.kind == "node" else f"Run a pod on {node}"
     )
-    return about_service("traffic-policy", service, cause, f"{other}, or: {patch}", node)
+    return about_service(FindingKind.TRAFFIC_POLICY, service, cause, f"{other}, or: {patch}", node)
 
 
 def pending_load_balancer(service: Object, evidence: Evidence) -> Finding | None:
@@ -102,7 +103,7 @@ def pending_load_balancer(service: Object, evidence: Evidence) -> Finding | None
     else:
         return None
     cause = f"The load balancer address of Service {label(service)} is pending: {why}"
-    return about_service("load-balancer-pending", service, cause, remedy)
+    return about_service(FindingKind.LOAD_BALANCER_PENDING, service, cause, remedy)
 
 
 def unannounced_on_segment(service: Object, evidence: Evidence) -> Finding | None:
@@ -112,10 +113,10 @@ def unannounced_on_segment(service: Object, evidence: Evidence) -> Finding | Non
         return None
     if condition.get("reason") == "NoEndpoints" or not (addresses := addresses_of(service)):
         return None
-    why = condition.get("message", "").removesuffix("; see podwire diagnose")
+    why = condition.get("message", "").removesuffix(f"; {SEE_DIAGNOSE}")
     cause = f"No node announces Service {label(service)}'s address {addresses[0]} ({why})"
     remedy = (
         "Make an advertisement select the pool, an eligible node, and an interface or a peer of "
         "that node: kubectl get l2advertisements,bgpadvertisements -A -o yaml"
     )
-    return about_service("not-announced", service, cause, remedy)
+    return about_service(FindingKind.NOT_ANNOUNCED, service, cause, remedy)
