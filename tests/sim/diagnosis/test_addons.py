@@ -1,4 +1,4 @@
-"""Add-ons' policies, Gateways and MetalLB's pools are never without effect in silence."""
+"""Add-ons' policies, Gateways and MetalLB's pools are reported if they have no effect."""
 
 from __future__ import annotations
 
@@ -128,7 +128,7 @@ async def test_gateways_listeners_and_routes(podwire_cluster: Cluster) -> None:
     assert "GRPCRoute r is not claimed" in await route([edge])
     assert (await route([edge, typo], served)).endswith("default/egde, which does not exist.")
     assert "default/edge, ResolvedRefs=False (Why: details)" in await route([edge], served | bad)
-    # The status of a former parent is left over.
+    # The status of a former parent is stale.
     assert not await route([edge], served, {"parentRef": typo, **bad})
 
     sets = await define(cluster, GATEWAY_API, "ListenerSet")

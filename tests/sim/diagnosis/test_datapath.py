@@ -1,4 +1,4 @@
-"""Packets that kernels and links lose get their root cause, and its remedy works."""
+"""Packets that kernels and links lose are traced to their root cause, whose remedy works."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ SETTLE_S = 10
 
 
 class Fault(NamedTuple):
-    """A script that makes a fault, and the facts of its cause.
+    """A script that injects a fault, and the facts of its cause.
 
     Without ``undo``, a script for the same place, the commands of the remedy repair it.
     """
@@ -59,7 +59,7 @@ async def names_in(cluster: Cluster) -> dict[str, str]:
 
 
 async def check(cluster: Cluster, faults: Iterable[Fault]) -> None:
-    """Make each fault, check its cause, and check that the cluster is healthy after the repair."""
+    """Inject each fault, check its cause, and check that the repair restores the cluster."""
     names = await names_in(cluster)
     for fault in faults:
         await sh(cluster, fault.where, fault.script.format(**names))
@@ -93,20 +93,20 @@ async def apply_remedy(cluster: Cluster, remedy: str) -> None:
 ROUTE_TO_CLIENT = "{client_net}/24 via {client_net} dev flannel.1 onlink"
 SETTINGS_AND_RULES = (
     Fault(
-        "row-47",
+        "forwarding-off",
         "node-1",
         "sysctl -w net.ipv4.ip_forward=0",
         ("node-1", "ip_forward is 0"),
         is_found=True,
     ),
     Fault(
-        "row-48",
+        "forward-rejected",
         "node-1",
         "iptables -I FORWARD -j REJECT --reject-with icmp-host-prohibited",
         ("node-1's firewall rejects forwarded", "FORWARD"),
     ),
     Fault(
-        "row-49",
+        "bridge-nf-call-off",
         "node-1",
         "sysctl -w net.bridge.bridge-nf-call-iptables=0",
         ("bridge-nf-call-iptables", "node-1"),
@@ -114,7 +114,7 @@ SETTINGS_AND_RULES = (
         is_found=True,
     ),
     Fault(
-        "row-50",
+        "hairpin-off",
         "node-1",
         "brctl hairpin cni0 {veth} off",
         ("airpin", "w1"),
@@ -122,13 +122,13 @@ SETTINGS_AND_RULES = (
         is_found=True,
     ),
     Fault(
-        "row-51",
+        "vxlan-port-blocked",
         "node-1",
         "iptables -I INPUT -p udp --dport 8472 -j DROP",
         ("node-1's firewall drops flannel's VXLAN", "8472"),
     ),
     Fault(
-        "row-52",
+        "node-ports-blocked",
         "node-1",
         "iptables -t raw -I PREROUTING -p tcp --dport 30000:32767 -j DROP",
         ("node-1's firewall", "node port", "30000:32767"),
@@ -156,15 +156,17 @@ SETTINGS_AND_RULES = (
     ),
 )
 ROUTES_AND_DEVICES = (
-    Fault("row-53", "node-0", "ip route del {w1_net}/24", ("node-0", "route", "{w1_net}/24")),
     Fault(
-        "row-54",
+        "route-missing", "node-0", "ip route del {w1_net}/24", ("node-0", "route", "{w1_net}/24")
+    ),
+    Fault(
+        "return-route-missing",
         "node-1",
         "ip route del {client_net}/24",
         ("The request arrives", "node-1", "{client_net}/24"),
     ),
     Fault(
-        "row-55",
+        "overriding-route",
         "node-0",
         "ip route add {w1_net}/25 via 172.17.4.1",
         ("node-0", "{w1_net}/25 via 172.17.4.1"),
@@ -185,26 +187,26 @@ ROUTES_AND_DEVICES = (
         "ip rule del to {w1} table 7",
     ),
     Fault(
-        "row-57",
+        "fdb-entry-missing",
         "node-0",
         "bridge fdb del {vtep} dev flannel.1 dst 172.17.4.202",
         ("node-0", "forwarding entry", "node-1"),
     ),
     Fault(
-        "row-58",
+        "wrong-fdb-entry",
         "node-0",
         "bridge fdb replace {vtep} dev flannel.1 dst 10.0.2.15",
         ("node-0", "10.0.2.15", "172.17.4.202"),
     ),
     Fault(
-        "row-63",
+        "mtu-black-hole",
         "node-1",
         "ip link set flannel.1 mtu 1300; iptables -I OUTPUT -p icmp -j DROP",
         ("over 1300 bytes", "node-1", "drops the ICMP"),
         is_found=True,
     ),
     Fault(
-        "row-64",
+        "strict-rp-filter",
         "node-1",
         "sysctl -w net.ipv4.conf.all.rp_filter=1; "
         "ip route replace {client_net}/24 via 172.17.4.201 dev eth0",
@@ -212,7 +214,7 @@ ROUTES_AND_DEVICES = (
         f"ip route replace {ROUTE_TO_CLIENT}",
     ),
     Fault(
-        "row-65",
+        "wrong-arp-entry",
         "node-0",
         "ip neigh replace 172.17.4.202 lladdr 02:00:00:00:00:07 dev eth0 nud permanent",
         ("node-0", "02:00:00:00:00:07", "node-1"),
@@ -223,7 +225,7 @@ ROUTES_AND_DEVICES = (
     ),
     Fault("no-master", "node-1", "ip link set {veth} nomaster", ("w1", "cni0"), is_found=True),
     Fault(
-        "row-56",
+        "changed-vtep-mac",
         "node-1",
         "ip link set flannel.1 address 02:00:00:00:00:99",
         ("node-1", "flannel.1", "02:00:00:00:00:99"),
@@ -233,7 +235,9 @@ ROUTES_AND_DEVICES = (
 
 @pytest.mark.podwire(time="virtual", dns=False)
 async def test_settings_and_rules(podwire_cluster: Cluster) -> None:
-    last = Fault("row-61", "node-1", "ip link del cni0", ("node-1", "cni0", "nothing"), "never")
+    last = Fault(
+        "bridge-deleted", "node-1", "ip link del cni0", ("node-1", "cni0", "nothing"), "never"
+    )
     await check(podwire_cluster, (*SETTINGS_AND_RULES, last))
 
 
@@ -254,7 +258,7 @@ async def test_links_and_machines(podwire_cluster: Cluster) -> None:
 
     assert "client-0 is outside the cluster" in await cause("client-0")
     async with cluster.cut("node-0", "node-1"):
-        assert "is cut" in await cause(), "row-68"
+        assert "is cut" in await cause(), "partition"
     async with cluster.cut("client", "w1"):
         assert "is cut" in await cause()
         assert [each.kind for each in await cluster.diagnose()] == ["link"]
@@ -267,31 +271,37 @@ async def test_links_and_machines(podwire_cluster: Cluster) -> None:
         trace = await cluster.trace("node-0", "web:80")
         assert "node-0 sends VXLAN packets with a bad UDP checksum" in trace.cause, trace.text
     await sh(cluster, "node-1", "ip link set flannel.1 down")
-    assert all(map((await cause()).count, ("node-1", "flannel.1", "down"))), "row-59"
+    assert all(map((await cause()).count, ("node-1", "flannel.1", "down"))), "tunnel-down"
     await sh(cluster, "node-1", "ip link set eth0 down")
-    assert all(map((await cause()).count, ("node-1", "eth0", "down"))), "row-62"
+    assert all(map((await cause()).count, ("node-1", "eth0", "down"))), "nic-down"
     async with cluster.poweroff("node-1"):
-        assert all(map((await cause()).count, ("node-1", "power"))), "row-71"
+        assert all(map((await cause()).count, ("node-1", "power"))), "node-powered-off"
     await asyncio.sleep(SETTLE_S)
     await sh(cluster, "node-0", "ip link del flannel.1")
     await cluster.apply(pod("w2", "node-2", "nginx"))
     await cluster.wait("pod/w2")
     lost = (await cluster.trace("client", "w2:80")).cause
-    assert all(map(lost.count, ("node-0", "flannel.1"))), ("row-60", lost)
+    assert all(map(lost.count, ("node-0", "flannel.1"))), ("tunnel-deleted", lost)
 
 
 @pytest.mark.podwire(time="virtual", network="calico", dns=False)
-async def test_calico(podwire_cluster: Cluster) -> None:
+async def test_blocked_ipip_and_a_missing_pod_route_with_calico(podwire_cluster: Cluster) -> None:
     rule = "iptables -t raw -I PREROUTING -p 4 -j DROP"
     faults = (
-        Fault("row-74", "node-1", rule, ("node-1's firewall drops", "IP in IP")),
-        Fault("row-77", "node-1", "ip route del {w1}", ("w1", "route", "blackhole"), is_found=True),
+        Fault("ipip-blocked", "node-1", rule, ("node-1's firewall drops", "IP in IP")),
+        Fault(
+            "pod-route-missing",
+            "node-1",
+            "ip route del {w1}",
+            ("w1", "route", "blackhole"),
+            is_found=True,
+        ),
     )
     await check(podwire_cluster, faults)
 
 
 @pytest.mark.podwire(time="virtual", file=Path(__file__).with_name("calico-without-tunnel.yaml"))
-async def test_row_76_no_tunnel_between_subnets(podwire_cluster: Cluster) -> None:
+async def test_no_tunnel_between_subnets(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
     await set_scene(cluster, is_routable=False)
     await asyncio.sleep(SETTLE_S)
@@ -301,13 +311,16 @@ async def test_row_76_no_tunnel_between_subnets(podwire_cluster: Cluster) -> Non
 
 
 @pytest.mark.podwire(time="virtual", network="weave", dns=False)
-async def test_weave(podwire_cluster: Cluster) -> None:
+async def test_blocked_frames_with_weave(podwire_cluster: Cluster) -> None:
     rule = "iptables -I INPUT -p udp --dport 6783 -j DROP"
-    await check(podwire_cluster, [Fault("row-79", "node-1", rule, ("node-1's firewall", "6783"))])
+    await check(
+        podwire_cluster,
+        [Fault("weave-port-blocked", "node-1", rule, ("node-1's firewall", "6783"))],
+    )
 
 
 @pytest.mark.podwire(time="virtual", dns=False)
-async def test_the_short_path_has_a_stage_for_each_part_of_the_way(
+async def test_the_short_path_has_a_stage_for_each_hop(
     podwire_cluster: Cluster,
 ) -> None:
     await names_in(podwire_cluster)

@@ -1,4 +1,4 @@
-"""``trace`` and ``diagnose`` say why a name does not resolve."""
+"""``trace`` and ``diagnose`` explain why a name does not resolve."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ async def restart_dns(cluster: Cluster, corefile: str = COREFILE) -> None:
 
 
 @pytest.mark.podwire(time="virtual", nodes=2)
-async def test_rows_16_26_27_names(podwire_cluster: Cluster) -> None:
+async def test_misspelled_external_and_wrongly_qualified_names(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
     await start(cluster)
     await kubectl(cluster, "create namespace shop")
@@ -91,7 +91,9 @@ async def test_rows_16_26_27_names(podwire_cluster: Cluster) -> None:
 
 
 @pytest.mark.podwire(time="virtual", nodes=2)
-async def test_rows_32_to_34_settings_of_the_pod(podwire_cluster: Cluster) -> None:
+async def test_wrong_dns_policy_server_and_search_settings_of_a_pod(
+    podwire_cluster: Cluster,
+) -> None:
     cluster = podwire_cluster
     await start(cluster)
     name = await client(cluster, "plain", dnsPolicy="Default")
@@ -111,7 +113,7 @@ async def test_rows_32_to_34_settings_of_the_pod(podwire_cluster: Cluster) -> No
 
 
 @pytest.mark.podwire(time="virtual", nodes=2, rbac=True)
-async def test_rows_28_to_31_35_36_the_server(podwire_cluster: Cluster) -> None:
+async def test_unavailable_or_misconfigured_coredns(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
     await start(cluster)
     async with cluster.crash("dns"):
@@ -157,7 +159,7 @@ async def test_rows_28_to_31_35_36_the_server(podwire_cluster: Cluster) -> None:
 
 
 @pytest.mark.podwire(time="virtual", nodes=2, network="calico")
-async def test_row_37_lost_queries(podwire_cluster: Cluster) -> None:
+async def test_lost_dns_queries(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
     await start(cluster)
     rule = "PREROUTING -t raw -p udp --dport 53 -j DROP"

@@ -31,7 +31,7 @@ NEWER_FIELDS = {
 
 
 @pytest.mark.podwire(time="virtual", nodes=2, dns=False)
-async def test_the_error_asks_for_a_restart(
+async def test_the_error_recommends_a_restart(
     podwire_cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     cluster, call = podwire_cluster, ControlClient.call

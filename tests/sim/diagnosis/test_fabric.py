@@ -1,4 +1,4 @@
-"""What ``diagnose`` and ``trace`` say about routers and links."""
+"""What ``diagnose`` and ``trace`` report about routers and links."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What ``diagnose`` and ``trace`` say about IPv6."""
+"""What ``diagnose`` and ``trace`` report about IPv6."""
 
 from __future__ import annotations
 
@@ -98,7 +98,7 @@ async def test_faults_of_one_family(podwire_cluster: Cluster) -> None:
 
 
 @pytest.mark.podwire(nodes=2, time="virtual", ip_family="dual", network="calico")
-async def test_mistakes_of_applications(podwire_cluster: Cluster) -> None:
+async def test_servers_and_policies_for_only_ipv4(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
     old = pod("old", "node-1", "busybox", command=["httpd", "-f", "-p", "0.0.0.0:80"])
     await set_scene(cluster, old)
@@ -187,7 +187,7 @@ async def test_services_whose_endpoints_have_one_family(podwire_cluster: Cluster
 
 
 @pytest.mark.podwire(nodes=1, time="virtual", ip_family="ipv6", dns=False)
-async def test_a_probe_that_is_refused_for_its_family(podwire_cluster: Cluster) -> None:
+async def test_a_readiness_probe_of_the_wrong_ip_family(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
     server = {
         "command": ["httpd", "-f", "-p", "0.0.0.0:80"],

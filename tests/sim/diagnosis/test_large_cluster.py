@@ -1,4 +1,4 @@
-"""A failed trace in a large cluster asks only the machines that can be responsible."""
+"""A failed trace in a large cluster inspects only the machines that can be responsible."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 @pytest.mark.podwire(time="virtual", nodes=SMALL_CLUSTER + 1, dns=False)
-async def test_bystanders_are_not_asked(
+async def test_uninvolved_machines_are_not_inspected(
     podwire_cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     await set_scene(podwire_cluster)

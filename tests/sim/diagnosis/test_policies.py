@@ -88,7 +88,7 @@ async def rows_38_to_40_and_45(cluster: Cluster) -> None:
 
 
 @pytest.mark.podwire(time="virtual", network="calico")
-async def test_rows_38_to_45_with_calico(podwire_cluster: Cluster) -> None:
+async def test_isolating_and_mismatched_policies_with_calico(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
     await set_scene(cluster)
     ports = [{"port": 8080, "targetPort": 80, "nodePort": 30080}]
@@ -166,7 +166,7 @@ async def test_only_ineffective_policies_are_findings(podwire_cluster: Cluster) 
 
 
 @pytest.mark.podwire(time="virtual", nodes=2)
-async def test_row_46_a_network_without_policies(podwire_cluster: Cluster) -> None:
+async def test_a_pod_network_that_does_not_enforce_policies(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
     await set_scene(cluster)
     facts = ("guard would drop TCP port 80", "flannel does not enforce", "Calico")

@@ -56,7 +56,7 @@ async def test_targets_names_and_endpoints(podwire_cluster: Cluster) -> None:
     await cluster.wait("service/many", "served")
 
     targets = ("web:80", "many:80", "headless:80", "alias:80", "deployment/many:80", "w1", "node-2")
-    # At the same time, so that one trace would take the steps of another.
+    # Concurrently, so that one trace would take the steps of another.
     for source in ("client", "node-2"):
         traces = await asyncio.gather(*(healthy(cluster, source, each) for each in targets))
         assert [("5 of 5 endpoints" in each.text) for each in traces[:5]] == [0, 1, 1, 0, 1]
@@ -66,7 +66,7 @@ async def test_targets_names_and_endpoints(podwire_cluster: Cluster) -> None:
     with pytest.raises(UsageError, match="'wbe' is not an address"):
         await cluster.trace("client", "wbe:80")
 
-    # row-20
+    # TLS to a plain port
     plain = await failing(cluster, "client", "https://web:80")
     assert "TLS" in plain.reason
     assert "http://web" in plain.remedy
@@ -86,20 +86,20 @@ async def test_targets_names_and_endpoints(podwire_cluster: Cluster) -> None:
 
 
 @pytest.mark.podwire(time="virtual")
-async def test_rows_63_69_70_and_the_matrix(podwire_cluster: Cluster) -> None:
+async def test_packet_loss_latency_mtu_black_hole_and_the_matrix(podwire_cluster: Cluster) -> None:
     cluster, clock = podwire_cluster, asyncio.get_running_loop().time
     await set_scene(cluster)
 
     await healthy(cluster, "client", "web:80")
 
-    # row-69
+    # Packet loss
     async with cluster.impair("node-0", "node-1", loss=30):
         for target in ("web:80", "web:80", "w1"):
             lossy = await cluster.trace("client", target)
             assert lossy.delivered, lossy.text
             assert "probes lost" in lossy.text
             assert lossy.cause
-    # row-70
+    # Latency
     async with cluster.impair("node-0", "node-1", delay=0.7):
         slow = await cluster.trace("client", "web:80")
         assert slow.delivered, slow.text
@@ -117,7 +117,7 @@ async def test_rows_63_69_70_and_the_matrix(podwire_cluster: Cluster) -> None:
     assert str(pods).splitlines()[1].split() == ["client", "✓", "✗", "✓", "✗"]
     assert [each == "ok" for each in nodes.results["node-0"].values()] == [True, False, True]
 
-    # row-63
+    # An MTU black hole
     await sh(cluster, "node-1", "iptables -I OUTPUT -p icmp -j DROP")
     await sh(cluster, "node-1", "ip link set flannel.1 mtu 1300")
     assert "1450 bytes" in (await failing(cluster, "client", "web:80")).reason

@@ -1,4 +1,4 @@
-"""What ``diagnose`` and ``trace`` say about machines, firewalls and routing daemons."""
+"""What ``diagnose`` and ``trace`` report about machines, firewalls and routing daemons."""
 
 from __future__ import annotations
 
@@ -59,7 +59,9 @@ async def repair(cluster: Cluster, finding: Finding, wait_s: float = 0) -> None:
 
 
 @pytest.mark.podwire(EMULATED, time="virtual")
-async def test_firewalls_and_devices_rows_25_48_51_52_56_61(podwire_cluster: Cluster) -> None:
+async def test_blocked_control_and_tunnel_traffic_and_broken_devices(
+    podwire_cluster: Cluster,
+) -> None:
     cluster = podwire_cluster
     await set_scene(cluster)
     ports = [{"port": 80, "nodePort": 30080}]
@@ -122,7 +124,7 @@ async def test_machines_links_and_daemons(podwire_cluster: Cluster) -> None:
         await only_finding(cluster, "node-1 has no power")
 
 
-def test_row_66_full_subnet(tmp_path: Path) -> None:
+def test_an_exhausted_pod_subnet(tmp_path: Path) -> None:
     async def check() -> None:
         network = {"type": "flannel", "subnetLen": 29}
         async with cluster_of(tmp_path, network=network, nodes=2) as cluster:
@@ -139,9 +141,13 @@ def test_row_66_full_subnet(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("network", "fact"),
     [
-        pytest.param({"type": "flannel", "backend": "host-gw"}, "host-gw cannot", id="row-67"),
-        pytest.param({"type": "calico", "nodeToNodeMesh": False}, "mesh is off", id="row-73"),
-        pytest.param({"type": "calico", "ipipMode": "Never"}, "ipipMode Never", id="row-76"),
+        pytest.param(
+            {"type": "flannel", "backend": "host-gw"}, "host-gw cannot", id="host-gw-across-router"
+        ),
+        pytest.param({"type": "calico", "nodeToNodeMesh": False}, "mesh is off", id="bgp-mesh-off"),
+        pytest.param(
+            {"type": "calico", "ipipMode": "Never"}, "ipipMode Never", id="ipip-off-across-router"
+        ),
     ],
 )
 def test_unworkable_settings(tmp_path: Path, network: dict[str, object], fact: str) -> None:
@@ -154,7 +160,7 @@ def test_unworkable_settings(tmp_path: Path, network: dict[str, object], fact: s
 
 
 @pytest.mark.podwire(EMULATED, time="virtual", network="calico")
-async def test_calico_rows_72_74_75(podwire_cluster: Cluster) -> None:
+async def test_blocked_ipip_blocked_bgp_and_a_wrong_bgp_address(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
     await set_scene(cluster)
     assert await cluster.diagnose() == []
@@ -205,7 +211,7 @@ async def test_wrong_bgp_peers(podwire_cluster: Cluster) -> None:
 
 
 @pytest.mark.podwire(time="virtual", network="gossip")
-async def test_row_78_gossip(podwire_cluster: Cluster) -> None:
+async def test_a_blocked_gossip_port(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
     await set_scene(cluster)
     assert await cluster.diagnose() == []
@@ -216,13 +222,13 @@ async def test_row_78_gossip(podwire_cluster: Cluster) -> None:
 
 
 @pytest.mark.podwire(time="virtual", network="weave")
-async def test_row_79_weave(podwire_cluster: Cluster) -> None:
+async def test_a_blocked_weave_port(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
     await set_scene(cluster)
     assert await cluster.diagnose() == []
     await sh(cluster, "node-1", "iptables -I INPUT -p udp --dport 6783 -j DROP")
     finding = await only_finding(cluster, "node-1's firewall drops Weave's frames", "6783")
-    # The probe itself meets the rule, so the trace quotes it.
+    # The probe itself matches the rule, so the trace quotes it.
     trace = await cluster.trace("client", "w1:80")
     assert (trace.delivered, trace.cause) == (
         False,

@@ -85,42 +85,48 @@ def misuse(objects: list[Any], target: str, *facts: str, remedy: str = "", **mor
 
 
 CASES = {
-    "row-01": Case([service("s", "wbe")], ("app=wbe", "w1 has app=web"), "service s app=web"),
-    "row-02": Case(
+    "selector-typo": Case(
+        [service("s", "wbe")], ("app=wbe", "w1 has app=web"), "service s app=web"
+    ),
+    "readiness-probe": Case(
         backend(readinessProbe={"httpGet": {"path": "/healthz", "port": 80}}),
         ("Pod p", "readiness probe of /healthz", "404"),
         "readinessProbe",
     ),
-    "row-03": Case(backend(command=["false"]), ("keeps crashing", "exit code 1"), "kubectl logs p"),
-    "row-04": Case(
+    "crash-loop": Case(
+        backend(command=["false"]), ("keeps crashing", "exit code 1"), "kubectl logs p"
+    ),
+    "selector-namespace": Case(
         in_shop(service("s", "web")),
         ("namespace shop has no such pod", "w1", "namespace default"),
         target="s.shop:80",
     ),
-    "row-05": Case([service("s", selector=None)], ("no selector and no endpoints",)),
-    "row-06": Case(
+    "no-selector": Case([service("s", selector=None)], ("no selector and no endpoints",)),
+    "wrong-target-port": Case(
         [service("s", "web", ports=[{"port": 80, "targetPort": 8080}])],
         ("port 8080", "w1 listens on 80"),
         "targetPort to 80",
     ),
-    "row-07": Case(
+    "loopback-listener": Case(
         backend("python", command=[*SERVER, "--bind", "127.0.0.1", "80"]),
         ("pod p listens on 127.0.0.1 only",),
         "0.0.0.0",
     ),
-    "row-08": misuse([], "web:81", "no port 81", "80/TCP", remedy="port 80"),
-    "row-09": Case(
+    "wrong-service-port": misuse([], "web:81", "no port 81", "80/TCP", remedy="port 80"),
+    "wrong-protocol": Case(
         [service("s", "web", ports=[{"port": 80, "protocol": "UDP"}])],
         ("port 80 for UDP only",),
         "TCP",
         is_diagnosed=False,
     ),
-    "row-10": misuse([], "web", "does not reply to pings", remedy="web:80"),
-    "row-11": misuse([service("s", "web", **NODE_PORT)], "s:30080", "on nodes", "port is 80"),
-    "row-12": misuse(
+    "ping-to-service": misuse([], "web", "does not reply to pings", remedy="web:80"),
+    "node-port-on-cluster-ip": misuse(
+        [service("s", "web", **NODE_PORT)], "s:30080", "on nodes", "port is 80"
+    ),
+    "service-port-on-node": misuse(
         [service("s", "web", **NODE_PORT)], "node-2:80", "port 30080, not 80", remedy="node-2:30080"
     ),
-    "row-13": misuse(
+    "external-policy-local": misuse(
         [service("s", "web", externalTrafficPolicy="Local", **NODE_PORT)],
         "node-2:30080",
         "externalTrafficPolicy Local",
@@ -128,35 +134,37 @@ CASES = {
         remedy="node-1",
         source="node-0",
     ),
-    "row-14": Case(manual("10.2.7.99"), ("10.2.7.99", "belongs to no pod")),
-    "row-15": misuse(
+    "stale-manual-endpoint": Case(manual("10.2.7.99"), ("10.2.7.99", "belongs to no pod")),
+    "headless-port": misuse(
         [service("s", "web", clusterIP="None", ports=[{"port": 8080, "targetPort": 80}])],
         "s:8080",
         "headless",
         "w1 listens on 80",
         remedy="s:80",
     ),
-    "row-16": misuse(
+    "external-name": misuse(
         [service("s", selector=None, type="ExternalName", externalName="db.example.test")],
         "s:80",
         "alias of db.example.test",
     ),
-    "row-17": Case(
+    "mixed-endpoints": Case(
         [pod("m2", "node-2", "redis", "web")],
         ("1 of 2 endpoints", "m2 listens on 6379"),
         "Narrow the selector",
         "web:80",
     ),
-    "row-18": misuse(
+    "host-port-elsewhere": misuse(
         backend(ports=[{"containerPort": 80, "hostPort": 8080}]),
         "node-1:8080",
         "Host port 8080 is open only on node-2",
     ),
-    "row-19": Case(
+    "ingress-port": Case(
         [ingress(port=81)], ("port 81 of Service web", "only 80"), "port to 80", "ingress/shop"
     ),
-    "row-20": misuse([], "https://web:80", "Port 80", "plain", remedy="http://web:80"),
-    "row-21": misuse([], "10.2.7.99:80", "No pod has the address 10.2.7.99", remedy="Service"),
+    "tls-to-plain-port": misuse([], "https://web:80", "Port 80", "plain", remedy="http://web:80"),
+    "unused-pod-address": misuse(
+        [], "10.2.7.99:80", "No pod has the address 10.2.7.99", remedy="Service"
+    ),
     "selector-key": Case([service("s", selector={"ap": "web"})], ("ap=web", "w1 has app=web")),
     "selector-extra-label": Case(
         [service("s", selector={"app": "web", "tier": "front"})], ("w1", "no label tier")
@@ -273,7 +281,7 @@ def assert_cause(trace: Trace, *facts: str) -> None:
 
 
 @pytest.mark.parametrize("name", CASES)
-def test_cause_in_the_objects(outcomes: dict[str, Outcome | Exception], name: str) -> None:
+def test_misconfigured_objects(outcomes: dict[str, Outcome | Exception], name: str) -> None:
     case, outcome = CASES[name], outcomes[name]
     if isinstance(outcome, Exception):
         raise outcome
@@ -296,13 +304,13 @@ async def assert_recovers(cluster: Cluster, target: str) -> None:
 
 
 @pytest.mark.podwire(time="virtual", nodes=2)
-@pytest.mark.parametrize("row", ["row-22", "row-23"])
-async def test_kube_proxy_is_down(podwire_cluster: Cluster, row: str) -> None:
+@pytest.mark.parametrize("change", ["new-service", "replaced-pod"])
+async def test_kube_proxy_is_down(podwire_cluster: Cluster, change: str) -> None:
     cluster = podwire_cluster
     await set_scene(cluster)
     old = (await cluster.get("pod/w1"))["status"]["podIP"]
     async with cluster.crash("node-0/kube-proxy"):
-        if row == "row-22":
+        if change == "new-service":
             await add_service(cluster)
             target, facts = "s:80", ["no rule for Service s"]
         else:
@@ -318,7 +326,9 @@ async def test_kube_proxy_is_down(podwire_cluster: Cluster, row: str) -> None:
 @pytest.mark.parametrize(
     ("fault", "fact"),
     [
-        pytest.param("iptables -t nat -F", "table nat lacks kube-proxy's rules", id="row-24"),
+        pytest.param(
+            "iptables -t nat -F", "table nat lacks kube-proxy's rules", id="nat-table-flushed"
+        ),
         pytest.param("iptables -t nat -I PREROUTING -p tcp -j ACCEPT", "bypasses", id="bypass"),
     ],
 )
@@ -336,7 +346,7 @@ async def test_rules_do_not_apply(podwire_cluster: Cluster, fault: str, fact: st
 
 
 @pytest.mark.podwire(Path(__file__).with_name("emulated-control.yaml"), time="virtual", nodes=2)
-@pytest.mark.parametrize("port", [pytest.param(6443, id="row-25")])
+@pytest.mark.parametrize("port", [pytest.param(6443, id="api-server-port")])
 async def test_api_server_is_blocked(podwire_cluster: Cluster, port: int) -> None:
     cluster = podwire_cluster
     await set_scene(cluster)
@@ -365,7 +375,7 @@ async def test_only_a_404_of_the_controller_has_a_cause(podwire_cluster: Cluster
 
 
 @pytest.mark.podwire(time="virtual", nodes=2)
-async def test_pods_that_start_or_finish_are_no_findings(podwire_cluster: Cluster) -> None:
+async def test_starting_and_finished_pods_are_not_reported(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
     done = pod("done", "node-0", "busybox", command=["true"])
     half = pod("half", "node-0", "busybox", command=["true"])

@@ -122,7 +122,7 @@ async def test_harmless_changes_and_faults_in_pods(podwire_cluster: Cluster) -> 
         if line.startswith("add"):
             assert "coredns" in await cause("web:80")
 
-    # A stopped daemon is not to blame while its routes work.
+    # A stopped daemon is not the cause while its routes work.
     async with cluster.crash("node-1/flanneld"):
         await in_pod("w1", "node-1", "ip link set eth0 down")
         assert "kubectl delete pod w1" in (await cluster.trace("client", "w1:80")).remedy

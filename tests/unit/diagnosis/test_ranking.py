@@ -19,7 +19,7 @@ def test_one_node_against_many_and_a_partition_are_one_group_each() -> None:
     assert halves == [({"a", "b"}, {"c", "d", "e"})]
 
 
-def test_only_a_symptom_must_be_seen_twice() -> None:
+def test_only_transient_findings_must_be_seen_twice() -> None:
     rule = Finding("firewall-drop", Depth.FIREWALL, "Dropped.", "Open it.", NODE)
     route = Finding("route-mismatch", Depth.KERNEL, "No route.", "Add it.", NODE)
     assert causes.lasting([rule, route], []) == [rule]
