@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.apiserver.admission.calls import WebhookCalls
 from podwire.agents.apiserver.admission.control import AdmissionControl
@@ -41,6 +41,8 @@ from podwire.emulator.kube.apimachinery.resources import Registry
 from podwire.emulator.kube.metallb.definitions import DEFINITIONS as METALLB_DEFINITIONS
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from podwire.agents.apiserver.authentication.authenticator import SignedTokens
     from podwire.agents.apiserver.config import ApiServerConfig
     from podwire.agents.apiserver.rbac.gate import Gate
@@ -136,7 +138,7 @@ class Assembly:
             map_frames=config.map_frames,
         )
 
-    def first_objects(self) -> list[tuple[ResourceType, Object]]:
+    def first_objects(self) -> list[tuple[ResourceType, Mapping[str, Any]]]:
         """Return the configured objects whose kinds are served; call it with a loaded cache."""
         served = {(each.group_version, each.kind): each for each in self.registry.all()}
         return [
@@ -145,7 +147,7 @@ class Assembly:
             if (kind := (each["apiVersion"], each["kind"])) in served
         ]
 
-    async def repair(self, first_objects: list[tuple[ResourceType, Object]]) -> None:
+    async def repair(self, first_objects: list[tuple[ResourceType, Mapping[str, Any]]]) -> None:
         """Create the objects that every cluster has, and repair the allocated addresses."""
         config, addresses = self._config, self._addresses
         services = self.objects.bucket(SERVICE).entries.values()
