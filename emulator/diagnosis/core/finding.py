@@ -255,9 +255,8 @@ class Finding:
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "kind", FindingKind.of(self.kind))
-        object.__setattr__(
-            self, "problem", self.problem or self.cause.removesuffix(_period(self.cause))
-        )
+        if not self.problem:
+            object.__setattr__(self, "problem", self.cause.removesuffix(_period(self.cause)))
         for name in ("cause", "remedy", "problem", "consequence"):
             object.__setattr__(self, name, printable(getattr(self, name)))
         object.__setattr__(self, "effects", tuple(map(printable, self.effects)))
