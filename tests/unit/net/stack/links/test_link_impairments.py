@@ -30,7 +30,7 @@ def test_behind_the_gateway_the_ip_header_selects_the_impaired_machine() -> None
     assert links.carry(intact, 0.0) == [(0.0, intact)]
     back = LinkImpairments(lambda ip: (cut,) * (ip == server), random.Random(0), incoming=True)
     assert back.carry(Egress(9, "carrier", packet(server, 9), 0), 0.0) == Drop(
-        DropReason.LINK_BROKEN, "cut"
+        DropReason.LINK_BROKEN, "cut", note="cut"
     )
     assert isinstance(back.carry(Egress(9, "carrier", packet(gateway, 9), 0), 0.0), list)
 
