@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from itertools import chain
 from typing import TYPE_CHECKING, Final, Self, TypeVar
 
 from podwire.emulator.base.commands import suggest
@@ -156,11 +157,10 @@ class Sender:
         lost = [each.exchange.steps for each in found if each.exchange.result == "timeout"]
         vanished = [steps for steps in lost if not is_dropped(steps)]
         macs = {step["mac"] for steps in vanished for step in unreceived(steps, self.nics)}
-        receivers = [
-            each.name
-            for each in (self._topology.machines if macs else ())
-            if any(format_mac(nic.mac) in macs for nic in each.interfaces)
-        ]
+        if not macs:
+            return False
+        nics = ((each.name, nic) for each in self._topology.machines for nic in each.interfaces)
+        receivers = {name for name, nic in nics if format_mac(nic.mac) in macs}
         if await self.include(receivers):
             return True
         # Only a broadcast or a changed MAC address can have reached any machine.
@@ -178,10 +178,8 @@ class Sender:
             parts = await asyncio.gather(
                 *(each.trace_collect_all(plans) for each in nodes.values())
             )
-        return result, [
-            self._in_order([step for part in each for step in part])
-            for each in zip(*parts, strict=True)
-        ]
+        by_probe = zip(*parts, strict=True)
+        return result, [self._in_order([*chain.from_iterable(each)]) for each in by_probe]
 
     async def _arm(self, name: str, plans: Sequence[PlannedProbe], timeout_s: float) -> None:
         clock, host = asyncio.get_running_loop().time, self._hosts[name]

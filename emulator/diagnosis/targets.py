@@ -253,13 +253,14 @@ class Targets:
         """Return the Ingress that has a rule for the host of a URL."""
         patterns = url.host, f"*.{url.host.partition('.')[2]}"
         ingresses = (await self._api.list(INGRESSES)).items
-        matches = [
-            (not url.path.startswith(path.get("path") or "/"), -len(path.get("path") or ""), index)
-            for index, each in enumerate(ingresses)
-            for rule in each["spec"].get("rules") or ()
-            if rule.get("host") in patterns
-            for path in (rule.get("http") or {}).get("paths") or _DEFAULT
-        ]
+        matches = []
+        for index, each in enumerate(ingresses):
+            rules = (rule for rule in items(each, "spec", "rules") if rule.get("host") in patterns)
+            paths = (path for rule in rules for path in items(rule, "http", "paths") or _DEFAULT)
+            for path in paths:
+                prefix = path.get("path") or ""
+                # The longest path that matches sorts first.
+                matches.append((not url.path.startswith(prefix or "/"), -len(prefix), index))
         if not matches:
             return None
         ingress = ingresses[min(matches)[2]]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from typing import TYPE_CHECKING, Any
 
 from podwire.emulator.base.text.printable import printable
@@ -118,10 +118,9 @@ class Traced:
         target = attempt.destination
         unsent = {"kind": target.protocol, "src": attempt.client.ip, "dst": "", "port": target.port}
         probe = shown.probe if shown else {**unsent, "number": 0, "ident": 0, "description": ""}
-        exchanges = (
-            {key: getattr(each, key) for key in each.__slots__ if key != "steps"}
-            for each in attempt.exchanges
-        )
+        exchanges = [asdict(replace(each, steps=())) for each in attempt.exchanges]
+        for each in exchanges:
+            del each["steps"]
         return {
             "probe": {key: value for key, value in probe.items() if key != "token"},
             "steps": [{**step, "pod": self.pods.get(step["netns"], "")} for step in self.steps],
@@ -133,7 +132,7 @@ class Traced:
             },
             "path": self.path,
             "lookup": attempt.lookup and asdict(attempt.lookup),
-            "exchanges": list(exchanges),
+            "exchanges": exchanges,
             "sent": attempt.sent,
             "lost": attempt.lost,
             "notes": list(self.notes),

@@ -26,6 +26,7 @@ from podwire.emulator.diagnosis.sender import Sender
 from podwire.emulator.diagnosis.targets import Targets
 from podwire.emulator.diagnosis.trace_result import Traced
 from podwire.emulator.host.control.transport import UNIX_SOCKETS
+from podwire.emulator.kube.apimachinery.objects import items
 from podwire.emulator.kube.client.errors import ApiUnreachableError
 from podwire.emulator.net.addr import address_or_none, format_ip, is_port
 from podwire.emulator.net.faults import SLOW, Incident, LinkFault, ProcessFault
@@ -154,7 +155,7 @@ def _options(
     links = [each.impairment for each in injector.faults() if isinstance(each, LinkFault)]
     has_delay = any(each.delay_s or each.rate for each in links)
     has_loss = any(0 < each.loss < 100 or each.corrupt for each in links)
-    for segment in status["topology"]["segments"] if "topology" in status else ():
+    for segment in items(status, "topology", "segments"):
         has_delay |= bool(segment.get("delay_s") or segment.get("rate"))
         has_loss |= bool(segment.get("loss"))
     return Options(timeout_s, insecure, has_delay, has_loss)

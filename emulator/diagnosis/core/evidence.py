@@ -121,11 +121,10 @@ class Evidence:
     @cached_property
     def owners(self) -> Mapping[str, Owner]:
         """The owner of each address on a device, except those of loopback and dummy devices."""
-        return {
-            address.partition("/")[0]: Owner(name, namespace)
-            for name, node in self.nodes.items()
-            for namespace in node["namespaces"]
-            for device in namespace["devices"]
-            if device["kind"] not in ("lo", "dummy")
-            for address in device["addresses"]
-        }
+        found: dict[str, Owner] = {}
+        for name, node in self.nodes.items():
+            for namespace in node["namespaces"]:
+                devices = (d for d in namespace["devices"] if d["kind"] not in ("lo", "dummy"))
+                addresses = (each.partition("/")[0] for d in devices for each in d["addresses"])
+                found |= dict.fromkeys(addresses, Owner(name, namespace))
+        return found

@@ -44,6 +44,14 @@ class Place:
         """Return a device, or None."""
         return next((each for each in self.state["devices"] if each["name"] == name), None)
 
+    def devices_with(self, ip: str) -> list[Device]:
+        """Return the devices that have an address."""
+
+        def has_it(device: Device) -> bool:
+            return any(each.startswith(f"{ip}/") for each in device["addresses"])
+
+        return [*filter(has_it, self.state["devices"])]
+
     def command(self, line: str | Sequence[str]) -> Command:
         """Return the command that runs ``line`` (see ``words``) here, for this IP version."""
         argv = words(line)

@@ -23,11 +23,12 @@ def suspects(attempt: Attempt, evidence: Evidence) -> list[str]:
 def _candidates(attempt: Attempt, evidence: Evidence) -> Iterator[str]:
     target = attempt.destination
     # The pods behind the target, also those that are not ready and so got no probe.
+    addresses = {exchange.address for exchange in attempt.exchanges}
+    names = target.name, target.host.partition(".")[0]
     services = [
         each
         for each in evidence.all("Service")
-        if each["spec"].get("clusterIP") in {exchange.address for exchange in attempt.exchanges}
-        or each["metadata"]["name"] in (target.name, target.host.partition(".")[0])
+        if each["spec"].get("clusterIP") in addresses or each["metadata"]["name"] in names
     ]
     selectors = [
         (each["metadata"]["namespace"], each["spec"]["selector"].items())

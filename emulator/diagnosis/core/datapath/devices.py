@@ -136,8 +136,7 @@ def wrong_neighbour(place: Place, entry: Neighbour, evidence: Evidence) -> Findi
     owner, ip, name = place_with(evidence, entry["ip"]), entry["ip"], entry["device"]
     if owner is None or not entry["mac"]:
         return None
-    devices = owner.state["devices"]
-    real = next(d for d in devices if any(each.startswith(f"{ip}/") for each in d["addresses"]))
+    real = owner.devices_with(ip)[0]
     # A machine may answer for any of its addresses, and for those of its pods.
     machine = place_at(evidence, owner.node) or owner
     answering = [each for each in machine.state["devices"] if each["kind"] != "vxlan"]
@@ -162,8 +161,8 @@ def usual_mtus(evidence: Evidence) -> dict[str, int]:
     for node in evidence.nodes.values():
         for device in carriers(node["namespaces"][0]):
             found.setdefault(device["name"], []).append(device["mtu"])
-    counts = {name: Counter(mtus) for name, mtus in found.items()}
-    return {name: max((n, mtu) for mtu, n in each.items())[1] for name, each in counts.items()}
+    # Of equally common MTUs, the largest wins.
+    return {name: Counter(sorted(mtus)[::-1]).most_common()[0][0] for name, mtus in found.items()}
 
 
 def higher_tunnel_mtu(place: Place, tunnel: Device, evidence: Evidence) -> int:

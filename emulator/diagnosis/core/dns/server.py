@@ -169,8 +169,10 @@ def wrong_zone(evidence: Evidence, namespace: str = "") -> Finding | None:
         return None
     plugins = [(b, each) for b in blocks for each in b.directives if each.name == "kubernetes"]
     zones = [zone.strip(".") for block, each in plugins for zone in each.args or block.zones]
-    lines = ([word.text for word in line.words] for _, each in plugins for line in each.block)
-    limits = [name for option, *names in lines if option == "namespaces" for name in names]
+    lines = (line.words for _, each in plugins for line in each.block)
+    limits = [
+        word.text for option, *words in lines if option.text == "namespaces" for word in words
+    ]
     so = ""
     if not plugins:
         cause, so = "The Corefile has no kubernetes plugin", f"CoreDNS knows no names in {DOMAIN}"

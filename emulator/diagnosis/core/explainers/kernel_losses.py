@@ -268,12 +268,7 @@ class _Loss:
         """Check the qdiscs that an unanswered ARP request and its reply have to pass."""
         passed = [(place, place.device(asked["device"]))]
         if owner := place_with(self._evidence, asked["next_hop"]):
-            prefix = f"{asked['next_hop']}/"
-            passed += [
-                (owner, device)
-                for device in owner.state["devices"]
-                if any(each.startswith(prefix) for each in device["addresses"])
-            ]
+            passed += [(owner, device) for device in owner.devices_with(asked["next_hop"])]
         for pod in (place, owner):
             if pod and not pod.is_machine and (machine := place_at(self._evidence, pod.node)):
                 passed.append((machine, devices.host_end(pod, machine)))

@@ -46,7 +46,7 @@ def failed_interfaces(fabric: Fabric, roots: Sequence[Obstacle]) -> Iterator[Obs
         name, others = machine.name, fabric.others_on(machine.name, nic)
         physical = (e for e in (*roots, *found) if e.is_physical and Breaks.PODS in e.breaks)
         on_link = (each for each in physical if each.segment in ("", nic.segment))
-        causes = (e for e in on_link if any(e.adjoins(name, port.machine.name) for port in others))
+        causes = (e for e in on_link for port in others if e.adjoins(name, port.machine.name))
         if root := next(causes, None):
             root.add_effects([f"{name}'s {nic.name} has no carrier."])
         else:
@@ -110,11 +110,10 @@ def state_consequence(fabric: Fabric, obstacle: Obstacle) -> None:
         if is_lost and any(each is obstacle for each in fabric.cut_set(source, target.name)):
             severed.append((source, target.name))
     if severed:
-        near, far = (
-            listed([name for each in side for name in groups[each]], "machines")
-            for side in next(sides(severed))
-        )
-        consequence = f"{near} cannot reach {far}"
+        near, far = next(sides(severed))
+        sources = [name for each in near for name in groups[each]]
+        targets = [name for each in far for name in groups[each]]
+        consequence = f"{listed(sources, 'machines')} cannot reach {listed(targets, 'machines')}"
     elif "bird" in protocols:
         consequence = "the flows that hash to it are lost until BGP's hold time ends"
     elif protocols:

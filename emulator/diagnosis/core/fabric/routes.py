@@ -87,7 +87,8 @@ def withdrawn_by(
     for each in fabric.obstacles:
         if each.segment in segments and each.nodes.intersection(origins):
             return each
-    for origin in origins if is_on_link else [target.name]:
+    announcers = origins if is_on_link else [target.name]
+    for origin in announcers:
         if origin != router and (cut := fabric.cut_set(router, origin, needs_sessions=True)):
             return cut[0]
     if ip in target.addresses and (not is_tunnel or fabric.path(router, target.name)):

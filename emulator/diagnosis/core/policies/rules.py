@@ -37,24 +37,19 @@ def selector_text(selector: Object) -> str:
 
 def is_misspelled(terms: list[Requirement], labels: Mapping[str, str]) -> bool:
     """Whether each unmet term differs from one of the labels by a slip in its key or value."""
-    return all(
-        term.operator == "in"
-        and any(
-            (key == term.key and similar(value, term.values))
-            or (value in term.values and key != term.key)
-            for key, value in labels.items()
-        )
-        for term in terms
-    )
+
+    def has_slip(term: Requirement) -> bool:
+        has_similar_value = term.key in labels and bool(similar(labels[term.key], term.values))
+        has_other_key = any(key != term.key and labels[key] in term.values for key in labels)
+        return term.operator == "in" and (has_similar_value or has_other_key)
+
+    return all(map(has_slip, terms))
 
 
 def relevant_labels(terms: list[Requirement], labels: Mapping[str, str]) -> str:
     """Describe the labels that correspond to unmet terms."""
-    found = {
-        key: value
-        for key, value in labels.items()
-        if any(key == term.key or value in term.values for term in terms)
-    }
+    keys, values = {term.key for term in terms}, {each for term in terms for each in term.values}
+    found = {key: value for key, value in labels.items() if key in keys or value in values}
     return labels_text(found) if found else f"no label {listed(term.key for term in terms)}"
 
 

@@ -183,12 +183,14 @@ def _heal(evidence: Evidence, near: frozenset[str], far: frozenset[str]) -> str:
 
 def _one_way(evidence: Evidence, near: frozenset[str], far: frozenset[str]) -> str:
     """Return "from a to b" if the link is cut in only that direction, otherwise ""."""
-    ways = [
-        f"from {listed(sources, 'machines')} to {listed(targets, 'machines')}"
-        for sources, targets in ((near, far), (far, near))
-        if any(each.loss == 100 for each in _between(_link_faults(evidence), sources, targets))
-    ]
-    return ways[0] if len(ways) == 1 else ""
+
+    def is_cut(sources: frozenset[str], targets: frozenset[str]) -> bool:
+        return any(each.loss == 100 for each in _between(_link_faults(evidence), sources, targets))
+
+    if is_cut(near, far) == is_cut(far, near):
+        return ""
+    sources, targets = (near, far) if is_cut(near, far) else (far, near)
+    return f"from {listed(sources, 'machines')} to {listed(targets, 'machines')}"
 
 
 def is_multihomed(machine: Machine) -> bool:

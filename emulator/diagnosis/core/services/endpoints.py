@@ -186,7 +186,8 @@ def _nearest(selector: Object, pod: Object) -> tuple[int, Object]:
 
 
 def _unknown_port_name(service: Object, port: Object | None, pods: list[Object]) -> Finding | None:
-    for each in items(service, "spec", "ports") if port is None else (port,):
+    ports = items(service, "spec", "ports") if port is None else [port]
+    for each in ports:
         target = each.get("targetPort")
         declared = [
             p for pod in pods for p in container_ports(pod) if protocol_of(p) == protocol_of(each)
