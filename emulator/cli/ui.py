@@ -15,7 +15,7 @@ from podwire.emulator.cli.components.foreground import check_ip
 from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async
 from podwire.emulator.cluster.state.directory import ClusterDirectory
 from podwire.emulator.host.sockets.health import health_server
-from podwire.emulator.net.addr import is_port
+from podwire.emulator.net.addr import MAX_PORT, is_port
 from podwire.emulator.ui import browser, published
 from podwire.emulator.ui.access import ADDRESS
 from podwire.emulator.ui.server import serving
@@ -25,7 +25,6 @@ if TYPE_CHECKING:
     import argparse
     from collections.abc import AsyncGenerator
 
-MAX_PORT: Final = 65535
 # How often it checks that the cluster is still running.
 POLL_S: Final = 0.5
 

@@ -18,6 +18,7 @@ Addr = NewType("Addr", int)
 """An IP address of either family.  At run time it is a plain ``int``."""
 
 IP_MAX: Final = 0xFFFFFFFF
+MAX_PORT: Final = 65535
 # The tag is a multiple of 0xFFFF, so it does not change an Internet checksum.
 V6: Final = 0xFFFF << 128
 LOOPBACK6: Final = V6 | 1
@@ -294,4 +295,4 @@ def prefix_or_none(text: str, *, strict: bool = True) -> Prefix | None:
 
 def is_port(text: str) -> bool:
     """Return True for a decimal number from 1 to 65535."""
-    return text.isascii() and text.isdigit() and len(text) < 6 and 0 < int(text) < 65536
+    return text.isascii() and text.isdigit() and len(text) < 6 and 0 < int(text) <= MAX_PORT

@@ -19,6 +19,7 @@ from podwire.emulator.cluster.spec.fields import Fields
 from podwire.emulator.cluster.spec.image_settings import read_image_settings
 from podwire.emulator.cluster.spec.node_spec import MAX_NODES
 from podwire.emulator.cluster.spec.plan import loopback_is_routable
+from podwire.emulator.net.addr import join_host_port
 
 if TYPE_CHECKING:
     import argparse
@@ -116,7 +117,7 @@ def _exit_immediately(number: int, frame: object) -> NoReturn:
 
 def _applicant(args: argparse.Namespace) -> Applicant:
     """Validate the options before anything is sent."""
-    from podwire.emulator.cluster.multihost.link.dialer import format_address, parse_address
+    from podwire.emulator.cluster.multihost.link.dialer import parse_address
     from podwire.emulator.cluster.multihost.member.application import Applicant
 
     if not loopback_is_routable():
@@ -135,7 +136,7 @@ def _applicant(args: argparse.Namespace) -> Applicant:
     read_image_settings(Fields(args.images, "--images"))
 
     def on_waiting(reason: str) -> None:
-        where = format_address(first)
+        where = join_host_port(*first)
         print(f"waiting for the first machine at {where}: {reason}", file=sys.stderr, flush=True)
 
     return Applicant(first, _token(args.token_file), machine, args.nodes, args.images, on_waiting)

@@ -11,13 +11,14 @@ from podwire.emulator.base.commands import in_terminal, suggest
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.multihost.core.admission import check_machine_name
 from podwire.emulator.cluster.multihost.first.directory import TOKEN_VARIABLE
-from podwire.emulator.cluster.multihost.link.dialer import format_address, parse_address
+from podwire.emulator.cluster.multihost.link.dialer import parse_address
 from podwire.emulator.cluster.multihost.link.identity import check_token
 from podwire.emulator.cluster.spec.plan import loopback_is_routable
 from podwire.emulator.cluster.spec.roster import DEFAULT_PORT
 from podwire.emulator.cluster.state.home import cluster_directory
 from podwire.emulator.cluster.state.roster_file import read_roster
 from podwire.emulator.cluster.state.stored import read_record
+from podwire.emulator.net.addr import join_host_port
 
 if TYPE_CHECKING:
     from podwire.emulator.cluster.spec.plan import Membership
@@ -65,7 +66,7 @@ def with_listen(
                 )
     machine = socket.gethostname().lower() if machine is None else machine
     check_machine_name(machine)
-    return request._replace(machine=machine, listen=format_address((host, port)))
+    return request._replace(machine=machine, listen=join_host_port(host, port))
 
 
 def how_to_join(member: Membership, name_option: str) -> str:
@@ -73,7 +74,7 @@ def how_to_join(member: Membership, name_option: str) -> str:
     assert member.listen is not None
     host, port = member.listen
     host = socket.gethostname() if host in _ANY_ADDRESS else host
-    address = format_address((host, port)).removesuffix(f":{DEFAULT_PORT}")
+    address = join_host_port(host, port).removesuffix(f":{DEFAULT_PORT}")
     return (
         "To add a machine, get the token here and join from there:\n\n"
         f"  podwire machines token{name_option}\n"

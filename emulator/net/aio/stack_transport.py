@@ -18,7 +18,14 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.usage import current_usage
-from podwire.emulator.net.addr import IP_MAX, format_ip, mapped, needs_scope, parse_address
+from podwire.emulator.net.addr import (
+    IP_MAX,
+    MAX_PORT,
+    format_ip,
+    mapped,
+    needs_scope,
+    parse_address,
+)
 from podwire.emulator.net.aio.asyncio_network import feed
 from podwire.emulator.net.stack.sock.tcp import Endpoint
 from podwire.emulator.net.stack.sock.tcp_state import CLOSED, ESTABLISHED
@@ -51,9 +58,6 @@ def address_of(endpoint: Endpoint, version: int = 4, scope_id: int = 0) -> tuple
     if version == 4 and ip <= IP_MAX:
         return _format_ip(ip), port
     return _format_ip(mapped(ip)), port, 0, scope_id if needs_scope(ip) else 0
-
-
-MAX_PORT = 65535
 
 
 def ip_of(host: str) -> int:

@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import IP_MAX, V6, ZERO_MAC, ip_version, needs_scope
+from podwire.emulator.net.addr import IP_MAX, MAX_PORT, V6, ZERO_MAC, ip_version, needs_scope
 from podwire.emulator.net.stack.devices.bridge import MAX_PORTS, Bridge
 from podwire.emulator.net.stack.devices.fdb import AGEING_S, FdbEntry
 from podwire.emulator.net.stack.devices.plain import Dummy, Loopback, Veth
@@ -26,7 +26,6 @@ if TYPE_CHECKING:
 # Devices of one namespace: a node has 110 pods with one each, and a few for itself.
 MAX_DEVICES: Final = 4096
 NAME_MAX: Final = 15  # IFNAMSIZ less the NUL
-MAX_PORT: Final = 65535
 
 EXISTS: Final = "RTNETLINK answers: File exists"
 NOT_SUPPORTED: Final = "RTNETLINK answers: Operation not supported"

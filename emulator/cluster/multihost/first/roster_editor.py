@@ -18,7 +18,6 @@ from podwire.emulator.cluster.multihost.core.admission import (
     without_node,
 )
 from podwire.emulator.cluster.multihost.first.presence import Presence
-from podwire.emulator.cluster.multihost.link.dialer import format_address
 from podwire.emulator.cluster.multihost.link.protocol import version_in
 from podwire.emulator.cluster.spec.names import LAPTOP
 from podwire.emulator.cluster.spec.plan import spare_hosts
@@ -27,6 +26,7 @@ from podwire.emulator.cluster.state.roster_file import shared_request, superviso
 from podwire.emulator.cluster.state.stored import read_record
 from podwire.emulator.cluster.supervisor.membership import release_node
 from podwire.emulator.host.control.supervisor import SupervisorClient
+from podwire.emulator.net.addr import MAX_PORT, join_host_port
 
 if TYPE_CHECKING:
     import logging
@@ -46,7 +46,6 @@ SHARED_FILES: Final = ("tokens.csv", "admin.crt", "admin.key")
 MACHINE_CA: Final = "machine-ca.crt"
 # How long another machine may take to stop one node.
 RETIRE_TIMEOUT_S: Final = 10.0
-MAX_PORT: Final = 65535
 _APPLICATION: Final[Mapping[str, Any]] = {
     "machine": str,
     "nodes": int | None,
@@ -243,4 +242,4 @@ def _checked(application: dict[str, Any]) -> Application:
 def _direct_address(host: str, port: int) -> str:
     """Where other machines may dial an applicant; a loopback address is that of a forwarder."""
     is_direct = port and not ipaddress.ip_address(host).is_loopback
-    return format_address((host, port)) if is_direct else ""
+    return join_host_port(host, port) if is_direct else ""

@@ -18,6 +18,7 @@ from podwire.emulator.cluster.multihost.link.identity import NONCE_BYTES, new_co
 from podwire.emulator.cluster.multihost.link.link import Link
 from podwire.emulator.cluster.multihost.link.protocol import greeting
 from podwire.emulator.cluster.spec.roster import DEFAULT_PORT
+from podwire.emulator.net.addr import join_host_port
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
@@ -25,7 +26,7 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.multihost.core.messages import Application, Welcome
     from podwire.emulator.cluster.multihost.link.identity import Identity
 
-__all__ = ["Rejected", "dial", "enroll", "format_address", "parse_address"]
+__all__ = ["Rejected", "dial", "enroll", "parse_address"]
 # OpenSSL's X509_V_ERR_CERT_NOT_YET_VALID and X509_V_ERR_CERT_HAS_EXPIRED.
 _OUTSIDE_VALIDITY: Final = (9, 10)
 
@@ -40,11 +41,6 @@ def parse_address(text: str) -> tuple[str, int]:
     is_bare = text.count(":") > 1 and "[" not in text
     hint = "; put an IPv6 address in brackets, as in '[fd00::1]' or '[::]:6444'" if is_bare else ""
     raise UsageError(f"invalid address {text!r}: expected HOST or HOST:PORT{hint}")
-
-
-def format_address(address: tuple[str, int]) -> str:
-    host, port = address
-    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
 async def enroll(address: tuple[str, int], token: str, application: Application) -> Welcome:
@@ -99,7 +95,7 @@ async def _connect(
     address: tuple[str, int], context: ssl.SSLContext
 ) -> AsyncIterator[tuple[Channel, asyncio.Timeout]]:
     """Connect for a handshake; errors close the connection and get the address."""
-    where = format_address(address)
+    where = join_host_port(*address)
     try:
         async with asyncio.timeout(HANDSHAKE_S) as deadline:
             _, channel = await asyncio.get_running_loop().create_connection(

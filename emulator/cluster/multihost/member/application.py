@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from podwire.emulator.base.backoff import Backoff, BackoffPolicy
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.replace_file import replace_file
-from podwire.emulator.cluster.multihost.link.dialer import enroll, format_address, parse_address
+from podwire.emulator.cluster.multihost.link.dialer import enroll, parse_address
 from podwire.emulator.cluster.multihost.link.identity import check_clock
 from podwire.emulator.cluster.multihost.link.protocol import greeting
 from podwire.emulator.cluster.multihost.member.welcome import FILES, MACHINE_CA, read_welcome
@@ -31,6 +31,7 @@ from podwire.emulator.cluster.state.stored import (
     write_record,
 )
 from podwire.emulator.cluster.supervisor.membership import delete_files
+from podwire.emulator.net.addr import join_host_port
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -113,7 +114,7 @@ def open_directory(
     is_same = stored is not None and _stored_ca(path) == offer.files[MACHINE_CA]
     is_taken = has_state(path) or holds_user_data(path) or (path / PKI / "ca.key").exists()
     # The first machine was taken down or lost its disk, and started a new cluster.
-    is_obsolete = stored is not None and stored.first == format_address(applicant.first)
+    is_obsolete = stored is not None and stored.first == join_host_port(*applicant.first)
     if is_taken and not (is_same or is_obsolete):
         raise UsageError(
             f"another cluster called {name!r} is stored in {path} and was not changed; remove it "
@@ -177,8 +178,8 @@ def apply(directory: ClusterDirectory, applicant: Applicant, offer: Offer) -> Cl
         name=offer.cluster,
         nodes=len(member.nodes),
         machine=applicant.machine,
-        first=format_address(applicant.first),
-        listen=None if listen is None else format_address(listen),
+        first=join_host_port(*applicant.first),
+        listen=None if listen is None else join_host_port(*listen),
     )
     plan = _plan(request, directory, offer.loopback_range, welcome.roster)
     delete_former_nodes(path, applicant.machine, read_roster(path), welcome.roster)

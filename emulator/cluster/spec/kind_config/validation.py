@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.spec.ip_families import IP_FAMILIES
 from podwire.emulator.cluster.spec.kind_config.decoder import default_node
-from podwire.emulator.net.addr import address_or_none, prefix_or_none
+from podwire.emulator.net.addr import MAX_PORT, address_or_none, prefix_or_none
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -25,7 +25,6 @@ CONTROL_PLANE: Final = "control-plane"
 WORKER: Final = "worker"
 # Both values leave the choice of a host port open.
 ANY_PORT: Final = (0, -1)
-MAX_PORT: Final = 65535
 # kubeadm allows at most 2**20 Service addresses.
 MIN_SERVICE_PREFIX: Final = 12
 _NAME: Final = re.compile(r"[a-z0-9.-]+")

@@ -8,8 +8,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import address_or_none, join_host_port
-from podwire.emulator.net.aio.stack_transport import MAX_PORT
+from podwire.emulator.net.addr import MAX_PORT, address_or_none, join_host_port
 from podwire.emulator.userland.shell.context import (
     READ_BYTES,
     Command,
