@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import asyncio
 import os
 import sys
 from typing import TYPE_CHECKING
 
 from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.base.waits import until_readable
 from podwire.emulator.cluster.supervisor.zygote import fork
 
 if TYPE_CHECKING:
@@ -52,13 +52,9 @@ class Helper:
 
     async def done(self) -> None:
         """Like ``finish``, without blocking the event loop."""
-        loop = asyncio.get_running_loop()
-        ended = asyncio.Event()
-        loop.add_reader(self._errors, ended.set)
         try:
-            await ended.wait()
+            await until_readable(self._errors)
         finally:
-            loop.remove_reader(self._errors)
             self.finish()
 
 

@@ -13,6 +13,7 @@ import sys
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.waits import wait_for_event
 from podwire.emulator.host.linux.leftovers import programs_in
 from podwire.emulator.net.addr import unmapped, unpack_ip
 from podwire.emulator.net.wire.tcp import RST, SYN
@@ -77,9 +78,7 @@ async def reset(link: HostLink, key: Key) -> None:
     try:
         for _ in range(CHALLENGES):
             to_program(0, SYN)
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(CHALLENGE_TIMEOUT_S):
-                    await done.wait()
-                    return
+            if await wait_for_event(done, CHALLENGE_TIMEOUT_S):
+                return
     finally:
         link.intercepted.pop(key, None)
