@@ -146,29 +146,60 @@ def _flags_of(found: dict[str, GivenOption]) -> tuple[bool, bool, bool]:
 
 
 @dataclass(frozen=True, slots=True)
-class DnatTarget(_NatTarget):
-    """-j DNAT: give a new connection another destination."""
+class _AddressTarget(_NatTarget):
+    """A translation to the addresses and ports that the rule gives in ``to_option``."""
 
-    name: ClassVar[str] = "DNAT"
-    options: ClassVar = {"--to-destination": 1, **_FLAG_OPTIONS}
-    tables: ClassVar = _NAT
-    chains: ClassVar = _DST_CHAINS
+    to_option: ClassVar[str]
 
     @classmethod
     def build(cls, given: Sequence[GivenOption], scope: RuleScope) -> Self:
-        found = single(given, "DNAT")
-        item = require(found, "DNAT", "--to-destination")
+        found = single(given, cls.name)
+        item = require(found, cls.name, cls.to_option)
         return cls(*_parse_to(item.values[0], scope), *_flags_of(found))
+
+    def save(self) -> str:
+        return " ".join([f"{self.to_option} {self._address_text()}", *self._flags("--")])
+
+    def listing(self, numeric: bool) -> str:
+        return " ".join([f"to:{self._address_text()}", *self._flags("")])
+
+
+@dataclass(frozen=True, slots=True)
+class _PortsTarget(_NatTarget):
+    """A translation to an address of the host; the rule gives only ports, if anything."""
+
+    ports_label: ClassVar[str]
+
+    @classmethod
+    def build(cls, given: Sequence[GivenOption], scope: RuleScope) -> Self:
+        found = single(given, cls.name)
+        low = high = None
+        if "--to-ports" in found:
+            low, high, _ = _parse_ports(found["--to-ports"].values[0], scope)
+        return cls(None, None, low, high, None, *_flags_of(found))
+
+    def save(self) -> str:
+        ports = [f"--to-ports {self._ports()}"] if self.port_min is not None else []
+        return " ".join(ports + self._flags("--"))
+
+    def listing(self, numeric: bool) -> str:
+        ports = [f"{self.ports_label} {self._ports()}"] if self.port_min is not None else []
+        return " ".join(ports + self._flags(""))
+
+
+@dataclass(frozen=True, slots=True)
+class DnatTarget(_AddressTarget):
+    """-j DNAT: give a new connection another destination."""
+
+    name: ClassVar[str] = "DNAT"
+    to_option: ClassVar[str] = "--to-destination"
+    options: ClassVar = {to_option: 1, **_FLAG_OPTIONS}
+    tables: ClassVar = _NAT
+    chains: ClassVar = _DST_CHAINS
 
     def varied(self, option: str, value: str, scope: RuleScope) -> Self | None:
         flags = self.random, self.random_fully, self.persistent
         return type(self)(*_parse_to(value, scope), *flags)
-
-    def save(self) -> str:
-        return " ".join([f"--to-destination {self._address_text()}", *self._flags("--")])
-
-    def listing(self, numeric: bool) -> str:
-        return " ".join([f"to:{self._address_text()}", *self._flags("")])
 
     def compile(self, env: RuleEnvironment) -> Action:
         setup, fixed = env.nat.setup, self._range(self.ip_min or 0, self.ip_max)
@@ -186,25 +217,14 @@ class DnatTarget(_NatTarget):
 
 
 @dataclass(frozen=True, slots=True)
-class SnatTarget(_NatTarget):
+class SnatTarget(_AddressTarget):
     """-j SNAT: give a new connection another source."""
 
     name: ClassVar[str] = "SNAT"
-    options: ClassVar = {"--to-source": 1, **_FLAG_OPTIONS}
+    to_option: ClassVar[str] = "--to-source"
+    options: ClassVar = {to_option: 1, **_FLAG_OPTIONS}
     tables: ClassVar = _NAT
     chains: ClassVar = frozenset({"POSTROUTING", "INPUT"})
-
-    @classmethod
-    def build(cls, given: Sequence[GivenOption], scope: RuleScope) -> Self:
-        found = single(given, "SNAT")
-        item = require(found, "SNAT", "--to-source")
-        return cls(*_parse_to(item.values[0], scope), *_flags_of(found))
-
-    def save(self) -> str:
-        return " ".join([f"--to-source {self._address_text()}", *self._flags("--")])
-
-    def listing(self, numeric: bool) -> str:
-        return " ".join([f"to:{self._address_text()}", *self._flags("")])
 
     def compile(self, env: RuleEnvironment) -> Action:
         setup, fixed = env.nat.setup, self._range(self.ip_min or 0, self.ip_max)
@@ -222,29 +242,14 @@ class SnatTarget(_NatTarget):
 
 
 @dataclass(frozen=True, slots=True)
-class MasqueradeTarget(_NatTarget):
+class MasqueradeTarget(_PortsTarget):
     """-j MASQUERADE: SNAT to the address of the device the packet leaves by."""
 
     name: ClassVar[str] = "MASQUERADE"
+    ports_label: ClassVar[str] = "masq ports:"
     options: ClassVar = {"--to-ports": 1, "--random": 0, "--random-fully": 0}
     tables: ClassVar = _NAT
     chains: ClassVar = frozenset({"POSTROUTING"})
-
-    @classmethod
-    def build(cls, given: Sequence[GivenOption], scope: RuleScope) -> Self:
-        found = single(given, "MASQUERADE")
-        low = high = None
-        if "--to-ports" in found:
-            low, high, _ = _parse_ports(found["--to-ports"].values[0], scope)
-        return cls(None, None, low, high, None, *_flags_of(found))
-
-    def save(self) -> str:
-        ports = [f"--to-ports {self._ports()}"] if self.port_min is not None else []
-        return " ".join(ports + self._flags("--"))
-
-    def listing(self, numeric: bool) -> str:
-        ports = [f"masq ports: {self._ports()}"] if self.port_min is not None else []
-        return " ".join(ports + self._flags(""))
 
     def compile(self, env: RuleEnvironment) -> Action:
         setup, primary = env.nat.setup, env.view.primary_address
@@ -264,29 +269,14 @@ class MasqueradeTarget(_NatTarget):
 
 
 @dataclass(frozen=True, slots=True)
-class RedirectTarget(_NatTarget):
+class RedirectTarget(_PortsTarget):
     """-j REDIRECT: DNAT to this host."""
 
     name: ClassVar[str] = "REDIRECT"
+    ports_label: ClassVar[str] = "redir ports"
     options: ClassVar = {"--to-ports": 1, "--random": 0}
     tables: ClassVar = _NAT
     chains: ClassVar = _DST_CHAINS
-
-    @classmethod
-    def build(cls, given: Sequence[GivenOption], scope: RuleScope) -> Self:
-        found = single(given, "REDIRECT")
-        low = high = None
-        if "--to-ports" in found:
-            low, high, _ = _parse_ports(found["--to-ports"].values[0], scope)
-        return cls(None, None, low, high, None, "--random" in found)
-
-    def save(self) -> str:
-        ports = [f"--to-ports {self._ports()}"] if self.port_min is not None else []
-        return " ".join(ports + self._flags("--"))
-
-    def listing(self, numeric: bool) -> str:
-        ports = [f"redir ports {self._ports()}"] if self.port_min is not None else []
-        return " ".join(ports + self._flags(""))
 
     def compile(self, env: RuleEnvironment) -> Action:
         setup, primary = env.nat.setup, env.view.primary_address
