@@ -28,7 +28,6 @@ ERROR_TYPES: Final[frozenset[int]] = frozenset(range(128))
 # The reply type of each query: echo and node information.
 QUERY_REPLY: Final[dict[int, int]] = {ECHO_REQUEST: ECHO_REPLY, 139: 140}
 REPLY_QUERY: Final = {reply: query for query, reply in QUERY_REPLY.items()}
-QUERY_TYPES: Final = frozenset((*QUERY_REPLY, *REPLY_QUERY))
 # Multicast listener, neighbor and multicast router discovery, which conntrack does not track.
 UNTRACKED_TYPES: Final = frozenset((*range(130, 137), 143, 151, 152, 153))
 # Codes of UNREACHABLE.

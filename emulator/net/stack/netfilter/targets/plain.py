@@ -371,8 +371,6 @@ class CtTarget(Target):
     options: ClassVar = {"--notrack": 0}
     tables: ClassVar = frozenset({"raw"})
 
-    notrack: bool = True
-
     @classmethod
     def build(cls, given: Sequence[GivenOption], scope: RuleScope) -> Self:
         if not given:
