@@ -42,6 +42,7 @@ from podwire.emulator.base.notices import ETCD, level_of
 from podwire.emulator.base.silence import format_left
 from podwire.emulator.base.single_error import single_error
 from podwire.emulator.base.ticks import until_tick
+from podwire.emulator.base.waits import wait_for_event
 from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
 from podwire.etcd.client import CompactedError, EtcdClient, EtcdError
 from podwire.etcd.core.access import NO_ACCESS, EtcdAccess
@@ -445,12 +446,8 @@ class _Flanneld:
                 continue
             left_s = lease.expires_at - margin_s - self._env.clock.monotonic()
             self._log.info("Waiting for %s to renew lease", format_duration(left_s, 1))
-            try:
-                async with asyncio.timeout(max(left_s, 0)):
-                    await self._lease_changed.wait()
+            if await wait_for_event(self._lease_changed, max(left_s, 0)):
                 continue
-            except TimeoutError:
-                pass
             try:
                 await self._renew()
             except (EtcdError, OSError) as error:

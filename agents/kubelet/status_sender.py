@@ -7,6 +7,7 @@ import contextlib
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.kubelet.core.status import build_status, own_status
+from podwire.emulator.base.waits import wait_for_event
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kube.client.meta import resource_version
 from podwire.emulator.kube.client.resource import PODS
@@ -44,10 +45,8 @@ class FirstStatuses:
         if self.answer_s <= BUSY_S:
             return True
         try:
-            async with asyncio.timeout(min(HOLD_FACTOR * self.answer_s, MAX_HOLD_S)):
-                await started.wait()
-        except TimeoutError:
-            return True
+            if not await wait_for_event(started, min(HOLD_FACTOR * self.answer_s, MAX_HOLD_S)):
+                return True
         except BaseException:
             self.turn.release()
             raise

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from typing import TYPE_CHECKING, Any
 
 from podwire.agents.node.units.unit import Unit
+from podwire.emulator.base.waits import wait_for_event
 from podwire.emulator.net.faults import CRASH, HANG, STOP, ProcessFault
 
 if TYPE_CHECKING:
@@ -122,10 +122,8 @@ class ProgramFaults:
                 await _run_until(program(on_ready), changed)
                 continue
             self._report_down(unit, on_ready)  # the node must not wait for it
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(fault.delay_s or None):
-                    await changed.wait()
-                    continue
+            if await wait_for_event(changed, fault.delay_s or None):
+                continue
             ready = asyncio.Event()
             await _run_until(program(lambda _, ready=ready: ready.set()), changed, ready)  # type: ignore[misc]
 

@@ -30,6 +30,7 @@ from podwire.agents.calico.ipam.core.model import block_prefix
 from podwire.agents.calico.store.mirror import Mirror
 from podwire.agents.calico.store.pace import Pace
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.base.waits import wait_for_event
 from podwire.emulator.net.stack.ip.family import FAMILIES
 
 if TYPE_CHECKING:
@@ -181,13 +182,10 @@ class _Felix:
                     self._env.ready(f"felix is programming {self._config.node_name}")
             took = self._env.clock.monotonic() - began
             await self._rest(took)
-            try:
-                async with asyncio.timeout(self._config.resync_s if complete else RETRY_S):
-                    await self._dirty.wait()
-                    # After an error it is not known what the kernel has.
-                    resync = bool(self._last_error)
-            except TimeoutError:
-                resync = True
+            timeout_s = self._config.resync_s if complete else RETRY_S
+            has_changed = await wait_for_event(self._dirty, timeout_s)
+            # After an error it is not known what the kernel has.
+            resync = not has_changed or bool(self._last_error)
 
     async def _rest(self, took_s: float) -> None:
         with contextlib.suppress(TimeoutError):

@@ -21,6 +21,7 @@ from podwire.agents.calico.kubecontrollers.core.mirroring import kubernetes_node
 from podwire.agents.calico.resources.errors import DatastoreError, DoesNotExistError
 from podwire.agents.calico.resources.kinds import name_of
 from podwire.emulator.base.notices import level_of
+from podwire.emulator.base.waits import wait_for_event
 from podwire.emulator.kube.apimachinery.objects import name_of as object_name
 from podwire.emulator.kube.apimachinery.objects import namespace_of
 from podwire.emulator.kube.apimachinery.times import parse_rfc3339
@@ -162,9 +163,7 @@ class NodeController:
                     level_of(error), "node controller: %s; retrying in %s s", error, RETRY_S
                 )
                 pause = RETRY_S
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(pause):
-                    await self._wake.wait()
+            if await wait_for_event(self._wake, pause):
                 await asyncio.sleep(BATCH_S)
             self._wake.clear()
 

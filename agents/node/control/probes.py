@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.waits import wait_for_event
 from podwire.emulator.net.addr import format_ip, ip_version, join_host_port, parse_address
 from podwire.emulator.net.stack.ip.family import family_of
 from podwire.emulator.net.stack.packet import ICMPV6
@@ -158,10 +159,8 @@ async def send_tcp(ns: NetNs, probe: Probe, timeout_s: float) -> ProbeResult:
 
     connection.notify = on_change
     try:
-        async with asyncio.timeout(timeout_s):
-            await changed.wait()
-    except TimeoutError:
-        return ProbeResult(False, f"no response within {timeout_s:g} s", answered=False)
+        if not await wait_for_event(changed, timeout_s):
+            return ProbeResult(False, f"no response within {timeout_s:g} s", answered=False)
     finally:
         connection.notify = _ignore
         connection.abort()
