@@ -22,6 +22,7 @@ from podwire.agents.calico.resources.errors import (
 )
 from podwire.agents.calico.resources.kinds import KINDS, Kind, kind_named, name_of
 from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.kube.apimachinery.patch import mergepatch
 
 if TYPE_CHECKING:
     import argparse
@@ -411,17 +412,5 @@ def _patched(resource: Resource, patch: Any, style: str) -> Resource:
         return patched
     if not isinstance(patch, dict):
         raise UsageError("--patch: expected a JSON object")
-    return _merged(resource, patch)
-
-
-def _merged(value: Any, patch: dict[str, Any]) -> Resource:
-    """RFC 7396: null removes, objects merge, everything else replaces."""
-    out: Resource = dict(value) if isinstance(value, dict) else {}
-    for key, change in patch.items():
-        if change is None:
-            out.pop(key, None)
-        elif isinstance(change, dict):
-            out[key] = _merged(out.get(key), change)
-        else:
-            out[key] = change
-    return out
+    merged: Resource = mergepatch.apply(resource, patch)
+    return merged

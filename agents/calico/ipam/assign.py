@@ -29,7 +29,7 @@ from podwire.agents.calico.ipam.core.model import (
     block_prefix,
     handle_key,
 )
-from podwire.agents.calico.ipam.core.order import block_of, block_order, sorted_blocks
+from podwire.agents.calico.ipam.core.order import block_order, sorted_blocks
 from podwire.agents.calico.ipam.core.pools import (
     Pool,
     Reservations,
@@ -145,7 +145,7 @@ class Assigner:
             if pool is None:
                 raise IpamError("The provided IP address is not in a configured pool")
             strict = _config(config).strict_affinity
-            candidate, known = await self._block_for(host, block_of(ip, pool.block_size), handle)
+            candidate, known = await self._block_for(host, Prefix.of(ip, pool.block_size), handle)
             if candidate is None:
                 continue
             block = candidate.block

@@ -18,7 +18,6 @@ from podwire.agents.calico.ipam.core.model import (
     block_key,
     block_prefix,
 )
-from podwire.agents.calico.ipam.core.order import block_of
 from podwire.agents.calico.ipam.core.pools import Pool, pool_of, read_pools
 from podwire.agents.calico.ipam.release import ReleaseOutcome, Releaser
 from podwire.agents.calico.resources.errors import DoesNotExistError
@@ -130,7 +129,7 @@ class Ipam:
         pool = pool_of(await self.pools(), ip)
         if pool is None or pool.disabled:
             raise DoesNotExistError(format_ip(ip), "No valid IPPool")
-        key = block_key(block_of(ip, pool.block_size))
+        key = block_key(Prefix.of(ip, pool.block_size))
         found = (await self._datastore.read(Query(key))).one(0)
         if found is None:
             raise DoesNotExistError(key)

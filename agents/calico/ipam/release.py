@@ -23,7 +23,6 @@ from podwire.agents.calico.ipam.core.model import (
     block_prefix,
     handle_key,
 )
-from podwire.agents.calico.ipam.core.order import block_of
 from podwire.agents.calico.ipam.core.pools import pool_of, pool_of_block, read_pools
 from podwire.agents.calico.ipam.core.view import handle_write
 from podwire.agents.calico.resources.errors import (
@@ -34,6 +33,7 @@ from podwire.agents.calico.resources.errors import (
 from podwire.agents.calico.resources.kinds import labels_of, resource_key, resource_prefix
 from podwire.agents.calico.resources.net import read_cidr
 from podwire.agents.calico.store.datastore import MAX_TXN_OPS, Delete, Query, Update
+from podwire.emulator.net.addr import Prefix
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -41,7 +41,7 @@ if TYPE_CHECKING:
     from podwire.agents.calico.ipam.affinity import Affinities
     from podwire.agents.calico.ipam.core.pools import Pool
     from podwire.agents.calico.store.datastore import Datastore, KVPair, Write
-    from podwire.emulator.net.addr import Addr, Prefix
+    from podwire.emulator.net.addr import Addr
 
 # Handles that are updated in one transaction with their block: etcd's limit, less the block.
 HANDLES_PER_TXN: Final = MAX_TXN_OPS - 1
@@ -84,7 +84,7 @@ class Releaser:
             if pool is None:
                 outside.append(each)
             else:
-                by_block.setdefault(block_of(each.address, pool.block_size), []).append(each)
+                by_block.setdefault(Prefix.of(each.address, pool.block_size), []).append(each)
         if outside:
             unallocated += await self._find_blocks(outside, by_block)
         for cidr, group in by_block.items():

@@ -20,7 +20,7 @@ from podwire.agents.calico.resources.errors import (
     UpdateConflictError,
 )
 from podwire.agents.calico.resources.kinds import labels_of, resource_key, resource_prefix
-from podwire.agents.calico.resources.net import read_ip
+from podwire.agents.calico.resources.net import ip_or_none
 from podwire.agents.calico.store.mirror import Mirror
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import Prefix, format_ip
@@ -209,13 +209,8 @@ class TunnelAddresses:
 
     async def _is_ours(self, kind: Kind, address: str, cidrs: tuple[Prefix, ...]) -> bool:
         """True if IPAM has assigned the address to this node, from one of the usable pools."""
-        if not address:
-            return False
-        try:
-            ip = read_ip(address)
-        except UsageError:
-            return False
-        if not any(ip in cidr for cidr in cidrs):
+        ip = ip_or_none(address)
+        if ip is None or not any(ip in cidr for cidr in cidrs):
             return False
         try:
             holder = await self._ipam.assignment(ip)

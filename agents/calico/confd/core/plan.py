@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.agents.calico.confd.core.peering import Peer, peers_of
 from podwire.agents.calico.confd.core.services import announced
 from podwire.agents.calico.confd.core.state import DEFAULT_PORT
-from podwire.agents.calico.resources.net import read_cidr
+from podwire.agents.calico.resources.net import cidr_or_none
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import Prefix, parse_ip
 
@@ -137,9 +137,8 @@ def _communities(config: Mapping[str, Any], version: int) -> tuple[Communities, 
     named = {each.get("name"): each.get("value") for each in config.get("communities") or ()}
     found = []
     for advertisement in config.get("prefixAdvertisements") or ():
-        try:
-            cidr = read_cidr(str(advertisement.get("cidr")))
-        except UsageError:
+        cidr = cidr_or_none(str(advertisement.get("cidr")))
+        if cidr is None:
             continue
         values = []
         for value in advertisement.get("communities") or ():

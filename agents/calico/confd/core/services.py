@@ -8,9 +8,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.agents.calico.resources.net import read_cidr, read_ip
-from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import Addr, Prefix
+from podwire.agents.calico.resources.net import cidr_or_none, ip_or_none
+from podwire.emulator.net.addr import Prefix
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -97,7 +96,7 @@ def announced(
     # A range of one load balancer address is announced only while the address is in use.
     routes = dict.fromkeys((*cluster, *external, *(cidr for cidr in balancer if cidr.size > 1)))
     for service in services:
-        if service.kind not in _TYPES or not any(map(_address, service.cluster_ips)):
+        if service.kind not in _TYPES or not any(map(ip_or_none, service.cluster_ips)):
             continue
         if not service.local_only:
             singles = [cidr for cidr in balancer if cidr.size == 1]
@@ -116,25 +115,11 @@ def announced(
 
 
 def _cidrs(blocks: Any, version: int) -> tuple[Prefix, ...]:
-    found = []
-    for block in blocks or ():
-        try:
-            cidr = read_cidr(str(block.get("cidr")))
-        except UsageError:
-            continue
-        if cidr.version == version:
-            found.append(cidr)
-    return tuple(found)
-
-
-def _address(text: str) -> Addr | None:
-    try:
-        return read_ip(text)
-    except UsageError:
-        return None
+    found = (cidr_or_none(str(block.get("cidr"))) for block in blocks or ())
+    return tuple(cidr for cidr in found if cidr is not None and cidr.version == version)
 
 
 def _inside(addresses: Iterable[str], ranges: Iterable[Prefix]) -> list[Prefix]:
     allowed = tuple(ranges)
-    found = [ip for ip in map(_address, addresses) if ip is not None]
+    found = [ip for ip in map(ip_or_none, addresses) if ip is not None]
     return [Prefix.single(ip) for ip in found if any(ip in cidr for cidr in allowed)]

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.agents.calico.resources.kinds import name_of, namespace_of
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.kube.apimachinery.objects import dig
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -40,9 +41,7 @@ class Layout(NamedTuple):
 
 def _spec(*path: str, default: str = "") -> Cell:
     def cell(resource: Resource, cluster: Cluster) -> str:
-        value: Any = resource.get("spec") or {}
-        for step in path:
-            value = value.get(step) if isinstance(value, dict) else None
+        value = dig(resource, "spec", *path)
         return default if value is None else go_text(value)
 
     return cell

@@ -25,7 +25,7 @@ from podwire.agents.calico.felix.core.rules import (
     mark_set,
     set_mark,
 )
-from podwire.agents.calico.resources.net import version_of
+from podwire.agents.calico.resources.net import nets_of_version
 from podwire.agents.calico.resources.selector import parse_selector
 
 if TYPE_CHECKING:
@@ -71,10 +71,6 @@ def render_rules(
     return tuple(out for rule in rules for out in _render(rule, sets, log_prefix))
 
 
-def _of_version(nets: tuple[str, ...], version: int) -> tuple[str, ...]:
-    return tuple(net for net in nets if version_of(net) == version)
-
-
 class _Direction:
     """The iptables options and values for the source or destination of a rule."""
 
@@ -84,8 +80,8 @@ class _Direction:
         self.word = "src" if source else "dst"
         self.net = "--source" if source else "--destination"
         self.port = "--source-ports" if source else "--destination-ports"
-        self.nets = _of_version(side.nets, sets.version)
-        self.not_nets = _of_version(side.not_nets, sets.version)
+        self.nets = nets_of_version(side.nets, sets.version)
+        self.not_nets = nets_of_version(side.not_nets, sets.version)
         # Only networks of the other family are listed: the rule is about that family.
         self.impossible = bool(
             (side.nets and not self.nets) or (side.not_nets and not self.not_nets)

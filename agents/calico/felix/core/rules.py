@@ -78,17 +78,13 @@ def goto(chain: str) -> str:
 
 def set_mark(mark: int, mask: int = 0) -> str:
     """Set bits; with ``mask``, clear its other bits."""
-    return f"--jump MARK --set-mark {_hex(mark)}/{mask or mark:#x}"
+    return f"--jump MARK --set-mark {mark:#x}/{mask or mark:#x}"
 
 
 def clear_mark(mark: int) -> str:
     """An action that clears bits."""
+    # Go's %#x of zero is 0x0, but felix writes a literal 0 where it clears.
     return f"--jump MARK --set-mark 0/{mark:#x}"
-
-
-def _hex(value: int) -> str:
-    # Go's %#x of zero is 0x0, felix writes a literal 0 where it clears.
-    return f"{value:#x}"
 
 
 def mark_clear(mark: int) -> str:

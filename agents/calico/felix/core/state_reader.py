@@ -35,7 +35,7 @@ from podwire.agents.calico.resources.kinds import (
     resource_prefix,
     spec_of,
 )
-from podwire.agents.calico.resources.net import read_cidr, read_ip, version_of
+from podwire.agents.calico.resources.net import nets_of_version, read_cidr, read_ip, version_of
 from podwire.agents.calico.resources.unenforced import applies_to_workloads, unenforced
 from podwire.agents.calico.resources.validation.resource import checked
 from podwire.emulator.base.errors import UsageError
@@ -396,7 +396,7 @@ def _endpoint(value: Resource, version: int) -> Endpoint:
         namespace_of(value),
         str(spec.get("node") or ""),
         str(spec.get("interfaceName") or ""),
-        tuple(map(_ip, _of_version(spec.get("ipNetworks"), version))),
+        tuple(map(_ip, nets_of_version(spec.get("ipNetworks"), version))),
         dict(labels_of(value)),
         tuple(spec.get("profiles") or ()),
         tuple(
@@ -428,8 +428,4 @@ def _network_set(value: Resource, version: int) -> NetworkSet:
     namespace = namespace_of(value)
     if namespace:
         labels[NAMESPACE_LABEL] = namespace
-    return NetworkSet(name_of(value), labels, _of_version(spec_of(value).get("nets"), version))
-
-
-def _of_version(nets: Iterable[object] | None, version: int) -> tuple[str, ...]:
-    return tuple(net for net in map(str, nets or ()) if version_of(net) == version)
+    return NetworkSet(name_of(value), labels, nets_of_version(spec_of(value).get("nets"), version))

@@ -12,8 +12,7 @@ from podwire.agents.calico.ipam.core.block import AllocationBlock
 from podwire.agents.calico.ipam.core.model import HANDLE_PREFIX, block_of_key
 from podwire.agents.calico.ipam.core.pools import read_pools
 from podwire.agents.calico.resources.kinds import name_of, parse_key, spec_of
-from podwire.agents.calico.resources.net import read_ip
-from podwire.emulator.base.errors import UsageError
+from podwire.agents.calico.resources.net import ip_or_none
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -186,9 +185,8 @@ def tunnel_addresses(spec: dict[str, Any]) -> list[str]:
 
 
 def _record(owners: dict[Addr, list[str]], text: str, who: str) -> int:
-    try:
-        ip = read_ip(text)
-    except UsageError:
+    ip = ip_or_none(text)
+    if ip is None:
         return 0
     owners.setdefault(ip, []).append(who)
     return 1

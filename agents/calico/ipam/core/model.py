@@ -9,8 +9,7 @@ import re
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from podwire.agents.calico.resources.net import read_cidr
-from podwire.emulator.base.errors import UsageError
+from podwire.agents.calico.resources.net import cidr_or_none
 
 if TYPE_CHECKING:
     from podwire.agents.calico.store.datastore import KVPair
@@ -79,10 +78,7 @@ def affinity_of_key(key: str) -> tuple[str, Prefix] | None:
 
 def _cidr(text: str) -> Prefix | None:
     address, _, length = text.rpartition("-")
-    try:
-        return read_cidr(f"{address}/{length}")
-    except UsageError:
-        return None
+    return cidr_or_none(f"{address}/{length}")
 
 
 class Affinity(NamedTuple):

@@ -9,7 +9,7 @@ import functools
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.calico.ipam.core.gorand import GoSource
-from podwire.emulator.net.addr import Addr, Prefix
+from podwire.emulator.net.addr import Prefix
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -69,8 +69,3 @@ def sorted_blocks(
     first = next(block_order(pool, block_size, host, now_ns=now_ns))
     ours = (each for each in blocks if each.length == block_size and pool.covers(each))
     return sorted(ours, key=lambda each: (each.network < first.network, each.network))
-
-
-def block_of(ip: Addr, block_size: int) -> Prefix:
-    """The block an address belongs to."""
-    return Prefix.of(ip, block_size)

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from podwire.agents.calico.resources.errors import DatastoreError
 from podwire.agents.calico.resources.kinds import name_of, spec_of
-from podwire.agents.calico.resources.net import read_cidr
+from podwire.agents.calico.resources.net import cidr_or_none, read_cidr
 from podwire.agents.calico.resources.selector import parse_selector
 from podwire.agents.calico.resources.validation.pool import default_pool_spec
 from podwire.emulator.base.errors import UsageError
@@ -149,11 +149,7 @@ class Reservations:
         cidrs: list[Prefix] = []
         for kvp in found:
             spec = spec_of(kvp.value) if isinstance(kvp.value, dict) else {}
-            for text in spec.get("reservedCIDRs") or ():
-                try:
-                    cidrs.append(read_cidr(text))
-                except UsageError:
-                    continue
+            cidrs.extend(filter(None, map(cidr_or_none, spec.get("reservedCIDRs") or ())))
         return cls(cidrs)
 
     def __iter__(self) -> Iterator[Prefix]:

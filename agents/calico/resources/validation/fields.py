@@ -6,9 +6,8 @@ import re
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.calico.resources.errors import ErroredField, ValidationError
-from podwire.agents.calico.resources.net import read_cidr, read_ip
+from podwire.agents.calico.resources.net import cidr_or_none, ip_or_none
 from podwire.agents.calico.resources.selector import SelectorError, parse_selector
-from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import ip_version
 
 if TYPE_CHECKING:
@@ -95,22 +94,16 @@ class Fields:
         """An address; ``version`` 0: of either family."""
         if value in (None, ""):
             return
-        try:
-            right = version in (0, ip_version(read_ip(str(value))))
-        except UsageError:
-            right = False
-        if not right:
+        ip = ip_or_none(str(value))
+        if ip is None or version not in (0, ip_version(ip)):
             self.tag(name, f"ipv{version}" if version else "ip", value)
 
     def cidr(self, name: str, value: object, *, version: int = 0, tag: str = "cidr") -> None:
         """A network, host bits allowed, an address alone too."""
         if value in (None, ""):
             return
-        try:
-            right = version in (0, read_cidr(str(value)).version)
-        except UsageError:
-            right = False
-        if not right:
+        cidr = cidr_or_none(str(value))
+        if cidr is None or version not in (0, cidr.version):
             self.tag(name, tag, value)
 
     def mac(self, name: str, value: object) -> None:

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.agents.calico.resources.errors import ErroredField, ValidationError
 from podwire.agents.calico.resources.felix_fields import BOOLEANS, INTEGERS
 from podwire.agents.calico.resources.kinds import Resource, endpoint_name, key_of_resource
-from podwire.agents.calico.resources.net import read_cidr
+from podwire.agents.calico.resources.net import cidr_or_none, read_cidr
 from podwire.agents.calico.resources.validation.bgp import (
     check_bgp_configuration,
     check_bgp_filter,
@@ -200,9 +200,7 @@ def _check_host_endpoint(resource: Resource, fields: Fields) -> None:
 
 def _check_nets(resource: Resource, fields: Fields) -> None:
     for net in fields.strings("Nets", resource["spec"].get("nets")):
-        try:
-            read_cidr(net)
-        except UsageError:
+        if cidr_or_none(net) is None:
             fields.bad("Nets", "failed to validate Field: Nets because of Tag: net ", net)
 
 
