@@ -12,7 +12,15 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from podwire.agents.cni.errors import CniError
 from podwire.agents.cni.result import AddressConf, CniResult, Interface, RouteConf
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import IP_MAX, V6, Prefix, format_ip, format_mac, ip_version
+from podwire.emulator.net.addr import (
+    IP_MAX,
+    V6,
+    Prefix,
+    format_ip,
+    format_mac,
+    ip_version,
+    local_mac,
+)
 from podwire.emulator.net.stack.ip.family import FAMILIES
 from podwire.emulator.net.stack.ip.fib import Route
 
@@ -58,9 +66,7 @@ def hardware_addr(ip: int) -> bytes:
 
 def random_mac(rng: random.Random) -> bytes:
     """A locally administered unicast address, as the kernel's eth_random_addr draws it."""
-    mac = bytearray(rng.randbytes(6))
-    mac[0] = mac[0] & 0xFE | 0x02
-    return bytes(mac)
+    return local_mac(rng.randbytes(6))
 
 
 def container_routes(

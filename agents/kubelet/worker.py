@@ -33,6 +33,7 @@ from podwire.emulator.base.notices import level_of
 from podwire.emulator.base.waits import wait_for_event
 from podwire.emulator.host.control.node_messages import HOST_PROGRAM, OUTSIDE_PROGRAM
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
+from podwire.emulator.kube.client.meta import annotations_of
 from podwire.emulator.kube.client.resource import PODS
 from podwire.emulator.net.faults import CRASH, HANG
 from podwire.emulator.userland.shell.processes import Program
@@ -132,7 +133,7 @@ class PodWorker:
 
     def set_program_ready(self, name: str, *, is_ready: bool) -> None:
         """Take the readiness of a container whose program runs outside the node."""
-        annotations = self.pod.obj["metadata"].get("annotations") or {}
+        annotations = annotations_of(self.pod.obj)
         if annotations.get(OUTSIDE_PROGRAM) == "true" and name == self.pod.containers[0].name:
             self.record.container(name).awaits_program = not is_ready
             self._status.due.set()
@@ -246,7 +247,7 @@ class PodWorker:
         """Start one container; returns False if that fails, with the reason in its record."""
         node, state, sandbox = self._node, self.record.container(spec.name), self.sandbox
         assert sandbox is not None, "a container starts in a sandbox"
-        annotations = self.pod.obj["metadata"].get("annotations") or {}
+        annotations = annotations_of(self.pod.obj)
         is_host_program = HOST_PROGRAM in annotations and spec.name == self.pod.containers[0].name
         make = functools.partial(node.containers.make, self.pod)
         if is_host_program:

@@ -14,7 +14,7 @@ from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.notices import API_SERVER
 from podwire.emulator.base.waits import wait_for_event
 from podwire.emulator.kube.client.informer import SharedInformers
-from podwire.emulator.kube.client.meta import key_of, pod_ips
+from podwire.emulator.kube.client.meta import key_of, labels_of, pod_ips
 from podwire.emulator.kube.client.resource import NAMESPACES, NETWORKPOLICIES, PODS
 from podwire.emulator.kube.client.rest import RestClient
 
@@ -148,7 +148,7 @@ class PolicyKeeper:
         if not policies:
             return compile_policies(layout, (), (), {})
         namespaces = {
-            each["metadata"]["name"]: each["metadata"].get("labels") or {}
+            each["metadata"]["name"]: labels_of(each)
             for each in self._informers.informer(NAMESPACES).lister.list()
         }
         objects = {key: pod for key, (_, pod) in self._own.items()}

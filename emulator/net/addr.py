@@ -190,6 +190,11 @@ def format_mac(mac: bytes) -> str:
     return mac.hex(":")
 
 
+def local_mac(octets: bytes) -> bytes:
+    """Return a locally administered unicast MAC address made of the first six bytes."""
+    return bytes([octets[0] & 0xFE | 0x02]) + octets[1:6]
+
+
 def mask_of(length: int) -> int:
     """Return the IPv4 netmask of a prefix length 0 .. 32."""
     return (IP_MAX << (32 - length)) & IP_MAX

@@ -135,7 +135,7 @@ def _redirects(ns: NetNs, version: int) -> bool:
 def _routes(ns: NetNs, version: int) -> list[Route]:
     return [
         {
-            "dst": f"{format_ip(route.dst.network)}/{route.dst.length}",
+            "dst": str(route.dst),
             "via": "" if path.gateway is None else format_ip(path.gateway),
             "device": path.dev,
             "type": str(route.type),

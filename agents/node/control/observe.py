@@ -128,5 +128,5 @@ class Observer:
             routes = self._kernel.root.routes("main", ip_version(ip))
             matching = {route.dst for route in routes if ip in route.dst}
             ordered = sorted(matching, key=lambda dst: -dst.length)
-            found[address] = [f"{format_ip(dst.network)}/{dst.length}" for dst in ordered]
+            found[address] = [str(dst) for dst in ordered]
         return found

@@ -38,7 +38,7 @@ class _Installed(NamedTuple):
     def shadowed_by(self, found: str, repair: str) -> tuple[str, Difference]:
         route, peer, pod, _ = self.wanted
         return self.daemon, Difference(
-            "shadow", _prefix(route), _text(route), found, repair, peer, pod
+            "shadow", str(route.dst), _text(route), found, repair, peer, pod
         )
 
 
@@ -62,7 +62,7 @@ def route_differences(
             repair = "" if problem else _replace_command(route) or wants.restart
             yield (
                 wants.daemon,
-                Difference("route", _prefix(route), text, found, repair, peer, pod, reason=problem),
+                Difference("route", str(route.dst), text, found, repair, peer, pod, reason=problem),
             )
     for layer in ns.layers():
         version = layer.family.version
@@ -168,14 +168,10 @@ def _line(words: str) -> str:
     return shlex.join(words.split(" "))
 
 
-def _prefix(route: Route) -> str:
-    return f"{format_ip(route.dst.network)}/{route.dst.length}"
-
-
 def _text(route: Route) -> str:
     """A route as ``ip route`` takes it."""
     words = [] if route.type is RouteType.UNICAST else [str(route.type)]
-    words.append(_prefix(route))
+    words.append(str(route.dst))
     if route.metric:
         words.append(f"metric {route.metric}")
     for hop in route.nexthops or (route,):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.emulator.kube.client.meta import key_of
+from podwire.emulator.kube.client.meta import key_of, labels_of
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -16,6 +16,6 @@ def name_of_dns(service: Mapping[str, Any] | None) -> str:
     """``namespace/name``, "" without one; a user's own may have the name of the installed one."""
     if service is None:
         return ""
-    key, labels = key_of(service), service["metadata"].get("labels") or {}
+    key, labels = key_of(service), labels_of(service)
     is_installed = key != INSTALLED or labels.get("kubernetes.io/name") == "CoreDNS"
     return key if is_installed else f"{key} (your own)"

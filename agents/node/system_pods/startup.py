@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.agents.node.system_pods.manifests import INSTALLED, SYSTEM_NAMESPACE
 from podwire.emulator.kube.apimachinery.labels import has_labels
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
-from podwire.emulator.kube.client.meta import labels_of
+from podwire.emulator.kube.client.meta import annotations_of, labels_of
 from podwire.emulator.kube.client.resource import DAEMONSETS, NAMESPACES, NODES
 from podwire.emulator.kube.client.rest import RestClient
 
@@ -84,7 +84,7 @@ async def _is_expected(pod: SystemPod, config: NodeConfig, servers: ServerNetwor
     async with RestClient(config.kubeconfig_of("kubeadm"), network=servers) as client:
         try:
             namespace = await client.get(NAMESPACES, "", SYSTEM_NAMESPACE)
-            if INSTALLED + pod.name not in (namespace["metadata"].get("annotations") or {}):
+            if INSTALLED + pod.name not in annotations_of(namespace):
                 return True
             labels = labels_of(await client.get(NODES, "", config.kubernetes_name))
         except (ApiError, ApiUnreachableError):

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.weave.core.mesh.names import describe, format_name
 from podwire.agents.weave.core.mesh.targets import TargetState
+from podwire.emulator.kube.apimachinery.times import rfc3339
 from podwire.emulator.net.addr import format_ip, format_mac
 
 if TYPE_CHECKING:
@@ -29,18 +29,14 @@ def make_report(
         "Ready": bool(allocator.ring.entries),
         "Version": VERSION,
         "VersionCheck": "version check update disabled",
-        "Router": _router(mesh, lambda at: _time(wall_time(at))),
+        "Router": _router(mesh, lambda at: rfc3339(wall_time(at))),
         "IPAM": ipam_report(mesh, allocator),
     }
 
 
 def connections_report(mesh: Mesh, wall_time: Callable[[float], float]) -> list[dict[str, Any]]:
     """Return the section ``Router.Connections``; the full report has those of all peers."""
-    return _connections(mesh, lambda at: _time(wall_time(at)))
-
-
-def _time(seconds: float) -> str:
-    return datetime.fromtimestamp(seconds, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+    return _connections(mesh, lambda at: rfc3339(wall_time(at)))
 
 
 def _nickname(mesh: Mesh, name: int) -> str:

@@ -56,7 +56,7 @@ from podwire.emulator.base.errors import PeerError, UsageError
 from podwire.emulator.base.files.kept_file import KeptFile
 from podwire.emulator.base.rate_limited_warnings import RateLimitedWarnings
 from podwire.emulator.base.waits import wait_for_event
-from podwire.emulator.net.addr import format_ip, format_mac, parse_ip
+from podwire.emulator.net.addr import format_ip, format_mac, local_mac, parse_ip
 from podwire.emulator.net.topology import mac_of
 
 if TYPE_CHECKING:
@@ -94,9 +94,8 @@ def peer_name(node: UnderlayEntry) -> int:
 
 @functools.lru_cache(MAX_PEERS)
 def _peer_name(name: str, ip: str) -> int:
-    digest = bytearray(hashlib.sha256(f"9oBJ0Jmip-{name} {ip}".encode()).digest()[:6])
-    digest[0] = digest[0] & 0xFE | 0x02
-    return int.from_bytes(digest, "big")
+    digest = hashlib.sha256(f"9oBJ0Jmip-{name} {ip}".encode()).digest()
+    return int.from_bytes(local_mac(digest), "big")
 
 
 def _kubernetes_name(node: UnderlayEntry, config: NodeConfig) -> str:

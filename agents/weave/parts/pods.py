@@ -16,7 +16,7 @@ from podwire.agents.weave.parts.dataplane import BRIDGE
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.host.control.wants import WantedDevice, Wants
 from podwire.emulator.kube.client.meta import pod_address_of
-from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
+from podwire.emulator.net.addr import Prefix, format_ip, local_mac, parse_ip
 from podwire.emulator.net.stack.ip.fib import Route
 
 if TYPE_CHECKING:
@@ -65,9 +65,7 @@ def mac_of(ip: int) -> bytes:
 
     So a pod that gets its address again after a crash of its node is reached immediately.
     """
-    mac = bytearray(hashlib.sha256(ip.to_bytes(4, "big")).digest()[:6])
-    mac[0] = mac[0] & 0xFE | 0x02
-    return bytes(mac)
+    return local_mac(hashlib.sha256(ip.to_bytes(4, "big")).digest())
 
 
 def _host_device(container_id: str) -> str:

@@ -22,6 +22,7 @@ from collections import deque
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import local_mac
 from podwire.emulator.net.stack.capture import CaptureHandle
 from podwire.emulator.net.stack.flow_cache.cache import FlowCache
 from podwire.emulator.net.stack.kernel_log import KernelLog
@@ -182,9 +183,7 @@ class Kernel:
 
     def random_mac(self) -> bytes:
         """A locally administered unicast address (eth_random_addr)."""
-        mac = bytearray(self.rng.getrandbits(48).to_bytes(6, "big"))
-        mac[0] = mac[0] & 0xFE | 0x02
-        return bytes(mac)
+        return local_mac(self.rng.getrandbits(48).to_bytes(6, "big"))
 
     # -- frames between devices ------------------------------------------------------------------
 

@@ -5,12 +5,10 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from podwire.agents.bird.core.net import parse_address
 from podwire.agents.bird.ctl.core.expression import parse_expression
 from podwire.agents.bird.ctl.core.lexer import Tokens
 from podwire.agents.bird.ctl.core.reply import SYNTAX, WRONG_SYMBOL, CommandError, Dialect
 from podwire.agents.bird.ctl.core.values import network_of
-from podwire.emulator.base.errors import UsageError
 
 if TYPE_CHECKING:
     from podwire.agents.bird.core.net import Net
@@ -317,11 +315,7 @@ class _Parser:
     def _net(self) -> Net:
         """A network, or an address as the network of one."""
         tokens = self._tokens
-        text = tokens.take().text
-        try:
-            address = parse_address(text)
-        except UsageError:
-            raise CommandError(SYNTAX, f"Invalid IP address {text}") from None
+        address = tokens.address()
         length: int | None = 8 * len(address)
         if tokens.accept("/"):
             length = tokens.number()

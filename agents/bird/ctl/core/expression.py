@@ -35,7 +35,6 @@ from podwire.agents.bird.ctl.core.values import (
     network_of,
     truth,
 )
-from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import pack_ip
 
 if TYPE_CHECKING:
@@ -244,11 +243,7 @@ class _Parser:
     def _network(self) -> bytes | Net:
         """An address, or a network if a slash follows."""
         tokens = self._tokens
-        text = tokens.take().text
-        try:
-            address = parse_address(text)
-        except UsageError:
-            raise CommandError(SYNTAX, f"Invalid IP address {text}") from None
+        address = tokens.address()
         if not tokens.accept("/"):
             return address
         length = tokens.number()

@@ -5,7 +5,9 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from podwire.agents.bird.core.net import parse_address
 from podwire.agents.bird.ctl.core.reply import SYNTAX, CommandError, Dialect
+from podwire.emulator.base.errors import UsageError
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -85,6 +87,14 @@ class Tokens:
     def number(self) -> int | None:
         """Take a number."""
         return int(self.take().text, 0) if self.next.kind == "NUM" else None
+
+    def address(self) -> bytes:
+        """Take the next token, which must be an IP address."""
+        text = self.take().text
+        try:
+            return parse_address(text)
+        except UsageError:
+            raise CommandError(SYNTAX, f"Invalid IP address {text}") from None
 
     def end(self) -> None:
         """Check that nothing follows."""
