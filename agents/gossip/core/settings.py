@@ -26,7 +26,6 @@ class GossipSettings:
     sync_interval_s: float = 30.0
     # Dead members receive gossip for this long, so that they can refute their death.
     gossip_to_dead_s: float = 30.0
-    stream_timeout_s: float = 10.0
 
     def transmit_limit(self, members: int) -> int:
         """How often a message is sent."""
@@ -67,7 +66,6 @@ PROFILES: Final = {
         gossip_members=4,
         sync_interval_s=60.0,
         gossip_to_dead_s=60.0,
-        stream_timeout_s=30.0,
     ),
     "local": GossipSettings(
         probe_timeout_s=0.2,
@@ -77,7 +75,6 @@ PROFILES: Final = {
         transmit_multiplier=2,
         sync_interval_s=15.0,
         gossip_to_dead_s=15.0,
-        stream_timeout_s=1.0,
     ),
     "fast": GossipSettings(
         probe_interval_s=0.15,

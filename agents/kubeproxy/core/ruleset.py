@@ -5,7 +5,6 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.agents.kubeproxy.core.names import is_service_chain
 from podwire.emulator.base.eras import MODERN
 
 if TYPE_CHECKING:
@@ -130,32 +129,6 @@ class Ruleset:
     nat: Table
     jumps: tuple[Jump, ...]
     node_ports: tuple[NodePort, ...]
-
-    def restore_text(
-        self,
-        existing_nat_chains: Iterable[str] = (),
-        missing_jumps: Iterable[Jump] = (),
-    ) -> str:
-        """Input of ``iptables-restore --noflush --counters``.
-
-        Chains of deleted services are flushed and deleted.  ``missing_jumps`` are inserted one by
-        one at the top of their chains, as upstream does.
-        """
-        stale = [
-            chain
-            for chain in existing_nat_chains
-            if is_service_chain(chain) and chain not in self.nat.chains
-        ]
-        missing = tuple(missing_jumps)
-        lines: list[str] = []
-        for name, table, gone in (("filter", self.filter, []), ("nat", self.nat, stale)):
-            lines.append(f"*{name}")
-            lines += [f":{chain} - [0:0]" for chain in (*table.chains, *gone)]
-            lines += table.rules
-            lines += [f"-I {j.source} {j.specification}" for j in missing if j.table == name]
-            lines += [f"-X {chain}" for chain in gone]
-            lines.append("COMMIT")
-        return "\n".join(lines) + "\n"
 
 
 def comment(text: str) -> str:

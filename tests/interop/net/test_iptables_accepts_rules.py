@@ -14,7 +14,7 @@ from podwire.agents.kubeproxy.core.model import Backends, Endpoint, Key, Service
 from podwire.agents.kubeproxy.core.ruleset import NodeConfig, missing_jumps
 from podwire.emulator.base.eras import ERAS
 from podwire.emulator.net.addr import Prefix
-from tests.support.net.proxy_rules import desired_ruleset
+from tests.support.net.proxy_rules import desired_ruleset, restore_text
 from tests.support.paths import ROOT
 
 if TYPE_CHECKING:
@@ -57,7 +57,7 @@ def reader(saved: str) -> Callable[[str, str], list[str]]:
 
 def test_modern_rules_with_jumps_are_accepted() -> None:
     made = desired_ruleset([], {}, NodeConfig("n", "192.168.0.2", NETWORK))
-    jumps = made.restore_text(missing_jumps=made.jumps)
+    jumps = restore_text(made, missing_jumps=made.jumps)
     saved = in_namespace(
         "iptables-restore --noflush --counters; iptables-save",
         jumps,
@@ -81,7 +81,7 @@ def test_2017_rules_are_accepted() -> None:
     endpoints = {key: Backends.of(two)}
     node = NodeConfig("w1", "172.17.4.201", NETWORK, behavior=ERAS["2017"].kube_proxy)
     made = desired_ruleset([port], endpoints, node)
-    text = made.restore_text(missing_jumps=made.jumps)
+    text = restore_text(made, missing_jumps=made.jumps)
     in_namespace("iptables-restore --test --noflush --counters", text)
 
 

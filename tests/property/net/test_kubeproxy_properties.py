@@ -16,7 +16,7 @@ from podwire.emulator.net.addr import Prefix
 from podwire.emulator.net.stack.hooks import AddressType
 from podwire.emulator.net.stack.netfilter.netfilter import Netfilter
 from tests.support.effort import examples
-from tests.support.net.proxy_rules import desired_ruleset
+from tests.support.net.proxy_rules import desired_ruleset, restore_text
 
 keys = st.builds(
     Key, st.sampled_from(["default", "ns1"]), st.sampled_from("abcdef"), st.sampled_from(["", "p"])
@@ -66,8 +66,8 @@ def test_another_service_changes_no_rule_of_the_others(
     profile: ProxyBehavior,
 ) -> None:
     services = [port for port in services if port.key != extra.key]
-    alone = desired_ruleset(services, endpoints, node(profile)).restore_text()
-    more = desired_ruleset([*services, extra], endpoints, node(profile)).restore_text()
+    alone = restore_text(desired_ruleset(services, endpoints, node(profile)))
+    more = restore_text(desired_ruleset([*services, extra], endpoints, node(profile)))
     for port in services:
         assert lines_about(alone, port.key, profile) == lines_about(more, port.key, profile)
 
@@ -83,7 +83,7 @@ def test_order_of_input_does_not_matter(
     shuffled = rng.sample(services, len(services))
     one = desired_ruleset(services, endpoints, node(profile))
     other = desired_ruleset(shuffled, endpoints, node(profile))
-    assert one.restore_text() == other.restore_text()
+    assert restore_text(one) == restore_text(other)
 
 
 @pytest.mark.slow

@@ -136,9 +136,9 @@ def test_three_in_a_line_relay_what_is_not_for_them() -> None:
     first, middle, last = line(world)
     channels = add_channels(world)
     world.until(world.is_complete)
-    detours = [(peer.name, hop.name) for peer, hop in first.mesh.detours()]
-    assert detours == [(last.name, middle.name)]
-    assert middle.mesh.detours() == []
+    detours = {name: hop for name, hop in first.mesh.routes.unicast.items() if hop != name}
+    assert detours == {last.name: middle.name}
+    assert all(hop == name for name, hop in middle.mesh.routes.unicast.items())
 
     assert channels[0][1].unicast(last.name, b"for the last")
     channels[2][1].broadcast(b"for all")

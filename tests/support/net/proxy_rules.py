@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
     from podwire.agents.kubeproxy.core.model import Backends, Key, ServicePort
-    from podwire.agents.kubeproxy.core.ruleset import NodeConfig
+    from podwire.agents.kubeproxy.core.ruleset import Jump, NodeConfig
 
 # Of the common rules, those in these chains come after the rules of services.
 _SERVICES_FIRST = (names.SERVICES, names.FORWARD)
@@ -51,3 +51,30 @@ def _divide(common: Table) -> tuple[Table, Table]:
     for rule in common.rules:
         (last if rule.split(" ", 2)[1] in _SERVICES_FIRST else first).rules.append(rule)
     return first, last
+
+
+def restore_text(
+    rules: Ruleset,
+    existing_nat_chains: Iterable[str] = (),
+    missing_jumps: Iterable[Jump] = (),
+) -> str:
+    """Input of ``iptables-restore --noflush --counters``.
+
+    Chains of deleted services are flushed and deleted.  ``missing_jumps`` are inserted one by
+    one at the top of their chains, as upstream does.
+    """
+    stale = [
+        chain
+        for chain in existing_nat_chains
+        if names.is_service_chain(chain) and chain not in rules.nat.chains
+    ]
+    missing = tuple(missing_jumps)
+    lines: list[str] = []
+    for name, table, gone in (("filter", rules.filter, []), ("nat", rules.nat, stale)):
+        lines.append(f"*{name}")
+        lines += [f":{chain} - [0:0]" for chain in (*table.chains, *gone)]
+        lines += table.rules
+        lines += [f"-I {j.source} {j.specification}" for j in missing if j.table == name]
+        lines += [f"-X {chain}" for chain in gone]
+        lines.append("COMMIT")
+    return "\n".join(lines) + "\n"

@@ -187,15 +187,6 @@ class Mesh:
         self._ready.clear()
         return ready
 
-    def detours(self) -> list[tuple[Peer, Peer]]:
-        """Peers whose frames go through another one, and that one."""
-        records = self.topology.records
-        return [
-            (records[name], records[hop])
-            for name, hop in sorted(self.routes.unicast.items())
-            if hop != name
-        ]
-
     def add_channel(self, name: str, receiver: Channel) -> ChannelSender:
         """Receive what is gossiped on a channel."""
         channel = KnownChannel(name, receiver)

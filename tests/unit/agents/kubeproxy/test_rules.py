@@ -16,7 +16,7 @@ from podwire.emulator.base.eras import ERAS
 from podwire.emulator.net.addr import Prefix
 from podwire.emulator.net.stack.netfilter.conntrack.settings import TCP_BE_LIBERAL
 from tests.support.net.kubeproxy_node import Namespace
-from tests.support.net.proxy_rules import desired_ruleset, read_slices
+from tests.support.net.proxy_rules import desired_ruleset, read_slices, restore_text
 
 GOLDEN = Path(__file__).parent / "golden"
 NODE = NodeConfig("node-a", "192.168.0.2", Prefix.parse("10.0.0.0/8"), random_fully=False)
@@ -132,24 +132,24 @@ def test_endpoint_chain_of_the_2017_tutorial() -> None:
 
 
 def test_six_services_give_the_complete_modern_text() -> None:
-    text = rules(SIX_SERVICES, SIX_SLICES).restore_text()
+    text = restore_text(rules(SIX_SERVICES, SIX_SLICES))
     assert text == (GOLDEN / "six_services.rules").read_text()
 
 
 def test_masquerade_takes_random_ports_where_iptables_knows_how() -> None:
-    text = desired_ruleset([], {}, NodeConfig("node-a", "192.168.0.2")).restore_text()
+    text = restore_text(desired_ruleset([], {}, NodeConfig("node-a", "192.168.0.2")))
     assert 'requiring SNAT" -j MASQUERADE --random-fully\n' in text
 
 
 def test_the_order_of_input_does_not_matter() -> None:
-    backwards = rules(SIX_SERVICES[::-1], SIX_SLICES[::-1]).restore_text()
-    assert backwards == rules(SIX_SERVICES, SIX_SLICES).restore_text()
+    backwards = restore_text(rules(SIX_SERVICES[::-1], SIX_SLICES[::-1]))
+    assert backwards == restore_text(rules(SIX_SERVICES, SIX_SLICES))
 
 
 def test_probabilities_divide_equally_in_both_profiles() -> None:
     slices = [endpoint_slice("a/b", *(f"10.0.0.{i}" for i in range(1, 6)))]
-    modern = rules([service("a/b", "172.30.0.1")], slices).restore_text()
-    old = rules([service("a/b", "172.30.0.1")], slices, NODE_2017).restore_text()
+    modern = restore_text(rules([service("a/b", "172.30.0.1")], slices))
+    old = restore_text(rules([service("a/b", "172.30.0.1")], slices, NODE_2017))
 
     def chances(text: str) -> list[str]:
         return [
@@ -164,22 +164,22 @@ def test_probabilities_divide_equally_in_both_profiles() -> None:
 
 def test_endpoints_are_ordered_as_text() -> None:
     slices = [endpoint_slice("a/b", "10.0.0.9", "10.0.0.10")]
-    text = rules([service("a/b", "172.30.0.1")], slices).restore_text()
+    text = restore_text(rules([service("a/b", "172.30.0.1")], slices))
     assert text.index("a/b:p80 -> 10.0.0.10:80") < text.index("a/b:p80 -> 10.0.0.9:80")
 
 
 def test_unnamed_port_has_a_colon_only_in_2017() -> None:
     unnamed = [service("a/b", "172.30.0.1", port_name="")]
     slices = [endpoint_slice("a/b", "10.0.0.9", port_name="")]
-    assert '"a/b cluster IP"' in rules(unnamed, slices).restore_text()
-    assert '"a/b: cluster IP"' in rules(unnamed, slices, NODE_2017).restore_text()
+    assert '"a/b cluster IP"' in restore_text(rules(unnamed, slices))
+    assert '"a/b: cluster IP"' in restore_text(rules(unnamed, slices, NODE_2017))
 
 
 def test_service_without_endpoints_is_rejected_on_every_address() -> None:
     entry = service("a/b", "172.30.0.1", kind="LoadBalancer", node_port=30001,
                     load_balancer="1.2.3.4", externalIPs=["192.168.99.1"])  # fmt: skip
     made = rules([entry], [])
-    chains = by_chain(made.restore_text())
+    chains = by_chain(restore_text(made))
     assert len(chains["*filter KUBE-SERVICES"]) == 1
     external = chains["*filter KUBE-EXTERNAL-SERVICES"]
     assert len(external) == 3
@@ -193,10 +193,10 @@ def test_service_without_endpoints_is_rejected_on_every_address() -> None:
 def test_internal_local_policy_uses_only_this_nodes_endpoints() -> None:
     entry = service("a/b", "172.30.0.1", internalTrafficPolicy="Local")
     here = {"addresses": ["10.0.0.5"], "nodeName": "node-a"}
-    text = rules([entry], [endpoint_slice("a/b", "10.0.0.4", here)]).restore_text()
+    text = restore_text(rules([entry], [endpoint_slice("a/b", "10.0.0.4", here)]))
     assert "KUBE-SVL-" in text
     assert "10.0.0.4" not in text
-    elsewhere = rules([entry], [endpoint_slice("a/b", "10.0.0.4")]).restore_text()
+    elsewhere = restore_text(rules([entry], [endpoint_slice("a/b", "10.0.0.4")]))
     assert '-A KUBE-SERVICES -m comment --comment "a/b:p80 has no local endpoints"' in elsewhere
     assert "DNAT --to" not in elsewhere
 
@@ -207,10 +207,10 @@ def test_terminating_endpoints_serve_only_when_none_is_ready() -> None:
         "conditions": {"ready": False, "serving": True, "terminating": True},
     }
     both = rules([service("a/b", "172.30.0.1")], [endpoint_slice("a/b", "10.0.0.4", leaving)])
-    assert "10.0.0.7" not in both.restore_text()
+    assert "10.0.0.7" not in restore_text(both)
     alone = rules([service("a/b", "172.30.0.1")], [endpoint_slice("a/b", leaving)])
-    assert "--to-destination 10.0.0.7:80" in alone.restore_text()
-    assert "has no endpoints" not in alone.restore_text()
+    assert "--to-destination 10.0.0.7:80" in restore_text(alone)
+    assert "has no endpoints" not in restore_text(alone)
 
 
 def test_zone_hints_count_only_when_every_endpoint_has_one() -> None:
@@ -218,10 +218,10 @@ def test_zone_hints_count_only_when_every_endpoint_has_one() -> None:
     one = {"addresses": ["10.0.0.1"], "hints": {"forZones": [{"name": "z1"}]}}
     two = {"addresses": ["10.0.0.2"], "hints": {"forZones": [{"name": "z2"}]}}
     entry = [service("a/b", "172.30.0.1")]
-    near = rules(entry, [endpoint_slice("a/b", one, two)], node).restore_text()
+    near = restore_text(rules(entry, [endpoint_slice("a/b", one, two)], node))
     assert "10.0.0.1:80" in near
     assert "10.0.0.2:80" not in near
-    partly = rules(entry, [endpoint_slice("a/b", one, two, "10.0.0.3")], node).restore_text()
+    partly = restore_text(rules(entry, [endpoint_slice("a/b", one, two, "10.0.0.3")], node))
     assert "10.0.0.2:80" in partly
 
 
@@ -240,14 +240,14 @@ def test_the_ipv4_cluster_ip_is_used_even_if_it_is_not_the_primary_one() -> None
 
 def test_large_clusters_leave_endpoint_comments_out() -> None:
     many = [f"10.1.{i // 250}.{i % 250 + 1}" for i in range(1001)]
-    text = rules([service("a/b", "172.30.0.1")], [endpoint_slice("a/b", *many)]).restore_text()
+    text = restore_text(rules([service("a/b", "172.30.0.1")], [endpoint_slice("a/b", *many)]))
     assert "a/b:p80 -> " not in text
     assert '"a/b:p80 cluster IP"' in text
 
 
 def test_chains_of_vanished_services_are_flushed_and_deleted() -> None:
     existing = ("PREROUTING", "KUBE-SVC-OLD", "MINE", "KUBE-SERVICES")
-    text = rules(SIX_SERVICES, SIX_SLICES).restore_text(existing)
+    text = restore_text(rules(SIX_SERVICES, SIX_SLICES), existing)
     assert ":KUBE-SVC-OLD - [0:0]" in text
     assert "-X KUBE-SVC-OLD" in text
     assert "MINE" not in text
@@ -259,7 +259,7 @@ def test_missing_jumps_are_put_first_and_present_ones_left() -> None:
     present = {("nat", "OUTPUT"): [portals]}
     missing = missing_jumps(made.jumps, lambda table, chain: present.get((table, chain), []))
     assert ("nat", "OUTPUT") not in [(jump.table, jump.source) for jump in missing]
-    text = made.restore_text(missing_jumps=missing)
+    text = restore_text(made, missing_jumps=missing)
     assert f"-I PREROUTING {portals}" in text
     assert f"-I OUTPUT {portals}" not in text.split("*nat")[1]
 
@@ -267,7 +267,7 @@ def test_missing_jumps_are_put_first_and_present_ones_left() -> None:
 def test_seed_service_in_the_2017_profile() -> None:
     entry = service("default/frontend", "10.3.0.252", port_name="")
     slices = [endpoint_slice("default/frontend", "10.2.59.13", port_name="")]
-    chains = by_chain(rules([entry], slices, NODE_2017).restore_text())
+    chains = by_chain(restore_text(rules([entry], slices, NODE_2017)))
     text = '-m comment --comment "default/frontend: cluster IP" -m tcp -p tcp -d 10.3.0.252/32'
     assert chains["*nat KUBE-SERVICES"][:2] == [
         f"-A KUBE-SERVICES {text} --dport 80 ! -s 10.2.0.0/16 -j KUBE-MARK-MASQ",
