@@ -59,6 +59,14 @@ class Skb:
         skb.trace = packet.trace
         return skb
 
+    def with_data(self, data: bytes) -> Skb:
+        """Return a new frame with these headers; the parsed packet is kept if the data is."""
+        other = Skb(self.dst, self.src, self.ethertype, data)
+        other.mark, other.hops, other.trace = self.mark, self.hops, self.trace
+        if data is self.data:
+            other.packet, other.prerouted = self.packet, self.prerouted
+        return other
+
     def copy(self) -> Skb:
         """A copy for another port of a bridge; flooding is never cached."""
         if self.flow is not None:

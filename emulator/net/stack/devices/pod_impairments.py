@@ -20,7 +20,6 @@ from podwire.emulator.net.stack import gso
 from podwire.emulator.net.stack.devices.impairment import ImpairedLink, traverse
 from podwire.emulator.net.stack.netfilter.conntrack.connection import tuple_of
 from podwire.emulator.net.stack.packet import Drop
-from podwire.emulator.net.stack.skb import Skb
 from podwire.emulator.net.wire.ethernet import ETHERTYPE_IPV4
 from podwire.emulator.net.wire.marked_frame import is_ipv6_traffic
 
@@ -30,6 +29,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.devices.plain import Veth
     from podwire.emulator.net.stack.kernel import Kernel
     from podwire.emulator.net.stack.packet import Packet
+    from podwire.emulator.net.stack.skb import Skb
 
 _UNKNOWN: Final[frozenset[Target]] = frozenset()
 
@@ -83,7 +83,7 @@ class PodImpairments:
         return self.impair(
             links,
             skb,
-            lambda data: kernel.backlog(peer, skb if data is skb.data else _with_data(skb, data)),
+            lambda data: kernel.backlog(peer, skb if data is skb.data else skb.with_data(data)),
         )
 
     def impair(
@@ -195,9 +195,3 @@ class PodImpairments:
         connection, pod_is_server = found
         peer = connection.original if pod_is_server else connection.reply
         return peer.src, (packet.sport, packet.dport, peer.sport, peer.dport)
-
-
-def _with_data(skb: Skb, data: bytes) -> Skb:
-    other = Skb(skb.dst, skb.src, skb.ethertype, data)
-    other.mark, other.hops, other.trace = skb.mark, skb.hops, skb.trace
-    return other

@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.net.stack import gso
 from podwire.emulator.net.stack.devices.impairment import ImpairedLink
 from podwire.emulator.net.stack.packet import Counter, Drop, DropReason
-from podwire.emulator.net.stack.skb import Skb
 from podwire.emulator.net.wire.ethernet import HEADER_LEN
 
 if TYPE_CHECKING:
@@ -20,6 +19,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.net.faults import Impairment
     from podwire.emulator.net.stack.devices.base import Device
+    from podwire.emulator.net.stack.skb import Skb
 
 TSO: Final = "tx-tcp-segmentation"
 TX_CHECKSUM: Final = "tx-checksum-ip-generic"
@@ -82,9 +82,9 @@ class TransmitQueue:
         drop: Drop | None = None
         for data in gso.outer_segments(skb.data, skb.gso_size) if skb.gso_size else [skb.data]:
             if qdisc is None:
-                drop = self._device.transmit(_with_data(skb, data), True) or drop
+                drop = self._device.transmit(skb.with_data(data), True) or drop
             else:
-                self._schedule(qdisc, _with_data(skb, data))
+                self._schedule(qdisc, skb.with_data(data))
         return drop
 
     def _schedule(self, qdisc: Qdisc, skb: Skb) -> None:
@@ -110,9 +110,9 @@ class TransmitQueue:
             if at > now and isinstance(qdisc.link, TokenBucket):
                 qdisc.overlimits += 1
             if at > now or qdisc.backlog.packets > 1:
-                kernel.timers.at(at, partial(self._dequeue, qdisc, _with_data(skb, data), size))
+                kernel.timers.at(at, partial(self._dequeue, qdisc, skb.with_data(data), size))
             else:
-                self._dequeue(qdisc, _with_data(skb, data), size)
+                self._dequeue(qdisc, skb.with_data(data), size)
 
     def _dequeue(self, qdisc: Qdisc, skb: Skb, size: int) -> None:
         device = self._device
@@ -141,11 +141,3 @@ def configure(device: Device, qdisc: Qdisc | None, features_off: frozenset[str])
     is_needed = qdisc is not None or not is_on(device, TSO)
     device.queue = TransmitQueue(device, qdisc) if is_needed else None
     device.ns.kernel.invalidate_flows()
-
-
-def _with_data(skb: Skb, data: bytes) -> Skb:
-    other = Skb(skb.dst, skb.src, skb.ethertype, data)
-    other.mark, other.hops, other.trace = skb.mark, skb.hops, skb.trace
-    if data is skb.data:
-        other.packet, other.prerouted = skb.packet, skb.prerouted
-    return other
