@@ -395,5 +395,6 @@ LATER: Final = (
     ("emulator.base.go_regexp", "emulator.base.go.regexp"),
     ("emulator.base.phrases", "emulator.base.text.phrases"),
     ("emulator.base.tables", "emulator.base.text.tables"),
+    ("emulator.cli.tables", "emulator.base.text.tables"),
     ("emulator.base.printable", "emulator.base.text.printable"),
 )

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import TYPE_CHECKING, Final, cast
 
 from podwire.emulator.kube.client.meta import pod_ips, service_versions
 from podwire.emulator.net.addr import ip_version
@@ -12,9 +12,9 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
 
     from podwire.emulator.host.control.node_state import NodeState
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.net.topology import Machine, Topology
 
-Object = dict[str, Any]
 
 # By IP version: what resolves a neighbor, and the destination of a default route.
 ANSWERS: Final = {4: "ARP reply", 6: "neighbor advertisement"}

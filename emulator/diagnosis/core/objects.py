@@ -8,7 +8,9 @@ from difflib import get_close_matches
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.commands import Command
+from podwire.emulator.base.text import phrases
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, Subject
+from podwire.emulator.kube.apimachinery.labels import service_selects
 from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
 from podwire.emulator.net.addr import format_ip
 
@@ -53,10 +55,7 @@ def patch_service(service: Object, field: str, value: str) -> Command:
 
 def listed(words: Iterable[object]) -> str:
     """Join the first few distinct words: ``a, b and c``."""
-    unique = [*dict.fromkeys(map(str, words))]
-    if len(unique) > MAX_LISTED + 1:
-        unique[MAX_LISTED:] = [f"{len(unique) - MAX_LISTED} more"]
-    return " and ".join(filter(None, (", ".join(unique[:-1]), *unique[-1:])))
+    return phrases.listed(words, MAX_LISTED)
 
 
 def quoted(message: str) -> str:
@@ -131,7 +130,7 @@ def has_finished(pod: Object) -> bool:
 
 def selects(selector: Object, metadata: Object | None) -> bool:
     """Whether a Service's selector matches the labels in the metadata."""
-    return bool(selector) and selector.items() <= (dig(metadata, "labels") or {}).items()
+    return service_selects(selector, dig(metadata, "labels"))
 
 
 def selected_pods(service: Object, evidence: Evidence) -> list[Object]:

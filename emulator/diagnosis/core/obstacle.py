@@ -8,6 +8,7 @@ from enum import Flag, auto
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.commands import suggest
+from podwire.emulator.base.text import phrases
 from podwire.emulator.diagnosis.core.finding import Depth
 
 if TYPE_CHECKING:
@@ -85,13 +86,7 @@ def listed(names: Collection[str], plural: str = "nodes") -> str:
     ordered = sorted(names, key=lambda name: (len(name), name))
     if len(ordered) > MAX_NAMES:
         return f"{ordered[0]} and {len(ordered) - 1} other {plural}"
-    return in_order(ordered)
-
-
-def in_order(parts: Iterable[str]) -> str:
-    """Return "a, b and c", without repetitions."""
-    *first, last = dict.fromkeys(parts)
-    return f"{', '.join(first)} and {last}" if first else last
+    return phrases.listed(ordered)
 
 
 def words(line: str | Sequence[str]) -> tuple[str, ...]:

@@ -6,6 +6,7 @@ import itertools
 import re
 from typing import TYPE_CHECKING, Final, TypedDict
 
+from podwire.emulator.base.text.phrases import abridged
 from podwire.emulator.cluster.client.trace_text import step_detail
 from podwire.emulator.diagnosis.core.families import ANSWERS, DEFAULT_ROUTES, version_of
 from podwire.emulator.diagnosis.core.journey import (
@@ -104,8 +105,7 @@ def _lookup(attempt: Attempt, lookup: Lookup, queries: Sequence[Exchange]) -> St
     if lookup.error:
         summary = f"{lookup.name} does not resolve: {lookup.error} ({asked})"
     else:
-        more = len(lookup.addresses) - 3
-        found = ", ".join(lookup.addresses[:3]) + (f" and {more} more" if more > 0 else "")
+        found = abridged(lookup.addresses, 3)
         slow = f", {duration(lookup.duration_s)}" if lookup.duration_s >= _NOTABLE_DELAY_S else ""
         summary = f"{' → '.join((lookup.name, *lookup.aliases[-1:]))} is {found} ({asked}{slow})"
     steps = [step for each in queries for step in each.steps]

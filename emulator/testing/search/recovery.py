@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.kube.apimachinery.labels import service_selects
+from podwire.emulator.kube.apimachinery.objects import is_true
 from podwire.emulator.kube.client.resource import PODS, SERVICES
 from podwire.emulator.net.faults import DNS
 from podwire.emulator.testing.search.fabric_recovery import FabricRecovery
@@ -26,11 +27,6 @@ WITHIN_S: Final = 330.0
 LIST_WITHIN_S: Final = 1.0
 PROBES: Final = ("readinessProbe", "livenessProbe")
 DNS_WORKLOAD: Final = "kube-system/deployment/coredns"
-
-
-def _is_ready(pod: Object) -> bool:
-    conditions = pod.get("status", {}).get("conditions") or ()
-    return any(each["type"] == "Ready" and each["status"] == "True" for each in conditions)
 
 
 def _containers(pod: Object) -> list[Any]:
@@ -54,7 +50,7 @@ class Recovery:
     async def begin(self) -> None:
         """Note which pods are ready."""
         await self._list()
-        self._ready = {key_of(pod) for pod in self._pods if _is_ready(pod)}
+        self._ready = {key_of(pod) for pod in self._pods if is_true(pod, "Ready")}
         if self._cluster.routers:
             await self._fabric.begin()
 
@@ -113,7 +109,7 @@ class Recovery:
         def is_back(found: Mapping[str, Object]) -> bool:
             if (pod := found.get(name)) is None or not is_live(pod):
                 return True
-            return _is_ready(pod) and _containers(pod) != self._killed.get((namespace, name))
+            return is_true(pod, "Ready") and _containers(pod) != self._killed.get((namespace, name))
 
         found = await until(self._cluster._api.client, PODS, namespace, is_back, name=name)
         return next(filter(is_live, found.values()), None)

@@ -8,7 +8,7 @@ from podwire.emulator.diagnosis.core.finding import Depth
 from podwire.emulator.diagnosis.core.obstacle import API_SERVER, Breaks
 from podwire.emulator.diagnosis.core.reach import is_idle_daemon, obstacles, why_unreachable
 from podwire.emulator.kube.apimachinery.labels import from_label_selector
-from podwire.emulator.kube.apimachinery.objects import namespace_of
+from podwire.emulator.kube.apimachinery.objects import is_true, namespace_of
 from podwire.emulator.net.addr import parse_address
 
 if TYPE_CHECKING:
@@ -78,6 +78,5 @@ def _disables(obstacle: Obstacle, pod: Object, evidence: Evidence) -> bool:
     name = pod["spec"].get("nodeName", "")
     if not obstacle.separates(name, API_SERVER) or (obstacle.daemon and name not in obstacle.nodes):
         return False
-    conditions = (evidence.get("Node", name) or {}).get("status", {}).get("conditions", ())
-    is_ready = any(each["type"] == "Ready" and each["status"] == "True" for each in conditions)
+    is_ready = is_true(evidence.get("Node", name) or {}, "Ready")
     return not is_ready or pod.get("status", {}).get("phase") == "Pending"

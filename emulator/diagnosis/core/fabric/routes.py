@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from podwire.emulator.base.text import phrases
 from podwire.emulator.diagnosis.core.datapath import addresses, settings
 from podwire.emulator.diagnosis.core.fabric.paths import address_of
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, about_machine
 from podwire.emulator.diagnosis.core.obstacle import (
     Breaks,
     Obstacle,
-    in_order,
     listed,
     on_node,
     reported,
@@ -203,7 +203,7 @@ def loop(fabric: Fabric, routers: Sequence[str], target: Machine | None, ip: int
         key=lambda each: (each in routes and routes[each]["protocol"] != "bird", detour(each)),
     )
     whom = _whom(fabric, target, ip) if target else format_ip(ip)
-    cause = f"Packets for {whom} circle between {in_order(routers)} until their TTL expires"
+    cause = f"Packets for {whom} circle between {phrases.listed(routers)} until their TTL expires"
     remedy = f"Compare their routes, as in: {on_node(name, ['ip route'])}"
     if route := routes.get(name):
         cause += f": {name} has the route '{route_text(route)}'"

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.text import phrases
 from podwire.emulator.diagnosis.core import earlier_releases
 from podwire.emulator.diagnosis.core.finding import Depth, FindingKind, about_machine
 from podwire.emulator.diagnosis.core.obstacle import (
@@ -13,7 +14,6 @@ from podwire.emulator.diagnosis.core.obstacle import (
     MAX_NAMES,
     Breaks,
     Obstacle,
-    in_order,
     listed,
     on_node,
     reported,
@@ -89,14 +89,14 @@ def _obstacle(evidence: Evidence, names: Sequence[str], group: list[Blocked]) ->
     is_general = any(not each["peers"] for each in by_purpose[group[0]["purpose"]])
     rules = [*map(parse_rule, dict.fromkeys(each["rule"] for each in group))]
     verb = "rejects" if all(each.rejects for each in rules) else "drops"
-    places = in_order(each.place for each in rules)
+    places = phrases.listed(each.place for each in rules)
     where, action = f"in {places}", "Remove the rules" if rules[1:] else "Remove the rule"
     if all(each.is_policy for each in rules):
         where, action = f"by the policy of {places}", "Accept this traffic, or change the policy"
     firewall = f"{name}'s firewall"
     if names[1:]:
         firewall, action = f"On {listed(names)}, the firewall", f"{action} on each node, as in"
-    cause = f"{firewall} {verb} {in_order(shown)} {where}"
+    cause = f"{firewall} {verb} {phrases.listed(shown)} {where}"
     so = _consequence(evidence, names, group, "other nodes" if is_general else listed(peers))
     remedy = f"{action}: {on_node(name, (reported(each['repair']) for each in group))}"
     peer = min(peers) if not is_general and len(peers) == 1 else ""
@@ -149,6 +149,6 @@ def _traffic(group: Sequence[Blocked]) -> str:
         return f"{purpose} (protocol 4)"
     if not all(each["port"] for each in group):
         return purpose
-    protocols = in_order(sorted(each["protocol"].upper() for each in group))
+    protocols = phrases.listed(sorted(each["protocol"].upper() for each in group))
     ports = {str(each["port"]) for each in group}
     return f"{purpose} ({protocols} port{'s' if len(ports) > 1 else ''} {listed(ports, 'ports')})"
