@@ -6,6 +6,7 @@ import copy
 from typing import TYPE_CHECKING
 
 from podwire.emulator.net.addr import address_or_none, format_ip
+from podwire.emulator.userland.program_io import read_text
 
 if TYPE_CHECKING:
     import random
@@ -57,18 +58,12 @@ class Resolver:
         """The text of /etc/resolv.conf, with the changes that the environment makes."""
         from podwire.emulator.userland.dns.core.resolv_conf import with_environment
 
-        config = self._text("/etc/resolv.conf")
+        config = read_text(self._read, "/etc/resolv.conf")
         return config if self.libc == "musl" else with_environment(config, self._env)
-
-    def _text(self, path: str) -> str:
-        try:
-            return self._read(path).decode("utf-8", "replace")
-        except OSError:
-            return ""
 
     def from_hosts(self, name: str) -> list[str]:
         """The addresses that /etc/hosts has for a name."""
-        return addresses_in(self._text("/etc/hosts"), name, self._version)
+        return addresses_in(read_text(self._read, "/etc/hosts"), name, self._version)
 
 
 def host_entries(text: str) -> list[tuple[str, list[str]]]:

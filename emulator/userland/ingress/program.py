@@ -42,6 +42,7 @@ from podwire.emulator.userland.ingress.core.template import (
 from podwire.emulator.userland.nginx.core.build import load
 from podwire.emulator.userland.nginx.core.syntax import ConfigError
 from podwire.emulator.userland.nginx.programs import CONFIG, Master
+from podwire.emulator.userland.program_io import make_dirs
 from podwire.emulator.userland.shell.files import MemoryFiles
 from podwire.emulator.userland.workloads.go_program import flag_value
 from podwire.emulator.userland.workloads.in_cluster import NotInClusterError, in_cluster_client
@@ -225,7 +226,7 @@ class IngressController:
         """
         files = self._ctx.files
         if not files.is_dir(CERTIFICATES):
-            _make_dirs(files, CERTIFICATES)
+            make_dirs(files, CERTIFICATES)
             # What clients get for hosts without a certificate.
             fake = self_signed(FAKE_SUBJECT, ("ingress.local",), self._ctx.clock.time())
             files.write(FAKE_CERTIFICATE, b"".join(fake))
@@ -284,14 +285,6 @@ class IngressController:
                 except (ApiError, ApiUnreachableError):
                     is_published = False
         return is_published
-
-
-def _make_dirs(files: Any, path: str) -> None:
-    parts = path.strip("/").split("/")
-    for end in range(1, len(parts) + 1):
-        directory = "/" + "/".join(parts[:end])
-        if not files.is_dir(directory):
-            files.make_dir(directory)
 
 
 def _printed_log(ctx: ContainerContext) -> logging.Logger:

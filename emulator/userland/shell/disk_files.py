@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import errno
 import os
 from typing import TYPE_CHECKING
@@ -9,8 +10,17 @@ from typing import TYPE_CHECKING
 from podwire.emulator.userland.shell.files import DEVICES, MAX_WHOLE_BYTES, file_error, normalize
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Callable, Iterator, Mapping
     from pathlib import Path
+
+
+@contextlib.contextmanager
+def _errors_at(path: str) -> Iterator[None]:
+    """Make the host's errors name the path on the node instead of the one on the host."""
+    try:
+        yield
+    except OSError as error:
+        raise file_error(error.errno or errno.EIO, path) from None
 
 
 class DiskFiles:
@@ -55,22 +65,17 @@ class DiskFiles:
             return self._generated[name]()[offset : offset + size]
         if name in DEVICES:
             return DEVICES[name](size)
-        try:
-            with self._path(path).open("rb") as file:
-                file.seek(offset)
-                return file.read(size)
-        except OSError as error:
-            raise file_error(error.errno or errno.EIO, path) from None
+        with _errors_at(path), self._path(path).open("rb") as file:
+            file.seek(offset)
+            return file.read(size)
 
     def size(self, path: str) -> int:
         """The file's size."""
         name = normalize(path)
         if name in self._generated or name in DEVICES:
             return len(self._generated[name]()) if name in self._generated else 0
-        try:
+        with _errors_at(path):
             return self._path(path).stat().st_size
-        except OSError as error:
-            raise file_error(error.errno or errno.EIO, path) from None
 
     def write(self, path: str, data: bytes, *, append: bool = False) -> None:
         """Replace or extend a file; its directory must exist."""
@@ -83,35 +88,26 @@ class DiskFiles:
             if not self._on_write(name, data):
                 raise file_error(errno.EINVAL, path)
             return
-        try:
-            with self._path(path).open("ab" if append else "wb") as file:
-                file.write(data)
-        except OSError as error:
-            raise file_error(error.errno or errno.EIO, path) from None
+        with _errors_at(path), self._path(path).open("ab" if append else "wb") as file:
+            file.write(data)
 
     def remove(self, path: str) -> None:
         """Unlink a file."""
-        try:
+        with _errors_at(path):
             self._path(path).unlink()
-        except OSError as error:
-            raise file_error(error.errno or errno.EIO, path) from None
         self._forget(path)
 
     def make_dir(self, path: str) -> None:
         """Make a directory; its parent must exist."""
-        try:
+        with _errors_at(path):
             self._path(path).mkdir()
-        except OSError as error:
-            raise file_error(error.errno or errno.EIO, path) from None
 
     def remove_dir(self, path: str) -> None:
         """Remove an empty directory."""
         if normalize(path) == "/":
             raise file_error(errno.EBUSY, path)
-        try:
+        with _errors_at(path):
             self._path(path).rmdir()
-        except OSError as error:
-            raise file_error(error.errno or errno.EIO, path) from None
         self._forget(path)
 
     def _forget(self, path: str) -> None:
@@ -177,17 +173,13 @@ class DiskFiles:
         """Change the modification time; generated files and devices have none."""
         if normalize(path) in self._generated or normalize(path) in DEVICES:
             return
-        try:
+        with _errors_at(path):
             os.utime(self._path(path), (mtime, mtime))
-        except OSError as error:
-            raise file_error(error.errno or errno.EIO, path) from None
 
     def mtime(self, path: str) -> float:
         """Unix seconds of the last change; 0 for what is generated."""
         name = normalize(path)
         if name in self._generated or (not self._path(path).exists() and self.is_dir(path)):
             return 0.0
-        try:
+        with _errors_at(path):
             return self._path(path).stat().st_mtime
-        except OSError as error:
-            raise file_error(error.errno or errno.EIO, path) from None

@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import errno
-import os
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.userland.shell.disk_files import DiskFiles
-from podwire.emulator.userland.shell.files import DISK_FILES_LIMIT_BYTES, MemoryFiles, normalize
+from podwire.emulator.userland.shell.files import (
+    DISK_FILES_LIMIT_BYTES,
+    MemoryFiles,
+    file_error,
+    normalize,
+)
 from podwire.emulator.userland.shell.large_files import LargeFile
 
 if TYPE_CHECKING:
@@ -85,7 +89,7 @@ class HostFiles(MemoryFiles):
 
     def _joined(self, name: str, before: Content, data: bytes) -> Content:
         if len(before) + len(data) > DISK_FILES_LIMIT_BYTES:
-            raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC), name)
+            raise file_error(errno.ENOSPC, name)
         return b""
 
     def memory(self) -> int:

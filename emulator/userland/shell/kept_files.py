@@ -6,6 +6,7 @@ import contextlib
 import stat
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.userland.program_io import make_dirs
 from podwire.emulator.userland.shell.disk_files import DiskFiles
 from podwire.emulator.userland.shell.files import DISK_FILES_LIMIT_BYTES, MemoryFiles, normalize
 from podwire.emulator.userland.shell.large_files import LARGE_FILE_BYTES, LargeFile
@@ -37,13 +38,8 @@ class KeptFiles(MemoryFiles):
         """``directory`` is a path below ``root``, the node's root; it is made if it is missing."""
         super().__init__(clock, disk=root, disk_limit=limit)
         self._root = root
-        disk = DiskFiles(root)
         self._base = normalize(directory)
-        made = ""
-        for part in self._base.strip("/").split("/"):
-            made += f"/{part}"
-            if not disk.is_dir(made):
-                disk.make_dir(made)
+        make_dirs(DiskFiles(root), self._base)
         self._kept = VolumeDisk(self.folder)
         self._is_read = False
 

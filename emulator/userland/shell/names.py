@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.net.addr import unbracketed
 from podwire.emulator.userland.dns.resolver import Resolver, addresses_in, host_entries
+from podwire.emulator.userland.program_io import read_text
 
 if TYPE_CHECKING:
     from collections.abc import Container
@@ -38,10 +39,7 @@ def libc_of(ctx: ShellContext) -> str:
 
 def hosts_text(ctx: ShellContext) -> str:
     """Return the text of /etc/hosts, or "" if it cannot be read."""
-    try:
-        return ctx.files.read("/etc/hosts").decode("utf-8", "replace")
-    except OSError:
-        return ""
+    return read_text(ctx.files.read, "/etc/hosts")
 
 
 def name_in_hosts(ctx: ShellContext, address: str) -> str:

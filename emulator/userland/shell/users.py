@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from podwire.emulator.userland.program_io import read_text
+
 if TYPE_CHECKING:
     from podwire.emulator.userland.shell.context import ShellContext
 
@@ -11,11 +13,7 @@ if TYPE_CHECKING:
 def numbers(ctx: ShellContext, path: str) -> dict[str, int]:
     """Name → number of ``/etc/passwd`` or ``/etc/group``; root is always there."""
     found = {"root": 0}
-    try:
-        lines = ctx.files.read(path).decode("utf-8", "replace").splitlines()
-    except OSError:
-        return found
-    for line in lines:
+    for line in read_text(ctx.files.read, path).splitlines():
         name, *fields = line.split(":")
         if len(fields) > 1 and fields[1].isdecimal():
             found[name] = int(fields[1])

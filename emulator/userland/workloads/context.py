@@ -10,6 +10,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Protocol
 
+from podwire.emulator.userland.program_io import ByteSink as ByteSink
+from podwire.emulator.userland.program_io import Files as Files
+
 if TYPE_CHECKING:
     import asyncio
     import random
@@ -23,51 +26,6 @@ if TYPE_CHECKING:
 
 # The exit code that the container runtime reports after SIGKILL.
 EXIT_SIGKILL = 128 + 9
-
-
-class ByteSink(Protocol):
-    """An output stream of a program."""
-
-    def write(self, data: bytes) -> None:
-        """Write without blocking."""
-
-    async def drain(self) -> None:
-        """Wait until the reader has caught up; raises BrokenPipeError if it has closed."""
-
-
-class Files(Protocol):
-    """A container's file system; paths are absolute.
-
-    ``read`` returns a whole file, if it is not too large for that.
-    Raises the usual OS errors: FileNotFoundError, IsADirectoryError, NotADirectoryError,
-    PermissionError (read-only), OSError ENOSPC.
-    """
-
-    def read(self, path: str) -> bytes: ...
-
-    def read_part(self, path: str, offset: int, size: int) -> bytes: ...
-
-    def size(self, path: str) -> int: ...
-
-    def write(self, path: str, data: bytes, *, append: bool = False) -> None: ...
-
-    def make_dir(self, path: str) -> None: ...
-
-    def listdir(self, path: str) -> list[str]: ...
-
-    def is_dir(self, path: str) -> bool: ...
-
-    def exists(self, path: str) -> bool: ...
-
-    def mtime(self, path: str) -> float: ...
-
-    def mode_of(self, path: str) -> int: ...
-
-    def set_mode(self, path: str, mode: int) -> None: ...
-
-    def on_tmpfs(self, path: str) -> bool: ...
-
-    def is_read_only(self, path: str) -> bool: ...
 
 
 class CommandRunner(Protocol):

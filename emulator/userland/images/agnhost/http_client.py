@@ -13,6 +13,7 @@ from yarl import URL
 from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.net.aio.stack_http import StackConnector
 from podwire.emulator.userland.images.agnhost.core.go_text import lookup_failed
+from podwire.emulator.userland.program_io import read_text
 
 if TYPE_CHECKING:
     from podwire.emulator.userland.workloads.context import ContainerContext
@@ -125,8 +126,5 @@ def os_reason(error: OSError) -> str:
 
 
 def _lookup_failed(ctx: ContainerContext, name: str, error: OSError) -> str:
-    try:
-        config = ctx.files.read("/etc/resolv.conf").decode("utf-8", "replace")
-    except OSError:
-        config = ""
+    config = read_text(ctx.files.read, "/etc/resolv.conf")
     return lookup_failed(name, config, unknown=error.errno != socket.EAI_AGAIN)

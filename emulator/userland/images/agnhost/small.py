@@ -9,6 +9,7 @@ from podwire.emulator.userland.images.agnhost.core.command_line import Flag
 from podwire.emulator.userland.images.agnhost.core.log_load import load_line
 from podwire.emulator.userland.images.agnhost.core.resolv_conf import first_list
 from podwire.emulator.userland.images.agnhost.server_base import fatal, log, until_stopped
+from podwire.emulator.userland.program_io import read_text
 
 if TYPE_CHECKING:
     from podwire.emulator.userland.images.agnhost.core.command_line import Options
@@ -44,8 +45,7 @@ async def dns_server_list(ctx: ContainerContext, options: Options) -> int:
 
 
 def _print_list(ctx: ContainerContext, keyword: str) -> int:
-    text = _read(ctx, "/etc/resolv.conf")
-    found = first_list(text, keyword) if text is not None else None
+    found = first_list(read_text(ctx.files.read, "/etc/resolv.conf"), keyword)
     if found is None:
         ctx.print_error("panic: Could not find DNS search list!")
         return EXIT_PANIC
@@ -55,8 +55,9 @@ def _print_list(ctx: ContainerContext, keyword: str) -> int:
 
 async def etc_hosts(ctx: ContainerContext, options: Options) -> int:
     """Print /etc/hosts."""
-    text = _read(ctx, "/etc/hosts")
-    if text is None:
+    try:
+        text = ctx.files.read("/etc/hosts").decode("utf-8", "replace")
+    except OSError:
         ctx.print_error("panic: open /etc/hosts: no such file or directory")
         return EXIT_PANIC
     ctx.print(text)
@@ -65,13 +66,6 @@ async def etc_hosts(ctx: ContainerContext, options: Options) -> int:
 
 # Of a Go program that panics.
 EXIT_PANIC: Final = 2
-
-
-def _read(ctx: ContainerContext, path: str) -> str | None:
-    try:
-        return ctx.files.read(path).decode("utf-8", "replace")
-    except OSError:
-        return None
 
 
 async def logs_generator(ctx: ContainerContext, options: Options) -> int:

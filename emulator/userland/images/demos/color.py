@@ -5,6 +5,7 @@ from __future__ import annotations
 import html
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.userland.program_io import read_text
 from podwire.emulator.userland.workloads.entry_point import checked
 from podwire.emulator.userland.workloads.go_program import listen_and_serve
 from podwire.emulator.userland.workloads.httpd import Response, client_of
@@ -32,10 +33,7 @@ _CIRCLES: Final = {
 def _namespace(ctx: ContainerContext) -> str:
     if given := ctx.env.get("NAMESPACE"):
         return given
-    try:
-        return ctx.files.read(_NAMESPACE_FILE).decode("utf-8", "replace")
-    except OSError:
-        return ""
+    return read_text(ctx.files.read, _NAMESPACE_FILE)
 
 
 async def color(ctx: ContainerContext) -> int:

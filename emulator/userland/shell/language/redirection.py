@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.userland.shell.context import os_error_text
+from podwire.emulator.userland.shell.files import file_error
 from podwire.emulator.userland.shell.input import FileReader
 from podwire.emulator.userland.shell.language.errors import report_redirection
 from podwire.emulator.userland.shell.language.tree import HereDocument
@@ -95,7 +96,7 @@ async def _connect(ctx: ShellContext, path: str) -> _Connection:
     try:
         await asyncio.wait((dial, interrupted), return_when=asyncio.FIRST_COMPLETED)
         if not dial.done():
-            raise OSError(errno.EINTR, os.strerror(errno.EINTR), path)
+            raise file_error(errno.EINTR, path)
         return _Connection(*dial.result())
     except OSError as error:
         raise OSError(error.errno, os_error_text(error), path) from None
@@ -229,7 +230,7 @@ async def _opened(
 def _open(ctx: ShellContext, state: State, path: str, mode: str) -> ByteSink:
     exists = ctx.files.exists(path)
     if exists and mode == ">" and "C" in state.options and not path.startswith("/dev/"):
-        raise OSError(errno.EEXIST, os.strerror(errno.EEXIST), path)
+        raise file_error(errno.EEXIST, path)
     if not mode.endswith(">>") or not exists:
         ctx.files.write(path, b"")
     return _FileSink(ctx, path)

@@ -7,6 +7,7 @@ from typing import Final
 
 from podwire.emulator.net.addr import address_or_none, format_ip
 from podwire.emulator.userland.dns.resolver import addresses_in
+from podwire.emulator.userland.program_io import read_text
 from podwire.emulator.userland.shell.context import Command, ShellContext
 from podwire.emulator.userland.shell.names import (
     ResolveError,
@@ -84,10 +85,7 @@ async def look_up(
     from podwire.emulator.userland.dns.core.resolv_conf import with_environment
     from podwire.emulator.userland.dns.queries import find, name_of
 
-    try:
-        text = ctx.files.read("/etc/resolv.conf").decode("utf-8", "replace")
-    except OSError:
-        text = ""
+    text = read_text(ctx.files.read, "/etc/resolv.conf")
     config = with_environment(text, ctx.env) + f"\noptions {options}\n"
     if server:
         config = f"nameserver {server}\n" + config.replace("nameserver", "#")
@@ -102,10 +100,7 @@ async def look_up(
 
 
 def _from_file(ctx: ShellContext, path: str, keys: list[str]) -> int:
-    try:
-        lines = ctx.files.read(path).decode("utf-8", "replace").splitlines()
-    except OSError:
-        lines = []
+    lines = read_text(ctx.files.read, path).splitlines()
     found = [line for line in lines if not keys or {*line.split(":")[:3:2]} & {*keys}]
     ctx.out("".join(f"{line}\n" for line in found))
     return 0 if found else EXIT_NOT_FOUND

@@ -19,6 +19,7 @@ from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.net.addr import address_or_none, pack_ip
 from podwire.emulator.userland.dns.core.resolv_conf import parse_resolv_conf
 from podwire.emulator.userland.dns.exchange import send_queries
+from podwire.emulator.userland.program_io import read_text
 from podwire.emulator.userland.shell.context import os_error_text
 from podwire.emulator.userland.shell.names import resolve
 
@@ -82,10 +83,7 @@ class QuerySettings:
 
 def config_of(ctx: ShellContext) -> ResolvConf:
     """The settings of /etc/resolv.conf."""
-    try:
-        return parse_resolv_conf(ctx.files.read("/etc/resolv.conf").decode("utf-8", "replace"))
-    except OSError:
-        return parse_resolv_conf("")
+    return parse_resolv_conf(read_text(ctx.files.read, "/etc/resolv.conf"))
 
 
 async def server_address(ctx: ShellContext, name: str, version: int = 0) -> str:

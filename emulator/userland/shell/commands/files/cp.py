@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import errno
-import os
 import posixpath
 from typing import Final
 
 from podwire.emulator.userland.shell.commands.files.rm import remove
 from podwire.emulator.userland.shell.context import Command, ShellContext, os_error_text
+from podwire.emulator.userland.shell.files import file_error
 from podwire.emulator.userland.shell.input import file_parts
 from podwire.emulator.userland.shell.options import Syntax
 
@@ -81,7 +81,7 @@ async def _copy(ctx: ShellContext, source: str, target: str, flags: set[str]) ->
     files = ctx.files
     old, new = posixpath.normpath(source), posixpath.normpath(target)
     if new == old or new.startswith(f"{old}/"):
-        raise OSError(errno.EINVAL, os.strerror(errno.EINVAL), source)
+        raise file_error(errno.EINVAL, source)
     if files.is_dir(source):
         if not files.is_dir(target):
             files.make_dir(target)

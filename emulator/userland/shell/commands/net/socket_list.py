@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.emulator.net.stack.show.proc_net import is_orphan
+from podwire.emulator.userland.program_io import read_text
 from podwire.emulator.userland.shell.context import whole_number
 
 if TYPE_CHECKING:
@@ -20,10 +21,7 @@ def protocols_of(flags: set[str]) -> set[str]:
 
 def table_rows(ctx: ShellContext, path: str) -> list[list[str]]:
     """Read the lines of a file like /etc/hosts that have two words or more."""
-    try:
-        lines = ctx.files.read(path).decode("utf-8", "replace").splitlines()
-    except OSError:
-        return []
+    lines = read_text(ctx.files.read, path).splitlines()
     return [words for line in lines if len(words := line.partition("#")[0].split()) > 1]
 
 

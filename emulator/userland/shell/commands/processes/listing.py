@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
+from podwire.emulator.userland.program_io import read_text
 from podwire.emulator.userland.shell.prompt import user_of
 
 if TYPE_CHECKING:
@@ -39,10 +40,7 @@ def shell_row(ctx: ShellContext, pid: int, command: str) -> Row:
 
 def list_processes(ctx: ShellContext, *, programs: bool = True) -> list[Row]:
     """Return the first process, the shells' commands and, with ``programs``, all others."""
-    try:
-        first = ctx.files.read("/proc/1/cmdline").decode("utf-8", "replace")
-    except OSError:
-        first = "/sbin/init"
+    first = read_text(ctx.files.read, "/proc/1/cmdline", "/sbin/init")
     table = ctx.processes
     command = first.replace("\0", " ").strip()
     rows = [Row(1, command, str(ctx.uid or "root"), ctx.uid, usage=table.usage)]
