@@ -43,11 +43,9 @@ async def read_selected(
         selector = ",".join(kube.args.all("selector"))
         if not selector and not kube.args.on("all"):
             raise UsageError("resource(s) were provided, but no name was specified")
-        params = {"labelSelector": selector} if selector else {}
-        listed = await kube.request("GET", resource.path(kube.namespace), params=params)
         found += [
             (kind, {"apiVersion": resource.api_version, "kind": resource.kind, **item})
-            for item in listed.get("items") or ()
+            for item in await kube.list_objects(resource, kube.namespace, labels=selector)
         ]
     return found
 
@@ -56,7 +54,6 @@ async def patch_object(
     kube: Session, kind: Kind, obj: Object, change: Any, subresource: str = ""
 ) -> Object:
     """Change some fields of an object, by a JSON merge patch."""
-    metadata = obj["metadata"]
-    path = kind.resource.path(metadata.get("namespace", ""), metadata["name"], subresource)
+    path = kind.path_of(obj, subresource)
     content = "application/merge-patch+json"
     return await kube.request("PATCH", path, body=change, content=content)

@@ -29,7 +29,7 @@ async def pod_named(kube: Session, name: str) -> tuple[Object, int]:
     text = format_labels(selector) if is_map else format_label_selector(selector)
     if not selector or text == "<none>":
         raise UsageError(f"cannot get the logs from {kind.resource.api_version}: selector is empty")
-    pods = await pods_with(kube, text)
+    pods = await kube.list_objects(PODS, kube.namespace, labels=text)
     if not pods:
         raise UsageError("timed out waiting for the condition")
     return min(pods, key=_rank), len(pods)
@@ -41,13 +41,6 @@ def _rank(pod: Object) -> tuple[bool, bool, str]:
     conditions = {each["type"]: each["status"] for each in status.get("conditions") or ()}
     created = pod["metadata"].get("creationTimestamp") or ""
     return status.get("phase") != "Running", conditions.get("Ready") != "True", created
-
-
-async def pods_with(kube: Session, selector: str) -> list[Object]:
-    """The pods of the namespace with these labels."""
-    params = {"labelSelector": selector}
-    listed = await kube.request("GET", PODS.path(kube.namespace), params=params)
-    return list(listed.get("items") or ())
 
 
 def container_of(kube: Session, pod: Object) -> str:

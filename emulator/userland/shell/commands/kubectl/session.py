@@ -6,6 +6,7 @@ import json
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.responses import json_object, status_error
 from podwire.emulator.kube.client.rest import RestClient
 from podwire.emulator.userland.shell.commands.kubectl.core import kubeconfig
@@ -23,6 +24,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.config import KubeConfig
+    from podwire.emulator.kube.client.resource import Resource
     from podwire.emulator.userland.shell.commands.kubectl.core.arguments import Arguments
     from podwire.emulator.userland.shell.commands.kubectl.core.release import Release
     from podwire.emulator.userland.shell.commands.kubectl.machine import Host, Machine
@@ -160,6 +162,24 @@ class Session:
         if response.status >= 400:
             raise status_error(response.status, response.body, response.headers)
         return json_object(response.body, method, path)
+
+    async def get_or_none(self, path: str) -> Object | None:
+        """Read an object; return None if it does not exist."""
+        try:
+            return await self.request("GET", path)
+        except ApiError as error:
+            if error.is_not_found:
+                return None
+            raise
+
+    async def list_objects(
+        self, resource: Resource, namespace: str, *, labels: str = "", fields: str = ""
+    ) -> list[Object]:
+        """List the objects that match a label selector and a field selector."""
+        selectors = {"labelSelector": labels, "fieldSelector": fields}
+        params = {name: value for name, value in selectors.items() if value}
+        found = await self.request("GET", resource.path(namespace), params=params)
+        return list(found.get("items") or ())
 
 
 async def lines_of(content: aiohttp.StreamReader) -> AsyncIterator[bytes]:

@@ -10,6 +10,8 @@ from podwire.emulator.kube.client.resource import Resource
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
 
+    from podwire.emulator.kube.apimachinery.objects import Object
+
 
 class Kind(NamedTuple):
     """A kind with the other names that people use for it."""
@@ -30,6 +32,11 @@ class Kind(NamedTuple):
     def short_name(self) -> str:
         """``deploy``: old releases of kubectl put it before names."""
         return self.short_names[0] if self.short_names else self.singular
+
+    def path_of(self, obj: Object, subresource: str = "") -> str:
+        """Return the URL path of an object of this kind."""
+        metadata = obj["metadata"]
+        return self.resource.path(metadata.get("namespace", ""), metadata["name"], subresource)
 
     def is_called(self, name: str) -> bool:
         """Whether ``name`` means this kind: pods, pod, po, deployments.apps, deployment.v1.apps."""

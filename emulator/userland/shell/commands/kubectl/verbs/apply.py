@@ -43,7 +43,7 @@ async def apply(kube: Session) -> int:
             raise UsageError(f"error when retrieving {file}: resource name may not be empty")
         doing = f'error when creating "{file}"'
         try:
-            live = await _read(kube, kind, obj)
+            live = await kube.get_or_none(kind.path_of(obj))
             if live is None:
                 await send(kube, kind, applying.with_record(obj), "created")
                 continue
@@ -53,17 +53,6 @@ async def apply(kube: Session) -> int:
             kube.ctx.err(describe_api_error(error, doing))
             status = 1
     return status
-
-
-async def _read(kube: Session, kind: Kind, obj: Object) -> Object | None:
-    metadata = obj["metadata"]
-    path = kind.resource.path(metadata.get("namespace", ""), metadata["name"])
-    try:
-        return await kube.request("GET", path)
-    except ApiError as error:
-        if error.is_not_found:
-            return None
-        raise
 
 
 async def _change(kube: Session, kind: Kind, obj: Object, live: Object) -> None:

@@ -16,12 +16,10 @@ LABEL: Final = "kubernetes.io/cluster-service=true"
 async def cluster_info(kube: Session) -> int:
     """Print the addresses of the API server and of the cluster's own Services."""
     server, is_current = kube.config.server, kube.release.is_current
-    listed = await kube.request(
-        "GET", SERVICES.path("kube-system"), params={"labelSelector": LABEL}
-    )
+    services = await kube.list_objects(SERVICES, "kube-system", labels=LABEL)
     plane = "control plane" if is_current else "master"
     kube.ctx.out(f"Kubernetes {plane} is running at {server}\n")
-    for service in listed.get("items") or ():
+    for service in services:
         metadata, ports = service["metadata"], service["spec"].get("ports") or ()
         name = metadata["name"]
         if ports and ports[0].get("name"):

@@ -12,6 +12,7 @@ from podwire.emulator.kube.client.resource import PODS
 from podwire.emulator.userland.shell.commands.kubectl.core.arguments import Option
 from podwire.emulator.userland.shell.commands.kubectl.core.kinds import find
 from podwire.emulator.userland.shell.commands.kubectl.objects import patch_object, read_selected
+from podwire.emulator.userland.shell.commands.kubectl.verbs.delete import until_gone
 from podwire.emulator.userland.shell.commands.kubectl.verbs.table import SELECTOR, SWITCH, Verb
 
 if TYPE_CHECKING:
@@ -21,7 +22,6 @@ if TYPE_CHECKING:
 
 # A budget that forbids an eviction is asked again after this time, as by the real one.
 EVICT_AGAIN_S: Final = 5.0
-POLL_S: Final = 0.1
 MIRROR: Final = "kubernetes.io/config.mirror"
 TOO_MANY_REQUESTS: Final = 429
 
@@ -47,9 +47,8 @@ async def cordon(kube: Session) -> int:
 
 
 async def _drain(kube: Session, node: str) -> int:
-    params = {"fieldSelector": f"spec.nodeName={node}"}
-    listed = await kube.request("GET", PODS.path(""), params=params)
-    pods, refusals, warnings = _evicted(kube, listed.get("items") or [])
+    listed = await kube.list_objects(PODS, "", fields=f"spec.nodeName={node}")
+    pods, refusals, warnings = _evicted(kube, listed)
     if refusals:
         kube.ctx.err(
             f'error: unable to drain node "{node}" due to error: [{", ".join(refusals)}], '
@@ -134,16 +133,7 @@ async def _evict(kube: Session, kind: Kind, pod: Object) -> None:
                 f"{error.message}\n"
             )
         await asyncio.sleep(EVICT_AGAIN_S)
-    while True:
-        try:
-            found = await kube.request("GET", path)
-        except ApiError as error:
-            if not error.is_not_found:
-                raise
-            break
-        if found["metadata"]["uid"] != pod["metadata"]["uid"]:
-            break
-        await asyncio.sleep(POLL_S)
+    await until_gone(kube, path, pod["metadata"]["uid"])
     kube.ctx.out(kube.release.done("pod", name, "evicted"))
     await kube.ctx.stdout.drain()
 

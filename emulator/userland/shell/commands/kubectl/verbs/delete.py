@@ -99,10 +99,8 @@ async def _chosen(kube: Session) -> list[tuple[Kind, str, str]]:
 
 
 async def _listed(kube: Session, kind: Kind, selector: str) -> list[tuple[Kind, str, str]]:
-    resource = kind.resource
-    params = {"labelSelector": selector} if selector else {}
-    listed = await kube.request("GET", resource.path(kube.namespace), params=params)
-    metadata = [item["metadata"] for item in listed.get("items") or ()]
+    listed = await kube.list_objects(kind.resource, kube.namespace, labels=selector)
+    metadata = [item["metadata"] for item in listed]
     return [(kind, each.get("namespace", ""), each["name"]) for each in metadata]
 
 
@@ -125,13 +123,7 @@ def _options(kube: Session) -> Object:
 
 async def until_gone(kube: Session, path: str, uid: str) -> None:
     """Wait until an object is gone, or another has taken its name."""
-    while True:
-        try:
-            found = await kube.request("GET", path)
-        except ApiError as error:
-            if error.is_not_found:
-                return
-            raise
+    while (found := await kube.get_or_none(path)) is not None:
         if uid and found["metadata"]["uid"] != uid:
             return
         await asyncio.sleep(POLL_S)

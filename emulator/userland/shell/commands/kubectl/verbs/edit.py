@@ -78,8 +78,7 @@ def _commented(text: str) -> str:
 
 
 async def _send(kube: Session, kind: Kind, before: Object, after: Object) -> None:
-    metadata = before["metadata"]
-    path = kind.resource.path(metadata.get("namespace", ""), metadata["name"])
+    path = kind.path_of(before)
     for kind_of_patch in ("strategic", "merge"):
         merges = kind_of_patch == "strategic"
         body = patch(before, after, merges_lists=merges)

@@ -38,7 +38,7 @@ async def patch(kube: Session) -> int:
         raise UsageError(f"unable to parse {text!r}: {error}") from None
     for kind, obj in await read_selected(kube):
         metadata = obj["metadata"]
-        path = kind.resource.path(metadata.get("namespace", ""), metadata["name"])
+        path = kind.path_of(obj)
         changed = await kube.request("PATCH", path, body=change, content=PATCH_TYPES[type_])
         if wanted := args.text("output"):
             ctx.out(output.render(wanted, [(kind, changed)], kube.release, is_list=False))

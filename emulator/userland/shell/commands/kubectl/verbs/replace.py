@@ -25,7 +25,7 @@ async def replace(kube: Session) -> int:
     params, grace = kube.write_params(), max(0, kube.args.number("grace-period", 0))
     for kind, obj, _ in await read_objects(kube):
         name = obj["metadata"]["name"]
-        path = kind.resource.path(obj["metadata"].get("namespace", ""), name)
+        path = kind.path_of(obj)
         if not kube.args.on("force"):
             live = await kube.request("GET", path)
             metadata = {"resourceVersion": live["metadata"]["resourceVersion"], **obj["metadata"]}

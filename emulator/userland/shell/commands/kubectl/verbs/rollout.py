@@ -54,7 +54,7 @@ async def rollout(kube: Session) -> int:
 async def _status(kube: Session, kind: Kind, obj: Object) -> int:
     """Report what is missing, each time that changes, until the rollout is complete."""
     limit = parse_duration_s(kube.args.text("timeout") or "0")
-    path = kind.resource.path(obj["metadata"].get("namespace", ""), obj["metadata"]["name"])
+    path = kind.path_of(obj)
     message = ""
     try:
         async with asyncio.timeout(limit or None):
@@ -75,10 +75,9 @@ async def _status(kube: Session, kind: Kind, obj: Object) -> int:
 async def _replica_sets(kube: Session, kind: Kind, obj: Object) -> list[Object]:
     if kind.resource.kind != "Deployment":
         raise UsageError(f"no history viewer has been implemented for {kind.shown}")
-    metadata = obj["metadata"]
-    params = {"labelSelector": format_label_selector(obj["spec"]["selector"])}
-    listed = await kube.request("GET", REPLICASETS.path(metadata["namespace"]), params=params)
-    return rollouts.revisions(obj, listed.get("items") or [])
+    selector = format_label_selector(obj["spec"]["selector"])
+    listed = await kube.list_objects(REPLICASETS, obj["metadata"]["namespace"], labels=selector)
+    return rollouts.revisions(obj, listed)
 
 
 async def _history(kube: Session, kind: Kind, obj: Object) -> int:

@@ -11,7 +11,6 @@ from podwire.emulator.kube.client.resource import PODS
 from podwire.emulator.userland.shell.commands.kubectl.core import generators as made
 from podwire.emulator.userland.shell.commands.kubectl.core.arguments import Option
 from podwire.emulator.userland.shell.commands.kubectl.core.kinds import find, of_object
-from podwire.emulator.userland.shell.commands.kubectl.podnames import pods_with
 from podwire.emulator.userland.shell.commands.kubectl.streams import NoStreamError, attach
 from podwire.emulator.userland.shell.commands.kubectl.verbs.create import send
 from podwire.emulator.userland.shell.commands.kubectl.verbs.debugging.logs import print_log
@@ -84,7 +83,7 @@ async def _first_pod(kube: Session, workload: Object) -> Object:
     try:
         async with asyncio.timeout(RUNNING_TIMEOUT_S):
             while True:
-                if pods := await pods_with(kube, selector):
+                if pods := await kube.list_objects(PODS, kube.namespace, labels=selector):
                     return pods[0]
                 await asyncio.sleep(POLL_S)
     except TimeoutError:

@@ -41,7 +41,7 @@ async def set_field(kube: Session) -> int:
         change: Object = {"containers": found}
         if "template" in obj["spec"]:
             change = {"template": {"spec": change}}
-        path = kind.resource.path(obj["metadata"].get("namespace", ""), name)
+        path = kind.path_of(obj)
         content = PATCH_TYPES["strategic"]
         await kube.request("PATCH", path, body={"spec": change}, content=content)
         done = "image updated" if what == "image" else "env updated"

@@ -43,7 +43,7 @@ async def wait(kube: Session) -> int:
     deadline = kube.ctx.clock.monotonic() + limit
     for kind, obj in found:
         name = obj["metadata"]["name"]
-        path = kind.resource.path(obj["metadata"].get("namespace", ""), name)
+        path = kind.path_of(obj)
         now: Object | None = obj
         while not _is_met(now, what):
             if kube.ctx.clock.monotonic() >= deadline:
@@ -52,12 +52,7 @@ async def wait(kube: Session) -> int:
                 status = 1
                 break
             await asyncio.sleep(POLL_S)
-            try:
-                now = await kube.request("GET", path)
-            except ApiError as error:
-                if not error.is_not_found:
-                    raise
-                now = None
+            now = await kube.get_or_none(path)
         else:
             done = "deleted" if now is None else "condition met"
             kube.ctx.out(f"{kind.shown}/{name} {done}\n")

@@ -31,7 +31,6 @@ from podwire.emulator.userland.shell.commands.kubectl.verbs.table import (
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.objects import Object
-    from podwire.emulator.kube.client.resource import Resource
     from podwire.emulator.userland.shell.commands.kubectl.core.kinds import Kind
     from podwire.emulator.userland.shell.commands.kubectl.session import Session
 
@@ -59,7 +58,7 @@ async def run(kube: Session) -> int:
                 status = 1
         if not names:
             selector = ",".join(args.all("selector"))
-            listed = await _list(kube, kind.resource, kube.namespace, labelSelector=selector)
+            listed = await kube.list_objects(kind.resource, kube.namespace, labels=selector)
             found += [(kind, obj) for obj in listed]
     # Today events are only shown with a single object.
     with_events = args.on("show-events", default=len(found) == 1 or not kube.release.is_current)
@@ -71,14 +70,6 @@ async def run(kube: Session) -> int:
     return status
 
 
-async def _list(
-    kube: Session, resource: Resource, namespace: str, **selectors: str
-) -> list[Object]:
-    params = {name: value for name, value in selectors.items() if value}
-    found = await kube.request("GET", resource.path(namespace), params=params)
-    return list(found.get("items") or ())
-
-
 async def _describe(kube: Session, kind: Kind, obj: Object, *, with_events: bool) -> str:
     resource, metadata = kind.resource, obj["metadata"]
     name, namespace = metadata["name"], metadata.get("namespace", "")
@@ -86,7 +77,7 @@ async def _describe(kube: Session, kind: Kind, obj: Object, *, with_events: bool
     events: list[Object] | None = None
     if with_events:
         chosen = f"involvedObject.name={name},involvedObject.kind={resource.kind}"
-        events = await _list(kube, EVENTS, namespace, fieldSelector=chosen)
+        events = await kube.list_objects(EVENTS, namespace, fields=chosen)
         # Another object may have had the same name; events of nodes have their name as uid.
         uids = (metadata.get("uid"), name, None)
         events = [event for event in events if dig(event, "involvedObject", "uid") in uids]
@@ -102,25 +93,24 @@ async def _complete(kube: Session, obj: Object, related: Related) -> Related:
     if kind == "Service":
         if kube.release.is_current:
             selector = f"kubernetes.io/service-name={name}"
-            slices = await _list(kube, ENDPOINTSLICES, namespace, labelSelector=selector)
+            slices = await kube.list_objects(ENDPOINTSLICES, namespace, labels=selector)
             return related._replace(endpoints=slices)
         chosen = f"metadata.name={name}"
-        found = await _list(kube, ENDPOINTS, namespace, fieldSelector=chosen)
+        found = await kube.list_objects(ENDPOINTS, namespace, fields=chosen)
         return related._replace(endpoints=[{**each, "kind": "Endpoints"} for each in found])
     if kind == "Node":
         chosen = f"spec.nodeName={name},status.phase!=Succeeded,status.phase!=Failed"
-        pods = await _list(kube, PODS, "", fieldSelector=chosen)
-        leases = await _list(kube, LEASES, LEASE_NAMESPACE, fieldSelector=f"metadata.name={name}")
+        pods = await kube.list_objects(PODS, "", fields=chosen)
+        leases = await kube.list_objects(LEASES, LEASE_NAMESPACE, fields=f"metadata.name={name}")
         return related._replace(pods=pods, lease=next(iter(leases), None))
     if kind not in ("Deployment", "ReplicaSet", "DaemonSet", "ReplicationController"):
         return related
     selector = obj["spec"].get("selector")
     write = format_labels if kind == "ReplicationController" else format_label_selector
-    owned = await _list(
-        kube,
+    owned = await kube.list_objects(
         REPLICASETS if kind == "Deployment" else PODS,
         namespace,
-        labelSelector=write(selector).replace("<none>", ""),
+        labels=write(selector).replace("<none>", ""),
     )
     owned = [
         each

@@ -12,7 +12,6 @@ from podwire.emulator.userland.shell.commands.kubectl.core.arguments import Opti
 from podwire.emulator.userland.shell.commands.kubectl.podnames import (
     container_of,
     pod_named,
-    pods_with,
 )
 from podwire.emulator.userland.shell.commands.kubectl.session import lines_of
 from podwire.emulator.userland.shell.commands.kubectl.verbs.table import SELECTOR, SWITCH, Verb
@@ -31,7 +30,7 @@ async def logs(kube: Session) -> int:
     params = _parameters(kube)
     if selector := ",".join(args.all("selector")):
         params.setdefault("tailLines", TAIL_OF_MANY)
-        pods = await pods_with(kube, selector)
+        pods = await kube.list_objects(PODS, kube.namespace, labels=selector)
         if not pods:
             kube.ctx.err(f"No resources found in {kube.namespace} namespace.\n")
         for pod in pods:
