@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.patterns import Pattern
 from podwire.emulator.base.waits import wait_for_event
-from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
+from podwire.emulator.kube.apimachinery.objects import items, name_of, namespace_of
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kube.client.informer import SharedInformers
 from podwire.emulator.kube.client.meta import key_of
@@ -269,14 +269,14 @@ class IngressController:
             service = self._known.services.get_by_key(self._published)
             if service is None:
                 return True
-            ingress = ((service.get("status") or {}).get("loadBalancer") or {}).get("ingress") or []
+            ingress = items(service, "status", "loadBalancer", "ingress")
             wanted = [{"ip": each["ip"]} for each in ingress if each.get("ip")]
         is_published = True
         for key in self._served:
             found = self._ingresses.lister.get_by_key(key)
             if found is None:
                 continue
-            has = ((found.get("status") or {}).get("loadBalancer") or {}).get("ingress") or []
+            has = items(found, "status", "loadBalancer", "ingress")
             if has != wanted:
                 # ingress-nginx's ClusterRole allows update, but not patch.
                 changed = {**found, "status": {"loadBalancer": {"ingress": wanted}}}

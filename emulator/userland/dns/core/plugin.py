@@ -72,13 +72,14 @@ def matching_zone(name: str, zones: Sequence[str]) -> str:
     return max((zone for zone in zones if under(name, zone)), key=len, default="")
 
 
+def refuse(request: Request) -> Handling:
+    """Reply with REFUSED, as CoreDNS does if no zone or plugin handles a request."""
+    yield from ()
+    return Reply(rcode=dns.rcode.REFUSED)
+
+
 def chain(plugins: Sequence[Plugin]) -> Next:
     """One function for all: each plugin gets the following ones as ``after``."""
-
-    def refuse(request: Request) -> Handling:
-        yield from ()
-        return Reply(rcode=dns.rcode.REFUSED)
-
     handler: Next = refuse
     for plugin in reversed(plugins):
         handler = _link(plugin, handler)

@@ -7,14 +7,17 @@ from dataclasses import dataclass, field
 from importlib import import_module
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-import dns.rcode
-
 from podwire.emulator.base.go.durations import parse_duration_s
 from podwire.emulator.net.addr import unbracketed
 from podwire.emulator.userland.dns.core.cluster import ClusterNames, is_address
 from podwire.emulator.userland.dns.core.corefile import CorefileError, duration_of
-from podwire.emulator.userland.dns.core.message import Reply
-from podwire.emulator.userland.dns.core.plugin import Setup, chain, matching_zone, unused_text
+from podwire.emulator.userland.dns.core.plugin import (
+    Setup,
+    chain,
+    matching_zone,
+    refuse,
+    unused_text,
+)
 from podwire.emulator.userland.dns.core.plugins.bind import ANY_ADDRESS, bound_addresses
 from podwire.emulator.userland.dns.core.plugins.loop import Loop
 
@@ -95,7 +98,7 @@ class Port:
         """The handling of a request by the zone with the longest name."""
         zone = matching_zone(request.name, tuple(self.zones))
         if not zone:
-            return _refuse()
+            return refuse(request)
         return self.zones[zone].answer(request)
 
 
@@ -249,8 +252,3 @@ def _unknown(directive: Directive) -> Exception:
         text = f"plugin {directive.name!r} is not emulated; available: {available}"
         return directive.line.error(text)
     return directive.line.error(f"Unknown directive '{directive.name}'")
-
-
-def _refuse() -> Handling:
-    yield from ()
-    return Reply(rcode=dns.rcode.REFUSED)

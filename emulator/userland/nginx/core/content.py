@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.userland.nginx.core.conditions import CONDITIONS, select
 from podwire.emulator.userland.nginx.core.response import FilePart
 from podwire.emulator.userland.nginx.core.uri import escaped
+from podwire.emulator.userland.workloads.web_site import MONTHS
 
 if TYPE_CHECKING:
     from podwire.emulator.userland.nginx.core.response import Outcome
@@ -107,21 +108,7 @@ def listing(files: Files, path: str, uri: str, scope: Scope) -> bytes:
             shown, padding = name[: _NAME_WIDTH - 3] + "..>", 0
         moment = datetime.datetime.fromtimestamp(files.mtime(path + name), datetime.UTC)
         size = "-" if slash else _size(files.size(path + name), exact=exact)
-        months = [
-            "Jan",
-            "Feb",
-            "Mar",
-            "Apr",
-            "May",
-            "Jun",
-            "Jul",
-            "Aug",
-            "Sep",
-            "Oct",
-            "Nov",
-            "Dec",
-        ]
-        date = f"{moment:%d}-{months[moment.month - 1]}-{moment:%Y %H:%M}"
+        date = f"{moment:%d}-{MONTHS[moment.month - 1]}-{moment:%Y %H:%M}"
         link = escaped(name).replace(":", "%3A") + slash
         rows.append(
             f'<a href="{link}">{html.escape(shown)}</a>{" " * padding} {date} '

@@ -23,10 +23,9 @@ from podwire.emulator.userland.shell.commands.dns.query import (
     default_servers,
     query,
     send_query,
-    server_address,
 )
 from podwire.emulator.userland.shell.context import Command, ShellContext
-from podwire.emulator.userland.shell.names import ResolveError
+from podwire.emulator.userland.shell.names import ResolveError, resolve
 from podwire.emulator.userland.shell.options import no_effect
 
 if TYPE_CHECKING:
@@ -80,7 +79,7 @@ async def _one(ctx: ShellContext, argv: list[str], options: Options, *, first: b
         config = replace(config, ndots=options.ndots)
     version = options.settings.version
     try:
-        given = [await server_address(ctx, server, version) for server in options.servers]
+        given = [await resolve(ctx, server, version=version) for server in options.servers]
     except ResolveError as error:
         ctx.err(f"dig: couldn't get address for '{error}': not found\n")
         return EXIT_USAGE

@@ -28,10 +28,9 @@ from podwire.emulator.userland.shell.commands.dns.query import (
     default_servers,
     reverse_name,
     send_query,
-    server_address,
 )
 from podwire.emulator.userland.shell.context import Command, ShellContext
-from podwire.emulator.userland.shell.names import ResolveError
+from podwire.emulator.userland.shell.names import ResolveError, resolve
 from podwire.emulator.userland.shell.options import Syntax, UnknownOptionError
 
 if TYPE_CHECKING:
@@ -138,7 +137,7 @@ async def host(ctx: ShellContext, argv: list[str]) -> int:
     greeting = ""
     if servers:
         try:
-            settings.servers = (await server_address(ctx, servers[0], settings.version),)
+            settings.servers = (await resolve(ctx, servers[0], version=settings.version),)
         except ResolveError:
             ctx.err(f"host: couldn't get address for '{servers[0]}': not found\n")
             return 1

@@ -18,10 +18,9 @@ from podwire.emulator.userland.shell.commands.dns.query import (
     config_of,
     reverse_name,
     send_query,
-    server_address,
 )
 from podwire.emulator.userland.shell.context import Command, ShellContext
-from podwire.emulator.userland.shell.names import ResolveError
+from podwire.emulator.userland.shell.names import ResolveError, resolve
 from podwire.emulator.userland.shell.options import not_emulated
 
 if TYPE_CHECKING:
@@ -132,7 +131,7 @@ async def nslookup(ctx: ShellContext, argv: list[str]) -> int:
     if port.isdigit():
         settings.port = int(port)
     try:
-        given = (await server_address(ctx, host),) if host else ()
+        given = (await resolve(ctx, host),) if host else ()
     except ResolveError:
         ctx.err(f"nslookup: couldn't get address for '{host}': not found\n")
         return 1

@@ -21,7 +21,6 @@ from podwire.emulator.userland.dns.core.resolv_conf import parse_resolv_conf
 from podwire.emulator.userland.dns.exchange import send_queries
 from podwire.emulator.userland.program_io import read_text
 from podwire.emulator.userland.shell.context import os_error_text
-from podwire.emulator.userland.shell.names import resolve
 
 if TYPE_CHECKING:
     from podwire.emulator.userland.dns.core.resolv_conf import ResolvConf
@@ -84,11 +83,6 @@ class QuerySettings:
 def config_of(ctx: ShellContext) -> ResolvConf:
     """The settings of /etc/resolv.conf."""
     return parse_resolv_conf(read_text(ctx.files.read, "/etc/resolv.conf"))
-
-
-async def server_address(ctx: ShellContext, name: str, version: int = 0) -> str:
-    """The address of a server on the command line; raises ResolveError."""
-    return await resolve(ctx, name, version=version)
 
 
 def default_servers(config: ResolvConf, version: int) -> tuple[str, ...]:

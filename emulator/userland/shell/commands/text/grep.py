@@ -163,7 +163,7 @@ async def _search(
             if (
                 (options.before or options.after)
                 and last_shown
-                and first > last_end(last_shown, options.after) + 1
+                and first > last_shown + options.after + 1
             ):
                 ctx.out("--\n")
             for at, text in earlier:
@@ -184,11 +184,6 @@ async def _search(
     elif ("l" in flags and matched) or ("L" in flags and not matched):
         ctx.out(f"{'(standard input)' if name == '-' else name}\n")
     return matched > 0
-
-
-def last_end(last: int, after: int) -> int:
-    """The last line that was printed with a match."""
-    return last + after
 
 
 def _pattern(text: str, flags: frozenset[str]) -> str:
