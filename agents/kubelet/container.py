@@ -33,10 +33,11 @@ if TYPE_CHECKING:
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.net.aio.stack import StackNetwork
     from podwire.emulator.net.stack.kernel import Kernel
+    from podwire.emulator.userland.program_io import ByteSink
     from podwire.emulator.userland.shell.commands.table import Commands
     from podwire.emulator.userland.shell.files import MemoryFiles
     from podwire.emulator.userland.workloads.cluster_watches import ClusterWatches
-    from podwire.emulator.userland.workloads.context import ByteSink, Program
+    from podwire.emulator.userland.workloads.context import Program
     from podwire.emulator.userland.workloads.image import Image
 
 T = TypeVar("T")

@@ -15,7 +15,7 @@ from podwire.emulator.base.waits import until_readable, until_writable
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from podwire.emulator.userland.workloads.context import ByteSink
+    from podwire.emulator.userland.program_io import ByteSink
 
 READ_BYTES: Final = 64 * 1024
 

@@ -61,7 +61,7 @@ if TYPE_CHECKING:
     from podwire.agents.kubelet.config import KubeletConfig
     from podwire.agents.kubelet.core.spec import ContainerSpec, PodSpec
     from podwire.emulator.host.linux.host_namespaces import HostNamespaces, Started
-    from podwire.emulator.userland.workloads.context import ByteSink
+    from podwire.emulator.userland.program_io import ByteSink
     from podwire.emulator.userland.workloads.image import Image
     from podwire.emulator.userland.workloads.registry import ImageRegistry
 

@@ -18,7 +18,7 @@ from podwire.emulator.userland.shell.context import Pipe
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine
 
-    from podwire.emulator.userland.workloads.context import ByteSink
+    from podwire.emulator.userland.program_io import ByteSink
 
     # Runs the command over three streams and an interrupt; its exit code.
     Session = Callable[

@@ -38,7 +38,7 @@ if TYPE_CHECKING:
     from podwire.emulator.host.gate import Gate
     from podwire.emulator.host.sockets.peer_uid import GuardedSocket, PeerUidCheck
     from podwire.emulator.net.aio.stack import StackNetwork
-    from podwire.emulator.userland.workloads.context import ByteSink
+    from podwire.emulator.userland.program_io import ByteSink
 
     Find = Callable[[str, str], PodWorker | None]
     Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]

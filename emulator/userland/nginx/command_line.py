@@ -13,7 +13,8 @@ from podwire.emulator.userland.nginx.programs import CONFIG, Master
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from podwire.emulator.userland.workloads.context import ContainerContext, Files
+    from podwire.emulator.userland.program_io import Files
+    from podwire.emulator.userland.workloads.context import ContainerContext
 
 _PID_FILE: Final = "/run/nginx.pid"
 _USAGE: Final = """\

@@ -41,7 +41,8 @@ if TYPE_CHECKING:
     from podwire.emulator.userland.nginx.core.config import Server
     from podwire.emulator.userland.nginx.core.request_head import RequestHead
     from podwire.emulator.userland.nginx.core.visit import Visit
-    from podwire.emulator.userland.workloads.context import ByteSink, ContainerContext
+    from podwire.emulator.userland.program_io import ByteSink
+    from podwire.emulator.userland.workloads.context import ContainerContext
 
 # A request's body is kept in memory until a server has answered; nginx would use a file.
 MAX_KEPT_BODY_BYTES: Final = 8 * 1024 * 1024

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
 
     from podwire.emulator.userland.nginx.core.response import Headers, Response
-    from podwire.emulator.userland.workloads.context import Files
+    from podwire.emulator.userland.program_io import Files
 
 # Writing this much to an empty buffer never pauses a transport.
 MAX_WRITE_BYTES: Final = 32 * 1024

@@ -25,7 +25,8 @@ if TYPE_CHECKING:
 
     from podwire.emulator.userland.nginx.configured import ConfiguredSite
     from podwire.emulator.userland.nginx.core.request_head import RequestHead
-    from podwire.emulator.userland.workloads.context import ContainerContext, Files, Program
+    from podwire.emulator.userland.program_io import Files
+    from podwire.emulator.userland.workloads.context import ContainerContext, Program
 
 COMMAND: Final = ("nginx", "-g", "daemon off;")
 _UNUSED_VARIABLES: Final = (

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Protocol
 
 from podwire.emulator.base.eras import MODERN
-from podwire.emulator.userland.program_io import ByteSink as ByteSink
+from podwire.emulator.userland.program_io import ByteSink
 from podwire.emulator.userland.program_io import Files as ProgramFiles
 from podwire.emulator.userland.shell.processes import Processes
 

@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from podwire.emulator.base.usage import Usage
-    from podwire.emulator.userland.shell.context import ByteSink
+    from podwire.emulator.userland.program_io import ByteSink
 
 # The limit of processes in the background; Kubernetes' default for a pod is some thousand.
 MAX_PROCESSES: Final = 256

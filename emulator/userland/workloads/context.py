@@ -10,9 +10,6 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Protocol
 
-from podwire.emulator.userland.program_io import ByteSink as ByteSink
-from podwire.emulator.userland.program_io import Files as Files
-
 if TYPE_CHECKING:
     import asyncio
     import random
@@ -20,6 +17,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.base.clock import Clock
     from podwire.emulator.net.aio.stack import StackNetwork
+    from podwire.emulator.userland.program_io import ByteSink, Files
     from podwire.emulator.userland.workloads.cluster_watches import ClusterWatches
 
     Program = Callable[["ContainerContext"], Awaitable[int]]

@@ -22,8 +22,8 @@ if TYPE_CHECKING:
     from typing import Any
 
     from podwire.emulator.userland.images.agnhost.core.command_line import Flag, Options
+    from podwire.emulator.userland.program_io import ByteSink
     from podwire.emulator.userland.shell.context import ShellContext
-    from podwire.emulator.userland.workloads.context import ByteSink
 
     Run = Callable[[ContainerContext, Options], Coroutine[Any, Any, int]]
 

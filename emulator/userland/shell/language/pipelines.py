@@ -18,7 +18,7 @@ from podwire.emulator.userland.shell.run import EXIT_SIGPIPE
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Sequence
 
-    from podwire.emulator.userland.shell.context import ByteSink
+    from podwire.emulator.userland.program_io import ByteSink
     from podwire.emulator.userland.shell.language.interpreter import Interpreter
     from podwire.emulator.userland.shell.language.tree import AndOr, Node
     from podwire.emulator.userland.shell.processes import Processes

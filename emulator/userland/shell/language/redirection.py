@@ -18,7 +18,8 @@ from podwire.emulator.userland.shell.language.tree import HereDocument
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from podwire.emulator.userland.shell.context import ByteSink, ShellContext
+    from podwire.emulator.userland.program_io import ByteSink
+    from podwire.emulator.userland.shell.context import ShellContext
     from podwire.emulator.userland.shell.language.expansion import Expander
     from podwire.emulator.userland.shell.language.state import State
     from podwire.emulator.userland.shell.language.tree import Redirect

@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     import asyncio
     from collections.abc import Callable, Iterable
 
-    from podwire.emulator.userland.shell.context import ByteSink
+    from podwire.emulator.userland.program_io import ByteSink
     from podwire.emulator.userland.shell.language.tree import Node
     from podwire.emulator.userland.shell.processes import Process
 

@@ -14,7 +14,8 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Sequence
 
     from podwire.emulator.base.patterns import Pattern
-    from podwire.emulator.userland.shell.context import ByteSink, ShellContext
+    from podwire.emulator.userland.program_io import ByteSink
+    from podwire.emulator.userland.shell.context import ShellContext
     from podwire.emulator.userland.shell.sed.parse import Address, Command, Substitution
 
 # The limit of the two spaces that a script can join lines in.

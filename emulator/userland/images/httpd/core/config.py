@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
     from podwire.emulator.base.patterns import Compiler
-    from podwire.emulator.userland.workloads.context import Files
+    from podwire.emulator.userland.program_io import Files
 
 ROOT: Final = "/usr/local/apache2"
 # Files that include each other; the real server stops at 128 as well.

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
     from podwire.emulator.userland.images.httpd.core.config import Config, Server
-    from podwire.emulator.userland.workloads.context import Files
+    from podwire.emulator.userland.program_io import Files
 
 _METHODS: Final = frozenset(
     ("GET", "HEAD", "POST", "PUT", "DELETE", "CONNECT", "OPTIONS", "TRACE", "PATCH", "PROPFIND")

@@ -6,7 +6,7 @@ import re
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
-    from podwire.emulator.userland.shell.context import ByteSink
+    from podwire.emulator.userland.program_io import ByteSink
 
 _IP: Final = r"\d+\.\d+\.\d+\.\d+"
 # At least "::" or seven colons, which distinguishes it from a MAC address.

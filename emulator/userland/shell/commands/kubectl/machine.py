@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from podwire.emulator.base.clock import Clock
     from podwire.emulator.base.eras import Tools
     from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork
-    from podwire.emulator.userland.shell.context import ByteSink
+    from podwire.emulator.userland.program_io import ByteSink
 
 
 class Files(Protocol):
