@@ -7,6 +7,8 @@ from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     import socket
+    from collections.abc import Coroutine
+    from typing import Any
 
 
 async def wait_for_event(event: asyncio.Event, timeout_s: float | None) -> bool:
@@ -17,6 +19,21 @@ async def wait_for_event(event: asyncio.Event, timeout_s: float | None) -> bool:
     except TimeoutError:
         return False
     return True
+
+
+async def run_until_set(
+    event: asyncio.Event, work: Coroutine[Any, Any, int], status: int, *, name: str
+) -> int:
+    """Run work in a task; if the event is set first, cancel the task and return ``status``."""
+    running = asyncio.create_task(work, name=name)
+    waiting = asyncio.create_task(event.wait(), name=f"{name}.event")
+    try:
+        await asyncio.wait((running, waiting), return_when=asyncio.FIRST_COMPLETED)
+        return running.result() if running.done() else status
+    finally:
+        running.cancel()
+        waiting.cancel()
+        await asyncio.gather(running, waiting, return_exceptions=True)
 
 
 async def until_readable(descriptor: int | socket.socket) -> None:

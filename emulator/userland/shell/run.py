@@ -2,20 +2,19 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.owner import CURRENT_OWNER, Owner
+from podwire.emulator.base.waits import run_until_set
 from podwire.emulator.userland.shell.context import os_error_text
 from podwire.emulator.userland.shell.net_files import with_net_files
 from podwire.emulator.userland.shell.options import OptionError
 
 if TYPE_CHECKING:
-    from collections.abc import Coroutine, Sequence
-    from typing import Any
+    from collections.abc import Sequence
 
     from podwire.emulator.userland.shell.context import Files, ShellContext
 
@@ -116,7 +115,9 @@ async def _run(ctx: ShellContext, argv: Sequence[str]) -> int:
     token = CURRENT_OWNER.set(_owner(ctx, name))
     try:
         work = command.run(ctx, [name, *argv[1:]])
-        status = await (_until_interrupted(ctx, work) if command.interruptible else work)
+        if command.interruptible:
+            work = run_until_set(ctx.interrupt, work, EXIT_SIGINT, name="shell.command")
+        status = await work
         await ctx.stdout.drain()
         await ctx.stderr.drain()
     finally:
@@ -146,16 +147,3 @@ def _owner(ctx: ShellContext, name: str) -> Owner:
     if parent is not None and parent.pid_namespace is processes.running:
         pid = parent.pid
     return Owner(name, pid, processes.running, ctx.uid, ctx.groups[0])
-
-
-async def _until_interrupted(ctx: ShellContext, work: Coroutine[Any, Any, int]) -> int:
-    """Run a command until it exits; SIGINT cancels it."""
-    command = asyncio.create_task(work, name="shell.command")
-    interrupted = asyncio.create_task(ctx.interrupt.wait(), name="shell.interrupt")
-    try:
-        await asyncio.wait((command, interrupted), return_when=asyncio.FIRST_COMPLETED)
-        return command.result() if command.done() else EXIT_SIGINT
-    finally:
-        command.cancel()
-        interrupted.cancel()
-        await asyncio.gather(command, interrupted, return_exceptions=True)

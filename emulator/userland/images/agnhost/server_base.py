@@ -8,6 +8,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 from urllib.parse import parse_qs, parse_qsl, urlsplit
 
+from podwire.emulator.base.waits import run_until_set
 from podwire.emulator.net.addr import join_host_port, unmapped_host
 from podwire.emulator.userland.images.agnhost.core.go_text import log_line
 from podwire.emulator.userland.workloads.go_program import listen_host, text_response
@@ -137,12 +138,4 @@ async def stopping_later(
 
 async def until_stopped(ctx: ContainerContext, work: Coroutine[Any, Any, int]) -> int:
     """Run something that SIGTERM cuts short; 0 if it did, else the result."""
-    running = asyncio.create_task(work, name="agnhost.subcommand")
-    stopped = asyncio.create_task(ctx.stop.wait(), name="agnhost.sigterm")
-    try:
-        await asyncio.wait((running, stopped), return_when=asyncio.FIRST_COMPLETED)
-        return running.result() if running.done() else 0
-    finally:
-        running.cancel()
-        stopped.cancel()
-        await asyncio.gather(running, stopped, return_exceptions=True)
+    return await run_until_set(ctx.stop, work, 0, name="agnhost.subcommand")

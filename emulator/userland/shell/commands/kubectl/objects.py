@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.userland.shell.commands.kubectl.core.kinds import Selection
 from podwire.emulator.userland.shell.commands.kubectl.manifests import read_objects
 
 if TYPE_CHECKING:
@@ -13,6 +14,16 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.userland.shell.commands.kubectl.core.kinds import Kind
     from podwire.emulator.userland.shell.commands.kubectl.session import Session
+
+
+async def selections_of(kube: Session, if_missing: str) -> list[Selection]:
+    """Return the kinds and names in files or operands; ``if_missing`` is the error for neither."""
+    if kube.args.options.get("filename"):
+        found = await read_objects(kube)
+        return [Selection(kind, (obj["metadata"]["name"],)) for kind, obj, _ in found]
+    if not kube.args.words:
+        raise UsageError(if_missing)
+    return await kube.select(kube.args.words)
 
 
 async def read_selected(

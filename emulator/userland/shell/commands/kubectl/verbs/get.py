@@ -12,8 +12,7 @@ from podwire.emulator.userland.shell.commands.kubectl.core import output, tables
 from podwire.emulator.userland.shell.commands.kubectl.core.arguments import Option
 from podwire.emulator.userland.shell.commands.kubectl.core.documents import exported
 from podwire.emulator.userland.shell.commands.kubectl.core.failures import describe_api_error
-from podwire.emulator.userland.shell.commands.kubectl.core.kinds import Selection
-from podwire.emulator.userland.shell.commands.kubectl.manifests import read_objects
+from podwire.emulator.userland.shell.commands.kubectl.objects import selections_of
 from podwire.emulator.userland.shell.commands.kubectl.session import lines_of
 from podwire.emulator.userland.shell.commands.kubectl.verbs.table import (
     FILES,
@@ -27,23 +26,18 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from podwire.emulator.kube.apimachinery.objects import Object
-    from podwire.emulator.userland.shell.commands.kubectl.core.kinds import Kind
+    from podwire.emulator.userland.shell.commands.kubectl.core.kinds import Kind, Selection
     from podwire.emulator.userland.shell.commands.kubectl.session import Session
 
 
 async def get(kube: Session) -> int:
     """Print objects, and with ``--watch`` also what changes."""
     args = kube.args
-    if args.options.get("filename"):
-        found = await read_objects(kube)
-        selections = [Selection(kind, (obj["metadata"]["name"],)) for kind, obj, _ in found]
-    elif not args.words:
-        raise UsageError(
-            "You must specify the type of resource to get. "
-            'Use "kubectl api-resources" for a complete list of supported resources.'
-        )
-    else:
-        selections = await kube.select(args.words)
+    selections = await selections_of(
+        kube,
+        "You must specify the type of resource to get. "
+        'Use "kubectl api-resources" for a complete list of supported resources.',
+    )
     if args.on("export") and kube.release.is_current:
         raise UsageError("unknown flag: --export")
     if args.text("output") in output.TABLES:

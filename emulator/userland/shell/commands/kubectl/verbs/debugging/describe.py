@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.base.errors import UsageError
 from podwire.emulator.kube.apimachinery.labels import format_label_selector, format_labels
 from podwire.emulator.kube.apimachinery.objects import dig
 from podwire.emulator.kube.client.errors import ApiError
@@ -20,8 +19,7 @@ from podwire.emulator.userland.shell.commands.kubectl.core.arguments import Opti
 from podwire.emulator.userland.shell.commands.kubectl.core.describe.table import describe
 from podwire.emulator.userland.shell.commands.kubectl.core.describe.text import Related
 from podwire.emulator.userland.shell.commands.kubectl.core.failures import describe_api_error
-from podwire.emulator.userland.shell.commands.kubectl.core.kinds import Selection
-from podwire.emulator.userland.shell.commands.kubectl.manifests import read_objects
+from podwire.emulator.userland.shell.commands.kubectl.objects import selections_of
 from podwire.emulator.userland.shell.commands.kubectl.verbs.table import (
     FILES,
     SELECTOR,
@@ -40,13 +38,7 @@ LEASE_NAMESPACE: Final = "kube-node-lease"
 async def run(kube: Session) -> int:
     """Describe each object, with what belongs to it."""
     args, status = kube.args, 0
-    if args.options.get("filename"):
-        read = await read_objects(kube)
-        selections = [Selection(kind, (obj["metadata"]["name"],)) for kind, obj, _ in read]
-    elif not args.words:
-        raise UsageError("You must specify the type of resource to describe.")
-    else:
-        selections = await kube.select(args.words)
+    selections = await selections_of(kube, "You must specify the type of resource to describe.")
     found: list[tuple[Kind, Object]] = []
     for kind, names in selections:
         for name in names:
