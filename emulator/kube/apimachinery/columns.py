@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from podwire.emulator.kube.apimachinery.labels import format_label_selector, format_labels
 from podwire.emulator.kube.apimachinery.objects import dig, items, name_of
 from podwire.emulator.kube.apimachinery.times import age
 
@@ -11,6 +12,9 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from podwire.emulator.kube.apimachinery.objects import Object
+
+    # Returns one cell of an object's row at a time (epoch seconds).
+    Cell = Callable[[Object, float], Any]
 
 
 class Column(NamedTuple):
@@ -21,6 +25,8 @@ class Column(NamedTuple):
     type: str = "string"
     priority: int = 0
     format: str = ""
+    # Required by ``printer_of``.
+    cell: Cell | None = None
 
 
 class Printer(NamedTuple):
@@ -28,6 +34,48 @@ class Printer(NamedTuple):
 
     columns: tuple[Column, ...]
     row: Callable[[Any, float], list[Any]]
+
+
+def printer_of(*columns: Column) -> Printer:
+    """Return the printer of columns that each compute their own cell."""
+    cells = [column.cell for column in columns if column.cell is not None]
+    assert len(cells) == len(columns), "every column needs a cell"
+    return Printer(columns, lambda obj, now: [cell(obj, now) for cell in cells])
+
+
+def value_at(*path: str) -> Cell:
+    """Return the cell that shows a field as it is, or null."""
+    return lambda obj, _: dig(obj, *path)
+
+
+def text_at(*path: str, empty: str = "") -> Cell:
+    """Return the cell that shows a field as a string."""
+    return lambda obj, _: str(dig(obj, *path) or empty)
+
+
+def integer_at(*path: str) -> Cell:
+    """Return the cell that shows an integer field, or 0."""
+    return lambda obj, _: number_at(obj, *path)
+
+
+def count_at(*path: str) -> Cell:
+    """Return the cell that shows the size of a list or map."""
+    return lambda obj, _: len(dig(obj, *path) or ())
+
+
+def selector_at(*path: str) -> Cell:
+    """Return the cell that shows a LabelSelector."""
+    return lambda obj, _: format_label_selector(dig(obj, *path))
+
+
+def labels_at(*path: str) -> Cell:
+    """Return the cell that shows a map of labels."""
+    return lambda obj, _: format_labels(dig(obj, *path))
+
+
+def age_of(obj: Object, now: float) -> str:
+    """The Age cell."""
+    return age(dig(obj, "metadata", "creationTimestamp"), now)
 
 
 NAME: Final = Column(
@@ -38,47 +86,49 @@ NAME: Final = Column(
     "updated. More info: "
     "https://kubernetes.io/docs/concepts/overview/working-with-objects/names#names",
     format="name",
+    cell=lambda obj, _: name_of(obj),
 )
 AGE: Final = Column(
     "Age",
     "CreationTimestamp is a timestamp representing the server time when this object was created. "
     "It is not guaranteed to be set in happens-before order across separate operations. Clients "
     "may not set this value. It is represented in RFC3339 form and is in UTC.",
+    cell=age_of,
 )
-CREATED_AT: Final = Column("Created At", AGE.description)
-NAME_AND_AGE: Final = Printer((NAME, AGE), lambda obj, now: [name_of(obj), age_of(obj, now)])
-NAME_AND_CREATION: Final = Printer(
-    (NAME, CREATED_AT),
-    lambda obj, _: [name_of(obj), str(dig(obj, "metadata", "creationTimestamp") or "")],
+CREATED_AT: Final = Column(
+    "Created At", AGE.description, cell=text_at("metadata", "creationTimestamp")
 )
+NAME_AND_AGE: Final = printer_of(NAME, AGE)
+NAME_AND_CREATION: Final = printer_of(NAME, CREATED_AT)
 
 
-def wide(name: str, description: str) -> Column:
+def wide(name: str, description: str, cell: Cell | None = None) -> Column:
     """A column that only ``-o wide`` shows."""
-    return Column(name, description, priority=1)
+    return Column(name, description, priority=1, cell=cell)
 
 
-def number(name: str, description: str) -> Column:
+def number(name: str, description: str, cell: Cell | None = None) -> Column:
     """An integer column."""
-    return Column(name, description, "integer")
+    return Column(name, description, "integer", cell=cell)
 
 
-CONTAINERS: Final = wide("Containers", "Names of each container in the template.")
-IMAGES: Final = wide("Images", "Images referenced by each container in the template.")
-SELECTOR: Final = wide("Selector", "Label selector of the pods.")
+def template_columns(*path: str, priority: int = 1) -> tuple[Column, Column]:
+    """Return the Containers and Images columns of the pod template at a path."""
+
+    def joined(key: str) -> Cell:
+        containers = (*path, "spec", "containers")
+        return lambda obj, _: ",".join(str(c.get(key, "")) for c in items(obj, *containers))
+
+    names = "Names of each container in the template."
+    images = "Images referenced by each container in the template."
+    return (
+        Column("Containers", names, priority=priority, cell=joined("name")),
+        Column("Images", images, priority=priority, cell=joined("image")),
+    )
 
 
-def age_of(obj: Object, now: float) -> str:
-    """The Age cell."""
-    return age(dig(obj, "metadata", "creationTimestamp"), now)
-
-
-def containers_and_images(obj: Object) -> list[str]:
-    """The Containers and Images cells of a pod template."""
-    containers = items(obj, "spec", "template", "spec", "containers")
-    names = ",".join(str(c.get("name", "")) for c in containers)
-    images = ",".join(str(c.get("image", "")) for c in containers)
-    return [names, images]
+TEMPLATE: Final = template_columns("spec", "template")
+SELECTOR: Final = wide("Selector", "Label selector of the pods.", selector_at("spec", "selector"))
 
 
 def some(texts: list[str], limit: int = 3, empty: str = "<none>") -> str:

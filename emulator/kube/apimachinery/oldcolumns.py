@@ -9,16 +9,15 @@ from __future__ import annotations
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.emulator.kube.apimachinery.columns import Column, Printer, number_at
+from podwire.emulator.kube.apimachinery.columns import Column, Printer, integer_at, text_at
 from podwire.emulator.kube.apimachinery.objects import dig, items
 from podwire.emulator.kube.apimachinery.times import parse_rfc3339
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Mapping
 
+    from podwire.emulator.kube.apimachinery.columns import Cell
     from podwire.emulator.kube.apimachinery.objects import Object
-
-    Cell = Callable[[Object, float], Any]
 
 # Kind → its columns, then those that ``-o wide`` adds.  A cell is that of today's column with the
 # same name, unless _CELLS has another.
@@ -138,21 +137,13 @@ def _event_source(obj: Object, now: float) -> str:
     return ", ".join(str(part) for part in parts if part)
 
 
-def _number(*path: str) -> Cell:
-    return lambda obj, now: number_at(obj, *path)
-
-
-def _text(*path: str) -> Cell:
-    return lambda obj, now: str(dig(obj, *path) or "")
-
-
 _CELLS: Final[Mapping[tuple[str, str], Cell]] = {
-    ("Deployment", "Desired"): _number("spec", "replicas"),
-    ("Deployment", "Current"): _number("status", "replicas"),
-    ("StatefulSet", "Desired"): _number("spec", "replicas"),
-    ("StatefulSet", "Current"): _number("status", "replicas"),
+    ("Deployment", "Desired"): integer_at("spec", "replicas"),
+    ("Deployment", "Current"): integer_at("status", "replicas"),
+    ("StatefulSet", "Desired"): integer_at("spec", "replicas"),
+    ("StatefulSet", "Current"): integer_at("status", "replicas"),
     ("Job", "Desired"): lambda obj, now: dig(obj, "spec", "completions") or "<none>",
-    ("Job", "Successful"): _number("status", "succeeded"),
+    ("Job", "Successful"): integer_at("status", "succeeded"),
     ("Event", "Last Seen"): lambda obj, now: short_age(
         obj.get("lastTimestamp") or obj.get("eventTime"), now
     ),
@@ -160,9 +151,9 @@ _CELLS: Final[Mapping[tuple[str, str], Cell]] = {
         obj.get("firstTimestamp") or obj.get("eventTime"), now
     ),
     ("Event", "Count"): lambda obj, now: obj.get("count") or 1,
-    ("Event", "Name"): _text("metadata", "name"),
-    ("Event", "Kind"): _text("involvedObject", "kind"),
-    ("Event", "Subobject"): _text("involvedObject", "fieldPath"),
+    ("Event", "Name"): text_at("metadata", "name"),
+    ("Event", "Kind"): text_at("involvedObject", "kind"),
+    ("Event", "Subobject"): text_at("involvedObject", "fieldPath"),
     ("Event", "Source"): _event_source,
     ("Event", "Message"): lambda obj, now: str(obj.get("message") or "").strip(),
 }

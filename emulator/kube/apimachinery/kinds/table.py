@@ -2,12 +2,12 @@
 
 A kind is a file with a record at its end, ``batch/alarm.py`` for example::
 
-    from typing import Any, Final
+    from typing import Final
 
     from podwire.emulator.kube.apimachinery import fielderrors as fe
-    from podwire.emulator.kube.apimachinery.columns import AGE, NAME, Column, Printer, age_of
+    from podwire.emulator.kube.apimachinery.columns import AGE, NAME, integer_at, number, printer_of
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Object, dig, name_of, set_default, sub
+    from podwire.emulator.kube.apimachinery.objects import Object, dig, set_default, sub
     from podwire.emulator.kube.apimachinery.resources import (
         STATUS, Immutable, ResourceType, Strategy,
     )
@@ -24,10 +24,6 @@ A kind is a file with a record at its end, ``batch/alarm.py`` for example::
         return [fe.invalid("spec.volume", volume, "must be between 0 and 10")]
 
 
-    def _row(obj: Object, now: float) -> list[Any]:
-        return [name_of(obj), dig(obj, "spec", "volume"), age_of(obj, now)]
-
-
     KIND: Final = ResourceType(
         group="batch",
         version="v1",
@@ -35,7 +31,7 @@ A kind is a file with a record at its end, ``batch/alarm.py`` for example::
         plural="alarms",
         short_names=("al",),
         subresources=(STATUS,),
-        printer=Printer((NAME, Column("Volume", "How loud it is."), AGE), _row),
+        printer=printer_of(NAME, number("Volume", "Loudness.", integer_at("spec", "volume")), AGE),
         strategy=Strategy(
             set_defaults=_set_defaults, validate=_validate, immutable=(Immutable("spec.sound"),)
         ),

@@ -2,17 +2,15 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.kube.apimachinery import fielderrors as fe
 from podwire.emulator.kube.apimachinery.columns import (
     AGE,
-    CONTAINERS,
-    IMAGES,
     NAME,
-    SELECTOR,
-    age_of,
-    containers_and_images,
+    TEMPLATE,
+    Column,
+    integer_at,
     number,
     number_at,
 )
@@ -21,34 +19,34 @@ from podwire.emulator.kube.apimachinery.kinds.podspec.defaults import set_pod_sp
 from podwire.emulator.kube.apimachinery.kinds.podspec.validation import validate_pod_spec
 from podwire.emulator.kube.apimachinery.labels import SelectorError, from_label_selector
 from podwire.emulator.kube.apimachinery.names import check_labels
-from podwire.emulator.kube.apimachinery.objects import dig, name_of, sub
+from podwire.emulator.kube.apimachinery.objects import dig, sub
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
     from podwire.emulator.kube.apimachinery.objects import Object
 
+
+def _ready(obj: Object, _: float) -> str:
+    return f"{number_at(obj, 'status', 'readyReplicas')}/{number_at(obj, 'spec', 'replicas')}"
+
+
+READY: Final = Column("Ready", "Number of the pod with ready state", cell=_ready)
 REPLICA_COLUMNS: Final = (
     NAME,
-    number("Desired", "Replicas is the number of desired pods."),
-    number("Current", "Replicas is the most recently observed number of pods."),
-    number("Ready", "The number of pods targeted by this set with a Ready Condition."),
+    number("Desired", "Replicas is the number of desired pods.", integer_at("spec", "replicas")),
+    number(
+        "Current",
+        "Replicas is the most recently observed number of pods.",
+        integer_at("status", "replicas"),
+    ),
+    number(
+        "Ready",
+        "The number of pods targeted by this set with a Ready Condition.",
+        integer_at("status", "readyReplicas"),
+    ),
     AGE,
-    CONTAINERS,
-    IMAGES,
-    SELECTOR,
+    *TEMPLATE,
 )
-
-
-def replica_cells(obj: Object, now: float) -> list[Any]:
-    """The cells of ``REPLICA_COLUMNS`` without the last one."""
-    return [
-        name_of(obj),
-        number_at(obj, "spec", "replicas"),
-        number_at(obj, "status", "replicas"),
-        number_at(obj, "status", "readyReplicas"),
-        age_of(obj, now),
-        *containers_and_images(obj),
-    ]
 
 
 def set_template_defaults(spec: Object) -> None:

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
 from podwire.emulator.kube.apimachinery import fielderrors as fe
-from podwire.emulator.kube.apimachinery.columns import AGE, NAME, Column, Printer, age_of
+from podwire.emulator.kube.apimachinery.columns import AGE, NAME, count_at, number, printer_of
 from podwire.emulator.kube.apimachinery.gotext import string_list
 from podwire.emulator.kube.apimachinery.kinds.admissionregistration.conditions import (
     validate_match_conditions,
@@ -20,7 +20,7 @@ from podwire.emulator.kube.apimachinery.kinds.admissionregistration.rules import
     validate_selectors,
 )
 from podwire.emulator.kube.apimachinery.names import dns1035_label, dns1123_subdomain
-from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, set_default
+from podwire.emulator.kube.apimachinery.objects import dig, items, set_default
 from podwire.emulator.kube.apimachinery.resources import ResourceType, Strategy
 
 if TYPE_CHECKING:
@@ -160,10 +160,6 @@ def _validate_reviews(versions: list[str], field: str) -> list[FieldError]:
     return out
 
 
-def _row(obj: Object, now: float) -> list[Any]:
-    return [name_of(obj), len(items(obj, "webhooks")), age_of(obj, now)]
-
-
 def configuration(kind: str, *, mutates: bool) -> ResourceType:
     """The record of one of the two kinds."""
     text = "Webhooks indicates the number of webhooks registered in this configuration"
@@ -175,7 +171,7 @@ def configuration(kind: str, *, mutates: bool) -> ResourceType:
         namespaced=False,
         categories=("api-extensions",),
         schema=f"admissionregistration.v1.{kind}",
-        printer=Printer((NAME, Column("Webhooks", text, "integer"), AGE), _row),
+        printer=printer_of(NAME, number("Webhooks", text, count_at("webhooks")), AGE),
         strategy=Strategy(
             set_defaults=partial(_set_defaults, mutates=mutates),
             validate=_validate,

@@ -2,21 +2,19 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.kube.apimachinery import fielderrors as fe
 from podwire.emulator.kube.apimachinery.columns import (
     AGE,
-    CONTAINERS,
-    IMAGES,
     NAME,
     SELECTOR,
+    TEMPLATE,
     Column,
-    Printer,
-    age_of,
-    containers_and_images,
+    integer_at,
+    labels_at,
     number,
-    number_at,
+    printer_of,
 )
 from podwire.emulator.kube.apimachinery.kinds.amounts import (
     check_count_or_share,
@@ -33,8 +31,7 @@ from podwire.emulator.kube.apimachinery.kinds.workload import (
     validate_not_negative,
     validate_selected_template,
 )
-from podwire.emulator.kube.apimachinery.labels import format_label_selector, format_labels
-from podwire.emulator.kube.apimachinery.objects import dig, name_of, set_default, sub
+from podwire.emulator.kube.apimachinery.objects import set_default, sub
 from podwire.emulator.kube.apimachinery.resources import ALL, STATUS, ResourceType, Strategy
 
 if TYPE_CHECKING:
@@ -97,21 +94,6 @@ def _validate(obj: Object) -> list[FieldError]:
     ]
 
 
-def _row(obj: Object, now: float) -> list[Any]:
-    return [
-        name_of(obj),
-        number_at(obj, "status", "desiredNumberScheduled"),
-        number_at(obj, "status", "currentNumberScheduled"),
-        number_at(obj, "status", "numberReady"),
-        number_at(obj, "status", "updatedNumberScheduled"),
-        number_at(obj, "status", "numberAvailable"),
-        format_labels(dig(obj, "spec", "template", "spec", "nodeSelector")),
-        age_of(obj, now),
-        *containers_and_images(obj),
-        format_label_selector(dig(obj, "spec", "selector")),
-    ]
-
-
 KIND: Final = ResourceType(
     group="apps",
     version="v1",
@@ -121,21 +103,41 @@ KIND: Final = ResourceType(
     categories=ALL,
     subresources=(STATUS,),
     schema="apps.v1.DaemonSet",
-    printer=Printer(
-        (
-            NAME,
-            number("Desired", "The number of nodes that should be running the daemon pod."),
-            number("Current", "The number of nodes that are running at least 1 daemon pod."),
-            number("Ready", "Nodes that should be running the pod and have it ready."),
-            number("Up-to-date", "The number of nodes running the updated daemon pod."),
-            number("Available", "Nodes that have the daemon pod available."),
-            Column("Node Selector", "Selector which must match a node's labels."),
-            AGE,
-            CONTAINERS,
-            IMAGES,
-            SELECTOR,
+    printer=printer_of(
+        NAME,
+        number(
+            "Desired",
+            "The number of nodes that should be running the daemon pod.",
+            integer_at("status", "desiredNumberScheduled"),
         ),
-        _row,
+        number(
+            "Current",
+            "The number of nodes that are running at least 1 daemon pod.",
+            integer_at("status", "currentNumberScheduled"),
+        ),
+        number(
+            "Ready",
+            "Nodes that should be running the pod and have it ready.",
+            integer_at("status", "numberReady"),
+        ),
+        number(
+            "Up-to-date",
+            "The number of nodes running the updated daemon pod.",
+            integer_at("status", "updatedNumberScheduled"),
+        ),
+        number(
+            "Available",
+            "Nodes that have the daemon pod available.",
+            integer_at("status", "numberAvailable"),
+        ),
+        Column(
+            "Node Selector",
+            "Selector which must match a node's labels.",
+            cell=labels_at("spec", "template", "spec", "nodeSelector"),
+        ),
+        AGE,
+        *TEMPLATE,
+        SELECTOR,
     ),
     strategy=Strategy(
         set_defaults=_set_defaults,

@@ -2,20 +2,17 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.kube.apimachinery import fielderrors as fe
 from podwire.emulator.kube.apimachinery.columns import (
     AGE,
-    CONTAINERS,
-    IMAGES,
     NAME,
     SELECTOR,
+    TEMPLATE,
     Column,
-    Printer,
-    age_of,
-    containers_and_images,
-    number_at,
+    integer_at,
+    printer_of,
 )
 from podwire.emulator.kube.apimachinery.kinds.amounts import (
     check_count_or_share,
@@ -28,12 +25,12 @@ from podwire.emulator.kube.apimachinery.kinds.labelselector import (
 )
 from podwire.emulator.kube.apimachinery.kinds.podspec.advice import advise_template
 from podwire.emulator.kube.apimachinery.kinds.workload import (
+    READY,
     set_template_defaults,
     validate_not_negative,
     validate_selected_template,
 )
-from podwire.emulator.kube.apimachinery.labels import format_label_selector
-from podwire.emulator.kube.apimachinery.objects import dig, name_of, set_default, sub
+from podwire.emulator.kube.apimachinery.objects import dig, set_default, sub
 from podwire.emulator.kube.apimachinery.resources import ALL, SCALE, STATUS, ResourceType, Strategy
 
 if TYPE_CHECKING:
@@ -105,18 +102,6 @@ def _validate_strategy(spec: Object) -> list[FieldError]:
     return out
 
 
-def _row(obj: Object, now: float) -> list[Any]:
-    return [
-        name_of(obj),
-        f"{number_at(obj, 'status', 'readyReplicas')}/{number_at(obj, 'spec', 'replicas')}",
-        number_at(obj, "status", "updatedReplicas"),
-        number_at(obj, "status", "availableReplicas"),
-        age_of(obj, now),
-        *containers_and_images(obj),
-        format_label_selector(dig(obj, "spec", "selector")),
-    ]
-
-
 KIND: Final = ResourceType(
     group="apps",
     version="v1",
@@ -126,18 +111,22 @@ KIND: Final = ResourceType(
     categories=ALL,
     subresources=(SCALE, STATUS),
     schema="apps.v1.Deployment",
-    printer=Printer(
-        (
-            NAME,
-            Column("Ready", "Number of the pod with ready state"),
-            Column("Up-to-date", "Number of pods with the desired template spec."),
-            Column("Available", "Number of available pods (ready for at least minReadySeconds)."),
-            AGE,
-            CONTAINERS,
-            IMAGES,
-            SELECTOR,
+    printer=printer_of(
+        NAME,
+        READY,
+        Column(
+            "Up-to-date",
+            "Number of pods with the desired template spec.",
+            cell=integer_at("status", "updatedReplicas"),
         ),
-        _row,
+        Column(
+            "Available",
+            "Number of available pods (ready for at least minReadySeconds).",
+            cell=integer_at("status", "availableReplicas"),
+        ),
+        AGE,
+        *TEMPLATE,
+        SELECTOR,
     ),
     strategy=Strategy(
         set_defaults=_set_defaults,

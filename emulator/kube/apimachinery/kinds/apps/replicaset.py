@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.kube.apimachinery.columns import Printer
+from podwire.emulator.kube.apimachinery.columns import SELECTOR, printer_of
 from podwire.emulator.kube.apimachinery.kinds.labelselector import (
     IMMUTABLE_SELECTOR,
     validate_own_selector,
@@ -13,12 +13,10 @@ from podwire.emulator.kube.apimachinery.kinds.podspec.advice import advise_templ
 from podwire.emulator.kube.apimachinery.kinds.workload import (
     REPLICA_COLUMNS,
     have_no_replicas,
-    replica_cells,
     set_template_defaults,
     validate_not_negative,
     validate_selected_template,
 )
-from podwire.emulator.kube.apimachinery.labels import format_label_selector
 from podwire.emulator.kube.apimachinery.objects import dig, set_default, sub
 from podwire.emulator.kube.apimachinery.resources import ALL, SCALE, STATUS, ResourceType, Strategy
 
@@ -42,10 +40,6 @@ def _validate(obj: Object) -> list[FieldError]:
     ]
 
 
-def _row(obj: Object, now: float) -> list[Any]:
-    return [*replica_cells(obj, now), format_label_selector(dig(obj, "spec", "selector"))]
-
-
 KIND: Final = ResourceType(
     group="apps",
     version="v1",
@@ -55,7 +49,7 @@ KIND: Final = ResourceType(
     categories=ALL,
     subresources=(SCALE, STATUS),
     schema="apps.v1.ReplicaSet",
-    printer=Printer(REPLICA_COLUMNS, _row),
+    printer=printer_of(*REPLICA_COLUMNS, SELECTOR),
     strategy=Strategy(
         set_defaults=_set_defaults,
         prepare_for_create=have_no_replicas,

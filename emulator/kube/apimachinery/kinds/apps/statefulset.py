@@ -2,23 +2,14 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.kube.apimachinery import fielderrors as fe
-from podwire.emulator.kube.apimachinery.columns import (
-    AGE,
-    CONTAINERS,
-    IMAGES,
-    NAME,
-    Column,
-    Printer,
-    age_of,
-    containers_and_images,
-    number_at,
-)
+from podwire.emulator.kube.apimachinery.columns import AGE, NAME, TEMPLATE, printer_of
 from podwire.emulator.kube.apimachinery.kinds.labelselector import validate_own_selector
 from podwire.emulator.kube.apimachinery.kinds.podspec.advice import advise_template
 from podwire.emulator.kube.apimachinery.kinds.workload import (
+    READY,
     set_template_defaults,
     validate_not_negative,
     validate_selected_template,
@@ -142,15 +133,6 @@ def _prepare_for_create(obj: Object) -> None:
     obj["status"] = {"replicas": 0, "availableReplicas": 0}
 
 
-def _row(obj: Object, now: float) -> list[Any]:
-    return [
-        name_of(obj),
-        f"{number_at(obj, 'status', 'readyReplicas')}/{number_at(obj, 'spec', 'replicas')}",
-        age_of(obj, now),
-        *containers_and_images(obj),
-    ]
-
-
 KIND: Final = ResourceType(
     group="apps",
     version="v1",
@@ -160,9 +142,7 @@ KIND: Final = ResourceType(
     categories=ALL,
     subresources=(SCALE, STATUS),
     schema="apps.v1.StatefulSet",
-    printer=Printer(
-        (NAME, Column("Ready", "Number of the pod with ready state"), AGE, CONTAINERS, IMAGES), _row
-    ),
+    printer=printer_of(NAME, READY, AGE, *TEMPLATE),
     strategy=Strategy(
         set_defaults=_set_defaults,
         prepare_for_create=_prepare_for_create,

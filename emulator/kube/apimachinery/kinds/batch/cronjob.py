@@ -2,29 +2,28 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.kube.apimachinery import fielderrors as fe
 from podwire.emulator.kube.apimachinery.columns import (
     AGE,
-    CONTAINERS,
-    IMAGES,
     NAME,
     SELECTOR,
     Column,
-    Printer,
-    age_of,
-    containers_and_images,
+    count_at,
     number,
+    printer_of,
+    selector_at,
+    template_columns,
+    text_at,
 )
 from podwire.emulator.kube.apimachinery.cron import ScheduleError, parse_schedule, time_zone
 from podwire.emulator.kube.apimachinery.gotext import label_selector
 from podwire.emulator.kube.apimachinery.kinds.batch.jobspec import validate_job_spec
 from podwire.emulator.kube.apimachinery.kinds.podspec.defaults import set_pod_spec_defaults
 from podwire.emulator.kube.apimachinery.kinds.workload import validate_not_negative
-from podwire.emulator.kube.apimachinery.labels import format_label_selector
 from podwire.emulator.kube.apimachinery.names import dns1123_subdomain
-from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, set_default, sub
+from podwire.emulator.kube.apimachinery.objects import dig, set_default, sub
 from podwire.emulator.kube.apimachinery.resources import ALL, STATUS, ResourceType, Strategy
 from podwire.emulator.kube.apimachinery.times import age
 
@@ -102,21 +101,9 @@ def _validate_schedule(spec: Object) -> list[FieldError]:
     return out
 
 
-def _row(obj: Object, now: float) -> list[Any]:
-    spec = obj.get("spec") or {}
+def _last_schedule(obj: Object, now: float) -> str:
     last = dig(obj, "status", "lastScheduleTime")
-    template = {"spec": dig(spec, "jobTemplate", "spec") or {}}
-    return [
-        name_of(obj),
-        spec.get("schedule", ""),
-        spec.get("timeZone") or "<none>",
-        "True" if spec.get("suspend") else "False",
-        len(items(obj, "status", "active")),
-        age(last, now) if last else "<none>",
-        age_of(obj, now),
-        *containers_and_images(template),
-        format_label_selector(dig(spec, "jobTemplate", "spec", "selector")),
-    ]
+    return age(last, now) if last else "<none>"
 
 
 KIND: Final = ResourceType(
@@ -128,20 +115,26 @@ KIND: Final = ResourceType(
     categories=ALL,
     subresources=(STATUS,),
     schema="batch.v1.CronJob",
-    printer=Printer(
-        (
-            NAME,
-            Column("Schedule", "The schedule in Cron format."),
-            Column("Timezone", "The time zone name for the given schedule."),
-            Column("Suspend", "Whether subsequent executions are suspended."),
-            number("Active", "Currently running jobs."),
-            Column("Last Schedule", "When was the last time the job was scheduled."),
-            AGE,
-            CONTAINERS,
-            IMAGES,
-            SELECTOR,
+    printer=printer_of(
+        NAME,
+        Column("Schedule", "The schedule in Cron format.", cell=text_at("spec", "schedule")),
+        Column(
+            "Timezone",
+            "The time zone name for the given schedule.",
+            cell=text_at("spec", "timeZone", empty="<none>"),
         ),
-        _row,
+        Column(
+            "Suspend",
+            "Whether subsequent executions are suspended.",
+            cell=lambda obj, _: str(bool(dig(obj, "spec", "suspend"))),
+        ),
+        number("Active", "Currently running jobs.", count_at("status", "active")),
+        Column(
+            "Last Schedule", "When was the last time the job was scheduled.", cell=_last_schedule
+        ),
+        AGE,
+        *template_columns("spec", "jobTemplate", "spec", "template"),
+        SELECTOR._replace(cell=selector_at("spec", "jobTemplate", "spec", "selector")),
     ),
     strategy=Strategy(
         validate_name=_validate_name,

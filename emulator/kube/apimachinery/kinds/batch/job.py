@@ -7,15 +7,12 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.emulator.kube.apimachinery import fielderrors as fe
 from podwire.emulator.kube.apimachinery.columns import (
     AGE,
-    CONTAINERS,
-    IMAGES,
     NAME,
     SELECTOR,
+    TEMPLATE,
     Column,
-    Printer,
-    age_of,
-    containers_and_images,
     number_at,
+    printer_of,
 )
 from podwire.emulator.kube.apimachinery.gotext import label_selector, string_map
 from podwire.emulator.kube.apimachinery.kinds.batch.jobspec import validate_job_spec
@@ -28,11 +25,7 @@ from podwire.emulator.kube.apimachinery.kinds.workload import (
     set_template_defaults,
     validate_template_labels,
 )
-from podwire.emulator.kube.apimachinery.labels import (
-    SelectorError,
-    format_label_selector,
-    from_label_selector,
-)
+from podwire.emulator.kube.apimachinery.labels import SelectorError, from_label_selector
 from podwire.emulator.kube.apimachinery.objects import (
     dig,
     is_true,
@@ -166,23 +159,12 @@ def _without_placement(template: Any) -> Any:
     return spec | ({"affinity": affinity} if affinity else {})
 
 
-def _row(obj: Object, now: float) -> list[Any]:
+def _completions(obj: Object, _: float) -> str:
     done, wanted = number_at(obj, "status", "succeeded"), dig(obj, "spec", "completions")
-    if wanted is None:
-        parallel = number_at(obj, "spec", "parallelism")
-        completions = f"{done}/1 of {parallel}" if parallel > 1 else f"{done}/1"
-    else:
-        completions = f"{done}/{wanted}"
-    times = obj.get("status") or {}
-    return [
-        name_of(obj),
-        _status(obj),
-        completions,
-        _duration(times.get("startTime"), times.get("completionTime"), now),
-        age_of(obj, now),
-        *containers_and_images(obj),
-        format_label_selector(dig(obj, "spec", "selector")),
-    ]
+    if wanted is not None:
+        return f"{done}/{wanted}"
+    parallel = number_at(obj, "spec", "parallelism")
+    return f"{done}/1 of {parallel}" if parallel > 1 else f"{done}/1"
 
 
 def _status(obj: Object) -> str:
@@ -197,12 +179,11 @@ def _status(obj: Object) -> str:
     return "Running"
 
 
-def _duration(start: Any, end: Any, now: float) -> str:
-    """Time from ``start`` to ``end`` (now where ``end`` is not known yet), "" before the start."""
-    begun = parse_rfc3339(start)
+def _duration(obj: Object, now: float) -> str:
+    begun = parse_rfc3339(dig(obj, "status", "startTime"))
     if begun is None:
         return ""
-    done = parse_rfc3339(end)
+    done = parse_rfc3339(dig(obj, "status", "completionTime"))
     return human_duration((now if done is None else done) - begun)
 
 
@@ -214,18 +195,16 @@ KIND: Final = ResourceType(
     categories=ALL,
     subresources=(STATUS,),
     schema="batch.v1.Job",
-    printer=Printer(
-        (
-            NAME,
-            Column("Status", "Status of the job."),
-            Column("Completions", "The desired number of successfully finished pods."),
-            Column("Duration", "Time required to complete the job."),
-            AGE,
-            CONTAINERS,
-            IMAGES,
-            SELECTOR,
+    printer=printer_of(
+        NAME,
+        Column("Status", "Status of the job.", cell=lambda obj, _: _status(obj)),
+        Column(
+            "Completions", "The desired number of successfully finished pods.", cell=_completions
         ),
-        _row,
+        Column("Duration", "Time required to complete the job.", cell=_duration),
+        AGE,
+        *TEMPLATE,
+        SELECTOR,
     ),
     strategy=Strategy(
         set_defaults=_set_defaults,

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.kube.apimachinery import fielderrors as fe
-from podwire.emulator.kube.apimachinery.columns import AGE, NAME, Column, Printer, age_of
-from podwire.emulator.kube.apimachinery.objects import dig, name_of
+from podwire.emulator.kube.apimachinery.columns import AGE, NAME, Column, printer_of, text_at
+from podwire.emulator.kube.apimachinery.objects import dig
 from podwire.emulator.kube.apimachinery.resources import ResourceType, Strategy
 
 if TYPE_CHECKING:
@@ -25,17 +25,17 @@ def _validate(obj: Object) -> list[FieldError]:
     return out
 
 
-def _row(obj: Object, now: float) -> list[Any]:
-    return [name_of(obj), str(dig(obj, "spec", "holderIdentity") or ""), age_of(obj, now)]
-
-
 KIND: Final = ResourceType(
     group="coordination.k8s.io",
     version="v1",
     kind="Lease",
     plural="leases",
     schema="coordination.v1.Lease",
-    printer=Printer((NAME, Column("Holder", "holderIdentity of the lease."), AGE), _row),
+    printer=printer_of(
+        NAME,
+        Column("Holder", "holderIdentity of the lease.", cell=text_at("spec", "holderIdentity")),
+        AGE,
+    ),
     strategy=Strategy(
         validate=_validate, allow_create_on_update=True, allow_unconditional_update=False
     ),

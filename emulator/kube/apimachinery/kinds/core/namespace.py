@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.kube.apimachinery.columns import AGE, NAME, Column, Printer, age_of
+from podwire.emulator.kube.apimachinery.columns import AGE, NAME, Column, printer_of, text_at
 from podwire.emulator.kube.apimachinery.names import dns1123_label
-from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, sub
+from podwire.emulator.kube.apimachinery.objects import dig, items, sub
 from podwire.emulator.kube.apimachinery.resources import STATUS, ResourceType, Strategy, Subresource
 
 if TYPE_CHECKING:
@@ -33,10 +33,6 @@ def _prepare_for_delete(obj: Object) -> None:
     sub(obj, "status")["phase"] = "Terminating"
 
 
-def _row(obj: Object, now: float) -> list[Any]:
-    return [name_of(obj), dig(obj, "status", "phase") or "", age_of(obj, now)]
-
-
 KIND: Final = ResourceType(
     group="",
     version="v1",
@@ -47,7 +43,9 @@ KIND: Final = ResourceType(
     verbs=("create", "delete", "get", "list", "patch", "update", "watch"),
     subresources=(Subresource("finalize", ("update",)), STATUS),
     schema="core.v1.Namespace",
-    printer=Printer((NAME, Column("Status", "The status of the namespace"), AGE), _row),
+    printer=printer_of(
+        NAME, Column("Status", "The status of the namespace", cell=text_at("status", "phase")), AGE
+    ),
     strategy=Strategy(
         validate_name=dns1123_label,
         set_defaults=_set_defaults,

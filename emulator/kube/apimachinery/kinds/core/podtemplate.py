@@ -2,22 +2,16 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import Final
 
-from podwire.emulator.kube.apimachinery.columns import NAME, Column, Printer, containers_and_images
-from podwire.emulator.kube.apimachinery.labels import format_labels
-from podwire.emulator.kube.apimachinery.objects import dig, name_of
+from podwire.emulator.kube.apimachinery.columns import (
+    NAME,
+    Column,
+    labels_at,
+    printer_of,
+    template_columns,
+)
 from podwire.emulator.kube.apimachinery.resources import ResourceType, Strategy
-
-if TYPE_CHECKING:
-    from podwire.emulator.kube.apimachinery.objects import Object
-
-
-def _row(obj: Object, now: float) -> list[Any]:
-    holder = {"spec": {"template": obj.get("template") or {}}}
-    labels = format_labels(dig(obj, "template", "metadata", "labels"))
-    return [name_of(obj), *containers_and_images(holder), labels]
-
 
 KIND: Final = ResourceType(
     group="",
@@ -25,14 +19,14 @@ KIND: Final = ResourceType(
     kind="PodTemplate",
     plural="podtemplates",
     schema="core.v1.PodTemplate",
-    printer=Printer(
-        (
-            NAME,
-            Column("Containers", "Names of each container in the template."),
-            Column("Images", "Images referenced by each container in the template."),
-            Column("Pod Labels", "The labels for the pod template."),
+    printer=printer_of(
+        NAME,
+        *template_columns("template", priority=0),
+        Column(
+            "Pod Labels",
+            "The labels for the pod template.",
+            cell=labels_at("template", "metadata", "labels"),
         ),
-        _row,
     ),
     strategy=Strategy(return_deleted_object=True),
 )

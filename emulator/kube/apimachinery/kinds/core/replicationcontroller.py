@@ -2,20 +2,18 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.kube.apimachinery import fielderrors as fe
-from podwire.emulator.kube.apimachinery.columns import Printer
+from podwire.emulator.kube.apimachinery.columns import SELECTOR, labels_at, printer_of
 from podwire.emulator.kube.apimachinery.kinds.podspec.advice import advise_template
 from podwire.emulator.kube.apimachinery.kinds.workload import (
     REPLICA_COLUMNS,
     have_no_replicas,
-    replica_cells,
     set_template_defaults,
     validate_not_negative,
     validate_selected_template,
 )
-from podwire.emulator.kube.apimachinery.labels import format_labels
 from podwire.emulator.kube.apimachinery.objects import dig, set_default, sub
 from podwire.emulator.kube.apimachinery.resources import ALL, SCALE, STATUS, ResourceType, Strategy
 
@@ -47,10 +45,6 @@ def _validate(obj: Object) -> list[FieldError]:
     return out + validate_selected_template({**spec, "selector": selector})
 
 
-def _row(obj: Object, now: float) -> list[Any]:
-    return [*replica_cells(obj, now), format_labels(dig(obj, "spec", "selector"))]
-
-
 KIND: Final = ResourceType(
     group="",
     version="v1",
@@ -61,7 +55,7 @@ KIND: Final = ResourceType(
     subresources=(SCALE, STATUS),
     schema="core.v1.ReplicationController",
     storage="controllers",
-    printer=Printer(REPLICA_COLUMNS, _row),
+    printer=printer_of(*REPLICA_COLUMNS, SELECTOR._replace(cell=labels_at("spec", "selector"))),
     strategy=Strategy(
         set_defaults=_set_defaults,
         prepare_for_create=have_no_replicas,

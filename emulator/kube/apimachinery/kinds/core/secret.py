@@ -4,15 +4,22 @@ from __future__ import annotations
 
 import base64
 import json
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.kube.apimachinery import fielderrors as fe
-from podwire.emulator.kube.apimachinery.columns import AGE, NAME, Column, Printer, age_of
+from podwire.emulator.kube.apimachinery.columns import (
+    AGE,
+    NAME,
+    Column,
+    count_at,
+    printer_of,
+    text_at,
+)
 from podwire.emulator.kube.apimachinery.kinds.core.validation.configdata import (
     validate_data,
     validate_data_update,
 )
-from podwire.emulator.kube.apimachinery.objects import dig, name_of, sub
+from podwire.emulator.kube.apimachinery.objects import dig, sub
 from podwire.emulator.kube.apimachinery.resources import Immutable, ResourceType, Strategy
 
 if TYPE_CHECKING:
@@ -68,18 +75,17 @@ def _validate_json(encoded: str, where: str) -> list[FieldError]:
     return [fe.invalid(where, "<secret contents redacted>", text)]
 
 
-def _row(obj: Object, now: float) -> list[Any]:
-    return [name_of(obj), obj.get("type", ""), len(obj.get("data") or {}), age_of(obj, now)]
-
-
 KIND: Final = ResourceType(
     group="",
     version="v1",
     kind="Secret",
     plural="secrets",
     schema="core.v1.Secret",
-    printer=Printer(
-        (NAME, Column("Type", "Type of the object."), Column("Data", "Number of keys."), AGE), _row
+    printer=printer_of(
+        NAME,
+        Column("Type", "Type of the object.", cell=text_at("type")),
+        Column("Data", "Number of keys.", cell=count_at("data")),
+        AGE,
     ),
     strategy=Strategy(
         set_defaults=_set_defaults,

@@ -2,24 +2,15 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import Final
 
-from podwire.emulator.kube.apimachinery.columns import AGE, NAME, Column, Printer, age_of
-from podwire.emulator.kube.apimachinery.objects import name_of
+from podwire.emulator.kube.apimachinery.columns import AGE, NAME, Column, count_at, printer_of
 from podwire.emulator.kube.apimachinery.resources import (
     CREATE_ONLY,
     ResourceType,
     Strategy,
     Subresource,
 )
-
-if TYPE_CHECKING:
-    from podwire.emulator.kube.apimachinery.objects import Object
-
-
-def _row(obj: Object, now: float) -> list[Any]:
-    return [name_of(obj), len(obj.get("secrets") or []), age_of(obj, now)]
-
 
 KIND: Final = ResourceType(
     group="",
@@ -31,6 +22,8 @@ KIND: Final = ResourceType(
         Subresource("token", CREATE_ONLY, "TokenRequest", "authentication.k8s.io", "v1"),
     ),
     schema="core.v1.ServiceAccount",
-    printer=Printer((NAME, Column("Secrets", "Number of secrets."), AGE), _row),
+    printer=printer_of(
+        NAME, Column("Secrets", "Number of secrets.", cell=count_at("secrets")), AGE
+    ),
     strategy=Strategy(return_deleted_object=True),
 )

@@ -2,23 +2,15 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.kube.apimachinery import fielderrors as fe
-from podwire.emulator.kube.apimachinery.columns import AGE, NAME, Column, Printer, age_of
+from podwire.emulator.kube.apimachinery.columns import AGE, NAME, Column, printer_of, selector_at
 from podwire.emulator.kube.apimachinery.kinds.addresses import disambiguate, parse_network
 from podwire.emulator.kube.apimachinery.kinds.labelselector import validate_label_selector
 from podwire.emulator.kube.apimachinery.kinds.ports import PROTOCOLS, validate_port
-from podwire.emulator.kube.apimachinery.labels import format_label_selector
 from podwire.emulator.kube.apimachinery.names import port_number
-from podwire.emulator.kube.apimachinery.objects import (
-    dig,
-    items,
-    name_of,
-    omit_empty,
-    set_default,
-    sub,
-)
+from podwire.emulator.kube.apimachinery.objects import items, omit_empty, set_default, sub
 from podwire.emulator.kube.apimachinery.resources import ResourceType, Strategy
 
 if TYPE_CHECKING:
@@ -127,10 +119,6 @@ def _validate_block(block: Object, where: str) -> list[FieldError]:
     return out
 
 
-def _row(obj: Object, now: float) -> list[Any]:
-    return [name_of(obj), format_label_selector(dig(obj, "spec", "podSelector")), age_of(obj, now)]
-
-
 KIND: Final = ResourceType(
     group="networking.k8s.io",
     version="v1",
@@ -138,6 +126,12 @@ KIND: Final = ResourceType(
     plural="networkpolicies",
     short_names=("netpol",),
     schema="networking.v1.NetworkPolicy",
-    printer=Printer((NAME, Column("Pod-Selector", "podSelector selects the pods."), AGE), _row),
+    printer=printer_of(
+        NAME,
+        Column(
+            "Pod-Selector", "podSelector selects the pods.", cell=selector_at("spec", "podSelector")
+        ),
+        AGE,
+    ),
     strategy=Strategy(set_defaults=_set_defaults, validate=_validate, has_generation=True),
 )

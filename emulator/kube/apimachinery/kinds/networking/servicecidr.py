@@ -5,10 +5,10 @@ Only the default one has an effect.  Others are stored with a warning, and never
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.kube.apimachinery import fielderrors as fe
-from podwire.emulator.kube.apimachinery.columns import AGE, NAME, Column, Printer, age_of
+from podwire.emulator.kube.apimachinery.columns import AGE, NAME, Column, printer_of
 from podwire.emulator.kube.apimachinery.kinds.addresses import canonical_cidr, parse_network
 from podwire.emulator.kube.apimachinery.objects import items, name_of
 from podwire.emulator.kube.apimachinery.resources import STATUS, ResourceType, Strategy
@@ -66,10 +66,6 @@ def _advise(obj: Object) -> list[str]:
     ]
 
 
-def _row(obj: Object, now: float) -> list[Any]:
-    return [name_of(obj), ",".join(items(obj, "spec", "cidrs")), age_of(obj, now)]
-
-
 KIND: Final = ResourceType(
     group="networking.k8s.io",
     version="v1",
@@ -78,7 +74,15 @@ KIND: Final = ResourceType(
     namespaced=False,
     subresources=(STATUS,),
     schema="networking.v1.ServiceCIDR",
-    printer=Printer((NAME, Column("CIDRs", "The ranges of cluster IPs."), AGE), _row),
+    printer=printer_of(
+        NAME,
+        Column(
+            "CIDRs",
+            "The ranges of cluster IPs.",
+            cell=lambda obj, _: ",".join(items(obj, "spec", "cidrs")),
+        ),
+        AGE,
+    ),
     strategy=Strategy(
         validate=_validate, advise=_advise, validate_update=_validate_update, immortal=(DEFAULT,)
     ),

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.kube.apimachinery import fielderrors as fe
-from podwire.emulator.kube.apimachinery.columns import AGE, NAME, Column, Printer, age_of
+from podwire.emulator.kube.apimachinery.columns import AGE, NAME, Column, printer_of, text_at
 from podwire.emulator.kube.apimachinery.names import dns1123_label
-from podwire.emulator.kube.apimachinery.objects import name_of
 from podwire.emulator.kube.apimachinery.resources import Immutable, ResourceType, Strategy
 
 if TYPE_CHECKING:
@@ -19,10 +18,6 @@ def _validate(obj: Object) -> list[FieldError]:
     return fe.checked("handler", obj.get("handler") or "", dns1123_label)
 
 
-def _row(obj: Object, now: float) -> list[Any]:
-    return [name_of(obj), obj.get("handler") or "", age_of(obj, now)]
-
-
 KIND: Final = ResourceType(
     group="node.k8s.io",
     version="v1",
@@ -30,9 +25,10 @@ KIND: Final = ResourceType(
     plural="runtimeclasses",
     namespaced=False,
     schema="node.v1.RuntimeClass",
-    printer=Printer(
-        (NAME, Column("Handler", "The name of the runtime's configuration."), AGE),
-        _row,
+    printer=printer_of(
+        NAME,
+        Column("Handler", "The name of the runtime's configuration.", cell=text_at("handler")),
+        AGE,
     ),
     strategy=Strategy(
         validate=_validate, immutable=(Immutable("handler"),), allow_unconditional_update=False

@@ -2,10 +2,17 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.kube.apimachinery import fielderrors as fe
-from podwire.emulator.kube.apimachinery.columns import AGE, NAME, Column, Printer, age_of
+from podwire.emulator.kube.apimachinery.columns import (
+    AGE,
+    NAME,
+    Column,
+    integer_at,
+    printer_of,
+    text_at,
+)
 from podwire.emulator.kube.apimachinery.objects import name_of, set_default
 from podwire.emulator.kube.apimachinery.resources import Immutable, ResourceType, Strategy
 from podwire.emulator.kube.apimachinery.status import forbidden
@@ -71,16 +78,6 @@ def _admit(obj: Object, lister: Lister, _: random.Random) -> None:
             raise forbidden("priorityclasses", "scheduling.k8s.io", name_of(obj), text)
 
 
-def _row(obj: Object, now: float) -> list[Any]:
-    return [
-        name_of(obj),
-        obj.get("value", 0),
-        bool(obj.get("globalDefault")),
-        age_of(obj, now),
-        obj.get("preemptionPolicy") or "",
-    ]
-
-
 KIND: Final = ResourceType(
     group="scheduling.k8s.io",
     version="v1",
@@ -89,15 +86,18 @@ KIND: Final = ResourceType(
     namespaced=False,
     short_names=("pc",),
     schema="scheduling.v1.PriorityClass",
-    printer=Printer(
-        (
-            NAME,
-            Column("Value", "The value of this priority class."),
-            Column("Global-Default", "Whether this is the default priority class."),
-            AGE,
-            Column("PreemptionPolicy", "The policy for preempting pods."),
+    printer=printer_of(
+        NAME,
+        Column("Value", "The value of this priority class.", cell=integer_at("value")),
+        Column(
+            "Global-Default",
+            "Whether this is the default priority class.",
+            cell=lambda obj, _: bool(obj.get("globalDefault")),
         ),
-        _row,
+        AGE,
+        Column(
+            "PreemptionPolicy", "The policy for preempting pods.", cell=text_at("preemptionPolicy")
+        ),
     ),
     strategy=Strategy(
         set_defaults=_set_defaults,

@@ -2,24 +2,10 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import Final
 
-from podwire.emulator.kube.apimachinery.columns import AGE, NAME, Column, Printer, age_of
-from podwire.emulator.kube.apimachinery.objects import name_of
+from podwire.emulator.kube.apimachinery.columns import AGE, NAME, Column, printer_of, text_at
 from podwire.emulator.kube.apimachinery.resources import ResourceType, Strategy
-
-if TYPE_CHECKING:
-    from podwire.emulator.kube.apimachinery.objects import Object
-
-
-def _row(obj: Object, now: float) -> list[Any]:
-    return [
-        name_of(obj),
-        obj.get("storageClassName") or "",
-        str(obj.get("capacity") or ""),
-        age_of(obj, now),
-    ]
-
 
 KIND: Final = ResourceType(
     group="storage.k8s.io",
@@ -27,14 +13,15 @@ KIND: Final = ResourceType(
     kind="CSIStorageCapacity",
     plural="csistoragecapacities",
     schema="storage.v1.CSIStorageCapacity",
-    printer=Printer(
-        (
-            NAME,
-            Column("StorageClassName", "The StorageClass that the capacity applies to."),
-            Column("Capacity", "The available capacity."),
-            AGE,
+    printer=printer_of(
+        NAME,
+        Column(
+            "StorageClassName",
+            "The StorageClass that the capacity applies to.",
+            cell=text_at("storageClassName"),
         ),
-        _row,
+        Column("Capacity", "The available capacity.", cell=text_at("capacity")),
+        AGE,
     ),
     strategy=Strategy(return_deleted_object=False, allow_unconditional_update=False),
 )
