@@ -96,6 +96,11 @@ def checked(field: str, value: Any, check: Callable[[Any], list[str]]) -> list[F
     return [invalid(field, value, text) for text in check(value)]
 
 
+def required_checked(field: str, value: Any, check: Callable[[Any], list[str]]) -> list[FieldError]:
+    """Validate like ``checked``, but report an empty value as missing."""
+    return checked(field, value, check) if value else [required(field)]
+
+
 def not_found(field: str, value: Any) -> FieldError:
     """A reference to something that is not there."""
     return FieldError(field, ErrorKind.NOT_FOUND, value, "")
@@ -110,6 +115,21 @@ def not_supported(field: str, value: Any, known: tuple[str, ...]) -> FieldError:
     """A value outside an enumeration; ``known`` is printed in its order."""
     listed = ", ".join(quote(k) for k in known)
     return FieldError(field, ErrorKind.NOT_SUPPORTED, value, f"supported values: {listed}")
+
+
+def one_of(field: str, value: Any, known: tuple[str, ...]) -> list[FieldError]:
+    """Validate an enumeration."""
+    return [] if value in known else [not_supported(field, value, known)]
+
+
+def optional_one_of(field: str, value: Any, known: tuple[str, ...]) -> list[FieldError]:
+    """Validate an enumeration that may be unset."""
+    return [] if value is None else one_of(field, value, known)
+
+
+def required_one_of(field: str, value: Any, known: tuple[str, ...]) -> list[FieldError]:
+    """Validate an enumeration, and report an empty value as missing."""
+    return one_of(field, value, known) if value else [required(field)]
 
 
 def forbidden(field: str, detail: str) -> FieldError:

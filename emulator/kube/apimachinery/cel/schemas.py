@@ -327,8 +327,7 @@ def _wrong_texts(section: Object, where: str) -> list[FieldError]:
         out.append(fe.required(f"{where}.message", text))
     reason = section.get("reason")
     known = tuple(f"FieldValue{each}" for each in ("Duplicate", "Forbidden", "Invalid", "Required"))
-    if reason is not None and reason not in known:
-        out.append(fe.not_supported(f"{where}.reason", reason, known))
+    out += fe.optional_one_of(f"{where}.reason", reason, known)
     return out
 
 

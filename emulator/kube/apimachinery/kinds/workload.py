@@ -88,8 +88,7 @@ def validate_selected_template(spec: Object, kind: str = "ReplicaSet") -> list[F
     """A template whose pods run for ever and are found by the workload's selector."""
     out = validate_template_labels(spec) + validate_template(spec)
     policy = dig(spec, "template", "spec", "restartPolicy")
-    if policy != "Always":
-        out.append(fe.not_supported("spec.template.spec.restartPolicy", policy, ("Always",)))
+    out += fe.one_of("spec.template.spec.restartPolicy", policy, ("Always",))
     if dig(spec, "template", "spec", "activeDeadlineSeconds") is not None:
         where = "spec.template.spec.activeDeadlineSeconds"
         out.append(fe.forbidden(where, f"activeDeadlineSeconds in {kind} is not Supported"))

@@ -71,10 +71,7 @@ def _validate(obj: Object) -> list[FieldError]:
     for i, mutation in enumerate(mutations):
         out += _validate_mutation(mutation, f"spec.mutations[{i}]", variables)
     policy = spec.get("reinvocationPolicy")
-    if not policy:
-        out.append(fe.required("spec.reinvocationPolicy"))
-    elif policy not in _REINVOCATIONS:
-        out.append(fe.not_supported("spec.reinvocationPolicy", policy, _REINVOCATIONS))
+    out += fe.required_one_of("spec.reinvocationPolicy", policy, _REINVOCATIONS)
     return out
 
 

@@ -65,10 +65,7 @@ def _validate_match(match: Object, field: str, *, needs_rules: bool) -> list[Fie
 
 def validate_constraints(spec: Object) -> list[FieldError]:
     """What a policy is for, and what happens if it fails."""
-    out: list[FieldError] = []
-    policy = spec.get("failurePolicy")
-    if policy not in FAILURE_POLICIES:
-        out.append(fe.not_supported("spec.failurePolicy", policy, FAILURE_POLICIES))
+    out = fe.one_of("spec.failurePolicy", spec.get("failurePolicy"), FAILURE_POLICIES)
     kind = spec.get("paramKind")
     if kind is not None:
         out += [
@@ -84,12 +81,8 @@ def validate_constraints(spec: Object) -> list[FieldError]:
 
 def validate_binding(spec: Object) -> list[FieldError]:
     """A binding's policy, parameters and constraints."""
-    out: list[FieldError] = []
     name = str(spec.get("policyName") or "")
-    if not name:
-        out.append(fe.required("spec.policyName"))
-    else:
-        out += fe.checked("spec.policyName", name, dns1123_subdomain)
+    out = fe.required_checked("spec.policyName", name, dns1123_subdomain)
     if spec.get("paramRef") is not None:
         out += _validate_parameters(spec["paramRef"], "spec.paramRef")
     if spec.get("matchResources") is not None:
@@ -108,10 +101,7 @@ def _validate_parameters(reference: Object, where: str) -> list[FieldError]:
     elif selector is not None:
         out += validate_label_selector(selector, f"{where}.selector")
     action, known = reference.get("parameterNotFoundAction"), ("Allow", "Deny")
-    if not action:
-        out.append(fe.required(f"{where}.parameterNotFoundAction"))
-    elif action not in known:
-        out.append(fe.not_supported(f"{where}.parameterNotFoundAction", action, known))
+    out += fe.required_one_of(f"{where}.parameterNotFoundAction", action, known)
     return out
 
 

@@ -37,10 +37,7 @@ def set_selector_defaults(section: Object) -> None:
 
 def validate_selectors(section: Object, field: str) -> list[FieldError]:
     """``matchPolicy`` and both selectors."""
-    out: list[FieldError] = []
-    policy = section.get("matchPolicy")
-    if policy is not None and policy not in _MATCH_POLICIES:
-        out.append(fe.not_supported(f"{field}.matchPolicy", policy, _MATCH_POLICIES))
+    out = fe.optional_one_of(f"{field}.matchPolicy", section.get("matchPolicy"), _MATCH_POLICIES)
     for key in ("namespaceSelector", "objectSelector"):
         if section.get(key) is not None:
             out += validate_label_selector(section[key], f"{field}.{key}")
@@ -74,9 +71,7 @@ def validate_rule(rule: Object, field: str) -> list[FieldError]:
         if not version
     ]
     out += _validate_resources(items(rule, "resources"), f"{field}.resources")
-    scope = rule.get("scope")
-    if scope is not None and scope not in _SCOPES:
-        out.append(fe.not_supported(f"{field}.scope", scope, _SCOPES))
+    out += fe.optional_one_of(f"{field}.scope", rule.get("scope"), _SCOPES)
     return out
 
 

@@ -64,9 +64,7 @@ def _validate_one(
     if validation.get("messageExpression"):
         made = str(validation["messageExpression"])
         out += validate_expression(made, f"{where}.messageExpression", variables, "string")
-    reason = validation.get("reason")
-    if reason is not None and reason not in _REASONS:
-        out.append(fe.not_supported(f"{where}.reason", reason, _REASONS))
+    out += fe.optional_one_of(f"{where}.reason", validation.get("reason"), _REASONS)
     return out
 
 

@@ -67,8 +67,7 @@ def _validate_hook(hook: Object, field: str) -> list[FieldError]:
         ("failurePolicy", FAILURE_POLICIES),
         ("reinvocationPolicy", ("IfNeeded", "Never")),
     ):
-        if hook.get(key) is not None and hook[key] not in known:
-            out.append(fe.not_supported(f"{field}.{key}", hook[key], known))
+        out += fe.optional_one_of(f"{field}.{key}", hook.get(key), known)
     effects, where = hook.get("sideEffects"), f"{field}.sideEffects"
     if effects is None:
         out.append(fe.required(where, f"must specify one of {', '.join(_NO_SIDE_EFFECTS)}"))

@@ -28,11 +28,7 @@ _COMMUNITY: Final = (".k8s.io", ".kubernetes.io")
 def check_spec(spec: Object) -> list[FieldError]:
     """Everything but the versions' schemas."""
     out = _check_group(str(spec.get("group") or ""))
-    scope = spec.get("scope")
-    if not scope:
-        out.append(fe.required("spec.scope"))
-    elif scope not in _SCOPES:
-        out.append(fe.not_supported("spec.scope", scope, _SCOPES))
+    out += fe.required_one_of("spec.scope", spec.get("scope"), _SCOPES)
     versions = items(spec, "versions")
     names = [str(version.get("name") or "") for version in versions]
     for i, name in enumerate(names):

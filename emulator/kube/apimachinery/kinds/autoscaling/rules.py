@@ -135,9 +135,7 @@ def _validate_rules(rules: Object, where: str) -> list[FieldError]:
     window = rules.get("stabilizationWindowSeconds")
     if window is not None:
         out += _within(window, f"{where}.stabilizationWindowSeconds", 0, _MAX_WINDOW_S)
-    select = rules.get("selectPolicy")
-    if select not in (None, *_SELECTS):
-        out.append(fe.not_supported(f"{where}.selectPolicy", select, _SELECTS))
+    out += fe.optional_one_of(f"{where}.selectPolicy", rules.get("selectPolicy"), _SELECTS)
     if not items(rules, "policies"):
         out.append(fe.required(f"{where}.policies", "must specify at least one Policy"))
     for number, policy in enumerate(items(rules, "policies")):

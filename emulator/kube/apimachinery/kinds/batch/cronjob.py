@@ -57,9 +57,7 @@ def _validate_name(name: str) -> list[str]:
 def _validate(obj: Object) -> list[FieldError]:
     spec = obj.get("spec") or {}
     out = _validate_schedule(spec)
-    policy = spec.get("concurrencyPolicy")
-    if policy not in _POLICIES:
-        out.append(fe.not_supported("spec.concurrencyPolicy", policy, _POLICIES))
+    out += fe.one_of("spec.concurrencyPolicy", spec.get("concurrencyPolicy"), _POLICIES)
     out += validate_not_negative(
         spec, "startingDeadlineSeconds", "successfulJobsHistoryLimit", "failedJobsHistoryLimit"
     )

@@ -43,16 +43,13 @@ def validate_job_spec(spec: Object) -> list[FieldError]:
         out.append(fe.invalid("spec.template.spec.restartPolicy", restart, text))
     policy = spec.get("podReplacementPolicy")
     known = ("Failed",) if spec.get("podFailurePolicy") is not None else _REPLACEMENTS
-    if policy is not None and policy not in known:
-        out.append(fe.not_supported("spec.podReplacementPolicy", policy, known))
+    out += fe.optional_one_of("spec.podReplacementPolicy", policy, known)
     return out + _validate_failure_policy(spec) + _validate_success_policy(spec)
 
 
 def _validate_mode(spec: Object) -> list[FieldError]:
-    out: list[FieldError] = []
     mode, completions = spec.get("completionMode"), spec.get("completions")
-    if mode is not None and mode not in MODES:
-        out.append(fe.not_supported("spec.completionMode", mode, MODES))
+    out = fe.optional_one_of("spec.completionMode", mode, MODES)
     if mode != "Indexed":
         out += [
             fe.invalid(f"spec.{field}", spec[field], _ONLY_INDEXED)
@@ -119,10 +116,8 @@ def _validate_rule(spec: Object, rule: Object, where: str, names: set[Any]) -> l
 
 
 def _validate_exit_codes(codes: Object, where: str, names: set[Any]) -> list[FieldError]:
-    out: list[FieldError] = []
     operator, values = codes.get("operator"), items(codes, "values")
-    if operator not in ("In", "NotIn"):
-        out.append(fe.not_supported(f"{where}.operator", operator, ("In", "NotIn")))
+    out = fe.one_of(f"{where}.operator", operator, ("In", "NotIn"))
     if codes.get("containerName") not in (None, *names):
         text = "must be one of the container or initContainer names in the pod template"
         out.append(fe.invalid(f"{where}.containerName", codes["containerName"], text))

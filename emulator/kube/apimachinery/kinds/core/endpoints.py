@@ -56,8 +56,7 @@ def _validate(obj: Object) -> list[FieldError]:
             elif len(ports) > 1:
                 out.append(fe.required(f"{at}.name"))
             out += fe.checked(f"{at}.port", port.get("port") or 0, port_number)
-            if port.get("protocol") not in PROTOCOLS:
-                out.append(fe.not_supported(f"{at}.protocol", port.get("protocol"), PROTOCOLS))
+            out += fe.one_of(f"{at}.protocol", port.get("protocol"), PROTOCOLS)
             if port.get("appProtocol") is not None:
                 out += fe.checked(f"{at}.appProtocol", port["appProtocol"], qualified_name)
     return out

@@ -33,10 +33,7 @@ def _validate(obj: Object) -> list[FieldError]:
         where, effect = f"metadata.taints[{i}]", taint.get("effect")
         out += fe.checked(f"{where}.key", taint.get("key") or "", qualified_name)
         out += fe.checked(f"{where}.value", taint.get("value") or "", label_value)
-        if not effect:
-            out.append(fe.required(f"{where}.effect"))
-        elif effect not in TAINT_EFFECTS:
-            out.append(fe.not_supported(f"{where}.effect", effect, TAINT_EFFECTS))
+        out += fe.required_one_of(f"{where}.effect", effect, TAINT_EFFECTS)
         if pairs[i] in pairs[:i]:
             text = "taints must be unique by key and effect pair"
             twice = fe.duplicate(where, fe.Text("core.Taint{...}"))

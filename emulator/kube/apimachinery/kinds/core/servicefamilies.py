@@ -109,12 +109,10 @@ def _validate_addresses(spec: Object, had: Object) -> list[FieldError]:
 def _validate_families(spec: Object) -> list[FieldError]:
     families, out = items(spec, "ipFamilies"), []
     for i, family in enumerate(families):
-        if family not in _FAMILIES:
-            out.append(fe.not_supported(f"spec.ipFamilies[{i}]", family, _FAMILIES))
+        out += fe.one_of(f"spec.ipFamilies[{i}]", family, _FAMILIES)
         if families.index(family) < i:
             out.append(fe.duplicate(f"spec.ipFamilies[{i}]", family))
-    if spec["ipFamilyPolicy"] not in _POLICIES:
-        out.append(fe.not_supported(_POLICY, spec["ipFamilyPolicy"], _POLICIES))
+    out += fe.one_of(_POLICY, spec["ipFamilyPolicy"], _POLICIES)
     return out
 
 

@@ -61,11 +61,8 @@ def _set_defaults(obj: Object) -> None:
 
 
 def _validate(obj: Object) -> list[FieldError]:
-    kind, endpoints, out = obj.get("addressType") or "", items(obj, "endpoints"), []
-    if not kind:
-        out.append(fe.required("addressType"))
-    elif kind not in _ADDRESS_TYPES:
-        out.append(fe.not_supported("addressType", kind, _ADDRESS_TYPES))
+    kind, endpoints = obj.get("addressType") or "", items(obj, "endpoints")
+    out = fe.required_one_of("addressType", kind, _ADDRESS_TYPES)
     if len(endpoints) > _MAX_ENDPOINTS:
         out.append(fe.too_many("endpoints", len(endpoints), _MAX_ENDPOINTS))
     else:
@@ -128,8 +125,7 @@ def _validate_ports(ports: list[Object]) -> list[FieldError]:
         if name in names:
             out.append(fe.duplicate(f"{where}.name", name))
         names.add(name)
-        if port.get("protocol") not in PROTOCOLS:
-            out.append(fe.not_supported(f"{where}.protocol", port.get("protocol"), PROTOCOLS))
+        out += fe.one_of(f"{where}.protocol", port.get("protocol"), PROTOCOLS)
         if port.get("appProtocol") is not None:
             out += fe.checked(f"{where}.appProtocol", port["appProtocol"], qualified_name)
     return out

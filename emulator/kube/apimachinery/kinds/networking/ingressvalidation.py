@@ -107,11 +107,7 @@ def _backend(backend: Object, where: str) -> list[FieldError]:
         return validate_reference(resource, f"{where}.resource")
     if service is None:
         return [fe.invalid(where, "", "resource or service backend is required")]
-    out: list[FieldError] = []
-    if not service.get("name"):
-        out.append(fe.required(f"{where}.service.name"))
-    else:
-        out += fe.checked(f"{where}.service.name", service["name"], dns1035_label)
+    out = fe.required_checked(f"{where}.service.name", service.get("name"), dns1035_label)
     name: Any = dig(service, "port", "name")
     number: Any = dig(service, "port", "number")
     if name and number:

@@ -60,9 +60,7 @@ def _validate(obj: Object) -> list[FieldError]:
 
 
 def _validate_port(port: Object, where: str) -> list[FieldError]:
-    out: list[FieldError] = []
-    if port.get("protocol") is not None and port["protocol"] not in PROTOCOLS:
-        out.append(fe.not_supported(f"{where}.protocol", port["protocol"], PROTOCOLS))
+    out = fe.optional_one_of(f"{where}.protocol", port.get("protocol"), PROTOCOLS)
     number, end = port.get("port"), port.get("endPort")
     if isinstance(number, str):
         if end is not None:

@@ -73,12 +73,9 @@ def validate_containers(spec: Object, key: str, field: str, names: set[str]) -> 
         out += validate_lifecycle(container, where, spec.get("terminationGracePeriodSeconds"))
         out += _validate_mounts(items(container, "volumeMounts"), volumes, f"{where}.volumeMounts")
         policy = container.get("imagePullPolicy")
-        if policy not in _PULL_POLICIES:
-            out.append(fe.not_supported(f"{where}.imagePullPolicy", policy, _PULL_POLICIES))
+        out += fe.one_of(f"{where}.imagePullPolicy", policy, _PULL_POLICIES)
         policy = container.get("terminationMessagePolicy")
-        if policy not in _MESSAGE_POLICIES:
-            at = f"{where}.terminationMessagePolicy"
-            out.append(fe.not_supported(at, policy, _MESSAGE_POLICIES))
+        out += fe.one_of(f"{where}.terminationMessagePolicy", policy, _MESSAGE_POLICIES)
         out += _validate_resources(container.get("resources"), f"{where}.resources")
         out += validate_container_security(container, where)
     return out
@@ -106,9 +103,7 @@ def _validate_mounts(mounts: list[Object], volumes: list[Any], field: str) -> li
                 out.append(fe.invalid(at, mount["subPathExpr"], text))
             out += fe.checked(at, mount["subPathExpr"], descending_path)
         propagation = mount.get("mountPropagation")
-        if propagation is not None and propagation not in _PROPAGATIONS:
-            at = f"{where}.mountPropagation"
-            out.append(fe.not_supported(at, propagation, _PROPAGATIONS))
+        out += fe.optional_one_of(f"{where}.mountPropagation", propagation, _PROPAGATIONS)
     return out
 
 
@@ -125,18 +120,14 @@ def _validate_ports(ports: list[Object], field: str, *, host_network: bool) -> l
                 out.append(fe.duplicate(f"{where}.name", name))
             names.append(name)
         number = port.get("containerPort")
-        if not number:
-            out.append(fe.required(f"{where}.containerPort"))
-        else:
-            out += fe.checked(f"{where}.containerPort", number, port_number)
+        out += fe.required_checked(f"{where}.containerPort", number, port_number)
         if port.get("hostPort"):
             host = port["hostPort"]
             out += fe.checked(f"{where}.hostPort", host, port_number)
             if host_network and host != number:
                 text = "must match `containerPort` when `hostNetwork` is true"
                 out.append(fe.invalid(f"{where}.hostPort", host, text))
-        if port.get("protocol") not in PROTOCOLS:
-            out.append(fe.not_supported(f"{where}.protocol", port.get("protocol"), PROTOCOLS))
+        out += fe.one_of(f"{where}.protocol", port.get("protocol"), PROTOCOLS)
     return out
 
 

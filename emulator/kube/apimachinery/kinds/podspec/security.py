@@ -61,8 +61,7 @@ def validate_pod_security(spec: Object, field: str) -> list[FieldError]:
         return out
     out += _validate_ids(context, at)
     policy = context.get("fsGroupChangePolicy")
-    if policy is not None and policy not in _CHANGE_POLICIES:
-        out.append(fe.not_supported(f"{at}.fsGroupChangePolicy", policy, _CHANGE_POLICIES))
+    out += fe.optional_one_of(f"{at}.fsGroupChangePolicy", policy, _CHANGE_POLICIES)
     out += _validate_seccomp(context, at)
     names: list[str] = []
     for i, sysctl in enumerate(items(context, "sysctls")):

@@ -48,12 +48,8 @@ def validate_pod_spec(spec: Object, field: str) -> list[FieldError]:
         # They run one after the other.
         out += validate_host_ports([container], f"{field}.initContainers")
     out += validate_pod_security(spec, field)
-    if spec.get("restartPolicy") not in RESTART_POLICIES:
-        out.append(
-            fe.not_supported(f"{field}.restartPolicy", spec.get("restartPolicy"), RESTART_POLICIES)
-        )
-    if spec.get("dnsPolicy") not in _DNS_POLICIES:
-        out.append(fe.not_supported(f"{field}.dnsPolicy", spec.get("dnsPolicy"), _DNS_POLICIES))
+    out += fe.one_of(f"{field}.restartPolicy", spec.get("restartPolicy"), RESTART_POLICIES)
+    out += fe.one_of(f"{field}.dnsPolicy", spec.get("dnsPolicy"), _DNS_POLICIES)
     grace = spec.get("terminationGracePeriodSeconds")
     if isinstance(grace, int) and grace < 0:
         out.append(
@@ -95,9 +91,7 @@ def _validate_identity(spec: Object, field: str) -> list[FieldError]:
         out += fe.checked(at, name, qualified_name)
         if name in gates[:i]:
             out.append(fe.duplicate(at, name))
-    system = dig(spec, "os", "name")
-    if system is not None and system not in _SYSTEMS:
-        out.append(fe.not_supported(f"{field}.os.name", system, _SYSTEMS))
+    out += fe.optional_one_of(f"{field}.os.name", dig(spec, "os", "name"), _SYSTEMS)
     for i, gate in enumerate(items(spec, "readinessGates")):
         kind = gate.get("conditionType") or ""
         at = f"{field}.readinessGates[{i}].conditionType"

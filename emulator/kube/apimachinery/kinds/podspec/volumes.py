@@ -65,8 +65,7 @@ def _validate_source(volume: Object, where: str) -> list[FieldError]:
         if not source.get("path"):
             out.append(fe.required(f"{at}.path"))
         out += _paths(source, at, no_backsteps)
-        if source.get("type") not in (None, *HOST_PATH_TYPES):
-            out.append(fe.not_supported(f"{at}.type", source["type"], HOST_PATH_TYPES))
+        out += fe.optional_one_of(f"{at}.type", source.get("type"), HOST_PATH_TYPES)
     elif kind == "emptyDir":
         if source.get("sizeLimit") is not None and parse(source["sizeLimit"]) < 0:
             text = "SizeLimit field must be a valid resource quantity"

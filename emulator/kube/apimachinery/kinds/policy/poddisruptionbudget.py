@@ -31,8 +31,7 @@ def _validate(obj: Object) -> list[FieldError]:
     if isinstance(spec.get("selector"), dict):
         out += validate_label_selector(spec["selector"], "spec.selector")
     policy = spec.get("unhealthyPodEvictionPolicy")
-    if policy is not None and policy not in _POLICIES:
-        out.append(fe.not_supported("spec.unhealthyPodEvictionPolicy", policy, _POLICIES))
+    out += fe.optional_one_of("spec.unhealthyPodEvictionPolicy", policy, _POLICIES)
     return out
 
 

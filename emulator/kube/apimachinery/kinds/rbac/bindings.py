@@ -60,12 +60,9 @@ BINDING_PRINTER: Final = Printer(
 def _validate(obj: Object, *, is_namespaced: bool) -> list[FieldError]:
     role = obj.get("roleRef") or {}
     group, kind, name = (str(role.get(key) or "") for key in ("apiGroup", "kind", "name"))
-    out: list[FieldError] = []
-    if group != GROUP:
-        out.append(fe.not_supported("roleRef.apiGroup", group, (GROUP,)))
+    out = fe.one_of("roleRef.apiGroup", group, (GROUP,))
     kinds = ("Role", "ClusterRole") if is_namespaced else ("ClusterRole",)
-    if kind not in kinds:
-        out.append(fe.not_supported("roleRef.kind", kind, kinds))
+    out += fe.one_of("roleRef.kind", kind, kinds)
     if name:
         out += fe.checked("roleRef.name", name, path_segment)
     else:
@@ -90,8 +87,7 @@ def _validate_subject(subject: Object, where: str, *, is_namespaced: bool) -> li
             if not name:
                 text = f"{kind.lower()} name cannot be empty"
                 out.append(fe.invalid(f"{where}.name", name, text))
-            if group != GROUP:
-                out.append(fe.not_supported(f"{where}.apiGroup", group, (GROUP,)))
+            out += fe.one_of(f"{where}.apiGroup", group, (GROUP,))
         case _:
             out.append(fe.not_supported(f"{where}.kind", kind, ("ServiceAccount", "User", "Group")))
     return out

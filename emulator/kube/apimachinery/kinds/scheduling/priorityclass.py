@@ -56,8 +56,7 @@ def _validate(obj: Object) -> list[FieldError]:
     if isinstance(value, int) and value > MAX_VALUE:
         text = f"maximum allowed value of a user defined priority is {MAX_VALUE}"
         out.append(fe.forbidden("value", text))
-    if obj.get("preemptionPolicy") not in _POLICIES:
-        out.append(fe.not_supported("preemptionPolicy", obj.get("preemptionPolicy"), _POLICIES))
+    out += fe.one_of("preemptionPolicy", obj.get("preemptionPolicy"), _POLICIES)
     return out
 
 

@@ -28,10 +28,8 @@ def _validate(obj: Object) -> list[FieldError]:
     out = fe.checked("provisioner", maker.lower(), qualified_name) if maker else []
     if not maker:
         out.append(fe.required("provisioner"))
-    if policy not in _POLICIES:
-        out.append(fe.not_supported("reclaimPolicy", policy, _POLICIES))
-    if obj.get("volumeBindingMode") not in _MODES:
-        out.append(fe.not_supported("volumeBindingMode", obj.get("volumeBindingMode"), _MODES))
+    out += fe.one_of("reclaimPolicy", policy, _POLICIES)
+    out += fe.one_of("volumeBindingMode", obj.get("volumeBindingMode"), _MODES)
     return out
 
 

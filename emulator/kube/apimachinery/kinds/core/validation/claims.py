@@ -39,8 +39,7 @@ def validate_claim_spec(spec: Object, field: str) -> list[FieldError]:
     out += wrong
     if spec.get("storageClassName"):
         out += fe.checked(f"{field}.storageClassName", spec["storageClassName"], dns1123_subdomain)
-    if spec.get("volumeMode") not in (None, *VOLUME_MODES):
-        out.append(fe.not_supported(f"{field}.volumeMode", spec["volumeMode"], VOLUME_MODES))
+    out += fe.optional_one_of(f"{field}.volumeMode", spec.get("volumeMode"), VOLUME_MODES)
     source = spec.get("dataSource")
     if source is not None:
         where = f"{field}.dataSource"

@@ -52,12 +52,7 @@ def validate_service(obj: Object) -> list[FieldError]:
             out.append(fe.duplicate(f"{where}.name", name))
         names.append(name)
     out += check_labels(spec.get("selector"), "spec.selector")
-    if spec.get("sessionAffinity") not in ("ClientIP", "None"):
-        out.append(
-            fe.not_supported(
-                "spec.sessionAffinity", spec.get("sessionAffinity"), ("ClientIP", "None")
-            )
-        )
+    out += fe.one_of("spec.sessionAffinity", spec.get("sessionAffinity"), ("ClientIP", "None"))
     seconds = dig(spec, "sessionAffinityConfig", "clientIP", "timeoutSeconds")
     if (
         spec.get("sessionAffinity") == "ClientIP"
@@ -74,8 +69,7 @@ def validate_service(obj: Object) -> list[FieldError]:
     for i, ip in enumerate(items(spec, "externalIPs")):
         out += validate_reachable_ip(ip, f"spec.externalIPs[{i}]")
     distribution = spec.get("trafficDistribution")
-    if distribution is not None and distribution not in _DISTRIBUTIONS:
-        out.append(fe.not_supported("spec.trafficDistribution", distribution, _DISTRIBUTIONS))
+    out += fe.optional_one_of("spec.trafficDistribution", distribution, _DISTRIBUTIONS)
     if kind not in _TYPES:
         out.append(fe.not_supported("spec.type", kind or "", _TYPES))
     out += _validate_addresses(spec, kind, ips)
@@ -113,8 +107,7 @@ def _validate_traffic(spec: Object) -> list[FieldError]:
         out.append(fe.invalid("spec.externalTrafficPolicy", outside, text))
     elif outside and outside not in _POLICIES:
         out.append(fe.not_supported("spec.externalTrafficPolicy", outside, _POLICIES))
-    if inside is not None and inside not in _POLICIES:
-        out.append(fe.not_supported("spec.internalTrafficPolicy", inside, _POLICIES))
+    out += fe.optional_one_of("spec.internalTrafficPolicy", inside, _POLICIES)
     port = spec.get("healthCheckNodePort")
     if port and not has_health_check(spec):
         text = (

@@ -43,17 +43,14 @@ def validate_volume(obj: Object) -> list[FieldError]:
         text = "may not use ReadWriteOncePod with other access modes"
         out.append(fe.forbidden("spec.accessModes", text))
     out += _validate_capacity(spec.get("capacity") or {})
-    if policy not in RECLAIM_POLICIES:
-        where = "spec.persistentVolumeReclaimPolicy"
-        out.append(fe.not_supported(where, policy, RECLAIM_POLICIES))
+    out += fe.one_of("spec.persistentVolumeReclaimPolicy", policy, RECLAIM_POLICIES)
     out += _validate_source(spec)
     if policy == "Recycle" and posixpath.normpath(dig(spec, "hostPath", "path") or "-") == "/":
         text = "may not be 'recycle' for a hostPath mount of '/'"
         out.append(fe.forbidden("spec.persistentVolumeReclaimPolicy", text))
     if spec.get("storageClassName"):
         out += fe.checked("spec.storageClassName", spec["storageClassName"], dns1123_subdomain)
-    if spec.get("volumeMode") not in VOLUME_MODES:
-        out.append(fe.not_supported("spec.volumeMode", spec.get("volumeMode"), VOLUME_MODES))
+    out += fe.one_of("spec.volumeMode", spec.get("volumeMode"), VOLUME_MODES)
     return out
 
 
