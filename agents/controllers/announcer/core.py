@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.agents.controllers.shared.core.actions import Emit, Patch, Plan
 from podwire.emulator.base.text.phrases import abridged
-from podwire.emulator.kube.apimachinery.objects import condition_of, is_true, name_of, namespace_of
+from podwire.emulator.kube.apimachinery.objects import condition_of, is_true
 from podwire.emulator.kube.client.announcements import (
     ADD_POOL,
     ANNOUNCED,
@@ -252,4 +252,4 @@ def _patch(service: Object, conditions: list[Object]) -> Patch:
         "metadata": {"resourceVersion": service["metadata"]["resourceVersion"]},
         "status": {"conditions": conditions or None},
     }
-    return Patch(SERVICES, namespace_of(service), name_of(service), body, "status")
+    return Patch.of(SERVICES, service, body, "status")

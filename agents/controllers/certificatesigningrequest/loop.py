@@ -85,8 +85,7 @@ class CertificateLoop:
     async def _write(self, request: Object, status: Object, subresource: str) -> None:
         version = {"resourceVersion": str(resource_version(request))}
         body = {"metadata": version, "status": status}
-        patch = Patch(CERTIFICATESIGNINGREQUESTS, "", name_of(request), body, subresource)
-        await self._context.carry_out(Plan((patch,)))
+        await self._context.do(Patch.of(CERTIFICATESIGNINGREQUESTS, request, body, subresource))
 
     async def _may(self, request: Object) -> bool:
         """Whether the kubelet is authorized to request its own certificates."""

@@ -34,4 +34,4 @@ def plan_rules(role: Object | None, roles: Iterable[Object]) -> Plan:
                         rules.append(rule)
     if rules == items(role, "rules"):
         return Plan()
-    return Plan((Patch(CLUSTERROLES, "", name_of(role), {"rules": rules}),))
+    return Plan((Patch.of(CLUSTERROLES, role, {"rules": rules}),))

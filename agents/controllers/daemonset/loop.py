@@ -22,7 +22,6 @@ from podwire.agents.controllers.shared.core.claims import (
 from podwire.agents.controllers.shared.core.revisions import REVISION_HASH, revision_actions
 from podwire.agents.controllers.shared.owned_pods import POD_EVENTS, OwnedPods
 from podwire.agents.controllers.shared.record import ControllerRecord
-from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.meta import is_deleting, key_of, labels_of, object_reference
 from podwire.emulator.kube.client.resource import CONTROLLERREVISIONS, DAEMONSETS, NODES, PODS
 
@@ -78,8 +77,7 @@ class DaemonSetLoop:
         if {**known, **status} != known or status.keys() != known.keys() - {"collisionCount"}:
             if "collisionCount" in known:
                 status["collisionCount"] = known["collisionCount"]
-            body = {"status": replacing(known, status)}
-            await context.do(Patch(DAEMONSETS, namespace_of(ds), name_of(ds), body, "status"))
+            await context.do(Patch.status(DAEMONSETS, ds, replacing(known, status)))
         return again_s
 
     async def _manage(

@@ -107,10 +107,7 @@ class DeploymentLoop:
             name_of(wanted),
             count,
         )
-        body = {"status": {"collisionCount": count}}
-        await context.do(
-            Patch(DEPLOYMENTS, namespace_of(deployment), name_of(deployment), body, "status")
-        )
+        await context.do(Patch.status(DEPLOYMENTS, deployment, {"collisionCount": count}))
 
 
 CONTROLLER = ControllerRecord(

@@ -80,7 +80,7 @@ def plan_endpoints(
         body.setdefault("metadata", {})["annotations"] = marks
     if not body:
         return Plan()
-    return Plan((Patch(ENDPOINTS, namespace_of(current), name_of(current), body),))
+    return Plan((Patch.of(ENDPOINTS, current, body),))
 
 
 def endpoint_subsets(service: Object, chosen: list[Backend], *, publish: bool) -> list[Object]:

@@ -8,6 +8,7 @@ so does every change of a Service with topology-mode Auto.
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING
 
 from podwire.agents.controllers.endpointslice.core.hints import (
@@ -30,8 +31,7 @@ from podwire.agents.controllers.endpointslice.core.slices import (
 )
 from podwire.agents.controllers.shared.core.actions import Plan
 from podwire.agents.controllers.shared.core.backends import (
-    MANAGED_BY,
-    SERVICE_NAME,
+    managed_by,
     wants_endpoints,
     wants_zone_shares,
 )
@@ -51,14 +51,7 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.objects import Object
 
 SERVICE_INDEX = "service"
-
-
-def by_service(piece: Object) -> tuple[str, ...]:
-    """Index of the slices this controller manages: the Service's key."""
-    found = labels_of(piece)
-    if found.get(MANAGED_BY) != MANAGER or SERVICE_NAME not in found:
-        return ()
-    return (f"{namespace_of(piece)}/{found[SERVICE_NAME]}",)
+by_service = partial(managed_by, MANAGER)
 
 
 def _of_type(slices: Iterable[Object], address_type: str) -> list[Object]:

@@ -25,7 +25,6 @@ from podwire.emulator.kube.client.meta import (
     is_deleting,
     labels_of,
     owner_reference,
-    uid_of,
 )
 from podwire.emulator.kube.client.resource import ENDPOINTS, ENDPOINTSLICES
 from podwire.emulator.net.addr import format_ip, ip_version, parse_address
@@ -73,9 +72,7 @@ def plan_mirror(
             if body := _difference(same[0], wanted):
                 name = name_of(same[0])
                 actions.append(Patch(ENDPOINTSLICES, namespace_of(endpoints), name, body))
-    gone = (
-        Delete(ENDPOINTSLICES, namespace_of(piece), name_of(piece), uid_of(piece)) for piece in left
-    )
+    gone = (Delete.of(ENDPOINTSLICES, piece) for piece in left)
     return Plan((*actions, *gone))
 
 

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING
 
 from podwire.agents.controllers.endpointslicemirroring.core import MANAGER, plan_mirror
 from podwire.agents.controllers.shared.context import adds_to
-from podwire.agents.controllers.shared.core.backends import MANAGED_BY, SERVICE_NAME
+from podwire.agents.controllers.shared.core.backends import managed_by
 from podwire.agents.controllers.shared.record import ControllerRecord
-from podwire.emulator.kube.apimachinery.objects import namespace_of
-from podwire.emulator.kube.client.meta import labels_of
 from podwire.emulator.kube.client.resource import ENDPOINTS, ENDPOINTSLICES, SERVICES
 
 if TYPE_CHECKING:
@@ -17,14 +16,7 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.objects import Object
 
 MIRROR_INDEX = "mirror"
-
-
-def by_endpoints(piece: Object) -> tuple[str, ...]:
-    """Index of the slices this controller manages: the key of their Endpoints."""
-    found = labels_of(piece)
-    if found.get(MANAGED_BY) != MANAGER or SERVICE_NAME not in found:
-        return ()
-    return (f"{namespace_of(piece)}/{found[SERVICE_NAME]}",)
+by_endpoints = partial(managed_by, MANAGER)
 
 
 class EndpointSliceMirroringLoop:

@@ -88,9 +88,7 @@ class JobLoop:
     async def _carry_out(self, job: Object, plan: JobPlan) -> float | None:
         context = self._context
         if plan.expired:
-            await context.do(
-                Delete(JOBS, namespace_of(job), name_of(job), uid_of(job), "Background")
-            )
+            await context.do(Delete.of(JOBS, job, "Background"))
             return None
         await self._set_finalizer(plan.track, wanted=True)
         if doomed := (*plan.delete, *plan.drop):

@@ -189,4 +189,4 @@ def _patch(service: Object, addresses: Sequence[str], pool: str, fallback: str =
         metadata["annotations"] = annotations
     ingress = [{"ip": each, "ipMode": "VIP"} for each in addresses] or None
     body = {"metadata": metadata, "status": {"loadBalancer": {"ingress": ingress}}}
-    return Patch(SERVICES, namespace_of(service), name_of(service), body, "status")
+    return Patch.of(SERVICES, service, body, "status")

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from podwire.agents.controllers.shared.core.actions import Action, Emit, Patch
 from podwire.agents.controllers.shared.core.pods import is_finished
-from podwire.emulator.kube.apimachinery.objects import condition_of, is_true, name_of, namespace_of
+from podwire.emulator.kube.apimachinery.objects import condition_of, is_true, name_of
 from podwire.emulator.kube.client.meta import format_time, object_reference, uid_of
 from podwire.emulator.kube.client.placement import (
     DISK_PRESSURE,
@@ -105,7 +105,7 @@ def silence(node: Object, now: float) -> list[Action]:
         "metadata": {"resourceVersion": node["metadata"]["resourceVersion"]},
         "status": {"conditions": [*conditions.values()]},
     }
-    return [Patch(NODES, "", name_of(node), body, "status")]
+    return [Patch.of(NODES, node, body, "status")]
 
 
 def ready_status(node: Mapping[str, Any]) -> str:
@@ -147,7 +147,7 @@ def taint_actions(
         "metadata": {"resourceVersion": node["metadata"]["resourceVersion"]},
         "spec": {"taints": wanted or None},
     }
-    return [Patch(NODES, "", name_of(node), body)]
+    return [Patch.of(NODES, node, body)]
 
 
 def wants_no_execute(node: Mapping[str, Any]) -> bool:
@@ -189,7 +189,7 @@ def pods_not_ready(pods: Iterable[Object], now: float) -> list[Action]:
         body = {"metadata": meta, "status": {"conditions": changed}}
         reference = object_reference(pod, PODS)
         actions += [
-            Patch(PODS, namespace_of(pod), name_of(pod), body, "status"),
+            Patch.of(PODS, pod, body, "status"),
             Emit(reference, "Warning", "NodeNotReady", "Node is not ready"),
         ]
     return actions

@@ -177,7 +177,7 @@ def plan_volume(volume: Object, claim: Object | None) -> Plan:
     if phase != "Released":
         return Plan((_phase(volume, "Released"),))
     if volume["spec"].get("persistentVolumeReclaimPolicy") == "Delete":
-        return Plan((Delete(PERSISTENTVOLUMES, "", name_of(volume), uid_of(volume)),))
+        return Plan((Delete.of(PERSISTENTVOLUMES, volume),))
     return Plan()
 
 
@@ -191,7 +191,7 @@ def _bound(claim: Object, volume: Object) -> Plan:
     if (volume["spec"].get("claimRef") or {}).get("uid") != uid_of(claim):
         meta = {"resourceVersion": volume["metadata"].get("resourceVersion")}
         body = {"metadata": meta, "spec": {"claimRef": claim_ref(claim)}}
-        actions.append(Patch(PERSISTENTVOLUMES, "", name_of(volume), body))
+        actions.append(Patch.of(PERSISTENTVOLUMES, volume, body))
     if (volume.get("status") or {}).get("phase") != "Bound":
         actions.append(_phase(volume, "Bound"))
     if claim["spec"].get("volumeName") != name_of(volume):
@@ -229,13 +229,11 @@ def unselect_node(claim: Object) -> Patch:
 
 
 def _phase(volume: Object, phase: str) -> Patch:
-    body = {"status": {"phase": phase}}
-    return Patch(PERSISTENTVOLUMES, "", name_of(volume), body, "status")
+    return Patch.status(PERSISTENTVOLUMES, volume, {"phase": phase})
 
 
 def _patch(claim: Object, body: Object, subresource: str = "") -> Patch:
-    namespace, name = namespace_of(claim), name_of(claim)
-    return Patch(PERSISTENTVOLUMECLAIMS, namespace, name, body, subresource)
+    return Patch.of(PERSISTENTVOLUMECLAIMS, claim, body, subresource)
 
 
 def _event(claim: Object, type_: str, reason: str, text: str) -> Emit:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import Final
 
 from podwire.agents.controllers.shared.core.actions import Action, Emit, Patch, Plan
-from podwire.emulator.kube.apimachinery.objects import Object, name_of, namespace_of
+from podwire.emulator.kube.apimachinery.objects import Object, name_of
 from podwire.emulator.kube.client.meta import annotations_of, is_deleting, object_reference, uid_of
 from podwire.emulator.kube.client.resource import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES
 
@@ -33,12 +33,11 @@ def plan_without_node(volume: Object, claim: Object) -> Plan | None:
     )
     actions: list[Action] = []
     if _status(volume).get("phase") != "Failed":
-        body = {"status": {"phase": "Failed", "reason": REASON, "message": text}}
-        actions.append(Patch(PERSISTENTVOLUMES, "", name_of(volume), body, "status"))
+        failed = {"phase": "Failed", "reason": REASON, "message": text}
+        actions.append(Patch.status(PERSISTENTVOLUMES, volume, failed))
     if _status(claim).get("phase") != "Lost":
-        body = {"status": {"phase": "Lost"}}
         actions += (
-            Patch(PERSISTENTVOLUMECLAIMS, namespace_of(claim), name_of(claim), body, "status"),
+            Patch.status(PERSISTENTVOLUMECLAIMS, claim, {"phase": "Lost"}),
             Emit(object_reference(claim, PERSISTENTVOLUMECLAIMS), "Warning", "ClaimLost", text),
         )
     return Plan(tuple(actions))
@@ -48,8 +47,7 @@ def plan_stale_reason(volume: Object) -> Plan | None:
     """Remove the explanation from a volume that is no longer Failed; None if it has none."""
     if _status(volume).get("reason") != REASON or _status(volume).get("phase") == "Failed":
         return None
-    body = {"status": {"reason": None, "message": None}}
-    return Plan((Patch(PERSISTENTVOLUMES, "", name_of(volume), body, "status"),))
+    return Plan((Patch.status(PERSISTENTVOLUMES, volume, {"reason": None, "message": None}),))
 
 
 def _status(obj: Object) -> Object:

@@ -9,8 +9,7 @@ from typing import TYPE_CHECKING
 
 from podwire.agents.controllers.shared.core.actions import Action, Delete, Plan
 from podwire.agents.controllers.shared.core.pods import disruption_patch, is_finished
-from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
-from podwire.emulator.kube.client.meta import created_at, uid_of
+from podwire.emulator.kube.client.meta import created_at
 from podwire.emulator.kube.client.resource import PODS
 
 if TYPE_CHECKING:
@@ -28,7 +27,7 @@ def remove_orphan(pod: Object, now: float) -> Plan:
     if not is_finished(pod):
         message = "PodGC: node no longer exists"
         actions.append(disruption_patch(pod, "DeletionByPodGC", message, now, phase="Failed"))
-    actions.append(Delete(PODS, namespace_of(pod), name_of(pod), uid_of(pod), grace_s=0))
+    actions.append(Delete.of(PODS, pod, grace_s=0))
     return Plan(tuple(actions))
 
 
@@ -36,7 +35,4 @@ def remove_surplus(finished: Iterable[Object], threshold: int) -> Plan:
     """Remove the oldest of the finished pods that are more than ``threshold``."""
     pods = sorted(finished, key=lambda pod: created_at(pod))
     surplus = pods[: max(0, len(pods) - threshold)]
-    return Plan(
-        tuple(Delete(PODS, namespace_of(pod), name_of(pod), uid_of(pod)) for pod in surplus),
-        COUNT_PERIOD_S,
-    )
+    return Plan(tuple(Delete.of(PODS, pod) for pod in surplus), COUNT_PERIOD_S)

@@ -8,7 +8,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.agents.controllers.shared.core.actions import Patch, Plan, replacing
-from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.apimachinery.policy.quota import hard_of, used_of
 from podwire.emulator.kube.client.meta import is_deleting
 from podwire.emulator.kube.client.resource import RESOURCEQUOTAS
@@ -28,7 +27,4 @@ def plan_status(quota: Object, objects: Iterable[tuple[str, Object]], now: float
     if all((status.get(key) or {}) == amounts for key, amounts in wanted.items()):
         return Plan()
     body = {key: replacing(status.get(key), amounts) for key, amounts in wanted.items()}
-    patch = Patch(
-        RESOURCEQUOTAS, namespace_of(quota), name_of(quota), {"status": body}, subresource="status"
-    )
-    return Plan((patch,))
+    return Plan((Patch.status(RESOURCEQUOTAS, quota, body),))

@@ -50,9 +50,7 @@ def plan_secrets(
     if account is None or is_deleting(account):
         # One without a uid may be older than its account.
         gone = [each for each in secrets if ACCOUNT_UID in annotations_of(each)]
-        return Plan(
-            tuple(Delete(SECRETS, namespace_of(each), name_of(each), uid_of(each)) for each in gone)
-        )
+        return Plan(tuple(Delete.of(SECRETS, each) for each in gone))
     namespace = namespace_of(account)
     content = {
         "data": {

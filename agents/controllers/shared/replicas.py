@@ -13,7 +13,6 @@ from podwire.agents.controllers.shared.core.template import pod_from_template
 from podwire.agents.controllers.shared.owned_pods import POD_EVENTS, OwnedPods
 from podwire.agents.controllers.shared.pace import Pace
 from podwire.agents.controllers.shared.record import ControllerRecord
-from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.meta import controller_of, is_deleting
 from podwire.emulator.kube.client.resource import PODS
@@ -62,9 +61,7 @@ class ReplicaLoop:
         status, again_s = replicaset_status(rs, mine, note, self._context.now())
         known = rs.get("status") or {}
         if status != known:
-            body = {"status": replacing(known, status)}
-            patch = Patch(self._resource, namespace_of(rs), name_of(rs), body, "status")
-            await self._context.do(patch)
+            await self._context.do(Patch.status(self._resource, rs, replacing(known, status)))
         if failure is not None:
             raise failure
         return again_s

@@ -34,7 +34,6 @@ from podwire.emulator.kube.client.meta import (
     labels_of,
     object_reference,
     owner_reference,
-    uid_of,
 )
 from podwire.emulator.kube.client.resource import (
     CONTROLLERREVISIONS,
@@ -95,10 +94,7 @@ class StatefulSetLoop:
     async def _write_status(self, owner: Object, status: Object) -> None:
         known = owner.get("status") or {}
         if status != known:
-            body = {"status": replacing(known, status)}
-            await self._context.do(
-                Patch(STATEFULSETS, namespace_of(owner), name_of(owner), body, "status")
-            )
+            await self._context.do(Patch.status(STATEFULSETS, owner, replacing(known, status)))
 
     async def _create(
         self, owner: Object, ordinal: int, revision: str, revisions: list[Object]
@@ -136,9 +132,8 @@ class StatefulSetLoop:
         if ordinal not in wanted_ordinals(owner) and retention_of(owner, "whenScaled") == "Delete":
             for claim in make_claims(owner, ordinal):
                 await self._leave_to(pod, name_of(claim))
-        namespace, name = namespace_of(pod), name_of(pod)
-        await self._context.do(Delete(PODS, namespace, name, uid_of(pod)))
-        text = f"delete Pod {name} in StatefulSet {name_of(owner)} successful"
+        await self._context.do(Delete.of(PODS, pod))
+        text = f"delete Pod {name_of(pod)} in StatefulSet {name_of(owner)} successful"
         self._record_event(owner, "Normal", "SuccessfulDelete", text)
 
     async def _leave_to(self, pod: Object, claim: str) -> None:

@@ -9,8 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from podwire.agents.controllers.shared.core.actions import Delete, Emit, Plan
 from podwire.agents.controllers.shared.core.pods import disruption_patch
-from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
-from podwire.emulator.kube.client.meta import key_of, object_reference, uid_of
+from podwire.emulator.kube.client.meta import key_of, object_reference
 from podwire.emulator.kube.client.placement import tolerates
 from podwire.emulator.kube.client.resource import PODS
 
@@ -52,7 +51,7 @@ def plan_eviction(pod: Object, now: float) -> Plan:
         (
             _event(pod, f"Marking for deletion Pod {key_of(pod)}"),
             disruption_patch(pod, "DeletionByTaintManager", message, now),
-            Delete(PODS, namespace_of(pod), name_of(pod), uid_of(pod)),
+            Delete.of(PODS, pod),
         )
     )
 

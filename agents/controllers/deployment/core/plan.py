@@ -218,7 +218,7 @@ def _clean_up(view: _View) -> list[Action]:
         busy = replicas_of(rs) or observed.get("replicas")
         stale = rs["metadata"].get("generation", 0) > observed.get("observedGeneration", 0)
         if not busy and not stale:
-            actions.append(Delete(REPLICASETS, namespace_of(rs), name_of(rs), uid_of(rs)))
+            actions.append(Delete.of(REPLICASETS, rs))
     return actions
 
 
@@ -294,7 +294,7 @@ def _annotate_new(view: _View) -> list[Action]:
     if (new["spec"].get("minReadySeconds") or None) != min_ready:
         body["spec"] = {"minReadySeconds": min_ready}
     if body:
-        actions.append(Patch(REPLICASETS, namespace_of(new), name_of(new), body))
+        actions.append(Patch.of(REPLICASETS, new, body))
     shown = wanted.get(REVISION) or have.get(REVISION, "")
     if shown and annotations_of(deployment).get(REVISION) != shown:
         actions.append(_mark(DEPLOYMENTS, deployment, {REVISION: shown}))
@@ -312,7 +312,7 @@ def _scale(view: _View, rs: Object, replicas: int) -> list[Action]:
         "metadata": {"annotations": marks, "resourceVersion": rs["metadata"]["resourceVersion"]},
         "spec": {"replicas": replicas},
     }
-    actions: list[Action] = [Patch(REPLICASETS, namespace_of(rs), name_of(rs), body)]
+    actions: list[Action] = [Patch.of(REPLICASETS, rs, body)]
     if now != replicas:
         direction = "up" if replicas > now else "down"
         message = f"Scaled {direction} replica set {name_of(rs)} from {now} to {replicas}"
@@ -346,6 +346,4 @@ def _scaling_event(deployment: Object, message: str) -> Emit:
 
 
 def _mark(resource: Any, obj: Object, annotations: dict[str, str]) -> Patch:
-    return Patch(
-        resource, namespace_of(obj), name_of(obj), {"metadata": {"annotations": annotations}}
-    )
+    return Patch.of(resource, obj, {"metadata": {"annotations": annotations}})

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 from podwire.agents.controllers.deployment.core.rollout import fenceposts
 from podwire.agents.controllers.shared.core.actions import Patch, Plan, replacing
 from podwire.agents.controllers.shared.core.numbers import replicas_of
-from podwire.emulator.kube.apimachinery.objects import condition_of, name_of, namespace_of
+from podwire.emulator.kube.apimachinery.objects import condition_of, name_of
 from podwire.emulator.kube.client.meta import format_time, parse_time
 from podwire.emulator.kube.client.resource import DEPLOYMENTS
 
@@ -43,7 +43,7 @@ def deployment_status(
     status["conditions"] = [*conditions.values()]
     if status == old_status:
         return Plan((), again_s)
-    return Plan((_patch(deployment, replacing(old_status, status)),), again_s)
+    return Plan((Patch.status(DEPLOYMENTS, deployment, replacing(old_status, status)),), again_s)
 
 
 def resume_or_pause(deployment: Object, now: float) -> Patch | None:
@@ -65,7 +65,7 @@ def resume_or_pause(deployment: Object, now: float) -> Patch | None:
         _set(
             conditions, "Progressing", "Unknown", "DeploymentResumed", "Deployment is resumed", now
         )
-    return _patch(deployment, {"conditions": [*conditions.values()]})
+    return Patch.status(DEPLOYMENTS, deployment, {"conditions": [*conditions.values()]})
 
 
 def _counts(
@@ -200,9 +200,3 @@ def _set(
         "reason": reason,
         "message": message,
     }
-
-
-def _patch(deployment: Object, status: Object) -> Patch:
-    return Patch(
-        DEPLOYMENTS, namespace_of(deployment), name_of(deployment), {"status": status}, "status"
-    )

@@ -38,7 +38,6 @@ from podwire.emulator.kube.client.meta import (
     labels_of,
     owner_reference,
     service_versions,
-    uid_of,
 )
 from podwire.emulator.kube.client.resource import ENDPOINTSLICES, SERVICES
 
@@ -283,21 +282,11 @@ def _change(
         meta["resourceVersion"] = version
     if dict(labels_of(endpoint_slice)) != labels:
         meta["labels"] = replacing(labels_of(endpoint_slice), labels)
-    return Patch(
-        ENDPOINTSLICES,
-        namespace_of(endpoint_slice),
-        name_of(endpoint_slice),
-        body | {"metadata": meta},
-    )
+    return Patch.of(ENDPOINTSLICES, endpoint_slice, body | {"metadata": meta})
 
 
 def _delete(endpoint_slice: Object) -> Delete:
-    return Delete(
-        ENDPOINTSLICES,
-        namespace_of(endpoint_slice),
-        name_of(endpoint_slice),
-        uid_of(endpoint_slice),
-    )
+    return Delete.of(ENDPOINTSLICES, endpoint_slice)
 
 
 def _port(port: Port) -> Object:

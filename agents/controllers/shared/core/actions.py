@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
+from podwire.emulator.kube.client.meta import uid_of
+
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
@@ -30,6 +33,18 @@ class Patch(NamedTuple):
     subresource: str = ""
     kind: PatchKind = "merge"
 
+    @classmethod
+    def of(
+        cls, resource: Resource, obj: Mapping[str, Any], body: Any, subresource: str = ""
+    ) -> Patch:
+        """Return a merge patch for a known object."""
+        return cls(resource, namespace_of(obj), name_of(obj), body, subresource)
+
+    @classmethod
+    def status(cls, resource: Resource, obj: Mapping[str, Any], status: Object) -> Patch:
+        """Return a merge patch for the status of a known object."""
+        return cls.of(resource, obj, {"status": status}, "status")
+
 
 class Delete(NamedTuple):
     """DELETE an object, only with this ``uid`` if given; it is no error if there is none."""
@@ -40,6 +55,17 @@ class Delete(NamedTuple):
     uid: str = ""
     propagation: str = ""
     grace_s: int | None = None
+
+    @classmethod
+    def of(
+        cls,
+        resource: Resource,
+        obj: Mapping[str, Any],
+        propagation: str = "",
+        grace_s: int | None = None,
+    ) -> Delete:
+        """Return the deletion of a known object, which spares a later one of the same name."""
+        return cls(resource, namespace_of(obj), name_of(obj), uid_of(obj), propagation, grace_s)
 
 
 class Emit(NamedTuple):

@@ -10,7 +10,13 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from podwire.agents.controllers.shared.core.pods import is_finished, is_ready
 from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
-from podwire.emulator.kube.client.meta import is_deleting, pod_ips, service_versions, uid_of
+from podwire.emulator.kube.client.meta import (
+    is_deleting,
+    labels_of,
+    pod_ips,
+    service_versions,
+    uid_of,
+)
 from podwire.emulator.net.addr import address_or_none
 
 if TYPE_CHECKING:
@@ -166,3 +172,11 @@ def _target_port(port: Mapping[str, Any], protocol: str, pod: Mapping[str, Any])
             if (declared.get("name"), declared.get("protocol") or "TCP") == (target, protocol):
                 return int(declared["containerPort"])
     return 0
+
+
+def managed_by(manager: str, piece: Mapping[str, Any]) -> tuple[str, ...]:
+    """Index the EndpointSlices of one manager by the key of their Service."""
+    found = labels_of(piece)
+    if found.get(MANAGED_BY) != manager or SERVICE_NAME not in found:
+        return ()
+    return (f"{namespace_of(piece)}/{found[SERVICE_NAME]}",)

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from podwire.agents.controllers.shared.core.actions import Patch
 from podwire.emulator.kube.apimachinery.labels import Selector, SelectorError, from_label_selector
-from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
+from podwire.emulator.kube.apimachinery.objects import namespace_of
 from podwire.emulator.kube.client.meta import (
     controller_of,
     is_deleting,
@@ -136,4 +136,4 @@ def _set_owners(obj: Object, owners: list[Object], of: Resource) -> Patch:
     meta = {"uid": uid_of(obj), "ownerReferences": owners}
     if version := obj["metadata"].get("resourceVersion"):
         meta["resourceVersion"] = version
-    return Patch(of, namespace_of(obj), name_of(obj), {"metadata": meta})
+    return Patch.of(of, obj, {"metadata": meta})

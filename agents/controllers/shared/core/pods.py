@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from podwire.agents.controllers.shared.core.actions import Patch
-from podwire.emulator.kube.apimachinery.objects import condition_of, name_of, namespace_of
+from podwire.emulator.kube.apimachinery.objects import condition_of
 from podwire.emulator.kube.client.meta import (
     annotations_of,
     created_at,
@@ -111,4 +111,4 @@ def disruption_patch(
     }
     status: Object = {"conditions": [*kept, condition]} | ({"phase": phase} if phase else {})
     body = {"metadata": {"uid": uid_of(pod)}, "status": status}
-    return Patch(PODS, namespace_of(pod), name_of(pod), body, "status")
+    return Patch.of(PODS, pod, body, "status")

@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.agents.controllers.shared.core.actions import Patch, Plan
-from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.meta import is_deleting
 
 if TYPE_CHECKING:
@@ -31,4 +30,4 @@ def plan_protection(
         finalizers.append(finalizer)
     # Others may change the list at the same time.
     body = {"metadata": {"finalizers": finalizers, "resourceVersion": meta.get("resourceVersion")}}
-    return Plan((Patch(resource, namespace_of(obj), name_of(obj), body),))
+    return Plan((Patch.of(resource, obj, body),))
