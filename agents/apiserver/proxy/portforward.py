@@ -23,7 +23,8 @@ from podwire.agents.apiserver.proxy.spdy import (
     StreamOpened,
     StreamReset,
 )
-from podwire.emulator.kube.apimachinery.status import StatusError, bad_request, internal
+from podwire.agents.apiserver.proxy.streams import negotiate_spdy, serve_websocket, switch_to_spdy
+from podwire.emulator.kube.apimachinery.status import bad_request, internal
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -233,33 +234,14 @@ async def _tunnel(request: web.BaseRequest, dial: Dial) -> web.StreamResponse:
 
 async def _bare(request: web.BaseRequest, dial: Dial) -> web.StreamResponse:
     """SPDY frames on the connection itself, after the 101 response."""
-    offered = [
-        word.strip()
-        for line in request.headers.getall("X-Stream-Protocol-Version", [])
-        for word in line.split(",")
-    ]
-    if SPDY_PROTOCOL not in offered:
-        raise StatusError(
-            403, "Forbidden",
-            f"unable to upgrade: unable to negotiate protocol: client supports {offered}, server "
-            f"supports {[SPDY_PROTOCOL]}",
-        )  # fmt: skip
-    transport = request.transport
-    if not isinstance(transport, asyncio.Transport):
-        raise ConnectionResetError("client disconnected before the upgrade")
+    _, transport = negotiate_spdy(request, (SPDY_PROTOCOL,))
     http = transport.get_protocol()
     loop = asyncio.get_running_loop()
     reader = asyncio.StreamReader(READ_BYTES, loop)
     protocol = asyncio.StreamReaderProtocol(reader, loop=loop)
     try:
-        transport.write(
-            b"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: SPDY/3.1\r\n"
-            b"X-Stream-Protocol-Version: " + SPDY_PROTOCOL.encode() + b"\r\n\r\n"
-        )
-        transport.set_protocol(protocol)
         protocol.connection_made(transport)
-        with contextlib.suppress(RuntimeError):
-            transport.resume_reading()
+        switch_to_spdy(transport, SPDY_PROTOCOL, protocol)
         writer = asyncio.StreamWriter(transport, protocol, reader, loop)
 
         async def send(data: bytes) -> None:
@@ -286,14 +268,4 @@ async def _channels(nodes: NodeProxy, call: Call, url: str) -> web.StreamRespons
         )
     except (aiohttp.ClientError, OSError, TimeoutError) as error:
         raise internal(f"error dialing backend: {str(error) or type(error).__name__}") from None
-    from podwire.agents.apiserver.proxy.streams import relay
-
-    try:
-        client = web.WebSocketResponse(
-            protocols=(CHANNELS,), max_msg_size=MAX_MESSAGE_BYTES, autoping=False
-        )
-        await client.prepare(call.request.connection)
-        await relay(client, kubelet)
-        return client
-    finally:
-        await kubelet.close()
+    return await serve_websocket(call, CHANNELS, kubelet)

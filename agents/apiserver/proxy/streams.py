@@ -100,12 +100,19 @@ async def _websocket(nodes: NodeProxy, call: Call, target: Target) -> web.Stream
         )
     spoken = WEBSOCKET_PROTOCOLS[1] if protocol == OLDEST else protocol
     kubelet = await _dial(nodes, call, target, spoken)
+    return await serve_websocket(call, protocol, kubelet, has_status=protocol != OLDEST)
+
+
+async def serve_websocket(
+    call: Call, protocol: str, kubelet: aiohttp.ClientWebSocketResponse, *, has_status: bool = True
+) -> web.StreamResponse:
+    """Accept the client's WebSocket, relay messages in both directions, and close ``kubelet``."""
     try:
         client = web.WebSocketResponse(
             protocols=(protocol,), max_msg_size=MAX_MESSAGE_BYTES, autoping=False
         )
         await client.prepare(call.request.connection)
-        await relay(client, kubelet, has_status=protocol != OLDEST)
+        await relay(client, kubelet, has_status=has_status)
         return client
     finally:
         await kubelet.close()
@@ -246,35 +253,47 @@ class _SpdyConnection(asyncio.Protocol):
         self._flush()
 
 
-async def _spdy(nodes: NodeProxy, call: Call, target: Target) -> web.StreamResponse:
-    request = call.request.connection
+def negotiate_spdy(
+    request: web.BaseRequest, supported: tuple[str, ...]
+) -> tuple[str, asyncio.Transport]:
+    """Return the first supported protocol that the client offers, and the client's transport."""
     offered = [
         p.strip()
         for line in request.headers.getall("X-Stream-Protocol-Version", [])
         for p in line.split(",")
     ]
-    protocol = next((p for p in SPDY_PROTOCOLS if p in offered), None)
+    protocol = next((p for p in supported if p in offered), None)
     if protocol is None:
         raise StatusError(
             403,
             "Forbidden",
             f"unable to upgrade: unable to negotiate protocol: client supports {offered}, server "
-            f"supports {list(SPDY_PROTOCOLS)}",
+            f"supports {list(supported)}",
         )
     transport = request.transport
     if not isinstance(transport, asyncio.Transport):
         raise ConnectionResetError("client disconnected before the upgrade")
+    return protocol, transport
+
+
+def switch_to_spdy(transport: asyncio.Transport, protocol: str, handler: asyncio.Protocol) -> None:
+    """Send the 101 response, and pass what the client sends next to ``handler``."""
+    transport.write(
+        b"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: SPDY/3.1\r\n"
+        b"X-Stream-Protocol-Version: " + protocol.encode() + b"\r\n\r\n"
+    )
+    transport.set_protocol(handler)
+    with contextlib.suppress(RuntimeError):
+        transport.resume_reading()
+
+
+async def _spdy(nodes: NodeProxy, call: Call, target: Target) -> web.StreamResponse:
+    protocol, transport = negotiate_spdy(call.request.connection, SPDY_PROTOCOLS)
     kubelet = await _dial(nodes, call, target, WEBSOCKET_PROTOCOLS[0])
     http = transport.get_protocol()
     connection = _SpdyConnection(transport, _expected(call))
     try:
-        transport.write(
-            b"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: SPDY/3.1\r\n"
-            b"X-Stream-Protocol-Version: " + protocol.encode() + b"\r\n\r\n"
-        )
-        transport.set_protocol(connection)
-        with contextlib.suppress(RuntimeError):
-            transport.resume_reading()
+        switch_to_spdy(transport, protocol, connection)
         await _bridge(connection, kubelet, protocol)
     finally:
         await kubelet.close()
