@@ -70,9 +70,7 @@ class _InsideClient(RestClient):
     def __init__(self, served: _Served, config: KubeConfig, **options: Any) -> None:
         super().__init__(config, **options)
         self._handler, self._cache, self._registry, self._aggregation = served
-        self._headers = {"Accept": "application/json", "User-Agent": self._user_agent}
-        if config.token:
-            self._headers["Authorization"] = f"Bearer {config.token}"
+        self._headers = self._usual_headers()
 
     async def _once(
         self,

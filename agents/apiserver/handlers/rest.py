@@ -83,10 +83,9 @@ class Rest:
         revision = watch_stream.parse_revision(call.query)
         match = call.query.get("resourceVersionMatch") or ""
         if match and revision is None:
-            raise errors.StatusError(
-                422,
-                "Invalid",
-                'ListOptions.meta.k8s.io "" is invalid: resourceVersionMatch: Forbidden: '
+            raise errors.invalid_options(
+                "ListOptions",
+                "resourceVersionMatch: Forbidden: "
                 "resourceVersionMatch is forbidden unless resourceVersion is provided",
             )
         if revision:

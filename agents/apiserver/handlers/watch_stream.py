@@ -16,7 +16,12 @@ from podwire.agents.apiserver.protocol.streaming import stream
 from podwire.agents.apiserver.storage.selection import in_parts
 from podwire.emulator.base.ticks import next_tick
 from podwire.emulator.kube.apimachinery.objects import dump_json
-from podwire.emulator.kube.apimachinery.status import StatusError, bad_request, expired
+from podwire.emulator.kube.apimachinery.status import (
+    StatusError,
+    bad_request,
+    expired,
+    invalid_options,
+)
 
 if TYPE_CHECKING:
     import random
@@ -93,17 +98,15 @@ class WatchRequest:
         self.initial_events = query.get("sendInitialEvents") in ("true", "1")
         match = query.get("resourceVersionMatch", "")
         if match and "sendInitialEvents" not in query:
-            raise StatusError(
-                422,
-                "Invalid",
-                'ListOptions.meta.k8s.io "" is invalid: resourceVersionMatch: Forbidden: '
+            raise invalid_options(
+                "ListOptions",
+                "resourceVersionMatch: Forbidden: "
                 "resourceVersionMatch is forbidden for watch unless sendInitialEvents is provided",
             )
         if "sendInitialEvents" in query and match != "NotOlderThan":
-            raise StatusError(
-                422,
-                "Invalid",
-                'ListOptions.meta.k8s.io "" is invalid: resourceVersionMatch: Forbidden: '
+            raise invalid_options(
+                "ListOptions",
+                "resourceVersionMatch: Forbidden: "
                 "sendInitialEvents requires setting resourceVersionMatch to NotOlderThan",
             )
         try:

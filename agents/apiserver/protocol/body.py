@@ -13,8 +13,8 @@ from podwire.emulator.base.errors import WireError
 from podwire.emulator.kube.apimachinery import strict
 from podwire.emulator.kube.apimachinery.gotext import quote
 from podwire.emulator.kube.apimachinery.status import (
-    StatusError,
     bad_request,
+    invalid_options,
     unsupported_media_type,
 )
 
@@ -75,11 +75,10 @@ def validation_mode(query: Any) -> str:
     """``fieldValidation`` of a request; Warn is the server's default for built-in kinds."""
     mode = query.get("fieldValidation") or "Warn"
     if mode not in VALIDATIONS:
-        raise StatusError(
-            422,
-            "Invalid",
-            f'CreateOptions.meta.k8s.io "" is invalid: fieldValidation: Unsupported value: '
-            f'"{mode}": supported values: "", "Ignore", "Strict", "Warn"',
+        raise invalid_options(
+            "CreateOptions",
+            f'fieldValidation: Unsupported value: "{mode}": '
+            'supported values: "", "Ignore", "Strict", "Warn"',
         )
     return str(mode)
 
@@ -89,11 +88,9 @@ def dry_run(query: Any) -> bool:
     values = query.getall("dryRun", [])
     for value in values:
         if value != "All":
-            raise StatusError(
-                422,
-                "Invalid",
-                f'CreateOptions.meta.k8s.io "" is invalid: dryRun: Unsupported value: "{value}": '
-                'supported values: "All"',
+            raise invalid_options(
+                "CreateOptions",
+                f'dryRun: Unsupported value: "{value}": supported values: "All"',
             )
     return bool(values)
 

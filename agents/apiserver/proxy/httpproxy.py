@@ -17,7 +17,7 @@ from yarl import URL
 from podwire.agents.apiserver.proxy.nodeproxy import next_chunk
 from podwire.emulator.kube.apimachinery.objects import dig, items
 from podwire.emulator.kube.apimachinery.proxiedlinks import Behind
-from podwire.emulator.kube.apimachinery.status import StatusError, bad_request
+from podwire.emulator.kube.apimachinery.status import bad_request, unavailable
 from podwire.emulator.net.addr import join_host_port
 
 if TYPE_CHECKING:
@@ -133,8 +133,7 @@ def service_endpoint(
     if port:
         ports = [each for each in ports if port in (each.get("name"), str(each.get("port")))]
     if not ports:
-        text = f'no service port "{port}" found for service "{name}"'
-        raise StatusError(503, "ServiceUnavailable", text)
+        raise unavailable(f'no service port "{port}" found for service "{name}"')
     wanted = ports[0].get("name") or ""
     endpoints: Any = nodes.peek("endpoints", namespace, name) or {}
     for subset in items(endpoints, "subsets"):
@@ -146,8 +145,7 @@ def service_endpoint(
                 if chosen is not None:
                     kubelet = nodes.kubelet_of(chosen["nodeName"])
                     return Endpoint(kubelet, str(chosen["ip"]), int(each["port"]))
-    text = f'no endpoints available for service "{name}"'
-    raise StatusError(503, "ServiceUnavailable", text)
+    raise unavailable(f'no endpoints available for service "{name}"')
 
 
 async def _forward(
@@ -160,7 +158,7 @@ async def _forward(
         raise
     except (aiohttp.ClientError, OSError, TimeoutError) as error:
         text = f"error trying to reach service: {str(error) or type(error).__name__}"
-        raise StatusError(503, "ServiceUnavailable", text) from None
+        raise unavailable(text) from None
 
 
 async def forward(

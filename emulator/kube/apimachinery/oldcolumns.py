@@ -10,7 +10,7 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.kube.apimachinery.columns import Column, Printer, integer_at, text_at
-from podwire.emulator.kube.apimachinery.objects import dig, items
+from podwire.emulator.kube.apimachinery.objects import condition_of, dig, items
 from podwire.emulator.kube.apimachinery.times import parse_rfc3339
 
 if TYPE_CHECKING:
@@ -118,9 +118,7 @@ def _of_nodeport(obj: Object, now: float) -> str:
 
 
 def _node_status(obj: Object, now: float) -> str:
-    ready = next(
-        (each for each in items(obj, "status", "conditions") if each.get("type") == "Ready"), None
-    )
+    ready = condition_of(obj, "Ready")
     words = ["Unknown"]
     if ready is not None:
         words = ["Ready" if ready.get("status") == "True" else "NotReady"]

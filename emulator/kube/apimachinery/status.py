@@ -115,6 +115,11 @@ def invalid(kind: str, group: str, name: str, errors: Sequence[FieldError]) -> S
     )
 
 
+def invalid_options(kind: str, problem: str) -> StatusError:
+    """422 for a query parameter; ``kind`` is the options' type, such as ``ListOptions``."""
+    return StatusError(422, "Invalid", f'{kind}.meta.k8s.io "" is invalid: {problem}')
+
+
 def bad_request(message: str) -> StatusError:
     """400."""
     return StatusError(400, "BadRequest", message)

@@ -8,6 +8,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from podwire.emulator.kube.apimachinery.objects import condition_of
+
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping, Sequence
 
@@ -71,8 +73,7 @@ def established_peers(node: Mapping[str, Any]) -> tuple[str, ...]:
 
 def announced_condition(service: Mapping[str, Any]) -> Mapping[str, Any]:
     """Return a Service's condition; it is empty if there is none."""
-    conditions = (service.get("status") or {}).get("conditions") or ()
-    return next((each for each in conditions if each.get("type") == ANNOUNCED), {})
+    return condition_of(service, ANNOUNCED) or {}
 
 
 def _message(service: Mapping[str, Any]) -> str:
