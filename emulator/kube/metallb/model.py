@@ -104,16 +104,6 @@ class BgpAdvertisement(NamedTuple):
         return self.aggregation_length if version == 4 else self.aggregation_length_v6
 
 
-class BfdProfile(NamedTuple):
-    """A BFDProfile, with FRR's defaults."""
-
-    name: str
-    receive_s: float = 0.3
-    transmit_s: float = 0.3
-    multiplier: int = 3
-    is_passive: bool = False
-
-
 class Peer(NamedTuple):
     """A BGPPeer.  ``peer_asn`` is 0 for any other AS, and ``address`` is None for an interface."""
 
@@ -151,7 +141,6 @@ class Config(NamedTuple):
     l2: tuple[L2Advertisement, ...]
     bgp: tuple[BgpAdvertisement, ...]
     peers: tuple[Peer, ...]
-    bfd_profiles: Mapping[str, BfdProfile]
     # Communities by alias: two numbers, or three for a large one.
     aliases: Mapping[str, tuple[int, ...]]
 

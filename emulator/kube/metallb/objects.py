@@ -12,7 +12,6 @@ from podwire.emulator.kube.apimachinery.labels import from_label_selector
 from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.metallb.model import (
     DEFAULT_POOL,
-    BfdProfile,
     BgpAdvertisement,
     Config,
     Defaults,
@@ -67,7 +66,6 @@ def read_config(objects: Iterable[Object], defaults: Defaults) -> Config:
         tuple(l2),
         tuple(bgp),
         tuple(all_of("BGPPeer", read_peer)),
-        {each.name: each for each in all_of("BFDProfile", read_bfd_profile)},
         dict(pair for each in all_of("Community", read_aliases) for pair in each),
     )
 
@@ -170,18 +168,6 @@ def read_aliases(obj: Object) -> list[tuple[str, tuple[int, ...]]]:
         (each.get("name", ""), parse_community(each.get("value", "")))
         for each in _spec(obj).get("communities") or ()
     ]
-
-
-def read_bfd_profile(obj: Object) -> BfdProfile:
-    """Parse a BFDProfile."""
-    spec = _spec(obj)
-    return BfdProfile(
-        name_of(obj),
-        spec.get("receiveInterval", 300) / 1000,
-        spec.get("transmitInterval", 300) / 1000,
-        spec.get("detectMultiplier", 3),
-        bool(spec.get("passiveMode")),
-    )
 
 
 def read_peer(obj: Object) -> Peer:

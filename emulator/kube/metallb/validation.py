@@ -28,7 +28,6 @@ _READERS: Final[dict[str, Callable[[Object], object]]] = {
     "L2Advertisement": objects.read_l2_advertisement,
     "BGPAdvertisement": objects.read_bgp_advertisement,
     "Community": objects.read_aliases,
-    "BFDProfile": objects.read_bfd_profile,
     "BGPPeer": objects.read_peer,
 }
 
@@ -36,7 +35,8 @@ _READERS: Final[dict[str, Callable[[Object], object]]] = {
 def validate(new: Object, stored: Iterable[Object], nodes: Sequence[Object]) -> None:
     """Raise ConfigError if an object is invalid or conflicts with the ``stored`` ones."""
     kind, name = new["kind"], name_of(new)
-    _READERS[kind](new)
+    if kind in _READERS:  # a BFDProfile has only its schema
+        _READERS[kind](new)
     others = []
     for each in stored:
         if (each["kind"], name_of(each)) != (kind, name):
