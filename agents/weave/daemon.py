@@ -16,6 +16,7 @@ from podwire.agents.weave.core.mesh.events import ConnectWanted
 from podwire.agents.weave.core.mesh.pace import Pace
 from podwire.emulator.base.notices import reason_of
 from podwire.emulator.host.gate import Gate
+from podwire.emulator.net.aio.stack_transport import StackTransport
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -25,7 +26,6 @@ if TYPE_CHECKING:
     from podwire.agents.weave.core.mesh.mesh import Mesh
     from podwire.agents.weave.node_addresses import NodeAddresses
     from podwire.emulator.net.aio.stack import StackNetwork
-    from podwire.emulator.net.aio.stack_transport import StackTransport
     from podwire.emulator.net.stack.devices.tap import Tap
 
 
@@ -243,14 +243,15 @@ class _Socket(asyncio.Protocol):
         self._connection = connection
         self._datagrams = datagrams
         self._loop = asyncio.get_running_loop()
-        self._transport: StackTransport | None = None
+        self._transport: asyncio.Transport | None = None
         self._is_paused = False
         self.is_lost = False
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._transport = cast("StackTransport", transport)
-        # Messages share segments, so even short ones may exceed the MTU of a link.
-        self._transport.probe_mtu()
+        self._transport = cast("asyncio.Transport", transport)
+        # Messages share segments, so even short ones may exceed the MTU of an emulated link.
+        if isinstance(transport, StackTransport):
+            transport.probe_mtu()
         if self._connection is None:
             self._transport.pause_reading()
             self._daemon.accepted(self, transport.get_extra_info("peername")[:2])
