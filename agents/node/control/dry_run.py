@@ -8,13 +8,13 @@ from __future__ import annotations
 import shlex
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from podwire.emulator.net.rule_text import saved_arguments
 from podwire.emulator.net.stack.netfilter.conntrack.connection import (
     STEADY,
     UNTRACKED,
     Connection,
     Tuple,
 )
-from podwire.emulator.net.stack.netfilter.iptables.lexer import saved_arguments
 from podwire.emulator.net.stack.netfilter.walk import header_tests
 from podwire.emulator.net.stack.packet import ICMP, ICMPV6, TCP, UDP, Packet
 from podwire.emulator.net.steps import RuleOwner

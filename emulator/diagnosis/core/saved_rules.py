@@ -5,7 +5,7 @@ from __future__ import annotations
 from itertools import pairwise
 from typing import NamedTuple
 
-from podwire.emulator.net.stack.netfilter.iptables.lexer import saved_arguments
+from podwire.emulator.net.rule_text import saved_arguments
 
 
 class SavedRule(NamedTuple):

@@ -19,7 +19,7 @@ from podwire.emulator.diagnosis.core.places import (
 )
 from podwire.emulator.diagnosis.core.saved_rules import parse_rule
 from podwire.emulator.net.faults import HEAL_HINT, SNAT_RACE
-from podwire.emulator.net.stack.netfilter.iptables.lexer import saved_arguments
+from podwire.emulator.net.rule_text import saved_arguments
 from podwire.emulator.net.steps import DropOrigin, RuleOwner
 
 if TYPE_CHECKING:

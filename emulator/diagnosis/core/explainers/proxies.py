@@ -16,7 +16,7 @@ from podwire.emulator.diagnosis.core.objects import label
 from podwire.emulator.diagnosis.core.obstacle import on_node
 from podwire.emulator.diagnosis.core.reach import why_stale
 from podwire.emulator.net.addr import join_host_port
-from podwire.emulator.net.stack.netfilter.iptables.lexer import saved_arguments
+from podwire.emulator.net.rule_text import saved_arguments
 from podwire.emulator.net.steps import RuleOwner
 
 if TYPE_CHECKING:

@@ -128,19 +128,6 @@ def quote(value: str) -> str:
     return '"' + value.translate(_ESCAPES) + '"'
 
 
-def saved_arguments(text: str) -> list[str]:
-    """Return the arguments that created a rule, given its text as iptables-save writes it.
-
-    Unlike ``tokenize``, this keeps quotes and spaces in the names that are written unquoted.
-    """
-    quoted = r'(?:(?<=--comment )|(?<=--name )|(?<=--log-prefix ))"((?:\\.|[^"\\])*)"'
-    interface = r"(?<![^ ]-[io] )(?<=-[io] ).+?(?= (?:! )?-[opfmjg](?: |\Z)|\Z)"
-    return [
-        word[0] if word[1] is None else re.sub(r"\\(.)", r"\1", word[1])
-        for word in re.finditer(f"{quoted}|{interface}|[^ ]+", text, re.DOTALL)
-    ]
-
-
 def parse_unsigned(text: str, low: int = 0, high: int = 0xFFFFFFFF) -> int | None:
     """Read a decimal, 0x or 0 (octal) number as strtoul(3) does; None if it is none."""
     try:
