@@ -88,6 +88,9 @@ class Project:
             yield self
         finally:
             print(self.compose("logs", "--tail", "20", check=False).out)
+            # One at a time, because Docker 20.10 can deadlock when containers exit concurrently.
+            for container in self.compose("ps", "-q", check=False).out.split():
+                self.run("docker", "rm", "--force", container, check=False)
             self.compose("down", "--volumes", "--timeout", "0", check=False)
             self.run("docker", "image", "rm", self.env["PODWIRE_IMAGE"], check=False)
 
