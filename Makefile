@@ -162,9 +162,10 @@ python-types: setup
 dashboard-types:
 	tests/dashboard-types/run
 
+# With a shared cache, the second run would take the first one's file times for its own.
 contracts: setup
 	$(BIN)/lint-imports
-	$(BIN)/lint-imports --config tests/import-cycles.toml
+	$(BIN)/lint-imports --config tests/import-cycles.toml --cache-dir .import_linter_cache/cycles
 
 # During development: the tests that run in one process, with fewer examples of each property.
 unit: HYPOTHESIS_PROFILE = quick
