@@ -95,8 +95,8 @@ class Disk:
         file.durable = os.pread(fd, os.fstat(fd).st_size, 0)
         file.pending = []
 
-    def fsync(self, fd: int) -> None:
-        """Only directories are synced this way: their names are durable from here on."""
+    def sync_directory(self, path: str) -> None:
+        """Make the names of files durable."""
         self._spend()
         for name, old, inode in self._renames:
             self._apply(name, old, inode)
@@ -189,6 +189,7 @@ def test_what_was_synced_survives_a_power_loss_at_any_write(
             return SnapshotFile(disk, path) if "w" in mode else open(path, mode, **options)
 
         patch.setattr(storage_module, "os", disk)
+        patch.setattr(storage_module, "flush_to_disk", disk.sync_directory)
         patch.setattr(storage_module, "open", opened, raising=False)
         patch.setattr(storage_module, "FIRST_PREALLOCATED_BYTES", 4096)
         patch.setattr(storage_module, "PREALLOCATED_BYTES", 16384)

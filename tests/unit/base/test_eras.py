@@ -16,7 +16,7 @@ TABLE = ROOT / "emulator/base/eras.py"
 # These read the cluster file, or the flags --era and --style.
 READERS = {
     "emulator/cluster/spec/cluster_file.py",
-    "emulator/cli/lifecycle/up.py",
+    "emulator/cluster/spec/options.py",
     "emulator/cli/exec.py",
     "emulator/cli/shell.py",
     "agents/node/commands.py",
