@@ -44,6 +44,7 @@ if TYPE_CHECKING:
         Target,
     )
     from podwire.emulator.net.sim.loop import NotSimulatedError
+    from podwire.emulator.net.steps import DropOrigin
     from podwire.emulator.net.topology import (
         ActiveFault,
         Address,
@@ -86,6 +87,7 @@ __all__ = [
     "Cluster",
     "Completed",
     "Depth",
+    "DropOrigin",
     "Event",
     "Fault",
     "FaultAdded",
@@ -147,6 +149,7 @@ _SOURCES = {
     ),
     "emulator.net.faults": "Fault Impairment Incident LinkFault ProcessFault Target",
     "emulator.net.sim.loop": "NotSimulatedError",
+    "emulator.net.steps": "DropOrigin",
     "emulator.net.topology": (
         "ActiveFault Address Interface Kind Link Machine Role Segment State Topology"
     ),

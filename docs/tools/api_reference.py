@@ -59,6 +59,7 @@ RESULTS: Final = (
     faults.Incident,
     faults.Target,
     faults.Impairment,
+    podwire.DropOrigin,
     *get_args(events.Event),
     podwire.AsyncioNetwork,
     podwire.Chaos,

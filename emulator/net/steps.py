@@ -7,7 +7,7 @@ from typing import NamedTuple, TypedDict
 
 
 class DropOrigin(StrEnum):
-    """What made a node drop a packet, where the ``DropReason`` alone does not identify it."""
+    """What made a node drop a packet, where the reason alone does not identify it."""
 
     RULE = "rule"
     RP_FILTER = "rp-filter"
