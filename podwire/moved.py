@@ -390,11 +390,8 @@ LATER: Final = (
     ("emulator.map.core.scene.grouping", "emulator.map.core.scene.rows"),
     ("emulator.map.core.scene.fabric.cabling", "emulator.map.core.scene.fabric.cables"),
     ("emulator.cluster.faults.connection_reset", "emulator.cluster.faults.actions"),
-    ("emulator.base.go_bool", "emulator.base.go.booleans"),
     ("emulator.base.go_duration", "emulator.base.go.durations"),
     ("emulator.base.go_regexp", "emulator.base.go.regexp"),
-    ("emulator.base.phrases", "emulator.base.text.phrases"),
-    ("emulator.base.tables", "emulator.base.text.tables"),
     ("emulator.cli.tables", "emulator.base.text.tables"),
     ("emulator.base.printable", "emulator.base.text.printable"),
 )
