@@ -15,7 +15,7 @@ from podwire.emulator.diagnosis.core.evidence import Evidence
 from podwire.emulator.host.control.node import NodeClient, OutdatedNodeError
 from podwire.emulator.host.control.transport import UNIX_SOCKETS
 from podwire.emulator.kube.client import resource
-from podwire.emulator.kube.client.addon_kinds import is_gateway_kind, why_unenforced
+from podwire.emulator.kube.client.addon_kinds import is_gateway_kind, is_unenforced_policy
 from podwire.emulator.kube.client.discovery import discover
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.net.faults import ProcessFault
@@ -121,6 +121,7 @@ def evidence_of(
         nodes={name: state for name, state in named if not isinstance(state, str)},
         slow={each["name"]: each["pause_s"] for each in components if each.get("pause_s")},
         healable=frozenset(each["name"] for each in components if each.get("fault")),
+        network_groups=frozenset(each.group for each in _own_resources(status)),
         is_supervised=status["supervisor"] is not None,
         hosts={each["name"]: each["machine"] for each in components if "machine" in each},
         lost={each["name"]: each["lost"] for each in status.get("machines", ()) if each["lost"]},
@@ -141,10 +142,10 @@ async def _objects(
     # An API server that hangs would delay the result by a minute.
     if why := why_down(status["controlplane"]):
         return {}, why
-    custom = networks.find(status["network"]).custom_resources() if status["network"] else ()
+    custom = _own_resources(status)
     try:
         async with asyncio.timeout(timeout_s):
-            custom = (*custom, *await _addon_resources(api, status["network"]))
+            custom = (*custom, *await _addon_resources(api, {each.group for each in custom}))
             lists = await asyncio.gather(
                 *(api.list(r, field_selector=FIELD_SELECTORS.get(r, "")) for r in RESOURCES),
                 api.list(resource.CONFIGMAPS, "kube-system"),
@@ -159,12 +160,18 @@ async def _objects(
     return {kind: found.items for kind, found in zip(kinds, lists, strict=True) if found}, ""
 
 
-async def _addon_resources(api: RestClient, network: str) -> list[resource.Resource]:
+def _own_resources(status: ClusterStatus) -> Sequence[resource.Resource]:
+    """Return the custom resources of the cluster's pod network."""
+    return networks.find(status["network"]).custom_resources() if status["network"] else ()
+
+
+async def _addon_resources(api: RestClient, own_groups: set[str]) -> list[resource.Resource]:
     """Return the served kinds of Gateway API, and those of policies that are not enforced."""
     return [
         each
         for each, _ in (await discover(api)).served
-        if is_gateway_kind(each.group, each.kind) or why_unenforced(each.group, each.kind, network)
+        if is_gateway_kind(each.group, each.kind)
+        or is_unenforced_policy(each.group, each.kind, own_groups)
     ]
 
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from podwire.agents.controllers.shared.core.actions import Emit
 from podwire.emulator.kube.apimachinery.objects import name_of
-from podwire.emulator.kube.client.addon_kinds import why_unenforced
+from podwire.emulator.kube.client.addon_kinds import NOT_ENFORCED, is_unenforced_policy
 from podwire.emulator.kube.client.meta import object_reference, uid_of
 from podwire.emulator.kube.metallb.allocation import PREFIXES, REQUESTS
 from podwire.emulator.kube.metallb.kinds import GROUP as METALLB
@@ -22,7 +22,7 @@ from podwire.emulator.userland.ingress.core.settings import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping
+    from collections.abc import Callable, Collection, Iterator, Mapping
 
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.resource import Resource
@@ -109,7 +109,7 @@ def findings(
     kind: str,
     obj: Object,
     *,
-    network_name: str = "",
+    own_groups: Collection[str] = (),
     has_routers: bool = True,
     has_ipv6: bool = False,
 ) -> tuple[str, ...]:
@@ -118,8 +118,8 @@ def findings(
     ``has_routers`` is whether the cluster has machines that could be MetalLB's BGP peers.
     """
     group = str(obj.get("apiVersion")).rpartition("/")[0]
-    if reason := why_unenforced(group, kind, network_name):
-        return (f"this {kind} ({group}) has no effect: {reason}",)
+    if is_unenforced_policy(group, kind, own_groups):
+        return (f"this {kind} ({group}) has no effect: {NOT_ENFORCED}",)
     if group == METALLB:
         from podwire.emulator.kube.metallb.validation import warnings
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.agents.controllers.notemulated.core import REASON, warning
 from podwire.agents.controllers.shared.record import ControllerRecord
-from podwire.emulator.kube.client.addon_kinds import why_unenforced
+from podwire.emulator.kube.client.addon_kinds import is_unenforced_policy
 from podwire.emulator.kube.client.resource import (
     CONFIGMAPS,
     INGRESSES,
@@ -34,7 +34,7 @@ def start(context: ControllerContext) -> None:
             context.emit(found)
 
     def on_kind(resource: Resource) -> None:
-        if why_unenforced(resource.group, resource.kind):
+        if is_unenforced_policy(resource.group, resource.kind):
             context.kinds.metadata(resource).add_handler(functools.partial(on_change, resource))
 
     context.kinds.follow(on_kind, lambda _: None)

@@ -145,7 +145,7 @@ def controlplane_config(
         not_emulated=functools.partial(
             findings,
             network,
-            network_name=plan.spec.network.name,
+            own_groups={each["spec"]["group"] for each in network.definitions},
             has_routers=has_routers,
             has_ipv6=6 in plan.spec.families,
         ),

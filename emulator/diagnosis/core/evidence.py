@@ -53,6 +53,8 @@ class Evidence:
     healable: frozenset[str] = frozenset()
     # False if the components were started separately, in terminals or containers.
     is_supervised: bool = True
+    # The API groups of the pod network's own resources.
+    network_groups: frozenset[str] = frozenset()
     # Only in a cluster on many real machines: the one that runs each node or server, and for each
     # lost one a sentence such as "machine c has not responded for 12 s".
     hosts: Mapping[str, str] = field(default_factory=dict)

@@ -2,22 +2,22 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from collections.abc import Collection
 
 GATEWAY_GROUP: Final = "gateway.networking.k8s.io"
-_POLICY_GROUPS: Final = ("policy.networking.k8s.io", "cilium.io", "crd.antrea.io")
-_CALICO_GROUPS: Final = ("crd.projectcalico.org", "projectcalico.org")
+NOT_ENFORCED: Final = "enforcement of this kind is not emulated on this pod network"
+_POLICY_GROUPS: Final = (
+    *("policy.networking.k8s.io", "cilium.io", "crd.antrea.io"),
+    *("crd.projectcalico.org", "projectcalico.org"),
+)
 
 
-def why_unenforced(group: str, kind: str, network: str = "") -> str:
-    """Return why a pod network does not enforce a kind of policy; "" for all other kinds."""
-    if not kind.endswith("Policy"):
-        return ""
-    if group in _CALICO_GROUPS and network != "calico":
-        return "only the pod network calico enforces this kind"
-    if group in _POLICY_GROUPS:
-        return "enforcement of this kind is not emulated on any pod network"
-    return ""
+def is_unenforced_policy(group: str, kind: str, own_groups: Collection[str] = ()) -> bool:
+    """Return whether a kind is a policy outside the API groups of the cluster's pod network."""
+    return group in _POLICY_GROUPS and group not in own_groups and kind.endswith("Policy")
 
 
 def is_gateway_kind(group: str, kind: str) -> bool:

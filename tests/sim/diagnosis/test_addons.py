@@ -87,7 +87,7 @@ async def test_calicos_policies_on_another_network(podwire_cluster: Cluster) -> 
     policy = await define(cluster, "crd.projectcalico.org", "GlobalNetworkPolicy", namespaced=False)
     await put(cluster, policy, "deny")
     for texts in (await warnings(cluster, "NotEmulated"), await causes(cluster)):
-        assert ["only the pod network calico enforces" in text for text in texts] == [True]
+        assert ["(crd.projectcalico.org) has no effect" in text for text in texts] == [True]
 
 
 def conditions(**statuses: str) -> Object:

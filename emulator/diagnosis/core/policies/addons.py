@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind
 from podwire.emulator.diagnosis.core.objects import label, listed, subject
-from podwire.emulator.kube.client.addon_kinds import why_unenforced
+from podwire.emulator.kube.client.addon_kinds import NOT_ENFORCED, is_unenforced_policy
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -18,10 +18,10 @@ def check_addon_policies(evidence: Evidence) -> Iterator[Finding]:
     """Yield one finding for each such kind that has objects."""
     for qualified, policies in evidence.objects.items():
         kind, _, group = qualified.partition(".")
-        if policies and (reason := why_unenforced(group, kind, evidence.network)):
+        if policies and is_unenforced_policy(group, kind, evidence.network_groups):
             verb = "has" if len(policies) == 1 else "have"
             cause = f"{kind} {listed(map(label, policies))} ({group}) {verb} no effect"
             remedy = "Use a NetworkPolicy of networking.k8s.io, or Calico and its own policies."
             about = subject(qualified, policies[0])
-            cause += f": {reason}."
+            cause += f": {NOT_ENFORCED}."
             yield Finding(FindingKind.POLICY_UNENFORCED, Depth.SERVICE, cause, remedy, about)
