@@ -40,7 +40,6 @@ class Result(NamedTuple):
 EXCEPTIONS: Final = {
     "AllowPrivilegeEscalation should not allow": "it needs the image nonewprivs",
     "Sample API Server": "it needs the image sample-apiserver",
-    "should run the container as unprivileged": "programs of pods may always change their network",
     "lifecycle of Pods and PodStatus": "it gives up if the kubelet writes a status meanwhile",
 }
 
