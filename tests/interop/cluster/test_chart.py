@@ -169,7 +169,7 @@ def test_podwire_accepts_the_arguments(helm: Helm) -> None:
     )
     up = complete_parser().parse_args(first["args"])
     assert (up.nodes, up.network, up.listen) == (0, "calico", "[::]")
-    assert up.etcd_endpoints == "https://etcd-0:2379,https://etcd-1:2379"
+    assert up.etcd_endpoints == ("https://etcd-0:2379", "https://etcd-1:2379")
     assert complete_parser().parse_args(machine["args"]).nodes == 10
     assert "lab:7000" in machine["args"]
     assert first["image"] == "registry.example/podwire:20260101"
