@@ -215,7 +215,7 @@ test-compiled: setup
 bench: setup
 	$(BIN)/python -m tests.bench
 
-# Its tables of large clusters, pods, Services and etcd: 15 minutes and 10 GB of memory.
+# Its tables of large clusters, pods, Services and etcd: 10 minutes and 10 GB of memory.
 bench-figures: setup
 	$(BIN)/python -m tests.bench figures
 
