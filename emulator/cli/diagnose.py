@@ -39,4 +39,4 @@ async def _run(args: argparse.Namespace) -> int:
         print(json.dumps(report.as_json(findings, evidence), indent=2))
     else:
         print(report.as_text(findings, evidence))
-    return 1 if findings else 0
+    return 0 if all(each.is_note for each in findings) else 1

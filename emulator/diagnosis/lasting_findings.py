@@ -30,15 +30,16 @@ async def settled_findings(
     fetch_status: Callable[[], Awaitable[ClusterStatus]],
     transport: Connector = UNIX_SOCKETS,
 ) -> tuple[list[Finding], Evidence]:
-    """Return the findings and their evidence; it looks twice if a finding may be transient."""
+    """Return the findings and notes, and their evidence; it looks twice if one may be transient."""
     evidence = await gather(api, await fetch_status(), transport)
-    first = causes.diagnose(evidence)
-    if causes.lasting(first, ()) == first:
+    first = causes.examine(evidence)
+    problems = [each for each in first if not each.is_note]
+    if causes.lasting(problems, ()) == problems:
         return first, evidence
     await asyncio.sleep(SETTLE_S)
     status = await fetch_status()
-    evidence = await gather(api, status, transport, known=_uninvolved(evidence, first))
-    return causes.lasting(causes.diagnose(evidence), first), evidence
+    evidence = await gather(api, status, transport, known=_uninvolved(evidence, problems))
+    return causes.lasting(causes.examine(evidence), first), evidence
 
 
 def _uninvolved(evidence: Evidence, findings: list[Finding]) -> dict[str, NodeState]:

@@ -96,15 +96,16 @@ class ClusterFaults(ClusterObjects):
                 transport=machines.transport,
             )
 
-    async def diagnose(self) -> list[Finding]:
+    async def diagnose(self, *, notes: bool = False) -> list[Finding]:
         """Return the cluster's problems, the most likely cause first, like ``podwire diagnose``.
 
         No packet is sent: the findings are derived from the API's objects and from the state of
-        each node's kernel and daemons.  The list is empty for a healthy cluster.
+        each node's kernel and daemons.  The list is empty for a healthy cluster.  With ``notes``,
+        it also has the states that are unusual but valid, which have ``is_note``.
         """
         machines = self._machines
         findings, _ = await settled_findings(self._api.client, machines.status, machines.transport)
-        return findings
+        return [each for each in findings if notes or not each.is_note]
 
     @block
     def capture(

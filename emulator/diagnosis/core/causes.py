@@ -119,6 +119,11 @@ def diagnose(evidence: Evidence) -> list[Finding]:
 
     Some may be transient; see ``lasting``.
     """
+    return [each for each in examine(evidence) if not each.is_note]
+
+
+def examine(evidence: Evidence) -> list[Finding]:
+    """Return the problems of ``diagnose``, and the notes."""
     merged: dict[tuple[str, str], Finding] = {}
     versions: dict[tuple[str, str], set[int]] = {}
     is_dual = len(evidence.versions) > 1

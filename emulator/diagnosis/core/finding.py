@@ -240,6 +240,7 @@ class Finding:
     ``cause`` joins the ``problem`` with its ``consequence``, if it states one.  ``effects`` lead
     from the cause to the symptom: the BGP session is down, so a route is missing.  ``node`` is the
     machine that has the fault, and ``peer`` the other end if only one link or session is affected.
+    With ``is_note``, the state is unusual but valid, and ``diagnose`` does not count it.
     """
 
     kind: FindingKind
@@ -252,6 +253,7 @@ class Finding:
     peer: str = ""
     problem: str = ""
     consequence: str = ""
+    is_note: bool = False
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "kind", FindingKind.of(self.kind))

@@ -13,6 +13,7 @@ if TYPE_CHECKING:
 
 # The text lists this many effects of a finding; JSON has all of them.
 MAX_EFFECTS_SHOWN: Final = 5
+MAX_NOTES_SHOWN: Final = 10
 
 
 def checked(evidence: Evidence) -> dict[str, int]:
@@ -39,11 +40,23 @@ def finding_as_json(finding: Finding) -> dict[str, Any]:
 
 def as_json(findings: Sequence[Finding], evidence: Evidence) -> dict[str, Any]:
     """Return the document of ``-o json``."""
-    return {"findings": [finding_as_json(each) for each in findings], "checked": checked(evidence)}
+    return {
+        "findings": [finding_as_json(each) for each in findings if not each.is_note],
+        "notes": [finding_as_json(each) for each in findings if each.is_note],
+        "checked": checked(evidence),
+    }
 
 
 def as_text(findings: Sequence[Finding], evidence: Evidence) -> str:
-    """Return a numbered list of the findings, or one line on what was checked."""
+    """Return a numbered list of the problems, or one line on what was checked; then the notes."""
+    notes = [f"Note: {each.cause}" for each in findings if each.is_note]
+    if hidden := len(notes[MAX_NOTES_SHOWN:]):
+        notes[MAX_NOTES_SHOWN:] = [f"Note: {hidden} more, which '-o json' lists"]
+    problems = _problems([each for each in findings if not each.is_note], evidence)
+    return "\n\n".join(filter(None, (problems, "\n".join(notes))))
+
+
+def _problems(findings: Sequence[Finding], evidence: Evidence) -> str:
     if not findings:
         counts = checked(evidence)
         parts = [

@@ -91,8 +91,8 @@ async def _diagnose(seen: Observation, machines: Machines, api: RestClient, sinc
             seen.evidence = await gather(api, await machines.status(), machines.transport)
             seen.findings = causes.diagnose(seen.evidence)
         else:
-            found = await settled_findings(api, machines.status, machines.transport)
-            seen.findings, seen.evidence = found
+            found, seen.evidence = await settled_findings(api, machines.status, machines.transport)
+            seen.findings = [each for each in found if not each.is_note]
     if seen.evidence.api_error:
         seen.gaps.append(f"pods and events: {seen.evidence.api_error}")
 
