@@ -32,6 +32,7 @@ if TYPE_CHECKING:
     from podwire.emulator.base.errors import UsageError
     from podwire.emulator.cluster.spec.fields import Fields
     from podwire.emulator.cluster.virtual.simulated import SimulatedNode, start_nodes
+    from podwire.emulator.host.control.reasons import Question, Reason
     from podwire.emulator.host.control.wants import (
         WantedChain,
         WantedDevice,
@@ -69,6 +70,8 @@ __all__ = [
     "PodNetwork",
     "Ports",
     "Prefix",
+    "Question",
+    "Reason",
     "RoleEnv",
     "Route",
     "RouteType",
@@ -103,6 +106,7 @@ _SOURCES = {
         "Network NodeNetwork Ports Misconfiguration Traffic Verb require_subnets"
     ),
     "emulator.base.errors": "UsageError",
+    "emulator.host.control.reasons": "Question Reason",
     "emulator.host.control.wants": "WantedChain WantedDevice WantedRoute WantedVtep Wants",
     "emulator.host.role": "RoleEnv",
     "emulator.cluster.spec.fields": "Fields",

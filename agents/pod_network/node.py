@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from podwire.agents.node.links import Links
     from podwire.agents.node.underlay_map import UnderlayEntry
     from podwire.agents.node.units.unit import Unit
+    from podwire.emulator.host.control.reasons import Question, Reason
     from podwire.emulator.host.control.wants import Wants
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.net.aio.stack import StackNetwork
@@ -201,6 +202,13 @@ class NodeNetwork:
 
     def misconfigurations(self) -> Sequence[Misconfiguration]:
         """Return the settings that cannot work, for ``podwire diagnose`` and ``podwire trace``."""
+        return ()
+
+    def reasons(self, question: Question) -> Iterable[Reason]:
+        """Return the daemons' decisions that keep the traffic of a failed connection from working.
+
+        This must change nothing.  It is called only after a failure.
+        """
         return ()
 
     def faults(self) -> Sequence[str]:

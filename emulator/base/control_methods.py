@@ -18,6 +18,7 @@ class NodeMethod(StrEnum):
     NETNS = auto()
     ROUTES_TO = auto()
     INSPECT = auto()
+    REASONS = auto()
     SESSIONS = auto()
     DROPS = auto()
     TRAFFIC = auto()

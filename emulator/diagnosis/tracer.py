@@ -20,6 +20,7 @@ from podwire.emulator.diagnosis.core.policies.addons import check_addon_policies
 from podwire.emulator.diagnosis.core.routing.settings import unconnected_pods
 from podwire.emulator.diagnosis.core.services.pods import why_not_ready
 from podwire.emulator.diagnosis.core.suspects import suspects
+from podwire.emulator.diagnosis.daemons import with_reasons
 from podwire.emulator.diagnosis.gather import gather, versions_of, why_down
 from podwire.emulator.diagnosis.prober import Options, Prober
 from podwire.emulator.diagnosis.sender import Sender
@@ -96,7 +97,9 @@ async def trace(
         evidence = await gather(api, _with_only(status, reached), transport)
     else:
         evidence = await _evidence_of_failure(api, status, transport, attempt, reached)
-    evidence = evidence.of_version(targets.version)
+    evidence = await with_reasons(
+        evidence.of_version(targets.version), [attempt], status, transport
+    )
     if not Traced(attempt, probes, {}, None).delivered:
         _check_brackets(target, evidence)
     probes = [each._replace(exchange=judged(attempt, each.exchange, evidence)) for each in probes]

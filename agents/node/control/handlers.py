@@ -35,6 +35,7 @@ if TYPE_CHECKING:
         NodeState,
         Session,
     )
+    from podwire.emulator.host.control.reasons import Reason
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.host.sockets.control import Call
     from podwire.emulator.net.stack.kernel import Kernel
@@ -74,6 +75,7 @@ class Handlers:
             {
                 NodeMethod.STATUS: self._status,
                 NodeMethod.INSPECT: self._inspect,
+                NodeMethod.REASONS: self._reasons,
                 NodeMethod.SESSIONS: self._sessions,
                 NodeMethod.DROPS: self._drops,
                 NodeMethod.TRAFFIC: self._traffic,
@@ -218,6 +220,11 @@ class Handlers:
 
         brief = call.param("brief", bool, False)
         return inspect(self._config.name, self._kernel, self._services, brief=brief)
+
+    async def _reasons(self, call: Call) -> list[list[Reason]]:
+        from podwire.agents.node.control.reasons import answer
+
+        return answer(self._services, call.param("questions", list))
 
     async def _sessions(self, call: Call) -> list[Session]:
         from podwire.agents.node.control.daemon_state import all_wants, sessions_of

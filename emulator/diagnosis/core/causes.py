@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.diagnosis.core import reasons
 from podwire.emulator.diagnosis.core.datapath.addresses import explain_duplicate
 from podwire.emulator.diagnosis.core.datapath.anomalies import explain_race, explain_reset
 from podwire.emulator.diagnosis.core.datapath.checks import check_kernels
@@ -105,6 +106,10 @@ _OF_DEVICES: Final = (
 def explain(attempt: Attempt, evidence: Evidence) -> Finding | None:
     """Return the root cause of a failed or degraded attempt; None if it is unknown."""
     found = next(filter(None, (each(attempt, evidence) for each in EXPLAINERS)), None)
+    # A daemon's decision explains what is missing in a kernel, but not a failed machine or link.
+    is_fundamental = found is not None and found.depth < Depth.CONFIGURATION
+    if not is_fundamental and (reason := reasons.explain(attempt, evidence)):
+        return reason
     if found is None or found.depth is Depth.UNKNOWN:
         return consequences.explain(attempt, evidence) or found
     root = consequences.root_of(found, evidence, obstacles(evidence))

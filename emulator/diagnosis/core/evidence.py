@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from podwire.emulator.host.control.node_state import NamespaceState, NodeState
+    from podwire.emulator.host.control.reasons import Question, Reason
 
 Object = dict[str, Any]
 
@@ -47,6 +48,8 @@ class Evidence:
     silent: Mapping[str, str] = field(default_factory=dict)
     # The last lines of the log of each DNS pod that is not ready, by its name.
     dns_logs: Mapping[str, str] = field(default_factory=dict)
+    # The answers of the daemons to the questions that failures raised, each with its machine.
+    reasons: Mapping[Question, Sequence[tuple[str, Reason]]] = field(default_factory=dict)
     # The length of the pauses of each slow machine.
     slow: Mapping[str, float] = field(default_factory=dict)
     # The machines that ``podwire heal`` would restore.
@@ -86,6 +89,10 @@ class Evidence:
             objects=families.objects_in(origin.objects, version),
             nodes={name: families.node_in(each, version) for name, each in origin.nodes.items()},
         )
+
+    def with_facts(self, **fields: Any) -> Evidence:
+        """Return a copy with other values of fields that all IP versions share."""
+        return replace(self, origin=self.origin and replace(self.origin, **fields), **fields)
 
     @cached_property
     def starting(self) -> frozenset[str]:

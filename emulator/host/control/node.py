@@ -8,6 +8,7 @@ from podwire.emulator.base.commands import how_to_restart
 from podwire.emulator.base.control_methods import NodeMethod
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.host.control.client import TypedClient
+from podwire.emulator.host.control.reasons import Reason
 from podwire.emulator.net.addr import IP_MAX, format_ip
 
 if TYPE_CHECKING:
@@ -37,6 +38,7 @@ if TYPE_CHECKING:
         NodeState,
         Session,
     )
+    from podwire.emulator.host.control.reasons import Question
 
 
 class OutdatedNodeError(UsageError):
@@ -113,6 +115,11 @@ class NodeClient(TypedClient):
         kube-proxy's ports, and all but 32 healthy sessions of each protocol.
         """
         return cast("NodeState", await self._call_recent(NodeMethod.INSPECT, brief=brief))
+
+    async def reasons(self, questions: Sequence[Question]) -> list[list[Reason]]:
+        """Return for each question the decisions of the node's daemons that explain it."""
+        answers = await self._call_recent(NodeMethod.REASONS, questions=[*map(list, questions)])
+        return [[Reason(*each) for each in reasons] for reasons in answers]
 
     async def drops(self, *, clear: bool = False) -> list[DroppedFlow]:
         """Return the conversations that lost packets recently; ``clear`` forgets them."""

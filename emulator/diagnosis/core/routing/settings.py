@@ -5,9 +5,10 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.base.commands import Command, suggest
+from podwire.emulator.base.commands import Command
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, Subject, causing
 from podwire.emulator.diagnosis.core.obstacle import Breaks, Obstacle, listed
+from podwire.emulator.diagnosis.core.reasons import with_commands
 from podwire.emulator.net.addr import Prefix
 from podwire.emulator.net.topology import Address
 
@@ -42,11 +43,8 @@ def misconfigurations(evidence: Evidence) -> Iterator[Obstacle]:
 
 def _remedy(setting: Misconfigured) -> str:
     # Nodes of earlier releases report no command.
-    if not (command := setting.get("command")):
-        return setting["remedy"]
-    program, *rest = command
-    suggested = suggest(*rest) if program == "podwire" else Command(program, tuple(rest))
-    return f"{setting['remedy']}: {suggested}"
+    command = setting.get("command")
+    return with_commands(setting["remedy"], [command] if command else ())
 
 
 def unconnected_pods(evidence: Evidence) -> Iterator[Obstacle]:

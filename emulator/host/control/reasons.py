@@ -1,0 +1,49 @@
+"""What diagnosis asks a node's daemons about traffic that fails, and what they answer.
+
+A pod network answers in ``NodeNetwork.reasons``.  ``agents/node/control/reasons.py`` lists the
+other daemons that are asked.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, NamedTuple
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+
+class Question(NamedTuple):
+    """Why do packets from ``source`` to ``address`` not arrive?
+
+    A failed connection raises one question for each address on its way: the one that the client
+    used, the endpoint, and the client's own if the reply is lost.  ``protocol`` is "tcp", "udp" or
+    "icmp", and ``port`` is 0 for a ping or a reply.  ``path`` has the machines that the packet
+    passed; it ended at the last one.
+    """
+
+    source: str
+    address: str
+    port: int
+    protocol: str
+    path: tuple[str, ...]
+
+
+class Reason(NamedTuple):
+    """A daemon's decision that keeps the traffic of a ``Question`` from working.
+
+    ``kind`` is a stable identifier, as of a finding.  ``cause`` is one sentence that names the
+    setting and its value; ``effect`` is one on what the daemon therefore did on this node.
+    Nodes that report the same cause share a finding.  ``remedy`` is one sentence without a period,
+    and ``commands`` are the argument lists of the commands that follow it; Podwire quotes them,
+    and adds ``--name`` to a ``podwire`` command.
+
+    ``subject`` is the kind, name and namespace of the object that has the setting; without one,
+    the finding is about this node.
+    """
+
+    kind: str
+    cause: str
+    remedy: str
+    commands: Sequence[Sequence[str]] = ()
+    effect: str = ""
+    subject: tuple[str, str, str] | None = None

@@ -1,0 +1,81 @@
+"""Finds the field of an object on which a daemon's decision depends.
+
+A daemon runs its pure core once for each ``Variant``, which lacks one field.  The first variant
+that changes the result identifies the setting, and ``undo`` is the command that resets it.
+"""
+
+from __future__ import annotations
+
+import json
+from itertools import islice
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+from podwire.emulator.kube.apimachinery.objects import dig, name_of, namespace_of
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+
+    from podwire.emulator.kube.apimachinery.objects import Object
+
+Path = tuple[str | int, ...]
+
+# Of one object; each costs a run of the daemon's core.
+MAX_VARIANTS: Final = 256
+SETTINGS: Final[tuple[Path, ...]] = (("spec",), ("metadata", "labels"), ("metadata", "annotations"))
+
+
+class Variant(NamedTuple):
+    """An object without the field at ``path``, which has ``value`` in the original."""
+
+    path: Path
+    value: Any
+    changed: Object
+
+    @property
+    def field(self) -> str:
+        """The path as users write it, such as ``spec.exportV4[0]``."""
+        parts = (f"[{each}]" if isinstance(each, int) else f".{each}" for each in self.path)
+        return "".join(parts).removeprefix(".")
+
+    @property
+    def setting(self) -> str:
+        """The field and its value, such as ``spec.disabled: true``."""
+        return f"{self.field}: {json.dumps(self.value, ensure_ascii=False)}"
+
+
+def variants(obj: Object, roots: Sequence[Path] = SETTINGS) -> Iterator[Variant]:
+    """Yield an object without each field below ``roots``; parts come before the whole.
+
+    An item of a list is one setting.
+    """
+    found = (each for root in roots for each in _fields(dig(obj, *map(str, root)), root))
+    for path, value in islice(found, MAX_VARIANTS):
+        yield Variant(path, value, _without(obj, path))
+
+
+def _fields(value: Any, path: Path) -> Iterator[tuple[Path, Any]]:
+    if isinstance(value, dict):
+        for key, each in value.items():
+            yield from _fields(each, (*path, key))
+            yield (*path, key), each
+    elif isinstance(value, list) and len(value) > 1:
+        yield from (((*path, index), each) for index, each in enumerate(value))
+
+
+def _without(value: Any, path: Path) -> Any:
+    """Copy only the containers on the path."""
+    copy = value.copy()
+    if path[1:]:
+        copy[path[0]] = _without(value[path[0]], path[1:])
+    else:
+        del copy[path[0]]
+    return copy
+
+
+def undo(resource: str, obj: Object, variant: Variant) -> list[str]:
+    """Return the kubectl command that removes a variant's field from an object."""
+    tokens = (str(each).replace("~", "~0").replace("/", "~1") for each in variant.path)
+    patch = json.dumps([{"op": "remove", "path": "/" + "/".join(tokens)}], separators=(",", ":"))
+    namespace = namespace_of(obj)
+    option = [] if namespace in ("", "default") else ["-n", namespace]
+    return ["kubectl", *option, "patch", f"{resource}/{name_of(obj)}", "--type=json", "-p", patch]
