@@ -104,23 +104,27 @@ class Segment:
 
     def _switch(self, item: Egress | GsoPacket) -> Egress | GsoPacket | None:
         """Deliver an item locally and return None, or return what the transport must send."""
-        if self._is_for_gateway(item):
-            _deliver(item, self._gateway)
-            return None
-        if self._is_remote(item):
+        item, is_local = self.forward(item)
+        if not is_local:
             return item
+        _deliver(item, self._gateway)
+        return None
+
+    def forward(self, item: Egress | GsoPacket) -> tuple[Egress | GsoPacket, bool]:
+        """Return what becomes of an item from ``eth0``, and whether the gateway stack gets it."""
+        if self._is_for_gateway(item):
+            return item, True
+        if self._is_remote(item):
+            return item, False
         frame = _frame_of(item)
         packet = item if frame is None else self._unicast_packet(item.dst_ip, frame)
         if packet is not None and self._is_for_server(packet):
-            _deliver(packet, self._gateway)
-            return None
+            return packet, True
         if item.dst_ip not in self._local:
-            return item
+            return item, False
         # The gateway and the servers share one NIC, so the item may be for any of them.
         routed = None if packet is None else self._route(packet)
-        if routed is None:
-            _deliver(item, self._gateway)
-        return routed
+        return (item, True) if routed is None else (routed, False)
 
     def _unicast_packet(self, peer: int, frame: Frame) -> Egress | None:
         """Return the IP packet of a frame that is addressed to the NIC of ``peer``."""

@@ -43,15 +43,16 @@ class Uplink:
         is_routed = config.topology.is_routed
         eth0 = kernel.root.device(MANAGEMENT_NIC if is_routed else config.machine.nic.name)
         assert isinstance(eth0, Underlay)
-        self._gateway = GatewayStack(config, env, eth0, self._addresses_of)
+        self.nic = eth0
+        self.gateway = GatewayStack(config, env, eth0, self._addresses_of)
         self._table = eth0.table
         if config.ip6 and not is_routed:
             owners = config.topology.by_address
             eth0.table.subnet6 = config.network6
             eth0.table.planned_owner = lambda ip: owners[ip].ip if ip in owners else 0
-        self.links: Links = Links(config, env, eth0, self._gateway)
+        self.links: Links = Links(config, env, eth0, self.gateway)
         self.transport = self._connect_fabric(env, kernel) if is_routed else self._connect(kernel)
-        own = {config.ip, *self._gateway.own_addresses}
+        own = {config.ip, *self.gateway.own_addresses}
         self.peers: Peers = Peers(config, env, self.transport, self.links, own)
         # Also receives the changes of peers.
         self.on_peers: OnChange = lambda up, removed: None
@@ -62,7 +63,7 @@ class Uplink:
         self.servers = server_network(config, self.network, self.links)
         self.links.on_change.append(self.servers.close_direct)
         self.node_ports = NodePorts(
-            self._gateway.network,
+            self.gateway.network,
             node_ip=format_ip(config.ip),
             host=config.host,
             log=env.log,
@@ -89,7 +90,7 @@ class Uplink:
     def _connect(self, kernel: Kernel) -> LinkTransport:
         return self._platform.link(
             kernel,
-            self._gateway.segment,
+            self.gateway.segment,
             lambda source, packet: self.peers.learn(source, packet),
             (self._config.vxlan_port, self._config.carrier_port),
         )
@@ -98,7 +99,7 @@ class Uplink:
         from podwire.agents.node.fabric.impairments import NicImpairments
         from podwire.agents.node.fabric.switchboard import Switchboard
 
-        switchboard = Switchboard(self._config, self._platform, kernel, self._gateway.segment)
+        switchboard = Switchboard(self._config, self._platform, kernel, self.gateway.segment)
         impairments = NicImpairments(self._config, env.rng, switchboard.nics, self.links)
         impairments.update()
         self.links.on_change.append(impairments.update)
@@ -115,7 +116,7 @@ class Uplink:
                 f"cannot bind UDP ports {config.vxlan_port} and {config.carrier_port} on "
                 f"{config.host}: {error.strerror or error}{hint}"
             ) from None
-        await self._gateway.start(self.network)
+        await self.gateway.start(self.network)
         await self.node_ports.publish(config.published)
         if config.pod_network.discovers_nodes:
             # The network's daemons discover only each other.
@@ -158,5 +159,5 @@ class Uplink:
     async def close(self) -> None:
         """Close all sockets."""
         self._early_ports.close()
-        await self._gateway.close()
+        await self.gateway.close()
         await self.transport.close()

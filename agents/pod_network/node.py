@@ -6,7 +6,7 @@ import contextlib
 from collections.abc import Callable
 from dataclasses import dataclass
 from types import MappingProxyType
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol
 
 from podwire.agents.kubelet.config import ROUTE_CREATED
 
@@ -107,6 +107,26 @@ class Machine:
     annotations_changed: Callable[[], None] = lambda: None
 
 
+class UserspaceSwitch(Protocol):
+    """Forwards imagined frames between a tap ``device`` and a UDP socket at ``ip`` and ``port``."""
+
+    device: str
+    ip: int
+    port: int
+
+    def capture(self, frame: bytes) -> None:
+        """Take a frame from the device."""
+
+    def receive_datagram(self, data: bytes, address: tuple[str, int]) -> None:
+        """Take a datagram from another node."""
+
+    def take_frames(self) -> list[bytes]:
+        """Return the frames for the device."""
+
+    def take_datagrams(self) -> list[tuple[bytes, tuple[str, int]]]:
+        """Return the datagrams for other nodes, with their addresses."""
+
+
 class NodeNetwork:
     """The daemons of a pod network on one node, and its plugin."""
 
@@ -169,6 +189,10 @@ class NodeNetwork:
 
         With the default, None, the result is derived from the kernel's routes.
         """
+        return None
+
+    def imagined_switch(self) -> UserspaceSwitch | None:
+        """Return a disposable copy of the daemon's data path, if it forwards frames itself."""
         return None
 
     def pod_subnets(self) -> Sequence[str] | None:

@@ -35,6 +35,7 @@ class NodeMethod(StrEnum):
     PROBE_HOLD = auto()
     PROBE_FULL_SIZE = auto()
     PROBE_RELEASE = auto()
+    WALK = auto()
     REACHES = auto()
     UNTIL_APPLIED = auto()
     ALL_ARE_THERE = auto()

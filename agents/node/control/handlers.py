@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from podwire.agents.node.commands import NodeCommands
     from podwire.agents.node.config import NodeConfig
     from podwire.agents.node.control.programs.joined import JoinedPrograms
+    from podwire.agents.node.control.walk.service import Walks
     from podwire.agents.node.services import Services
     from podwire.agents.node.uplink import Uplink
     from podwire.emulator.host.control.node_messages import NodeStatus, TcpEnds
@@ -36,6 +37,7 @@ if TYPE_CHECKING:
         Session,
     )
     from podwire.emulator.host.control.reasons import Reason
+    from podwire.emulator.host.control.walks import Report
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.host.sockets.control import Call
     from podwire.emulator.net.stack.kernel import Kernel
@@ -66,6 +68,7 @@ class Handlers:
         self._crash_node = crash
         self._full_tables = FullTables(kernel, env.log)
         self._drop_log = DropLog(kernel, env.clock.time)
+        self._walks: Walks | None = None
         self._sockets: PodSockets | None = None
         self._joined: JoinedPrograms | None = None
 
@@ -77,6 +80,7 @@ class Handlers:
                 NodeMethod.INSPECT: self._inspect,
                 NodeMethod.REASONS: self._reasons,
                 NodeMethod.SESSIONS: self._sessions,
+                NodeMethod.WALK: self._walk,
                 NodeMethod.DROPS: self._drops,
                 NodeMethod.TRAFFIC: self._traffic,
                 NodeMethod.CHANGES: self._changes,
@@ -230,6 +234,13 @@ class Handlers:
         from podwire.agents.node.control.daemon_state import all_wants, sessions_of
 
         return sessions_of(self._services, all_wants(self._services))
+
+    async def _walk(self, call: Call) -> tuple[int, list[Report]]:
+        if self._walks is None:
+            from podwire.agents.node.control.walk.service import Walks
+
+            self._walks = Walks(self._kernel, self._uplink, self._services)
+        return self._walks.serve(call)
 
     async def _drops(self, call: Call) -> list[DroppedFlow]:
         return self._drop_log.flows(clear=call.param("clear", bool, False))

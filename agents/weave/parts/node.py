@@ -65,6 +65,7 @@ if TYPE_CHECKING:
     from podwire.agents.node.config import NodeConfig
     from podwire.agents.node.underlay_map import UnderlayEntry
     from podwire.agents.pod_network import DaemonEnv, Machine
+    from podwire.agents.pod_network.node import UserspaceSwitch
     from podwire.agents.weave.core.ipam.storage import Address
     from podwire.agents.weave.core.mesh.connection import Connection
     from podwire.agents.weave.core.mesh.events import Event
@@ -484,6 +485,13 @@ class WeaveNode(NodeNetwork):
         """Whether the mesh has a way to the node's peer."""
         names = (peer_name(each) for each in self._nodes if each.name == node)
         return any(name in self._mesh.routes.unicast for name in names)
+
+    def imagined_switch(self) -> UserspaceSwitch:
+        """A copy of the router's data plane."""
+        from podwire.agents.weave.parts.imagined import ImaginedRouter
+
+        ip, ring = self._machine.config.ip, self._allocator.ring
+        return ImaginedRouter(self._mesh, ring, PORT_DEVICE, ip, runs=self._daemon.gate.is_open)
 
     def pod_subnets(self) -> Sequence[str]:
         """The node's ranges of addresses."""

@@ -39,6 +39,7 @@ if TYPE_CHECKING:
         Session,
     )
     from podwire.emulator.host.control.reasons import Question
+    from podwire.emulator.host.control.walks import Reports, Turn
 
 
 class OutdatedNodeError(UsageError):
@@ -268,6 +269,14 @@ class NodeClient(TypedClient):
     async def probe_release(self, probe: PlannedProbe) -> None:
         """Reset the connection of ``probe_hold``."""
         await self._call_recent(NodeMethod.PROBE_RELEASE, probe=probe)
+
+    async def walk(self, walk: int, turns: Sequence[Turn], *, records: bool) -> tuple[int, Reports]:
+        """Follow imagined packets; see ``walks.py``.  Returns the number of the walk, too.
+
+        ``walk`` 0 begins a walk, and a call without ``turns`` ends it.
+        """
+        found = await self._call_recent(NodeMethod.WALK, walk=walk, turns=turns, records=records)
+        return found[0], found[1]
 
     # Convergence
 

@@ -41,6 +41,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.capture import Sink
     from podwire.emulator.net.stack.devices.base import Device
     from podwire.emulator.net.stack.devices.pod_impairments import PodImpairments
+    from podwire.emulator.net.stack.sandbox import Sandbox
     from podwire.emulator.net.stack.skb import Skb
 
 # Namespaces of a node: kubelet's limit is 110 pods.
@@ -93,6 +94,8 @@ class Kernel:
         # Each is called once, when the generation changes next.
         self.on_next_change: list[Callable[[], None]] = []
         self.tracer: TraceBuffer | None = None
+        # None unless the current packet is imagined; see ``sandbox.py``.
+        self.sandbox: Sandbox | None = None
         # None while no link to a pod is impaired.
         self.pod_impairments: PodImpairments | None = None
         self._namespaces: dict[str, NetNs] = {}
@@ -197,6 +200,11 @@ class Kernel:
         if self._depth == 0 and self._backlog:
             self.drain()
 
+    def abandon(self) -> None:
+        """End a call from outside, and discard the frames that it queued."""
+        self._backlog.clear()
+        self._depth -= 1
+
     def backlog(self, device: Device, skb: Skb) -> None:
         """Queue ``skb`` for ``device`` to receive: a loop instead of a recursion (netif_rx)."""
         if len(self._backlog) >= MAX_BACKLOG:
@@ -224,6 +232,8 @@ class Kernel:
 
     def invalidate_flows(self) -> None:
         """Something a cached flow depends on changed."""
+        if self.sandbox is not None:
+            return
         self.generation += 1
         for watcher in self.watchers:
             watcher()

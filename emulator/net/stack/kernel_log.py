@@ -40,6 +40,7 @@ class KernelLog:
         self.booted_at = clock()
         self.watchers: list[Callable[[], None]] = []
         self.written = 0
+        self.is_muted = False
         self._records: deque[LogRecord] = deque(maxlen=MAX_RECORDS)
         self._cleared = 0
         self._interval_ends_at = self.booted_at
@@ -48,6 +49,8 @@ class KernelLog:
 
     def write(self, text: str, level: int = WARNING) -> None:
         """Add a message (printk)."""
+        if self.is_muted:
+            return
         uptime_s = self._clock() - self.booted_at
         self._records.append(LogRecord(self.written, uptime_s, level, text[:MAX_TEXT]))
         self.written += 1
@@ -56,6 +59,8 @@ class KernelLog:
 
     def ratelimit(self) -> bool:
         """Report whether a message about a packet may be written now (net_ratelimit)."""
+        if self.is_muted:
+            return False
         now = self._clock()
         if now >= self._interval_ends_at:
             if self._suppressed:

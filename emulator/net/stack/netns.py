@@ -275,7 +275,7 @@ class NetNs(Lookups):
 
     def sweep_later(self) -> None:
         """Set the timer by which netfilter frees expired connections."""
-        if self._sweep is None:
+        if self._sweep is None and self.kernel.sandbox is None:
             at = self.netfilter.get_timer()
             now = self.kernel.clock()
             at = now + MIN_SWEEP_S if at is None else max(at, now + MIN_SWEEP_S)
@@ -359,17 +359,13 @@ class NetNs(Lookups):
 
     def count_drop(self, drop: Drop, carrier: Packet | Skb | None, device: str = "") -> Drop:
         """Count a drop and note it in the packet's trace; returns it."""
-        counter = self.drops[drop.reason]
-        counter.packets += 1
-        totals = self.kernel.drop_totals
-        totals[drop.reason] = totals.get(drop.reason, 0) + 1
-        if drop.reason in _FULL_TABLES:
-            self.report_full(*_FULL_TABLES[drop.reason])
+        sandbox = self.kernel.sandbox
+        if sandbox is None:
+            self._count(drop, carrier)
+        else:
+            sandbox.world.dropped(self, drop, carrier)
         if carrier is None:
             return drop
-        counter.bytes += len(carrier.data)
-        for listener in self.kernel.drop_listeners:
-            listener(drop, carrier)
         if carrier.flow is not None:
             carrier.flow.cacheable = False
         if carrier.trace is not None:
@@ -384,6 +380,18 @@ class NetNs(Lookups):
             facts["note"], facts["link_mtu"] = drop.note, drop.link_mtu
             carrier.trace.step(self.name, "drop", detail, packet, facts)
         return drop
+
+    def _count(self, drop: Drop, carrier: Packet | Skb | None) -> None:
+        counter = self.drops[drop.reason]
+        counter.packets += 1
+        totals = self.kernel.drop_totals
+        totals[drop.reason] = totals.get(drop.reason, 0) + 1
+        if drop.reason in _FULL_TABLES:
+            self.report_full(*_FULL_TABLES[drop.reason])
+        if carrier is not None:
+            counter.bytes += len(carrier.data)
+            for listener in self.kernel.drop_listeners:
+                listener(drop, carrier)
 
 
 def _with_linkdown(route: Route, no_carrier: set[str]) -> Route:

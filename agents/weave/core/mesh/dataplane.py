@@ -33,6 +33,13 @@ class DataPlane:
         self._with_output: dict[SleeveLink, None] = {}
         self.switch = Switch(own, routes)
 
+    def imagined(self, routes: Routes) -> DataPlane:
+        """Return a copy for imagined frames, which leaves this one unchanged."""
+        other = DataPlane(int.from_bytes(self._own, "big"), routes, self._clock)
+        other.switch.macs = dict(self.switch.macs)
+        other._links = {name: each.imagined(other.has_output) for name, each in self._links.items()}
+        return other
+
     def add(self, peer: int, link: SleeveLink) -> None:
         """Add a neighbour."""
         self._links[peer.to_bytes(NAME_SIZE, "big")] = link
@@ -47,9 +54,9 @@ class DataPlane:
         """A link has something to send."""
         self._with_output[link] = None
 
-    def capture(self, frame: bytes) -> None:
-        """Take a frame from the bridge."""
-        self._send(self.switch.capture(frame, self._clock()))
+    def capture(self, frame: bytes, only_to: int | None = None) -> None:
+        """Take a frame from the bridge; a broadcast can be limited to one peer."""
+        self._send(self.switch.capture(frame, self._clock(), only_to))
 
     def receive_datagram(self, data: bytes, address: tuple[str, int]) -> None:
         """Take a datagram; one that is not from a neighbour is ignored."""

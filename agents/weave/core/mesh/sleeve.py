@@ -7,6 +7,7 @@ protocol's own.  Their acknowledgements come over TCP.
 
 from __future__ import annotations
 
+import copy
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.weave.core.mesh.ciphers import OVERHEAD, Cipher
@@ -142,6 +143,13 @@ class SleeveLink:
             timer.cancel()
         self._armed.clear()
         self.address = None
+
+    def imagined(self, on_output: Callable[[SleeveLink], None]) -> SleeveLink:
+        """Return a copy for imagined frames, without encryption and without pending output."""
+        link = copy.copy(self)
+        link._key, link._on_output = False, on_output
+        link._pending, link._pending_size, link._datagrams = [], 0, []
+        return link
 
     def _arm(self, what: str, seconds: float, call: Callable[[], None]) -> None:
         timer = self._armed.get(what)

@@ -45,8 +45,8 @@ class Switch:
         self._routes = routes
         self.macs: dict[bytes, KnownMac] = {}
 
-    def capture(self, frame: bytes, now: float) -> list[Copy]:
-        """Take a frame from the node's bridge."""
+    def capture(self, frame: bytes, now: float, only_to: int | None = None) -> list[Copy]:
+        """Take a frame from the node's bridge; a broadcast can be limited to one peer."""
         destination, source = ethernet.destination(frame), ethernet.source(frame)
         known = self.macs.get(source)
         if known is not None and known.peer != self._own:
@@ -56,6 +56,8 @@ class Switch:
         if destination == _STP:
             return []
         there = self.macs.get(destination)
+        if there is None and only_to is not None:
+            return self._unicast(self._own, only_to.to_bytes(6, "big"), frame)
         if there is None:
             return self._broadcast(self._own, frame)
         return [] if there.peer == self._own else self._unicast(self._own, there.peer, frame)

@@ -67,6 +67,10 @@ class Fdb:
         kernel = self._kernel
         now = kernel.clock()
         entry = self.entries.get(mac)
+        if kernel.sandbox is not None:
+            if entry is None:
+                kernel.sandbox.learn_station(self, FdbEntry(mac, port=port, dst=dst, now=now))
+            return
         if entry is None:
             if len(self.entries) >= MAX_LEARNED:
                 detail = f"{MAX_LEARNED} entries; frames to other addresses are flooded"

@@ -53,6 +53,10 @@ class ImpairedLink:
                 found.append((at, packet))
         return found
 
+    def blocks(self, size: int) -> bool:
+        """Report whether every IP packet of this size is dropped."""
+        return self.impairment.loss == 100 or 0 < self.impairment.mtu < size
+
     def _chance(self, percent: float) -> bool:
         return percent > 0 and self._rng.random() * 100 < percent
 
@@ -86,6 +90,15 @@ def traverse(
     for link in links:
         arriving = [each for at, data in arriving for each in link.carry(data, at, overhead)]
         if not arriving:
-            reason, origin = link.impairment.reason, link.impairment.origin
-            return Drop(DropReason.LINK_BROKEN, reason, origin=origin, note=reason)
+            return _lost_on(link)
     return arriving
+
+
+def certain_drop(links: Iterable[ImpairedLink], size: int) -> Drop | None:
+    """Return the Drop that ``traverse`` gives every packet of this size; changes nothing."""
+    return next((_lost_on(link) for link in links if link.blocks(size)), None)
+
+
+def _lost_on(link: ImpairedLink) -> Drop:
+    reason, origin = link.impairment.reason, link.impairment.origin
+    return Drop(DropReason.LINK_BROKEN, reason, origin=origin, note=reason)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.net.stack.devices.impairment import ImpairedLink, traverse
+from podwire.emulator.net.stack.devices.impairment import ImpairedLink, certain_drop, traverse
 from podwire.emulator.net.stack.packet import Drop
 from podwire.emulator.net.wire import marked_frame
 
@@ -64,20 +64,23 @@ class LinkImpairments:
         )
         return next((each for each in both if each.loss == 100), None)
 
-    def carry(self, item: Egress, now: float) -> list[tuple[float, Egress]] | Drop:
-        """Return when the datagrams of a batch arrive, or a Drop if none does."""
+    def _links_of(self, item: Egress) -> list[ImpairedLink]:
         found = self._impairments(self._machine(item))
         if self._by_packet is not None:
             found = self._by_packet(item) + found
-        links = [self._link(each) for each in found]
+        return [self._link(each) for each in found]
+
+    def certain_drop(self, item: Egress) -> Drop | None:
+        """Return why a single datagram can never arrive, or None."""
+        return certain_drop(self._links_of(item), len(item.payload) + _overhead(item))
+
+    def carry(self, item: Egress, now: float) -> list[tuple[float, Egress]] | Drop:
+        """Return when the datagrams of a batch arrive, or a Drop if none does."""
+        links = self._links_of(item)
         if not links:
             return [(now, item)]
         payload, size = item.payload, item.segment_size or len(item.payload)
-        overhead = 0
-        if item.kind == "vxlan":
-            overhead = _VXLAN_OUTER
-        elif payload.startswith(marked_frame.MARK):
-            overhead = -marked_frame.OVERHEAD
+        overhead = _overhead(item)
         drop: Drop | None = None
         # All datagrams of a batch but the last have the same size.
         batches: list[tuple[float, list[bytes]]] = []
@@ -100,3 +103,10 @@ class LinkImpairments:
             return item.dst_ip
         source, destination = marked_frame.endpoints(item.payload)
         return source if self._incoming else destination
+
+
+def _overhead(item: Egress) -> int:
+    """Return the difference between the IP packet on the link and a datagram's payload."""
+    if item.kind == "vxlan":
+        return _VXLAN_OUTER
+    return -marked_frame.OVERHEAD if item.payload.startswith(marked_frame.MARK) else 0

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.net.faults import Impairment, LinkFault, Target, impairments
 from podwire.emulator.net.stack import gso
-from podwire.emulator.net.stack.devices.impairment import ImpairedLink, traverse
+from podwire.emulator.net.stack.devices.impairment import ImpairedLink, certain_drop, traverse
 from podwire.emulator.net.stack.netfilter.conntrack.connection import tuple_of
 from podwire.emulator.net.stack.packet import Drop
 from podwire.emulator.net.wire.ethernet import ETHERTYPE_IPV4
@@ -93,6 +93,11 @@ class PodImpairments:
         kernel = self._kernel
         now = kernel.clock()
         drop: Drop | None = None
+        if kernel.sandbox is not None:
+            drop = certain_drop(links, len(sent.data))
+            if drop is None:
+                deliver(sent.data)
+            return drop
         has_arrived = False
         for packet in gso.segments(sent.data, sent.gso_size) if sent.gso_size else [sent.data]:
             arriving = traverse(links, packet, now)

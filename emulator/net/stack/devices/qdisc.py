@@ -52,6 +52,10 @@ class TokenBucket(ImpairedLink):
         self._queued_bytes += size
         return [(at, packet)]
 
+    def blocks(self, size: int) -> bool:
+        """See ``ImpairedLink``."""
+        return size > min(self.burst, self.limit)
+
 
 class Qdisc:
     """A root queueing discipline, with the counters of ``tc -s``."""
@@ -91,14 +95,17 @@ class TransmitQueue:
         device = self._device
         kernel = device.ns.kernel
         now, overhead = kernel.clock(), HEADER_LEN if device.ethernet else 0
+        if kernel.sandbox is not None:
+            if qdisc.link.blocks(len(skb.data) + overhead):
+                self._drop(qdisc, skb)
+            else:
+                device.transmit(skb, True)
+            return
         is_full = qdisc.backlog.packets >= MAX_BACKLOG
         departures = [] if is_full else qdisc.link.carry(skb.data, now, overhead)
         if not departures:
             qdisc.dropped += 1
-            effect = qdisc.link.impairment.describe()
-            effect = "loses all packets" if qdisc.link.impairment.loss == 100 else effect
-            detail = f"qdisc {qdisc.kind} on {device.name} {effect or 'is full'}"
-            device.ns.count_drop(Drop(DropReason.QDISC_DROP, detail), skb, device.name)
+            self._drop(qdisc, skb)
         for at, data in departures:
             if skb.trace is not None:
                 held = f"holds the packet for {(at - now) * 1000:.0f} ms"
@@ -113,6 +120,13 @@ class TransmitQueue:
                 kernel.timers.at(at, partial(self._dequeue, qdisc, skb.with_data(data), size))
             else:
                 self._dequeue(qdisc, skb.with_data(data), size)
+
+    def _drop(self, qdisc: Qdisc, skb: Skb) -> None:
+        device = self._device
+        effect = qdisc.link.impairment.describe()
+        effect = "loses all packets" if qdisc.link.impairment.loss == 100 else effect
+        detail = f"qdisc {qdisc.kind} on {device.name} {effect or 'is full'}"
+        device.ns.count_drop(Drop(DropReason.QDISC_DROP, detail), skb, device.name)
 
     def _dequeue(self, qdisc: Qdisc, skb: Skb, size: int) -> None:
         device = self._device

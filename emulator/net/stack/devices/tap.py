@@ -78,6 +78,10 @@ class Tap(Device):
         program = self._program
         if program is None:
             return Drop(DropReason.DEVICE_DOWN, f"no program has opened {self.name}")
+        sandbox = self.ns.kernel.sandbox
+        if sandbox is not None:
+            sandbox.world.captured(self, skb.frame())
+            return None
         if not skb.gso_size:
             program(skb.frame())
             return None

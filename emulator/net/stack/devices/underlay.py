@@ -193,9 +193,12 @@ class Underlay(Device):
 
     def push(self, item: Egress, skb: Skb | None = None) -> Drop | None:
         """Queue a batch for the driver.  Packets lost on the link still count as transmitted."""
+        kernel = self.ns.kernel
+        if kernel.sandbox is not None:
+            kernel.sandbox.push(self, item, skb)
+            return None
         if self.impairments is None:
             return self._queue(item)
-        kernel = self.ns.kernel
         now = kernel.clock()
         arriving = self.impairments.carry(item, now)
         if isinstance(arriving, Drop):
@@ -278,7 +281,7 @@ class Underlay(Device):
         elif target and table.machine_at(target) != self.own_ip() and table.is_machine(target):
             return table.responders(target)
         peers = table.segment()
-        if not table.may_flood(len(peers), now):
+        if self.ns.kernel.sandbox is None and not table.may_flood(len(peers), now):
             detail = f"{self.name}: storm control allows {MAX_FLOODED_PER_S} flooded frames/s"
             return Drop(DropReason.QUEUE_FULL, detail)
         return peers
@@ -442,10 +445,11 @@ class Underlay(Device):
             if self.cable is not None:
                 self.cable.receive(frame.payload)
             return
-        if ethernet.is_group(frame.dst):
-            self.table.join(sender)
-        if self.table.learn(frame.src, sender, kernel.clock()):
-            kernel.invalidate_flows()
+        if kernel.sandbox is None:
+            if ethernet.is_group(frame.dst):
+                self.table.join(sender)
+            if self.table.learn(frame.src, sender, kernel.clock()):
+                kernel.invalidate_flows()
         self._receive_skb(Skb(frame.dst, frame.src, frame.ethertype, frame.payload))
 
     def _receive_skb(self, skb: Skb) -> None:

@@ -71,7 +71,7 @@ class IcmpLayer(ABC):
         self.received: dict[int, int] = defaultdict(int)
         self.sent: dict[int, int] = defaultdict(int)
         self._peers: dict[int, TokenBucket] = {}
-        self._path_mtus: dict[int, tuple[int, float]] = {}
+        self.path_mtus: dict[int, tuple[int, float]] = {}
         # Only IPv4 has redirects.
         self.redirects: Redirects | None = None
         # Called with each redirect and the packet that it quotes; sockets do not get redirects.
@@ -161,7 +161,7 @@ class IcmpLayer(ABC):
             packet.trace.step(ns.name, "deliver", "ICMP echo request, reply sent", packet)
         reply = self._echo_reply(packet, source, oif)
         self.sent[self._family.echo_reply] += 1
-        if packet.trace is None:
+        if packet.trace is None and ns.kernel.sandbox is None:
             ns.output(reply, oif=oif)
         else:
             response = Packet(reply)
@@ -183,38 +183,38 @@ class IcmpLayer(ABC):
         mtu = max(mtu, self._family.min_path_mtu)
         if mtu >= known:
             return
-        if len(self._path_mtus) >= MAX_PATH_MTUS:
-            del self._path_mtus[next(iter(self._path_mtus))]
-        self._path_mtus[dst] = (mtu, self._clock() + PATH_MTU_EXPIRES_S)
+        if len(self.path_mtus) >= MAX_PATH_MTUS:
+            del self.path_mtus[next(iter(self.path_mtus))]
+        self.path_mtus[dst] = (mtu, self._clock() + PATH_MTU_EXPIRES_S)
         self._ns.kernel.invalidate_flows()
 
     def path_mtu(self, dst: int) -> int | None:
         """The path MTU to ``dst`` that a router reported; None if there is none now."""
-        if not self._path_mtus:
+        if not self.path_mtus:
             return None
-        found = self._path_mtus.get(dst)
+        found = self.path_mtus.get(dst)
         if found is None:
             return None
         if found[1] <= self._clock():
-            del self._path_mtus[dst]
+            del self.path_mtus[dst]
             return None
         return found[0]
 
     def cached_destinations(self) -> list[int]:
         """The destinations for which a router's report is in force."""
-        found = [dst for dst in list(self._path_mtus) if self.path_mtu(dst) is not None]
+        found = [dst for dst in list(self.path_mtus) if self.path_mtu(dst) is not None]
         return sorted({*found, *(self.redirects.destinations() if self.redirects else ())})
 
     def flush_cache(self) -> None:
         """Forget what routers reported (``ip route flush cache``)."""
-        self._path_mtus.clear()
+        self.path_mtus.clear()
         if self.redirects is not None:
             self.redirects.flush()
         self._ns.kernel.invalidate_flows()
 
     def path_mtu_expires_s(self, dst: int) -> int:
         """Whole seconds until a path MTU expires; 0 if there is none."""
-        found = self._path_mtus.get(dst)
+        found = self.path_mtus.get(dst)
         return max(0, int(found[1] - self._clock())) if found is not None else 0
 
     # -- out -------------------------------------------------------------------------------------
@@ -250,7 +250,7 @@ class IcmpLayer(ABC):
         """icmp_ratelimit; path MTU discovery and the host's own packets are never limited."""
         if reason is IcmpError.TOO_BIG:
             return True
-        if self._ns.is_local(to):
+        if self._ns.is_local(to) or self._ns.kernel.sandbox is not None:
             return True
         now = self._clock()
         if not self._global.take(now):

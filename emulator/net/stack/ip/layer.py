@@ -167,6 +167,13 @@ class IpLayer(ABC):
             return self.ns.flow_hash(packet.src, packet.dst, more)
         return self.ns.flow_hash(packet.src, packet.dst)
 
+    def choose_path(self, route: Route, packet: Packet) -> Route:
+        """The next hop of a multipath route that a packet takes."""
+        sandbox = self.kernel.sandbox
+        if sandbox is not None:
+            return sandbox.choose_path(route, packet)
+        return route.path(self.path_hash(packet))
+
     def address_type(self, ip: int) -> AddressType:
         """inet_addr_type: what an address is to this namespace."""
         if is_multicast(ip):

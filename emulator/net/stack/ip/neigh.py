@@ -29,6 +29,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.devices.base import Device
     from podwire.emulator.net.stack.netns import NetNs
     from podwire.emulator.net.stack.packet import Packet
+    from podwire.emulator.net.stack.sandbox import Sandbox
     from podwire.emulator.net.stack.timers import Timer
     from podwire.emulator.net.steps import Facts
 
@@ -97,12 +98,14 @@ class NeighbourTable:
 
     def send(self, dev: Device, nexthop: int, packet: Packet) -> Drop | None:
         """Frame a packet for a nexthop and transmit it, or queue it until its MAC is known."""
+        sandbox = self._kernel.sandbox
+        if sandbox is not None:
+            return self._send_imagined(sandbox, dev, nexthop, packet)
         entry = self._entries.get((dev.index, nexthop))
         if entry is None:
             made = self._create(dev, nexthop)
             if made is None:
-                detail = f"neighbour table overflow: {self._threshold(GC_THRESH3)} entries"
-                return self._ns.count_drop(Drop(DropReason.NEIGH_QUEUE_FULL, detail), packet)
+                return self._overflow(packet)
             entry = made
         state = entry.state
         flow = packet.flow
@@ -114,23 +117,13 @@ class NeighbourTable:
                 self._enter(entry, NeighState.DELAY, self._delay_s(entry))
             assert entry.mac is not None
             if packet.trace is not None:
-                detail = f"{format_ip(nexthop)} dev {dev.name} lladdr {format_mac(entry.mac)} "
-                facts: Facts = {"device": dev.name, "next_hop": format_ip(nexthop)}
-                facts["mac"] = format_mac(entry.mac)
-                packet.trace.step(self._ns.name, "neigh", detail + entry.state, packet, facts)
+                self._trace(dev, nexthop, packet, entry.mac, entry.state)
             return dev.transmit(Skb.of(packet, entry.mac, dev.mac))
         if flow is not None:
             flow.cacheable = False
             packet.flow = None
         resolver = self._ns.layer(nexthop).resolver
-        if packet.trace is not None:
-            awaited = f"{'a' if ip_version(nexthop) == 6 else 'an'} {resolver.reply_name}"
-            detail = f"{format_ip(nexthop)} dev {dev.name} INCOMPLETE: waiting for {awaited}"
-            facts = {"device": dev.name, "next_hop": format_ip(nexthop)}
-            if fault := dev.broken_link(nexthop):
-                detail += f", {fault.reason}"
-                facts["origin"], facts["note"] = str(fault.origin or ""), fault.reason
-            packet.trace.step(self._ns.name, "neigh", detail, packet, facts)
+        self._trace(dev, nexthop, packet, None, NeighState.INCOMPLETE)
         limit = self._setting("unres_qlen", entry)
         while entry.queue and len(entry.queue) >= limit:
             lost = entry.queue.pop(0)
@@ -144,12 +137,59 @@ class NeighbourTable:
             self._solicit(entry)
         return None
 
+    def _send_imagined(
+        self, sandbox: Sandbox, dev: Device, nexthop: int, packet: Packet
+    ) -> Drop | None:
+        """Do what ``send`` does, but keep new entries and waiting packets in the sandbox."""
+        entry = self._entries.get((dev.index, nexthop))
+        is_full = len(self._entries) - self._permanent >= self._threshold(GC_THRESH3)
+        if entry is None and is_full and not self._idle:
+            return self._overflow(packet)
+        mac = self.resolved(dev, nexthop)
+        if mac is not None:
+            state = NeighState.REACHABLE
+            if entry is not None and entry.state in _VALID:
+                state = entry.state
+            self._trace(dev, nexthop, packet, mac, state)
+            return dev.transmit(Skb.of(packet, mac, dev.mac))
+        self._trace(dev, nexthop, packet, None, NeighState.INCOMPLETE)
+        # A request for a local address would be an announcement.
+        if sandbox.hold(dev, nexthop, packet) and not self._ns.is_local(nexthop):
+            self._ns.layer(nexthop).resolver.solicit(dev, nexthop, None, packet.src)
+        return None
+
+    def _overflow(self, packet: Packet) -> Drop:
+        detail = f"neighbour table overflow: {self._threshold(GC_THRESH3)} entries"
+        return self._ns.count_drop(Drop(DropReason.NEIGH_QUEUE_FULL, detail), packet)
+
+    def _trace(
+        self, dev: Device, nexthop: int, packet: Packet, mac: bytes | None, state: NeighState
+    ) -> None:
+        if packet.trace is None:
+            return
+        facts: Facts = {"device": dev.name, "next_hop": format_ip(nexthop)}
+        detail = f"{format_ip(nexthop)} dev {dev.name} "
+        if mac is not None:
+            detail += f"lladdr {format_mac(mac)} {state}"
+            facts["mac"] = format_mac(mac)
+        else:
+            reply = self._ns.layer(nexthop).resolver.reply_name
+            awaited = f"{'a' if ip_version(nexthop) == 6 else 'an'} {reply}"
+            detail += f"INCOMPLETE: waiting for {awaited}"
+            if fault := dev.broken_link(nexthop):
+                detail += f", {fault.reason}"
+                facts["origin"], facts["note"] = str(fault.origin or ""), fault.reason
+        packet.trace.step(self._ns.name, "neigh", detail, packet, facts)
+
     def has(self, dev: Device, ip: int) -> bool:
         """True if there is an entry, whatever its state."""
         return (dev.index, ip) in self._entries
 
     def is_resolving(self, dev: Device, ip: int) -> bool:
         """True while a request for this neighbour awaits its reply."""
+        sandbox = self._kernel.sandbox
+        if sandbox is not None:
+            return (dev, ip) in sandbox.waiting
         entry = self._entries.get((dev.index, ip))
         return entry is not None and entry.state in (NeighState.INCOMPLETE, NeighState.PROBE)
 
@@ -163,7 +203,10 @@ class NeighbourTable:
     def resolved(self, dev: Device, ip: int) -> bytes | None:
         """The MAC of a neighbour if it is known now."""
         entry = self._entries.get((dev.index, ip))
-        return entry.mac if entry is not None and entry.state in _VALID else None
+        if entry is not None and entry.state in _VALID:
+            return entry.mac
+        sandbox = self._kernel.sandbox
+        return None if sandbox is None else sandbox.neighbours.get((dev, ip))
 
     # -- size ------------------------------------------------------------------------------------
 
@@ -326,6 +369,10 @@ class NeighbourTable:
 
         ``confirmed`` is for a unicast reply; ``override`` ignores the lock time.
         """
+        sandbox = self._kernel.sandbox
+        if sandbox is not None:
+            sandbox.learn_neighbour(dev, ip, mac, create=create)
+            return
         entry = self._entries.get((dev.index, ip))
         if entry is None:
             if not create:
@@ -362,6 +409,11 @@ class NeighbourTable:
         router: bool,
     ) -> None:
         """Apply a neighbor advertisement (RFC 4861 section 7.2.5); it never creates an entry."""
+        sandbox = self._kernel.sandbox
+        if sandbox is not None:
+            if mac is not None:
+                sandbox.learn_neighbour(dev, ip, mac, create=False)
+            return
         entry = self._entries.get((dev.index, ip))
         if entry is None or entry.state in (
             NeighState.FAILED,

@@ -202,7 +202,7 @@ class IpPath(ABC):
         if route is None:
             return self._rejection(packet, None)
         if route.nexthops:
-            route = route.path(layer.path_hash(packet))
+            route = layer.choose_path(route, packet)
         return self._forward(dev, packet, route)
 
     def _route_by_rules(self, packet: Packet, iif: str, oif: str) -> Route | None:
@@ -318,7 +318,7 @@ class IpPath(ABC):
         if packet.frag & DF and self._too_big(packet, mtu) and not self._ignores_df(packet, mtu):
             self._layer.count("Ip", "FragFails")
             return self._oversized(packet, f"dev {out.name}", mtu)
-        if out is dev:
+        if out is dev and ns.kernel.sandbox is None:
             self._send_redirect(packet, route)
         packet.replace(self._decrement_ttl(data))
         drop = self.hook(FORWARD, packet, dev.name, out.name)
@@ -484,7 +484,7 @@ class IpPath(ABC):
         else:
             route = layer.local.lookup(packet.dst) or layer.main.match(packet.dst)
         if route is not None and route.nexthops:
-            return route.path(layer.path_hash(packet))
+            return layer.choose_path(route, packet)
         return route
 
     def out_device(self, route: Route) -> Device:

@@ -57,6 +57,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.net.stack.netfilter.lazy import ChainSource, EndpointChains
     from podwire.emulator.net.stack.netfilter.nftables.ruleset import Ruleset
+    from podwire.emulator.net.stack.sandbox import Sandbox
     from podwire.emulator.net.steps import ChainNote
 
 _HOOK_NAMES: Final = tuple(hook.name for hook in Hook)
@@ -139,6 +140,7 @@ class Netfilter(PacketFilter):
             else ipv4.sets
         )
         self.tracking = False
+        self.sandbox: Sandbox | None = None
         # False until a table has been installed, which never happens in most pods.
         self._has_chains = False
         # A note on a chain, by ``TABLE CHAIN``, e.g. the policy it belongs to: traces and drops
@@ -205,7 +207,7 @@ class Netfilter(PacketFilter):
                     return drop
                 self._note_tracking(packet)
             if self._waiting is not None and packet.proto == TCP and ct_state(packet) == CT_NEW:
-                self._settle()
+                self.settle()
         if (base_chain := self._mangle[hook]) is not None:
             drop = self._walker.run(*base_chain, packet, in_dev, out_dev)
             if drop is not None:
@@ -314,7 +316,8 @@ class Netfilter(PacketFilter):
         if connection is not None and connection is not UNTRACKED:
             # The socket knows the addresses before NAT.
             key = connection.reply if packet.ct_reply else connection.original
-        return self._find_owner(key)
+        # Imagined connections belong to root, like those of probes.
+        return self._find_owner(key) if self.sandbox is None else (0, 0)
 
     def log_packet(
         self, prefix: str, packet: Packet, in_dev: str, out_dev: str, level: int, flags: int
@@ -336,7 +339,7 @@ class Netfilter(PacketFilter):
     @property
     def tables(self) -> dict[str, Table]:
         """The tables that there are, by name."""
-        self._settle()
+        self.settle()
         return self.made_tables
 
     def postpone(self, change: Callable[[], None] | None) -> None:
@@ -347,7 +350,8 @@ class Netfilter(PacketFilter):
         """
         self._waiting = change
 
-    def _settle(self) -> None:
+    def settle(self) -> None:
+        """Make the postponed change now."""
         change, self._waiting = self._waiting, None
         if change is not None:
             change()

@@ -193,8 +193,9 @@ class Walker:
             if packet.nf_trace:
                 self._log(table, chain, f"policy:{len(chain.rules) + 1}", packet, in_dev, out_dev)
             counter = chain.counter
-            counter.packets += 1
-            counter.bytes += len(packet.data)
+            if self._env.sandbox is None:
+                counter.packets += 1
+                counter.bytes += len(packet.data)
             if packet.flow is not None:
                 packet.flow.counters.append(counter)
             if chain.policy != "DROP":
@@ -225,8 +226,9 @@ class Walker:
                     break
             else:
                 counter = entry.rule.counter
-                counter.packets += 1
-                counter.bytes += len(packet.data)
+                if self._env.sandbox is None:
+                    counter.packets += 1
+                    counter.bytes += len(packet.data)
                 if flow is not None:
                     flow.counters.append(counter)
                 if packet.trace is not None:

@@ -43,7 +43,7 @@ from podwire.emulator.net.stack.netfilter.conntrack.tcp_states import (
     TcpState,
     segment_kind,
 )
-from podwire.emulator.net.stack.packet import ICMP, ICMPV6, TCP, UDP, Drop, DropReason
+from podwire.emulator.net.stack.packet import ICMP, ICMPV6, IPIP, TCP, UDP, Drop, DropReason
 from podwire.emulator.net.steps import DropOrigin
 from podwire.emulator.net.wire import icmpv6, tcp
 
@@ -206,6 +206,43 @@ class ConntrackTable:
             return False
         self.statistics.found += 1
         return True
+
+    # -- for the sandbox -------------------------------------------------------------------------
+
+    def scratch_copy(self) -> ConntrackTable:
+        """Return a table with copies of the entries that can affect a new connection.
+
+        Those are the tunnels', and all entries of a full table.  Otherwise the copy has no limit.
+        """
+        is_full = 0 < self.limit <= len(self._connections)
+        root_sysctl = self._root_sysctl if is_full else {settings.MAX: 0}
+        other = ConntrackTable(self._clock, self._sysctl, root_sysctl)
+        other._next_ident = self._next_ident
+        for each in self._connections.values():
+            key = each.original
+            if is_full or key.proto == IPIP or (key.proto == UDP and key.sport == key.dport):
+                copy = other._connections[each.ident] = Connection(key, ident=each.ident)
+                copy.reply, copy.status, copy.mark = each.reply, each.status, each.mark
+                copy.expire_at = each.expire_at
+                other._by_tuple[copy.reply] = (copy, True)
+                other._by_tuple[key] = (copy, False)
+        return other
+
+    def exchange(self, other: ConntrackTable) -> None:
+        """Swap all state with another table; compiled rules refer to this object."""
+        self._root_sysctl, other._root_sysctl = other._root_sysctl, self._root_sysctl
+        self._by_tuple, other._by_tuple = other._by_tuple, self._by_tuple
+        self._connections, other._connections = other._connections, self._connections
+        self._next_ident, other._next_ident = other._next_ident, self._next_ident
+        candidates = self._removal_candidates, other._removal_candidates
+        other._removal_candidates, self._removal_candidates = candidates
+        self._removal_credit, other._removal_credit = other._removal_credit, self._removal_credit
+        self._sweep_at, other._sweep_at = other._sweep_at, self._sweep_at
+        self._newest, other._newest = other._newest, self._newest
+        self.statistics, other.statistics = other.statistics, self.statistics
+        self.incidents, other.incidents = other.incidents, self.incidents
+        self.without_port, other.without_port = other.without_port, self.without_port
+        self.listeners, other.listeners = other.listeners, self.listeners
 
     # -- the packet path -------------------------------------------------------------------------
 

@@ -108,12 +108,20 @@ class StatisticMatch(Match):
         inverted = self.inverted
         if self.mode == "random":
             probability, draw = self.probability, env.rng.getrandbits
-            return lambda _packet, _in, _out: (draw(31) < probability) is not inverted
+
+            def randomly(_packet: Packet, _in: str, _out: str) -> bool:
+                if env.sandbox is not None:
+                    return env.sandbox.happens(randomly, probability / 2**31) is not inverted
+                return (draw(31) < probability) is not inverted
+
+            return randomly
         every, number = self.every, self.packet
         seen = -1
 
         def nth(_packet: Packet, _in: str, _out: str) -> bool:
             nonlocal seen
+            if env.sandbox is not None:
+                return env.sandbox.happens(nth, 1 / every) is not inverted
             seen = (seen + 1) % every
             return (seen == number) is not inverted
 
@@ -183,6 +191,8 @@ class LimitMatch(Match):
 
         def allowed(_packet: Packet, _in: str, _out: str) -> bool:
             nonlocal tokens, filled_at
+            if env.sandbox is not None:
+                return True  # as after a quiet time
             now = clock()
             tokens = min(burst, tokens + (now - filled_at) / period_s)
             filled_at = now
@@ -330,20 +340,23 @@ class RecentMatch(Match):
             now = clock()
             ttl = packet.ttl
             entry = table.find(ip, ttl if use_ttl else 0)
+            is_real = env.sandbox is None
             if command == "set":
-                table.touch(ip, now, ttl)
+                if is_real:
+                    table.touch(ip, now, ttl)
                 return not inverted
             if entry is None:
                 return inverted
             if command == "remove":
-                table.remove(ip)
+                if is_real:
+                    table.remove(ip)
                 return not inverted
             hits = entry.hits_since(now - seconds if seconds else None)
             hit = hits >= max(hitcount, 1)
             update = command == "update" and hit is not inverted
-            if reap:
+            if reap and is_real:
                 table.reap(now - seconds, spare=ip if update else None)
-            if update:
+            if update and is_real:
                 table.touch(ip, now, ttl)
             return hit is not inverted
 

@@ -152,9 +152,10 @@ class RememberSource(NamedTuple):
 
     def see(self, packet: Packet, at: Place) -> Outcome:
         known = at.table.sets.get(self.name)
-        if known is None or not known.put(packet.src, at.env.clock()):
+        if known is None:
             return Control.MISMATCH
-        return None
+        is_added = at.env.sandbox is not None or known.put(packet.src, at.env.clock())
+        return None if is_added else Control.MISMATCH
 
 
 class LocalAddress(NamedTuple):
@@ -211,6 +212,8 @@ class Balance(NamedTuple):
         return f"numgen random mod {len(self.chains)} vmap {{ {choices} }}"
 
     def see(self, packet: Packet, at: Place) -> Outcome:
+        if at.env.sandbox is not None:
+            return Go(self.chains[at.env.sandbox.choose(self, [1] * len(self.chains))])
         return Go(self.chains[at.env.rng.randrange(len(self.chains))])
 
 

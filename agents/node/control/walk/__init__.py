@@ -1,0 +1,1 @@
+"""Follows imagined connections through this node; see ``emulator/host/control/walks.py``."""

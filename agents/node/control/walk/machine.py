@@ -1,0 +1,219 @@
+"""The surroundings of a node's kernel during a walk: its links, its gateway and its programs."""
+
+from __future__ import annotations
+
+import ipaddress
+from collections import deque
+from functools import partial
+from typing import TYPE_CHECKING, Final, cast
+
+from podwire.agents.node.control.walk.ends import Ends, ImaginedSockets, trace_filter
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.host.control.walks import Frame, Report
+from podwire.emulator.net.addr import format_ip, parse_address
+from podwire.emulator.net.stack.devices.tap import Tap
+from podwire.emulator.net.stack.devices.underlay import Egress, Underlay
+from podwire.emulator.net.stack.packet import UDP, DropReason, Packet
+from podwire.emulator.net.stack.sandbox import Sandbox
+from podwire.emulator.net.stack.trace import TraceBuffer
+from podwire.emulator.net.steps import DropOrigin
+from podwire.emulator.net.topology import MANAGEMENT_NIC
+from podwire.emulator.net.wire import ip, udp
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+    from podwire.agents.node.uplink import Uplink
+    from podwire.agents.pod_network.node import UserspaceSwitch
+    from podwire.emulator.host.control.node_messages import Step
+    from podwire.emulator.host.control.walks import Turn
+    from podwire.emulator.net.stack.kernel import Kernel
+    from podwire.emulator.net.stack.netns import NetNs
+    from podwire.emulator.net.stack.packet import Drop
+    from podwire.emulator.net.stack.sandbox import Waiting
+    from podwire.emulator.net.stack.skb import Skb
+
+# Paths of one walk, which also bounds its conntrack entries; the walker sends fewer.
+MAX_PATHS: Final = 1 << 18
+# Handovers between kernels, programs and timers in one turn; a loop with the gateway has 128.
+MAX_ACTIONS: Final = 512
+
+
+class _Path:
+    """What this node knows of a path, and what has happened to it in the current turn."""
+
+    def __init__(self, ends: Ends) -> None:
+        self.ends = ends
+        self.waiting: Waiting = {}
+        self.trace: TraceBuffer | None = None
+        self.traced_stage = -1
+        self.begin({})
+
+    def begin(self, options: dict[str, int]) -> None:
+        self.options = options
+        self.frames: list[Frame] = []
+        self.decisions: dict[str, Sequence[float]] = {}
+        self.obstacle = ""
+        self.mtu = 0
+        self.is_unknown = False
+
+
+class ImaginedMachine:
+    """The ``World`` of one walk, for the node's kernel and for that of its gateway stack."""
+
+    def __init__(
+        self, kernel: Kernel, uplink: Uplink, switch: UserspaceSwitch | None, *, records: bool
+    ) -> None:
+        self._kernel, self._switch, self._records = kernel, switch, records
+        self._uplink, self._gateway = uplink.nic, uplink.gateway
+        self._sandboxes = Sandbox(kernel, self), Sandbox(self._gateway.device.ns.kernel, self)
+        self._nics = {
+            each.own_ip(): each
+            for each in kernel.root.devices.values()
+            if isinstance(each, Underlay) and each.name != MANAGEMENT_NIC
+        }
+        self._owners: dict[int, NetNs] = {}
+        self._paths: dict[int, _Path] = {}
+        self._actions: deque[Callable[[], object]] = deque()
+        self._path = _Path(Ends("", 0, self._actions.append))
+
+    def take(self, turns: Sequence[Turn]) -> list[Report]:
+        """Follow the packets of each turn until they end or leave the machine."""
+        with self._sandboxes[0].entered(), self._sandboxes[1].entered():
+            return [self._take(each) for each in turns]
+
+    def _take(self, turn: Turn) -> Report:
+        path = self._paths.get(turn.path)
+        if path is None:
+            if len(self._paths) >= MAX_PATHS:
+                raise PodwireError(f"a walk has more than {MAX_PATHS} paths")
+            path = _Path(Ends(turn.protocol, turn.path, self._actions.append))
+            self._paths[turn.path] = path
+        self._path, path.ends.stage = path, turn.stage
+        path.begin(turn.options)
+        for sandbox in self._sandboxes:
+            sandbox.waiting = path.waiting
+        if turn.start is not None:
+            self._start(*turn.start)
+        if turn.mtu:
+            self._actions.append(partial(path.ends.send_full_size, turn.mtu))
+        self._actions.extend(partial(self._receive, *each) for each in turn.frames)
+        self._run(path)
+        if path.waiting and not path.obstacle:
+            device, next_hop = next(iter(path.waiting))
+            path.obstacle = f"{device.ns.name} {device.name} {format_ip(next_hop)}"
+        steps = [] if path.trace is None else path.trace.take()
+        return Report(
+            path.ends.stage,
+            path.frames,
+            path.decisions,
+            path.ends.outcome,
+            path.obstacle,
+            path.mtu,
+            path.is_unknown,
+            [cast("Step", step._asdict()) for step in steps],
+        )
+
+    def _run(self, path: _Path) -> None:
+        node, gateway = self._sandboxes
+        for _ in range(MAX_ACTIONS):
+            if self._records:
+                self._arm(path)
+            if self._actions:
+                self._actions.popleft()()
+            elif not (node.run_timers() or gateway.run_timers()):
+                return
+            node.settle()
+            gateway.settle()
+        self._actions.clear()
+        path.is_unknown = True
+
+    def _arm(self, path: _Path) -> None:
+        """Trace the packets of the path's current stage."""
+        if path.traced_stage != path.ends.stage:
+            self._kernel.tracer, path.traced_stage = None, path.ends.stage
+            path.trace = TraceBuffer(self._kernel, trace_filter(path.ends))
+        self._kernel.tracer = path.trace
+
+    def _start(self, source: str, address: str, port: int) -> None:
+        if not self._owners:
+            for ns in map(self._kernel.netns, reversed(self._kernel.netns_names())):
+                self._owners |= {each.ip: ns for each in (*ns.addrs(), *ns.addrs(6))}
+        if (owner := self._owners.get(parse_address(source))) is None:
+            self._path.is_unknown = True
+        else:
+            self._actions.append(partial(self._path.ends.open, owner, parse_address(address), port))
+
+    def _receive(self, sender: int, receiver: int, kind: str, payload: bytes, port: int) -> None:
+        nic = self._nics.get(receiver)
+        if nic is None:
+            self._path.is_unknown = True
+        elif kind == "vxlan":
+            nic.receive_vxlan_slow_path(sender, port, payload, None)
+        else:
+            nic.receive_carrier_slow_path(sender, payload, None)
+
+    # -- World -----------------------------------------------------------------------------------
+
+    def sockets_of(self, ns: NetNs) -> ImaginedSockets:
+        """See ``World``."""
+        daemon = self._to_switch if ns is self._kernel.root and self._switch else None
+        return ImaginedSockets(ns, lambda: self._path.ends, daemon)
+
+    def choose(self, key: str, weights: Sequence[float]) -> int:
+        """See ``World``."""
+        self._path.decisions[key] = weights
+        return self._path.options.get(key, 0)
+
+    def dropped(self, ns: NetNs, drop: Drop, carrier: Packet | Skb | None) -> None:
+        """See ``World``."""
+        path = self._path
+        path.mtu = path.mtu or drop.mtu
+        # A bridge floods frames for unknown addresses.
+        if not path.obstacle and drop.reason is not DropReason.NOT_FOR_US:
+            rule = drop.detail if drop.origin is DropOrigin.RULE else ""
+            path.obstacle = f"{ns.name} {drop.reason} {rule}"
+        if ns.kernel is not self._kernel and isinstance(carrier, Packet):
+            # The Internet is not emulated.
+            path.is_unknown |= ipaddress.ip_address(format_ip(carrier.dst)).is_global
+
+    def transmitted(self, nic: Underlay, item: Egress) -> None:
+        """See ``World``."""
+        local = self._uplink if nic is self._gateway.device else None
+        if nic is self._uplink:
+            forwarded, is_local = self._gateway.segment.forward(item)
+            item, local = cast("Egress", forwarded), self._gateway.device if is_local else None
+        if local is not None:
+            self._actions.append(partial(local.receive_carrier_slow_path, 0, item.payload, None))
+        elif nic.name != MANAGEMENT_NIC:
+            frame = Frame(nic.own_ip(), item.dst_ip, item.kind, item.payload, item.src_port)
+            self._path.frames.append(frame)
+
+    def captured(self, tap: Tap, frame: bytes) -> None:
+        """See ``World``."""
+        if self._switch is None or tap.name != self._switch.device:
+            self._path.is_unknown = True
+        else:
+            self._switch.capture(frame)
+            self._actions.append(partial(self._flush, self._switch))
+
+    # -- a pod network that forwards in user space -----------------------------------------------
+
+    def _to_switch(self, packet: Packet) -> bool:
+        switch = self._switch
+        if switch is None or (packet.proto, packet.dport) != (UDP, switch.port):
+            return False
+        data = packet.data[packet.header_len + udp.HEADER_LEN :]
+        switch.receive_datagram(data, (format_ip(packet.src), packet.sport))
+        self._actions.append(partial(self._flush, switch))
+        return True
+
+    def _flush(self, switch: UserspaceSwitch) -> None:
+        root = self._kernel.root
+        for data, (host, port) in switch.take_datagrams():
+            peer = parse_address(host)
+            datagram = udp.build(switch.ip, peer, switch.port, port, data)
+            root.send(Packet(ip.build(switch.ip, peer, UDP, datagram, ttl=root.hop_limit(peer))))
+        frames, tap = switch.take_frames(), root.devices.get(switch.device)
+        if frames and isinstance(tap, Tap):
+            tap.write(*frames)

@@ -1,0 +1,57 @@
+"""Serves ``NodeClient.walk``, and keeps the state of each walk between its rounds."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, Final
+
+from podwire.agents.node.control.walk.machine import ImaginedMachine
+from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.host.control.walks import Turn
+
+if TYPE_CHECKING:
+    from podwire.agents.node.services import Services
+    from podwire.agents.node.uplink import Uplink
+    from podwire.emulator.host.control.walks import Report
+    from podwire.emulator.host.sockets.control import Call
+    from podwire.emulator.net.stack.kernel import Kernel
+
+# Concurrent walks of all callers: the map, commands and tests.
+MAX_WALKS: Final = 32
+# How long a walk outlives its last round, if the caller has gone.
+LEASE_S: Final = 60.0
+
+
+class Walks:
+    """The walks in which this node takes part."""
+
+    def __init__(self, kernel: Kernel, uplink: Uplink, services: Services) -> None:
+        self._kernel, self._uplink, self._services = kernel, uplink, services
+        self._walks: dict[int, tuple[ImaginedMachine, asyncio.TimerHandle]] = {}
+        self._last = 0
+
+    def serve(self, call: Call) -> tuple[int, list[Report]]:
+        """Take the turns of one round; return the number of the walk and their reports."""
+        number, name = call.param("walk", int), self._kernel.hostname
+        try:
+            turns = [Turn(*each) for each in call.param("turns", list)]
+        except TypeError as error:
+            raise UsageError(f"invalid turn of a walk: {error}") from None
+        if number:
+            if number not in self._walks:
+                raise PodwireError(f"{name} has no walk {number}; it may have expired")
+            machine, timer = self._walks.pop(number)
+            timer.cancel()
+        elif len(self._walks) >= MAX_WALKS:
+            raise PodwireError(f"{name} has too many running diagnoses; try again")
+        else:
+            pods, records = self._services.pods, call.param("records", bool)
+            switch = None if pods is None else pods.imagined_switch()
+            machine = ImaginedMachine(self._kernel, self._uplink, switch, records=records)
+            number = self._last = self._last + 1
+        if not turns:
+            return number, []
+        reports = machine.take(turns)
+        timer = asyncio.get_running_loop().call_later(LEASE_S, self._walks.pop, number)
+        self._walks[number] = machine, timer
+        return number, reports

@@ -1,0 +1,121 @@
+"""Has the machines follow imagined connections, and carries their frames between them.
+
+See ``host/control/walks.py``.  Flows are walked without steps first, and some of the failed paths
+again with steps.  Nothing is reported where the outcome is unknown, as behind a silent machine.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections import defaultdict
+from typing import TYPE_CHECKING, Any, Final, TypeVar
+
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.cluster.client.status import HANGING_AFTER_S, machines_of
+from podwire.emulator.diagnosis.core.walked_paths import Path, failures_of, worth_recording
+from podwire.emulator.host.control.node import NodeClient
+from podwire.emulator.host.control.walks import Report, Turn
+from podwire.emulator.net.addr import parse_address
+from podwire.emulator.net.topology import Topology
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable, Sequence
+
+    from podwire.emulator.diagnosis.core.flows import Failure, Flow
+    from podwire.emulator.host.control.supervisor_messages import ClusterStatus
+    from podwire.emulator.host.control.transport import Connector
+
+T = TypeVar("T")
+
+# Flows of one walk; with all their paths they stay below the nodes' limit.
+MAX_FLOWS: Final = 2048
+# Turns in one call, which blocks the node for about 50 ms.
+MAX_TURNS: Final = 256
+
+
+async def walk(status: ClusterStatus, transport: Connector, flows: Sequence[Flow]) -> list[Failure]:
+    """Return the flows that fail, in their order."""
+    async with contextlib.AsyncExitStack() as stack:
+        walker = _Walker(status, transport, stack)
+        failed = await walker.failed_paths(flows)
+        recorded = await walker.follow(worth_recording(failed), records=True)
+    found = failures_of(failed, recorded, walker.routers)
+    return [found[each] for each in flows if each in found]
+
+
+class _Walker:
+    def __init__(
+        self, status: ClusterStatus, transport: Connector, stack: contextlib.AsyncExitStack
+    ) -> None:
+        self._transport, self._stack = transport, stack
+        machines = machines_of(status)
+        topology = Topology.from_json(status.get("topology") or Topology().to_json())
+        self.routers = frozenset(each.name for each in topology.of_kind("router"))
+        self._names = {parse_address(each["ip"]): each["name"] for each in machines}
+        # The gateway of a routed cluster takes no packets from its NICs.
+        for ip, machine in topology.by_address.items():
+            self._names.setdefault(ip, "" if machine.kind == "gateway" else machine.name)
+        self._controls = {
+            each["name"]: each["control"]
+            for each in machines
+            if each["ready"] and not each.get("fault") and not each.get("lost")
+        }
+        self._clients: dict[str, NodeClient] = {}
+
+    async def _ask(self, name: str, call: Callable[[NodeClient], Awaitable[T]]) -> T | None:
+        """Return None if the machine does not respond or lacks the method, now or earlier."""
+        if name in self._controls:
+            try:
+                async with asyncio.timeout(HANGING_AFTER_S):
+                    if name not in self._clients:
+                        client = NodeClient(self._controls[name], self._transport)
+                        self._clients[name] = await self._stack.enter_async_context(client)
+                    return await call(self._clients[name])
+            except (PodwireError, TimeoutError):
+                del self._controls[name]
+        return None
+
+    async def failed_paths(self, flows: Sequence[Flow]) -> list[Path]:
+        """Walk all paths of the flows."""
+        failed = []
+        for at in range(0, len(flows), MAX_FLOWS):
+            paths = await self.follow([Path(each) for each in flows[at : at + MAX_FLOWS]])
+            failed += [each for each in paths if each.has_failed]
+        return failed
+
+    async def follow(self, paths: list[Path], *, records: bool = False) -> list[Path]:
+        """Follow the paths to their ends; without ``records``, their alternatives are added."""
+        walks: dict[str, int] = defaultdict(int)
+        active, started = list(range(len(paths))), len(paths)
+        while active:
+            turns: dict[str, list[Turn]] = defaultdict(list)
+            for number in active:
+                for name, turn in paths[number].next_turns(number, self._names):
+                    turns[name].append(turn)
+            rounds = (self._take(name, each, walks, records) for name, each in turns.items())
+            for name, reports in zip(turns, await asyncio.gather(*rounds), strict=True):
+                for turn, report in zip(turns[name], reports, strict=True):
+                    alternatives = paths[turn.path].add(name, report)
+                    paths += () if records else alternatives
+            active = [*sorted({turn.path for each in turns.values() for turn in each})]
+            active, started = [*active, *range(started, len(paths))], len(paths)
+        await asyncio.gather(*(self._call(name, walks, [], records) for name in walks))
+        return paths
+
+    async def _take(
+        self, name: str, turns: list[Turn], walks: dict[str, int], records: bool
+    ) -> list[Report | None]:
+        found: list[Report | None] = []
+        for at in range(0, len(turns), MAX_TURNS):
+            some = turns[at : at + MAX_TURNS]
+            reports = await self._call(name, walks, some, records)
+            found += [Report(*each) for each in reports] or [None] * len(some)
+        return found
+
+    async def _call(
+        self, name: str, walks: dict[str, int], turns: list[Turn], records: bool
+    ) -> Sequence[Sequence[Any]]:
+        found = await self._ask(name, lambda node: node.walk(walks[name], turns, records=records))
+        walks[name], reports = found or (0, ())
+        return reports

@@ -1,0 +1,68 @@
+"""The messages of ``NodeClient.walk``, which follows imagined connections through the nodes.
+
+A *path* is one connection with one outcome of each random or hashed decision on its way.  In each
+round, a node gets a ``Turn`` for every path that has something for it, and returns a ``Report``.
+The caller carries the frames of the reports to their receivers.  On the wire, all tuples are lists.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+if TYPE_CHECKING:
+    from podwire.emulator.host.control.node_messages import ProbeOutcome, Step
+
+# The stages of a path: the handshake or the only exchange, then TCP's full-size segments.
+CONNECT: Final = 0
+FROM_CLIENT: Final = 1
+FROM_SERVER: Final = 2
+
+
+class Frame(NamedTuple):
+    """An ``Egress`` between the NICs with the IPv4 addresses ``sender`` and ``receiver``."""
+
+    sender: int
+    receiver: int
+    kind: str
+    payload: bytes
+    src_port: int
+
+
+class Turn(NamedTuple):
+    """What a node must do for a path.
+
+    ``options`` has the node's decisions that do not take their first option.  With ``start`` it
+    connects from a source to an address and port, and with ``mtu`` repeats its full-size segment.
+    """
+
+    path: int
+    protocol: str
+    stage: int
+    options: dict[str, int]
+    frames: Sequence[Frame] = ()
+    start: tuple[str, str, int] | None = None
+    mtu: int = 0
+
+
+class Report(NamedTuple):
+    """What happened in a turn.
+
+    ``decisions`` has the weights of the options of each decision.  ``obstacle`` identifies a drop
+    or an unanswered ARP request by its place and reason.  ``mtu`` is the limit that a drop named.
+    ``outcome`` is final.  A path ``is_unknown`` if nothing can be concluded from its failure.
+    """
+
+    stage: int
+    frames: Sequence[Frame]
+    decisions: dict[str, Sequence[float]]
+    outcome: ProbeOutcome | None
+    obstacle: str
+    mtu: int
+    is_unknown: bool
+    # Those of ``stage``, if the walk records them.
+    steps: Sequence[Step]
+
+
+# The fields of each ``Report``.
+Reports = Sequence[Sequence[Any]]
