@@ -80,22 +80,7 @@ class NamespacePort:
 
     def routes(self) -> tuple[KernelRoute, ...]:
         """Table main, one entry per route."""
-        found = []
-        for route in self._ns.routes(version=self._version):
-            dest = _DESTS.get(route.type)
-            if route.table != "main" or dest is None:
-                continue
-            nexthops: tuple[KernelNextHop, ...] = ()
-            if route.nexthops:
-                nexthops = tuple(
-                    _nexthop(hop.gateway, hop.dev, hop.onlink) for hop in route.nexthops
-                )
-            elif dest is Dest.UNICAST:
-                nexthops = (_nexthop(route.gateway, route.dev, route.onlink),)
-            found.append(
-                KernelRoute(Net.of(route.dst), dest, nexthops, route.metric, route.protocol)
-            )
-        return tuple(found)
+        return tuple(filter(None, map(kernel_route, self._ns.routes(version=self._version))))
 
     def replace(self, route: KernelRoute) -> None:
         """Add or replace our route."""
@@ -108,6 +93,19 @@ class NamespacePort:
         except UsageError:
             if any(have.net == route.net and have.protocol == PROTOCOL for have in self.routes()):
                 raise
+
+
+def kernel_route(route: Route) -> KernelRoute | None:
+    """A namespace's route as the speaker sees it; None if it is not one of table main."""
+    dest = _DESTS.get(route.type)
+    if route.table != "main" or dest is None:
+        return None
+    nexthops: tuple[KernelNextHop, ...] = ()
+    if route.nexthops:
+        nexthops = tuple(_nexthop(hop.gateway, hop.dev, hop.onlink) for hop in route.nexthops)
+    elif dest is Dest.UNICAST:
+        nexthops = (_nexthop(route.gateway, route.dev, route.onlink),)
+    return KernelRoute(Net.of(route.dst), dest, nexthops, route.metric, route.protocol)
 
 
 def namespace_route(route: KernelRoute) -> Route:

@@ -13,7 +13,7 @@ from podwire.agents.bird.netlink import NamespacePort
 from podwire.agents.bird.session_notices import SessionNotices, hold_timers
 from podwire.emulator.base.silence import SilenceLog, SilenceWatch
 from podwire.emulator.host.control.wants import restart_command
-from podwire.emulator.net.addr import format_ip
+from podwire.emulator.net.addr import format_ip, ip_version, parse_address
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from podwire.agents.bird.core.machine.kernel import KernelProtocol
     from podwire.agents.bird.ctl.core.show_daemon import BfdRow
     from podwire.agents.bird.netlink import RoutingNamespace
+    from podwire.emulator.host.control.reasons import Question, Reason
     from podwire.emulator.host.control.wants import Wants
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.net.aio.stack import StackNetwork
@@ -88,6 +89,15 @@ class WireSpeaker:
             each["daemon"] = daemon
         wants = bird_wants(self._exporter, sessions)
         return wants._replace(daemon=daemon, restart=restart_command(daemon))
+
+    def reasons(self, question: Question, machine: str) -> list[Reason]:
+        """Return what birdc has changed about the routes to an address."""
+        from podwire.agents.bird.core.reasons import disabled_protocols
+
+        ip = parse_address(question.address)
+        if self.speaker is None or ip_version(ip) != self.version:
+            return []
+        return disabled_protocols(self.speaker, machine, ip, forwards=machine in question.path)
 
     def bfd_rows(self) -> Sequence[BfdRow]:
         """Return the BFD sessions."""

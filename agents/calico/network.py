@@ -216,6 +216,16 @@ class Calico(Network):
             )
         return tuple(pools)
 
+    @property
+    def bgp_configuration(self) -> dict[str, Any]:
+        """The fields of the default BGPConfiguration that differ from Calico's defaults."""
+        spec: dict[str, Any] = {}
+        if self.as_number != DEFAULT_AS_NUMBER:
+            spec["asNumber"] = self.as_number
+        if not self.mesh:
+            spec["nodeToNodeMeshEnabled"] = False
+        return spec
+
     def in_racks(self, fields: Fields, racks: Sequence[Rack]) -> Self:
         """Use the design "AS per rack", unless the file chooses an encapsulation."""
         dual = next((rack for rack in racks if rack.routers > 1), None)

@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from podwire.agents.node.config import NodeConfig
+    from podwire.emulator.host.control.reasons import Question, Reason
     from podwire.emulator.host.control.wants import Wants
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.net.aio.stack import StackNetwork
@@ -25,6 +26,7 @@ class RouterSpeakers:
     def __init__(
         self, node: NodeConfig, kernel: Kernel, network: StackNetwork, name_of: Callable[[int], str]
     ) -> None:
+        self._name = node.name
         versions = sorted({*map(ip_version, node.machine.addresses)})
         self._birds = {each: RouterBird(node, kernel, network, name_of, each) for each in versions}
         commands = (bird.commands.items() for bird in self._birds.values())
@@ -42,6 +44,11 @@ class RouterSpeakers:
     def wants(self, daemon: str) -> Wants:
         """Return the routes and sessions."""
         return merged([bird.wants(daemon) for bird in self._birds.values()])
+
+    def reasons(self, question: Question) -> list[Reason]:
+        """Return what birdc has changed about the routes to an address."""
+        birds = self._birds.values()
+        return [each for bird in birds for each in bird.reasons(question, self._name)]
 
     async def until_settled(self, is_down: Callable[[], bool]) -> int:
         """Wait until the sessions are up and idle; return a count that grows with each update."""

@@ -13,7 +13,7 @@ import contextlib
 import datetime
 import json
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.agents.calico.cni.core import pod_links
 from podwire.agents.calico.cni.core.conf import (
@@ -49,7 +49,7 @@ from podwire.etcd.client import EtcdError
 
 if TYPE_CHECKING:
     import logging
-    from collections.abc import AsyncIterator, Awaitable, Callable, Collection
+    from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping
     from pathlib import Path
 
     from podwire.agents.calico.ipam.ipam import Ipam
@@ -129,6 +129,13 @@ class _Record:
     result: CalicoResult | None = None
 
 
+class Refusal(NamedTuple):
+    """What a pod that got no address asked for; ``pools`` is that of ``PodRequest``."""
+
+    pools: Mapping[int, tuple[str, ...]]
+    namespace_labels: Mapping[str, str]
+
+
 class CalicoCni:
     """The plugin on one node; its errors are CniErrors.
 
@@ -171,6 +178,8 @@ class CalicoCni:
         self._annotate = annotate
         self._programmed = programmed
         self._lock = asyncio.Lock()
+        # Of the last ADD that failed, until an equal one succeeds.
+        self.refusal: Refusal | None = None
         target = self._root / CONF_FILE
         if not target.exists():
             _write(target, default_conf(node, mtu, families))
@@ -217,14 +226,21 @@ class CalicoCni:
     async def _add(
         self, conf: CalicoConf, node: str, container_id: str, netns: str, pod: PodLike
     ) -> CalicoResult:
-        await self._check_ready()
-        namespace = await self._namespace_of(pod.namespace) if self._namespace_of else {}
-        meta = namespace.get("metadata") or {}
-        annotations = (pod.obj.get("metadata") or {}).get("annotations") or {}
-        request = read_request(conf, annotations, meta.get("annotations") or {}, self._families)
-        addresses = await self._addresses(
-            conf, node, container_id, pod, request, meta.get("labels") or {}
-        )
+        asked = Refusal(dict.fromkeys(self._families, ()), {})
+        try:
+            await self._check_ready()
+            namespace = await self._namespace_of(pod.namespace) if self._namespace_of else {}
+            meta = namespace.get("metadata") or {}
+            annotations = (pod.obj.get("metadata") or {}).get("annotations") or {}
+            request = read_request(conf, annotations, meta.get("annotations") or {}, self._families)
+            labels = meta.get("labels") or {}
+            asked = Refusal(request.pools, labels)
+            addresses = await self._addresses(conf, node, container_id, pod, request, labels)
+        except PodwireError:
+            self.refusal = asked
+            raise
+        if asked == self.refusal:
+            self.refusal = None
         interface = host_interface(pod.namespace, pod.name)
         mac = format_mac(
             pod_links.connect(

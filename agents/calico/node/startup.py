@@ -96,7 +96,7 @@ async def start_node(
         spec = {"logSeverityScreen": "Info", "reportingInterval": "0s"}
         missing.append(new_resource("FelixConfiguration", "default", spec))
     present = {version_of(str(spec_of(pool).get("cidr"))) for pool in pools.values()}
-    missing += [_default_pool(pool) for pool in facts.pools() if pool.cidr.version not in present]
+    missing += [default_pool(pool) for pool in facts.pools() if pool.cidr.version not in present]
     for resource in missing:
         with contextlib.suppress(AlreadyExistsError):
             await resources.create(resource)
@@ -118,7 +118,8 @@ def _cluster_information(rng: random.Random) -> Resource:
     return new_resource("ClusterInformation", "default", spec)
 
 
-def _default_pool(pool: FirstPool) -> Resource:
+def default_pool(pool: FirstPool) -> Resource:
+    """Return the first IPPool of an IP family."""
     spec = {
         "cidr": str(pool.cidr),
         "ipipMode": pool.ipip_mode,

@@ -38,6 +38,7 @@ if TYPE_CHECKING:
     from podwire.agents.node.underlay_map import UnderlayEntry
     from podwire.agents.pod_network import Machine
     from podwire.emulator.host.role import RoleEnv
+    from podwire.emulator.net import topology
 
 _LOOPBACK: Final = 127
 # How long a connection from an unknown neighbour is kept until the configuration contains it: a few
@@ -55,6 +56,12 @@ def bfd_options(settings: Calico) -> BfdOptions | None:
         return None
     interval_s = bfd.interval_s
     return BfdOptions(interval_s, interval_s, multiplier=bfd.multiplier, graceful=bfd.graceful)
+
+
+def link_address(machine: topology.Machine, neighbor: int) -> int:
+    """Return a machine's address on the link of a neighbor; 0 if they share none."""
+    addresses = (each for nic in machine.interfaces for each in nic.addresses)
+    return next((each.ip for each in addresses if neighbor in each.subnet), 0)
 
 
 class NodeBird(WireSpeaker):
@@ -139,12 +146,10 @@ class NodeBird(WireSpeaker):
 
     def _with_source(self, session: BgpConfig) -> BgpConfig:
         """For ``sourceAddress: None``, use the node's address on the neighbor's link."""
-        for nic in () if session.source_address else self._node.machine.interfaces:
-            for address in nic.addresses:
-                if session.neighbor in address.subnet:
-                    bfd = bfd_options(self._settings)
-                    return dataclasses.replace(session, source_address=address.ip, bfd=bfd)
-        return session
+        source = link_address(self._node.machine, session.neighbor)
+        if session.source_address or not source:
+            return session
+        return dataclasses.replace(session, source_address=source, bfd=bfd_options(self._settings))
 
     def _apply(self, daemon: BirdDaemon) -> None:
         assert self._control is not None

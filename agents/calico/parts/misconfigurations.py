@@ -5,13 +5,11 @@ from __future__ import annotations
 import contextlib
 from typing import TYPE_CHECKING, Any
 
-from podwire.agents.calico.confd.core.state import DEFAULT_AS
-from podwire.agents.calico.parts.rack_checks import patch_command
+from podwire.agents.calico.resources.edits import patch_command
 from podwire.agents.calico.resources.kinds import labels_of, resource_key, resource_prefix
 from podwire.agents.calico.resources.net import version_of
 from podwire.agents.calico.resources.selector import parse_selector
 from podwire.agents.calico.resources.validation.bgp import peer_address
-from podwire.agents.calico.resources.validation.fields import parse_as
 from podwire.agents.node.core.attachment import nodes_off_link, wrong_interface
 from podwire.agents.pod_network import Misconfiguration
 from podwire.emulator.base.commands import Command
@@ -19,8 +17,9 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import format_ip, ip_version
 
 if TYPE_CHECKING:
-    from collections.abc import Container, Iterator, Mapping, Sequence
+    from collections.abc import Iterator, Mapping, Sequence
 
+    from podwire.agents.calico.network import Calico
     from podwire.agents.calico.store.datastore import KVPair
     from podwire.agents.node.config import NodeConfig
     from podwire.emulator.net.topology import Address
@@ -28,6 +27,7 @@ if TYPE_CHECKING:
 
 def misconfigurations(
     config: NodeConfig,
+    calico: Calico,
     items: Mapping[str, KVPair],
     missing_passwords: Sequence[str],
     detected: Sequence[Address],
@@ -60,9 +60,9 @@ def misconfigurations(
     routed = {key: spec for key, spec in pools.items() if spec.get("vxlanMode", "Never") == "Never"}
     has_others = len(config.topology.of_kind("node")) > 1 or config.joins_later
     has_mesh = settings.get("nodeToNodeMeshEnabled") is not False
-    is_bare = any(spec.get("ipipMode", "Never") == "Never" for spec in routed.values())
-    needs_routers = bool(config.machine.rack) and is_bare and not has_mesh and has_others
-    if not (has_mesh or peers or needs_routers) and routed and has_others:
+    # With an AS per rack, ``Inspector`` finds the BGPPeers that are missing.
+    lacks_mesh = bool(routed) and has_others and not (has_mesh or calico.as_per_rack)
+    if lacks_mesh and not peers:
         yield Misconfiguration(
             "no-bgp-peers",
             "Calico's node-to-node mesh is off and there is no BGPPeer, so nodes learn no routes "
@@ -71,7 +71,7 @@ def misconfigurations(
             command=patch_command("bgpconfiguration", "default", nodeToNodeMeshEnabled=True),
             is_local=False,
         )
-    if not (has_mesh or needs_routers) and peers and routed and has_others:
+    if lacks_mesh and peers:
         yield from _without_peer(config, items, peers)
     for reason in missing_passwords:
         yield Misconfiguration(
@@ -82,25 +82,17 @@ def misconfigurations(
             is_local=False,
             needs_failed_session=True,
         )
-    own_as = parse_as(bgp.get("asNumber")) or parse_as(settings.get("asNumber")) or DEFAULT_AS
-    if config.topology.is_routed:
-        from podwire.agents.calico.parts.rack_checks import rack_misconfigurations
-
-        node = items.get(resource_key("Node", name))
-        labels = (node.value.get("metadata") or {}).get("labels") or {} if node else {}
-        yield from rack_misconfigurations(
-            config, labels, own_as, peers, needs_routers=needs_routers
-        )
-    yield from _wrong_as_numbers(name, addresses.values(), own_as, peers)
     only_routers = peers and all(_is_router(config, spec) for spec in peers.values())
     for pool, spec in routed.items():
         version = version_of(str(spec.get("cidr")))
         mode, ip = spec.get("ipipMode", "Never"), own[addresses[version]]
-        if mode == "Always" and only_routers and not has_mesh:
+        if mode == "Always" and only_routers and lacks_mesh:
             yield from _tunnel_to_router(config, pool, ip)
         # A BGPPeer may advertise the pods to the router.
-        if mode == "Never" and not (peers or needs_routers):
-            yield from _no_tunnel_across_router(config, pool, ip)
+        if mode == "Never" and not (peers or calico.as_per_rack):
+            uses_vxlan = version == 6 or calico.vxlan_mode != "Never"
+            tunnel = "vxlanMode" if uses_vxlan else "ipipMode"
+            yield from _no_tunnel_across_router(config, pool, tunnel, ip)
 
 
 def _wrong_address(name: str, stated: str, detected: Address) -> Misconfiguration:
@@ -112,24 +104,6 @@ def _wrong_address(name: str, stated: str, detected: Address) -> Misconfiguratio
         "Correct the detected address",
         command=patch_command("node", name, bgp={field: str(detected)}),
     )
-
-
-def _wrong_as_numbers(
-    name: str, addresses: Container[str], own_as: int, peers: Mapping[str, Mapping[str, Any]]
-) -> Iterator[Misconfiguration]:
-    """Yield the BGPPeers that expect another AS at one of the node's addresses."""
-    for peer, spec in peers.items():
-        wanted = parse_as(spec.get("asNumber"))
-        address = str(spec.get("peerIP"))
-        if address in addresses and wanted and wanted != own_as:
-            yield Misconfiguration(
-                "wrong-as-number",
-                f"BGPPeer {peer} expects AS {wanted} at {address}, but {name} is in AS {own_as}, "
-                "so their BGP sessions cannot be established.",
-                "Correct the number",
-                command=patch_command("bgppeer", peer, asNumber=own_as),
-                needs_failed_session=True,
-            )
 
 
 def _tunnel_to_router(config: NodeConfig, pool: str, ip: int) -> Iterator[Misconfiguration]:
@@ -145,9 +119,10 @@ def _tunnel_to_router(config: NodeConfig, pool: str, ip: int) -> Iterator[Miscon
         )
 
 
-def _no_tunnel_across_router(config: NodeConfig, pool: str, ip: int) -> Iterator[Misconfiguration]:
+def _no_tunnel_across_router(
+    config: NodeConfig, pool: str, tunnel: str, ip: int
+) -> Iterator[Misconfiguration]:
     if far := nodes_off_link(config.topology, config.name, ip):
-        tunnel = "ipipMode" if ip_version(ip) == 4 else "vxlanMode"
         yield Misconfiguration(
             "no-tunnel-across-router",
             f"IPPool {pool} has {tunnel} Never, but the nodes are in different subnets: "

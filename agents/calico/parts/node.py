@@ -11,6 +11,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import dataclasses
+import functools
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.bird.core.config import CALICO_TIMERS
@@ -18,7 +19,6 @@ from podwire.agents.bird.ctl.client import SOCKETS, SOCKETS6, client_command
 from podwire.agents.bird.families import merged, run_each
 from podwire.agents.calico.cni.core.conf import DEFAULT_MTU
 from podwire.agents.calico.cni.plugin import CalicoCni
-from podwire.agents.calico.confd.core.state import DEFAULT_AS
 from podwire.agents.calico.confd.daemon import ConfdConfig, prefixes_of, run_confd
 from podwire.agents.calico.felix.core.compute import compute
 from podwire.agents.calico.felix.core.model import Pool, State
@@ -52,15 +52,17 @@ from podwire.emulator.net.topology import Address
 from podwire.etcd.client import EtcdError
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
+    from collections.abc import Callable, Iterator, Mapping, Sequence
 
     from podwire.agents.calico.cni.core.conf import PodLike
     from podwire.agents.calico.felix.core.apply import Dataplane
     from podwire.agents.calico.network import Calico
+    from podwire.agents.calico.parts.inspector import Inspector
     from podwire.agents.calico.resources.kinds import Resource
     from podwire.agents.node.underlay_map import UnderlayEntry
     from podwire.agents.node.units.unit import Unit
     from podwire.agents.pod_network import DaemonEnv, Machine, Misconfiguration
+    from podwire.emulator.host.control.reasons import Question, Reason
     from podwire.emulator.host.control.wants import Wants
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.userland.shell.context import Command
@@ -263,27 +265,13 @@ class CalicoNetwork(NodeNetwork):
                 return
 
     def _rack_resources(self) -> list[Resource]:
-        from podwire.agents.calico.parts.racks import rack_resources
+        from podwire.agents.calico.parts.racks import initial_resources
 
-        config = self._config
-        spec: dict[str, Any] = {"nodeToNodeMeshEnabled": self._settings.mesh}
-        pools = [each for each in (config.balancer_pool, config.balancer_pool6) if each is not None]
-        if config.balancer_mode == "bgp" and pools:
-            spec["serviceLoadBalancerIPs"] = [{"cidr": str(each)} for each in pools]
-        peers = rack_resources(config.topology, self._families)
-        return [new_resource("BGPConfiguration", "default", spec), *peers]
+        return initial_resources(self._config, self._settings)
 
     async def _ensure_bgp_configuration(self) -> None:
         """Create the default BGPConfiguration if the settings need one and none exists."""
-        settings = self._settings
-        if settings.as_per_rack:
-            return
-        spec: dict[str, Any] = {}
-        if settings.as_number != DEFAULT_AS:
-            spec["asNumber"] = settings.as_number
-        if not settings.mesh:
-            spec["nodeToNodeMeshEnabled"] = False
-        if spec:
+        if not self._settings.as_per_rack and (spec := self._settings.bgp_configuration):
             with contextlib.suppress(AlreadyExistsError):
                 await self._resources.create(new_resource("BGPConfiguration", "default", spec))
 
@@ -398,14 +386,34 @@ class CalicoNetwork(NodeNetwork):
             return {}
         return reported_annotations(node.value)
 
+    @functools.cached_property
+    def _inspector(self) -> Inspector:
+        from podwire.agents.calico.parts.inspector import Inspector
+
+        return Inspector(self._config, self._settings, self._mirror, self._birds)
+
     def misconfigurations(self) -> Sequence[Misconfiguration]:
         """The settings in Calico's resources that cannot work on this node."""
+        inspector = self._inspector
+        return [
+            *(self._unworkable() or inspector.of_sessions()),
+            *inspector.of_pod(self._cni.refusal),
+        ]
+
+    def _unworkable(self) -> list[Misconfiguration]:
         from podwire.agents.calico.parts.misconfigurations import misconfigurations
 
         items = self._mirror.items
         missing = sorted({why for each in self._missing_passwords.values() for why in each})
         detected = [self._address if each == 4 else self._address6() for each in self._families]
-        return list(misconfigurations(self._config, items, missing, detected))
+        return list(misconfigurations(self._config, self._settings, items, missing, detected))
+
+    def reasons(self, question: Question) -> Iterator[Reason]:
+        """The protocols that birdc has disabled, and the fields that keep packets from arriving."""
+        for bird in self._birds.values():
+            yield from bird.reasons(question, self._config.name)
+        if not self._unworkable():
+            yield from self._inspector.of_traffic(question)
 
     def _set_dataplane(self, dataplane: Dataplane) -> None:
         self._dataplanes[dataplane.version] = dataplane

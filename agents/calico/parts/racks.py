@@ -11,12 +11,24 @@ from podwire.emulator.net.addr import Prefix, format_ip
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+    from podwire.agents.calico.network import Calico
     from podwire.agents.calico.resources.kinds import Resource
+    from podwire.agents.node.config import NodeConfig
     from podwire.emulator.net.topology import Topology
 
 NODE_ADDRESSES: Final = "node-addresses"
 # The loopback addresses of nodes with two routers, in all racks.
 LOOPBACKS: Final = Prefix.parse("172.22.0.0/16")
+
+
+def initial_resources(config: NodeConfig, settings: Calico) -> list[Resource]:
+    """Return the BGPConfiguration of a new cluster with an AS per rack, and its peers."""
+    spec: dict[str, Any] = {"nodeToNodeMeshEnabled": settings.mesh}
+    pools = [each for each in (config.balancer_pool, config.balancer_pool6) if each is not None]
+    if config.balancer_mode == "bgp" and pools:
+        spec["serviceLoadBalancerIPs"] = [{"cidr": str(each)} for each in pools]
+    peers = rack_resources(config.topology, tuple(sorted(settings.ip_families)))
+    return [new_resource("BGPConfiguration", "default", spec), *peers]
 
 
 def peer_name(router: str, version: int) -> str:

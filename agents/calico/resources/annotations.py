@@ -21,6 +21,8 @@ AS_NUMBER: Final = "projectcalico.org/ASNumber"
 CLUSTER_ID: Final = "projectcalico.org/RouteReflectorClusterID"
 # Annotations that users set on a Node, and their fields in ``spec.bgp`` of Calico's Node.
 BGP_FIELDS: Final = {AS_NUMBER: "asNumber", CLUSTER_ID: "routeReflectorClusterID"}
+# Annotation of Calico's Node: the BGP fields last copied from the annotations of Kubernetes' Node.
+KUBE_BGP: Final = "podwire.dev/kube-bgp"
 # Annotations that calico-node keeps up to date, and their fields in Calico's Node.
 _REPORTED: Final = {
     "projectcalico.org/IPv4Address": "ipv4Address",

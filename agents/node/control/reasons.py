@@ -29,3 +29,5 @@ def answer(services: Services, questions: Sequence[Sequence[Any]]) -> list[list[
 def _reasons(services: Services, question: Question) -> Iterator[Reason]:
     if services.pods is not None:
         yield from services.pods.reasons(question)
+    if services.router is not None:
+        yield from services.router.reasons(question)

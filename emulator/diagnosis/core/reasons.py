@@ -35,6 +35,8 @@ def _questions(attempt: Attempt, exchange: Exchange) -> Iterator[Question]:
     if journey.end is not None and journey.end["direction"] == "reply":
         header = journey.end["header"]
         yield Question(header["src"], header["dst"], 0, protocol, path("reply"))
+    if journey.end is not None and (outer := journey.end["outer"]):
+        yield Question(outer["src"], outer["dst"], 0, protocol, path(journey.end["direction"]))
     source, way = attempt.client.ip, path("request")
     if exchange.endpoint:
         yield Question(source, exchange.endpoint, exchange.endpoint_port, protocol, way)

@@ -157,8 +157,8 @@ def test_the_peers_of_a_rack(tmp_path: Path) -> None:
         await set_scene(cluster)
         assert await cluster.diagnose() == []
         for spec, kind, fact in (
-            ('{"asNumber":65009}', "wrong-as-number", "tor-1 is in AS 65001"),
-            ('{"peerIP":"172.20.1.2"}', "wrong-bgp-peer", "tor-1 has 172.20.1.1"),
+            ('{"asNumber":65009}', "wrong-as-number", "asNumber: 65009 instead of 65001"),
+            ('{"peerIP":"172.20.1.2"}', "wrong-bgp-peer", 'instead of "172.20.1.1"'),
         ):
             await sh(cluster, "node-0", f"calicoctl patch bgppeer tor-1 -p '{{\"spec\":{spec}}}'")
             await asyncio.sleep(HOLD_S)
@@ -167,7 +167,7 @@ def test_the_peers_of_a_rack(tmp_path: Path) -> None:
             await until_healthy(cluster)
         await sh(cluster, "node-0", "calicoctl delete bgppeer tor-1")
         await asyncio.sleep(HOLD_S)
-        await only(cluster, "no-bgp-peers", "tor-1 (172.20.1.1)", traced=True)
+        await only(cluster, "no-bgp-peers", "BGPPeer tor-1 does not exist", traced=True)
 
     run(tmp_path, check, racks=2, network="calico")
 

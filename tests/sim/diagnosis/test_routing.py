@@ -195,7 +195,8 @@ async def test_wrong_bgp_peers(podwire_cluster: Cluster) -> None:
     await apply("BGPPeer", "to-0", node="node-1", peerIP="172.17.4.201", asNumber=64512)
     second = {"node": "node-0", "peerIP": "172.17.4.202"}
     await apply("BGPPeer", "to-1", **second, asNumber=65000)
-    await only_finding(cluster, "BGPPeer to-1 expects AS 65000", "node-1 is in AS 64512")
+    wrong = await only_finding(cluster, "BGPPeer to-1 has asNumber: 65000")
+    assert wrong.kind == "wrong-as-number"
 
     secret = {"apiVersion": "v1", "kind": "Secret", "stringData": {"key": "word"}}
     await cluster.apply({**secret, "metadata": {"name": "bgp", "namespace": "kube-system"}})

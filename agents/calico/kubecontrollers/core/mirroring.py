@@ -14,7 +14,7 @@ from podwire.agents.calico.kubecontrollers.core.conversion import (
     namespace_profile,
     network_policy,
 )
-from podwire.agents.calico.resources.annotations import BGP_FIELDS, requested_bgp
+from podwire.agents.calico.resources.annotations import BGP_FIELDS, KUBE_BGP, requested_bgp
 from podwire.agents.calico.resources.kinds import (
     KUBE_LABELS,
     kube_labels_value,
@@ -38,8 +38,6 @@ PREFIXES = tuple(
     resource_prefix(kind) for kind in ("Profile", "NetworkPolicy", "WorkloadEndpoint", "Node")
 )
 _PROFILES = (NAMESPACE_PREFIX, ACCOUNT_PREFIX)
-# Annotation of Calico's Node: the BGP fields last copied from the annotations of Kubernetes' Node.
-KUBE_BGP = "podwire.dev/kube-bgp"
 
 
 class Cluster(NamedTuple):

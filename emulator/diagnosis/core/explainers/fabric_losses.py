@@ -120,7 +120,10 @@ class _Loss:
         passed = [s["node"] for s in self._steps if s["event"] == "receive" and s["netns"] == ROOT]
         earlier = [at for at, name in enumerate(passed[:-1]) if name == passed[-1]]
         circle = passed[earlier[-1] : -1] if earlier else []
-        if not self._fabric.routers.intersection(circle):
+        routers = self._fabric.routers
+        # A node that does not translate a Service's address sends the packet back to its router.
+        is_service = addresses.services_at(self._address, self._evidence)
+        if routers.isdisjoint(circle) or (is_service and not routers.issuperset(circle)):
             return None
         return self._of_reply(routes.loop(self._fabric, circle, self._target, self._ip))
 

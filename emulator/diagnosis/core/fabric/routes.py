@@ -129,7 +129,14 @@ def useless(router: str, route: Route) -> Finding:
     elif not route["via"]:
         effect = "has no gateway, and looks for these addresses on the wrong link"
     remedy = f"Correct or remove it: {on_node(router, [f'ip route del {text}'])}"
+    if route["protocol"] == "bird":
+        remedy = _see_bgp(router, route["dst"])
     return _finding(FindingKind.STRAY_ROUTE, router, f"{router}'s route '{text}' {effect}", remedy)
+
+
+def _see_bgp(name: str, prefix: str) -> str:
+    birdc = "birdc6" if ":" in prefix else "birdc"
+    return f"See where BIRD has learned it: {on_node(name, [f'{birdc} show route {prefix} all'])}"
 
 
 def _prefix(fabric: Fabric, target: Machine, ip: int) -> Prefix:
@@ -198,15 +205,17 @@ def loop(fabric: Fabric, routers: Sequence[str], target: Machine | None, ip: int
         distances = [len(fabric.path(each, target.name)) for each in (name, after) if target]
         return distances[1] - distances[0] if distances else 0
 
-    name = max(
-        routes or routers,
-        key=lambda each: (each in routes and routes[each]["protocol"] != "bird", detour(each)),
-    )
+    # The routes of nodes and of BIRD are wanted; only a router's static route may be changed.
+    static = [x for x in routes if x in fabric.routers and routes[x]["protocol"] != "bird"]
+    learned = [each for each in routes if routes[each]["protocol"] == "bird"]
+    name = max(static or learned or routers, key=detour)
     whom = _whom(fabric, target, ip) if target else format_ip(ip)
     cause = f"Packets for {whom} circle between {phrases.listed(routers)} until their TTL expires"
     remedy = f"Compare their routes, as in: {on_node(name, ['ip route'])}"
     if route := routes.get(name):
         cause += f": {name} has the route '{route_text(route)}'"
+        remedy = _see_bgp(name, route["dst"]) if learned else remedy
+    if route and static:
         line = f"ip route del {route_text(route)}"
         path = fabric.path(name, target.name) if target else []
         if target and path[1:] and not fabric.topology.by_name[name].speaks_bgp:

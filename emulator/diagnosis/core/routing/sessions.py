@@ -106,7 +106,8 @@ def _describe(
         start = Command("podwire node", (), session["peer"])
         remedy = f"Start its container, or repeat '{start}' with its earlier options"
     elif disabled := {at for (at, _), each in own.items() if each["error"] == DISABLED}:
-        commands = (on_node(at, ["birdc enable all"]) for at in sorted(disabled))
+        birdc = "birdc6" if ":" in session["address"] else "birdc"
+        commands = (on_node(at, [f"{birdc} enable all"]) for at in sorted(disabled))
         remedy = f"Enable the sessions: {' && '.join(commands)}"
     node = min(near & evidence.nodes.keys(), default=name)
     peer = min(far) if len(far) == 1 else ""

@@ -28,6 +28,8 @@ def misconfigurations(evidence: Evidence) -> Iterator[Obstacle]:
         for each in node["misconfigurations"]:
             if each["needs_failed_session"] and all(s["up"] for s in node["sessions"]):
                 continue
+            if each["kind"] == FindingKind.NO_POD_NETWORK:
+                continue  # It counts only while pods are waiting; see ``unconnected_pods``.
             is_local = each["is_local"]
             finding = Finding(
                 FindingKind.of(each["kind"]),
@@ -74,6 +76,9 @@ def unconnected_pods(evidence: Evidence) -> Iterator[Obstacle]:
             kind, depth = FindingKind.NO_FREE_ADDRESS, Depth.CONFIGURATION
             cause, so = f"{node}'s {_range_of(evidence, node)} has no free address.", stuck
             remedy = "Delete pods or move them to other nodes, or use larger subnets or pools."
+        reported = evidence.nodes[node]["misconfigurations"] if node in evidence.nodes else []
+        for each in (each for each in reported if each["kind"] == FindingKind.NO_POD_NETWORK):
+            depth, cause, remedy, so = Depth.CONFIGURATION, each["cause"], _remedy(each), stuck
         about = Subject("Machine", node)
         finding = causing(Finding(kind, depth, cause, remedy, about, node=node), so)
         yield Obstacle(finding, Breaks.NOTHING, frozenset([node]), pods=frozenset(pods))
