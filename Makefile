@@ -14,7 +14,7 @@ unexport PYTHONDONTWRITEBYTECODE
 .PHONY: setup demo test test-all test-rest test-compose test-compiled test-lowest test-chart thorough unit \
   gate-checks gate-unit gate-clusters \
   rest-concurrent rest-suite rest-builds rest-serial \
-  lint wording types python-types dashboard-types contracts coverage torture conformance clients \
+  lint wording types python-types dashboard-types contracts coverage torture judge conformance clients \
   docs docs-serve generate screenshots bench bench-figures bench-quick compiled pure wheel clean
 
 setup: $(VENV)/.installed
@@ -189,6 +189,11 @@ torture: setup
 	$(if $(SEED),,$(BIN)/python -m tests.torture.churn)
 	$(if $(SEED),,PODWIRE_TEST_BUSY_NODES=50 $(BIN)/pytest --timeout 0 tests/torture/test_busy_cpus.py)
 	$(if $(SEED),,$(BIN)/pytest --hypothesis-profile long --timeout 0 $(FUZZ) $(PARTITIONS))
+
+# Scores trace and diagnose on generated faults, in about 1.5 s of CPU time for each.
+judge: SEEDS ?= 0:200
+judge: setup
+	$(BIN)/python -m tests.judge --seeds $(SEEDS) --jobs $(CPUS)
 
 # Kubernetes' own tests, built from Debian's source package: half an hour, the first time more.
 # SUITES="network apps" runs some of them.

@@ -1,0 +1,84 @@
+"""Scores trace and diagnose on generated faults; exits with 1 if a run fails a criterion."""
+
+from __future__ import annotations
+
+import argparse
+import contextlib
+import dataclasses
+import itertools
+import json
+import sys
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from tests.judge.batches import run_plans
+from tests.judge.plans import FAMILIES, plan_of
+from tests.judge.report import describe, summary
+from tests.judge.shapes import SHAPES
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
+
+    from tests.judge.plans import Plan
+
+# Ends an open range whose filters match nothing.
+MAX_OPEN_RANGE = 50_000
+
+
+def _seeds(text: str) -> Iterable[int]:
+    first, colon, last = text.partition(":")
+    if not colon:
+        return [*dict.fromkeys(map(int, text.split(",")))]
+    return range(int(first), int(last) if last else int(first) + MAX_OPEN_RANGE)
+
+
+def _arguments() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog="python -m tests.judge", description=__doc__)
+    add = parser.add_argument
+    add("--seeds", type=_seeds, default="0:", help="A:B (without B), A: (open), or A,B,C")
+    add("--runs", type=int, help="stop after this many runs (default for an open range: 30)")
+    add("--faults", type=int, help="stop after this many runs in which a client fails")
+    add("--family", action="append", choices=FAMILIES, help="skip the seeds of other families")
+    add("--network", action="append", choices=sorted({each.network for each in SHAPES}))
+    add("--cluster", action="append", choices=[each.name for each in SHAPES])
+    add("--jobs", type=int, default=1, help="concurrent runs")
+    add("--json", type=Path, metavar="FILE", help="write the results, one on each line")
+    add("-v", "--verbose", action="store_true", help="also print the runs that pass")
+    args = parser.parse_args()
+    if len(args.seeds) == MAX_OPEN_RANGE and not args.faults:
+        args.runs = args.runs or 30
+    return args
+
+
+def _plans(args: argparse.Namespace) -> Iterator[Plan]:
+    for plan in map(plan_of, args.seeds):
+        filters = (
+            (args.family, plan.families),
+            (args.network, [plan.shape.network]),
+            (args.cluster, [plan.shape.name]),
+        )
+        if all(not wanted or {*own} <= {*wanted} for wanted, own in filters):
+            yield plan
+
+
+def main() -> int:
+    args, results = _arguments(), []
+    plans = itertools.islice(_plans(args), args.runs)
+    with contextlib.ExitStack() as stack:
+        file = stack.enter_context(args.json.open("w")) if args.json else None
+        stack.enter_context(contextlib.suppress(KeyboardInterrupt))
+        for result in stack.enter_context(contextlib.closing(run_plans(plans, args.jobs))):
+            results.append(result)
+            if result.failures or args.verbose:
+                print(describe(result), flush=True)
+            if file:
+                document = {**dataclasses.asdict(result), "failures": result.failures}
+                print(json.dumps(document), file=file, flush=True)
+            if sum(each.state == "fault" for each in results) == args.faults:
+                break
+    print(summary(results))
+    return int(any(each.failures for each in results))
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,88 @@
+"""A change, and the words by which a cause names it."""
+
+from __future__ import annotations
+
+import json
+import re
+import shlex
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from tests.judge.clients import Flow
+    from tests.judge.shapes import Object
+
+# Patterns that must all occur in a cause.
+Naming = tuple[str, ...]
+
+ABSENT: Final = r"\b(lacks?|no|not|missing|lost|without|gone|deleted|removed|empty|absent)\b"
+EVERY_VIA: Final = ("name", "cluster-ip", "pod", "node-port", "load-balancer", "ingress", "dns")
+
+
+@dataclass(frozen=True)
+class Change:
+    """Commands that change one thing; a cause is right if it matches one of ``namings``."""
+
+    # What is changed, without the drawn values; it groups similar runs.
+    label: str
+    commands: tuple[str, ...]
+    namings: tuple[Naming, ...]
+    # The machines whose kernels or daemons it changes.
+    machines: tuple[str, ...] = ()
+    # How long it takes to have an effect.
+    delay_s: float = 0
+    # It states another intent for the flows with these ``via``.
+    withdraws: tuple[str, ...] = ()
+    # The flows that it blocks on purpose.
+    forbids: tuple[Flow, ...] = ()
+    is_benign: bool = False
+
+    def is_named_by(self, cause: str) -> bool:
+        if re.search(r"cause is unknown|unknown cause", cause, re.IGNORECASE):
+            return False
+        return any(
+            all(re.search(pattern, cause, re.IGNORECASE) for pattern in naming)
+            for naming in self.namings
+        )
+
+
+def word(*texts: object) -> str:
+    """Return the pattern of any of these names, numbers or addresses, as a whole word."""
+    choices = "|".join(re.escape(str(each)) for each in texts)
+    return rf"(?<![\w-])(?<!\d\.)(?:{choices})(?![\w-]|\.\d|:[\da-f]*:)"
+
+
+def field_name(name: str) -> str:
+    """Return the pattern of a field's name, also as separate words: "node-to-node mesh"."""
+    words = re.findall(r"[A-Z]{2,}s?(?![a-z])|[A-Z]?[a-z]+|\w", name.removesuffix("Enabled"))
+    return r"\b" + "[ _-]?".join(words).removesuffix("s") + r"(s|Enabled)?\b"
+
+
+def compact(value: object) -> str:
+    """Return JSON as one word for a shell."""
+    return shlex.quote(json.dumps(value, separators=(",", ":")))
+
+
+def apply(obj: Object) -> str:
+    return f"echo {compact(obj)} | kubectl apply -f -"
+
+
+def kubectl(verb: str, obj: Object, *arguments: str) -> str:
+    metadata, group = obj["metadata"], obj["apiVersion"].rpartition("/")[0]
+    kind = obj["kind"].lower() + (f".{group}" if group else "")
+    namespace = ("-n", metadata["namespace"]) if metadata.get("namespace") else ()
+    return " ".join(("kubectl", *namespace, verb, kind, metadata["name"], *arguments))
+
+
+def patch(obj: Object, body: Object) -> str:
+    return kubectl("patch", obj, "--type=merge", "-p", compact(body))
+
+
+def nested(path: str, value: object) -> Object:
+    """Return ``{"a": {"b": value}}`` for the path "a.b"."""
+    first, _, rest = path.partition(".")
+    return {first: nested(rest, value) if rest else value}
+
+
+def recreate(workload: str) -> str:
+    return f"kubectl delete pod -l workload={workload} --wait=false"

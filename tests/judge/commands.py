@@ -1,0 +1,124 @@
+"""Reads the commands of a remedy as a user would, and runs command lines on a virtual cluster."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+import shlex
+from typing import TYPE_CHECKING, Final
+
+from podwire import PodwireError
+
+if TYPE_CHECKING:
+    from collections.abc import Collection
+
+    from podwire import Cluster
+
+COMMAND_TIMEOUT_S: Final = 200
+_START: Final = re.compile(r"(?:^|: )((?:podwire|kubectl|calicoctl|echo|printf) .*)")
+_QUOTED: Final = r"""'[^']*'|"(?:\\.|[^"\\])*"|\\."""
+_WRITING_VERBS: Final = frozenset(
+    """
+    annotate apply create delete expose label patch replace restart resume scale set taint
+    uncordon undo heal configure release
+    """.split()  # noqa: SIM905
+)
+_WRITING_WORDS: Final = frozenset(
+    """
+    add append change del delete flush replace set start restart reload stop enable disable
+    configure expose connect forget rmpeer reset join addif hairpin tee
+    -A -D -F -I -K -N -P -R -X -w
+    """.split()  # noqa: SIM905
+)
+
+
+def _split(text: str, separator: str) -> list[str]:
+    """Split at a separator outside quotes."""
+    parts, start = [], 0
+    for found in re.finditer(f"{_QUOTED}|({separator})", text):
+        if found[1]:
+            parts.append(text[start : found.start()])
+            start = found.end()
+    return [*parts, text[start:]]
+
+
+def commands_in(remedy: str) -> list[str]:
+    """Return the commands that end a remedy, or each of its parts; [] if they change nothing."""
+    commands: list[str] = []
+    while found := _START.search(remedy):
+        line, *rest = _split(found[1], "; and ")
+        commands += _split(line, " && ")
+        remedy = "; and ".join(rest)
+    return commands if any(map(_writes, commands)) else []
+
+
+def _writes(command: str) -> bool:
+    try:
+        words = shlex.split(command)
+    except ValueError:
+        return True  # it fails when it is pasted
+    if "--" not in words:
+        return not _WRITING_VERBS.isdisjoint(words)
+    inner = " ".join(words[words.index("--") + 1 :]).split()
+    is_assignment = "sysctl" in inner and "=" in inner[-1]
+    return is_assignment or not (_WRITING_WORDS | _WRITING_VERBS | {">", ">>"}).isdisjoint(inner)
+
+
+def machine_of(command: str) -> str:
+    """Return the machine on which ``podwire exec`` runs a command, or ""."""
+    found = re.match(r"podwire exec (?:--name \S+ )?(\S+) -- ", command)
+    return found[1] if found else ""
+
+
+class Terminal:
+    """The user's shell.  kubectl runs on a node, because a virtual cluster has no host."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self._cluster = cluster
+        self._console = cluster.nodes[0]
+        # Keeps the injected faults, which would end with their blocks.
+        self._blocks: list[object] = []
+
+    def avoid(self, machines: Collection[str]) -> None:
+        """Run kubectl on a node other than these, if there is one."""
+        others = (each for each in self._cluster.nodes if each not in machines)
+        self._console = next(others, self._console)
+
+    async def run(self, commands: Collection[str]) -> str:
+        """Run commands as if joined by ``&&``; return the error, or ""."""
+        for command in commands:
+            try:
+                async with asyncio.timeout(COMMAND_TIMEOUT_S):
+                    error = await self._run(command)
+            except (PodwireError, TimeoutError, ValueError) as raised:
+                error = f"{type(raised).__name__}: {raised}"
+            if error:
+                return " ".join(error.split())
+        return ""
+
+    async def _run(self, command: str) -> str:
+        if not command.startswith("podwire "):
+            return await self._exec(self._console, "sh", "-c", command)
+        _, subcommand, *words = shlex.split(command)
+        words = words[2:] if words[:1] == ["--name"] else words
+        if subcommand == "exec" and words[1:2] == ["--"]:
+            return await self._exec(words[0], *words[2:])
+        if subcommand == "calicoctl":
+            return await self._exec(self._console, "calicoctl", *words)
+        if subcommand in ("crash", "hang"):
+            block = getattr(self._cluster, subcommand)(*words)
+            self._blocks.append(block)
+            await block.__aenter__()
+        elif subcommand == "heal":
+            injector = await self._cluster._injector()
+            faults = injector.select(*words) if words else injector.faults()
+            if words and not faults:
+                return "heal: no fault is active there"
+            await injector.heal(faults)
+        elif subcommand not in ("status", "logs", "diagnose", "trace"):
+            return f"the judge cannot run 'podwire {subcommand}'"
+        return ""
+
+    async def _exec(self, machine: str, *argv: str) -> str:
+        done = await self._cluster.exec(machine, *argv)
+        return f"exit code {done.exit_code}: {done.stderr or done.stdout}" if done.exit_code else ""

@@ -1,0 +1,110 @@
+"""Follows remedies as printed, and observes what they repair and what they harm."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Final
+
+from tests.judge.commands import commands_in, machine_of
+from tests.judge.results import NO_COMMAND, NOT_REPAIRED, REPAIRED
+from tests.judge.survey import read_tables
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from tests.judge.changes.change import Change
+    from tests.judge.clients import Flow
+    from tests.judge.scene import Answer, Scene
+
+# The waits after a remedy; together they exceed the reload of a Corefile and BGP's retries.
+_WAITS_S: Final = (3, 12, 45, 90)
+_MAX_ROUNDS: Final = 5
+_TABLE_EDIT: Final = re.compile(r" -- (ip6?tables|ip( -[46])? route|nft) ")
+
+
+@dataclass
+class Repair:
+    """``broken`` and ``admitted`` are suspects: a change may have caused them too."""
+
+    outcome: str = NOT_REPAIRED
+    failing: list[Flow] = field(default_factory=list)
+    broken: list[Flow] = field(default_factory=list)
+    admitted: list[Flow] = field(default_factory=list)
+    deleted: list[str] = field(default_factory=list)
+    log: list[str] = field(default_factory=list)
+    rounds: int = 0
+
+
+def first_command(answers: Sequence[Answer]) -> list[str]:
+    """Return the commands of the first answer that has any."""
+    return next(filter(None, (commands_in(each.remedy) for each in answers)), [])
+
+
+async def _healthy_entries(scene: Scene, machines: Sequence[str]) -> set[str]:
+    """Return the rules and routes of the healthy cluster that machines have now."""
+    found = set()
+    for place in scene.survey.places:
+        if place.name in machines:
+            routes, rules = await read_tables(scene.cluster, place.name, scene.shape.versions)
+            found |= {f"{place.name}'s route {e.text}" for e in {*routes} & {*place.routes}}
+            found |= {f"{place.name}'s rule {e.chain} {e.text}" for e in {*rules} & {*place.rules}}
+    return found
+
+
+async def _paste(scene: Scene, commands: list[str], repair: Repair) -> None:
+    machines = [machine_of(each) for each in commands if _TABLE_EDIT.search(each)]
+    before = await _healthy_entries(scene, machines)
+    error = await scene.terminal.run(commands)
+    repair.deleted += sorted(before - await _healthy_entries(scene, machines))
+    repair.log.append(f"ran: {' && '.join(commands)}" + (f" -> {error}" if error else ""))
+
+
+async def _still_failing(scene: Scene, flows: list[Flow]) -> list[Flow]:
+    """Return the flows that do not recover."""
+    for wait_s in _WAITS_S:
+        if flows:
+            await scene.wait(wait_s)
+            flows = await scene.clients.failing(flows, 2)
+    return flows
+
+
+async def follow(
+    scene: Scene,
+    changes: Sequence[Change],
+    answers: Sequence[Answer],
+    failing: list[Flow],
+    goal: list[Flow],
+    traced: Flow | None,
+) -> Repair:
+    """Follow remedies until the flows of ``goal`` work.
+
+    Further remedies come from the trace of ``traced``, or without one from ``diagnose``.
+    """
+    # One change can have several findings, such as the routes and neighbors of a device.
+    right = [each for each in answers if any(c.is_named_by(each.cause) for c in changes)]
+    repair, credit, tried = Repair(failing=goal), max(len(changes), len(right)), []
+    while repair.failing and credit and len(tried) < _MAX_ROUNDS:
+        if tried:
+            was_right = any(each.is_named_by(answers[0].cause) for each in changes)
+            answers = await scene.diagnose() if traced is None else [await scene.trace(traced)]
+            answers = [each for each in answers if each is not None]
+            repair.log += [f"then: {each}" for each in answers[:2]] or ["then: healthy"]
+            if answers and was_right and not first_command(answers):
+                repair.outcome = NO_COMMAND
+        if not (commands := first_command(answers)) or commands in tried:
+            break
+        tried.append(commands)
+        await _paste(scene, commands, repair)
+        remaining = await _still_failing(scene, repair.failing)
+        credit -= len(remaining) == len(repair.failing)
+        repair.failing = remaining
+    if repair.failing:
+        repair.log.append(f"still failing: {', '.join(map(str, repair.failing))}")
+    else:
+        repair.outcome = REPAIRED
+    working = [each for each in scene.wanted if each not in failing]
+    repair.broken = await _still_failing(scene, await scene.clients.failing(working, 0.5))
+    repair.admitted = await scene.clients.connecting(scene.forbidden)
+    repair.rounds = len(tried)
+    return repair
