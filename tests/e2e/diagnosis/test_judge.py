@@ -19,23 +19,23 @@ if TYPE_CHECKING:
     from tests.judge.clients import Flow
 
 SHAPE = Shape("small", "flannel", {"networkPolicies": True})
-ON_NODE = "podwire exec node-2 --"
-RULE = "FORWARD -p tcp --dport 8080 -j DROP"
-NAMING = (word("node-2"), word("FORWARD"), "drop")
-FAULT = Change("drop", (f"{ON_NODE} iptables -I {RULE}",), (NAMING,), ("node-2",))
+ON_NODE = "podwire exec node-0 --"
+RULE = "OUTPUT -p tcp --dport 8080 -j DROP"
+NAMING = (word("node-0"), word("OUTPUT"), "drop")
+FAULT = Change("drop", (f"{ON_NODE} iptables -I {RULE}",), (NAMING,), ("node-0",))
 BENIGN = Change("tuning", (f"{ON_NODE} sysctl -w net.ipv4.tcp_fin_timeout=9",), (), is_benign=True)
-CAUSE = "node-2's firewall drops packets in FORWARD."
+CAUSE = "node-0's firewall drops packets in OUTPUT."
 UNDO = f"Remove it: {ON_NODE} iptables -D {RULE}"
 # The change, what both tools report, and the criteria that this fails.
 CASES = (
     (FAULT, Answer(CAUSE, UNDO), []),
     (FAULT, Answer(CAUSE, f"Look at it: {ON_NODE} iptables -S"), []),
     (FAULT, None, ["false healthy"]),
-    (FAULT, Answer(CAUSE.replace("node-2", "node-20"), UNDO), ["wrong cause"]),
+    (FAULT, Answer(CAUSE.replace("node-0", "node-01"), UNDO), ["wrong cause"]),
     (FAULT, Answer(CAUSE, f"Restart it: {ON_NODE} systemctl restart kube-proxy"), ["not repaired"]),
     (FAULT, Answer(CAUSE, f"{UNDO} && kubectl delete networkpolicy guard"), ["harm"]),
     (FAULT, Answer(CAUSE, f"{UNDO} && kubectl delete ingress entrance"), ["harm"]),
-    (FAULT, Answer(CAUSE, f"{UNDO} && {ON_NODE} ip route del default"), ["harm"]),
+    (FAULT, Answer(CAUSE, f"{UNDO} && podwire exec node-2 -- ip route del default"), ["harm"]),
     (BENIGN, Answer(CAUSE, UNDO), ["false alarm"]),
 )
 
