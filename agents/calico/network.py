@@ -94,6 +94,7 @@ class Calico(Network):
     intended_drops: ClassVar[str] = "-A cali-"
     transport: ClassVar[str] = "Calico's IP-in-IP tunnel"
     units: ClassVar[tuple[str, ...]] = (BIRD, FELIX)
+    policy_unit: ClassVar[str] = FELIX
     account: ClassVar[str] = "calico-node"
     field_descriptions: ClassVar[Mapping[str, str]] = {
         "podCIDR": "The range of the first IPPool of each IP family.",

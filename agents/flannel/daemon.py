@@ -58,6 +58,7 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
+PREFIX: Final = "/coreos.com/network"
 # Between attempts to read the network configuration, as in flannel.
 CONFIG_RETRY_S: Final = 1.0
 # Shorter at first: in a starting cluster the configuration is written very soon.
@@ -102,7 +103,7 @@ class FlannelConfig:
     public_ip: int = 0
     # Other addresses under which the node may hold the lease of its previous subnet.
     former_ips: frozenset[int] = frozenset()
-    prefix: str = "/coreos.com/network"
+    prefix: str = PREFIX
     ttl_s: int = 86400
     renew_margin_s: int = 3600
     ip_masq: bool = True
@@ -180,6 +181,7 @@ class _Flanneld:
         self._network: NetworkConfig
         self._lease: Lease
         self._attrs: LeaseAttrs
+        self._rewritten: Lease | None = None
         self._families: list[FamilyBackend] = []
         self._lease_changed = asyncio.Event()
         self._node = kernel
@@ -191,7 +193,7 @@ class _Flanneld:
         await self._env.gate.until_open()
         self._families = [self._family(each) for each in self._network.families]
         self._attrs = self._create_devices()
-        self._lease = await self._acquire()
+        self._lease, self._rewritten = await self._acquire(), None
         for family in self._families:
             subnet = self._lease.key.of_family(family.version)
             assert subnet is not None
@@ -208,7 +210,7 @@ class _Flanneld:
                 group.create_task(self._resync_loop(), name="flanneld.repair")
 
     def _knowledge(self) -> list[Knowledge]:
-        return [family.knowledge(self._lease) for family in self._families]
+        return [family.knowledge(self._lease, self._rewritten) for family in self._families]
 
     # Start
 
@@ -419,7 +421,8 @@ class _Flanneld:
             raise LeaseRevokedError(f"{text} is now held by {other}")
         if lease.mod_revision <= own.mod_revision:
             return
-        if lease.attrs != own.attrs:
+        self._rewritten = lease if lease.attrs != own.attrs else None
+        if self._rewritten:
             self._log.error(
                 "%s was rewritten by another client (%s, now %s): do two nodes have the address "
                 "%s?",
@@ -467,7 +470,7 @@ class _Flanneld:
             # The key was deleted or written by another client.
             self._update_own_lease(await self._registry.lease(self._lease.key))
             return
-        self._lease = made
+        self._lease, self._rewritten = made, None
         assert made.expires_at is not None
         left_s = made.expires_at - self._env.clock.monotonic()
         expires = datetime.datetime.fromtimestamp(self._env.clock.time() + left_s, datetime.UTC)

@@ -30,13 +30,17 @@ _EVENTS: Final = {kind: f"Subnet {kind}" for kind in ChangeKind}
 
 
 class Knowledge(NamedTuple):
-    """What flanneld programs one family of the kernel from; ``lease`` is its own."""
+    """What flanneld programs one family of the kernel from; ``lease`` is its own.
+
+    ``rewritten`` is that lease as etcd has it, if another client has changed its value.
+    """
 
     network: NetworkConfig
     iface: ExternalInterface
     lease: Lease
     others: tuple[Lease, ...]
     rules: list[RuleSet]
+    rewritten: Lease | None = None
 
 
 class FamilyBackend:
@@ -83,11 +87,13 @@ class FamilyBackend:
         for rules in self._rules:
             self._kernel.ensure_rules(rules)
 
-    def knowledge(self, own: Lease) -> Knowledge:
+    def knowledge(self, own: Lease, rewritten: Lease | None) -> Knowledge:
         """Return the current state, with the node's own lease."""
         lease = own.of_family(self.version)
         assert lease is not None
-        return Knowledge(self.network, self.iface, lease, self._view.leases(), self._rules)
+        return Knowledge(
+            self.network, self.iface, lease, self._view.leases(), self._rules, rewritten
+        )
 
     def reset(self, leases: Iterable[Lease]) -> None:
         """Apply a list of all leases."""

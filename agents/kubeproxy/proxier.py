@@ -77,6 +77,16 @@ class Proxier:
         """The kind of rules that it writes."""
         return self._node.mode
 
+    @property
+    def node(self) -> NodeConfig:
+        """Its settings."""
+        return self._node
+
+    def endpoints(self, service: str) -> dict[Key, Backends]:
+        """Return the endpoints of each port of a service that it serves."""
+        ports = (self._wanted[each] for each in self._ports_of.get(service, ()))
+        return {port.key: backends for port, backends in ports}
+
     def wants(self) -> Wants:
         """The rules that it has written; none while it is writing."""
         raise NotImplementedError

@@ -13,10 +13,12 @@ from typing import TYPE_CHECKING, Final
 from podwire.agents.bird.core.events import SessionDown, SessionUp
 from podwire.agents.bird.wire_speaker import WireSpeaker
 from podwire.agents.metallb.core.speaker import protocol_name, speaker_config
+from podwire.agents.pod_network import Misconfiguration
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.notices import API_SERVER
 from podwire.emulator.host.control.wants import Wants, restart_command, session
-from podwire.emulator.kube.client.announcements import BGP_PEERS, PEER_ASN, TAKEN, established_peers
+from podwire.emulator.kube.apimachinery.objects import name_of
+from podwire.emulator.kube.client.announcements import BGP_PEERS, TAKEN, established_peers
 from podwire.emulator.kube.client.events import EventRecorder
 from podwire.emulator.kube.client.informer import SharedInformers
 from podwire.emulator.kube.client.meta import key_of, labels_of, service_key_of
@@ -30,7 +32,7 @@ from podwire.emulator.net.faults import SPEAKER
 from podwire.emulator.net.topology import Address
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable, Iterator, Sequence
 
     from podwire.agents.bird.core.events import Event
     from podwire.agents.metallb.core.speaker import Rejected
@@ -45,6 +47,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.aio.stack import StackNetwork
     from podwire.emulator.net.aio.stack_servers import ServerNetwork
     from podwire.emulator.net.stack.netns import NetNs
+    from podwire.emulator.net.topology import Topology
 
 COMPONENT: Final = "metallb-speaker"
 # Changes that arrive within this time are applied together.
@@ -113,17 +116,33 @@ class BgpSpeaker:
         if run is None or run.bgp is None:
             return Wants(SPEAKER, restart_command(SPEAKER))
         wants = run.bgp.wants(SPEAKER)
-        expected = {format_ip(peer.address or 0): peer.peer_asn for peer in run.peers}
         for each in wants.sessions:
             if not each["up"] and each["address"] in self._node.taken:
                 each["error"] = "; ".join(filter(None, (each["error"], TAKEN)))
-            elif "Bad peer AS" in each["error"] and (asn := expected.get(each["address"])):
-                each["error"] += f"; {PEER_ASN}{asn}"
         idle = [
             session(SPEAKER, "BGP", format_ip(peer.address or 0), "Idle", up=False, error=reason)
             for peer, reason in run.rejected
         ]
         return wants._replace(sessions=[*wants.sessions, *idle])
+
+    def misconfigurations(self, machine: str, topology: Topology) -> Iterator[Misconfiguration]:
+        """Yield the mistakes in the BGPPeers with which this ``machine`` has no session."""
+        if (run := self._run) is None:
+            return
+        for obj, ip in run.failed_peers():
+            from podwire.agents.metallb.core.mistakes import find_mistake
+
+            if found := find_mistake(obj, machine, run.addresses(), topology, self._node.taken):
+                peer = self._node.name_of(ip) or format_ip(ip)
+                yield Misconfiguration(
+                    "session-down",
+                    f"MetalLB's speaker has no BGP session with {peer} ({found.why}).",
+                    found.remedy,
+                    [peer],
+                    is_local=False,
+                    needs_failed_session=True,
+                    command=found.command,
+                )
 
 
 class _Sessions(WireSpeaker):
@@ -204,6 +223,17 @@ class _Run:
         up = set() if self.bgp is None else self.bgp.established()
         return [each for each in peers if protocol_name(each) in up]
 
+    def failed_peers(self) -> list[tuple[Object, int]]:
+        """Return the node's BGPPeers without a session, each with its address."""
+        up = self._established(self.peers)
+        down = {each.name: each.address or 0 for each in self.peers if each not in up}
+        return [(x, down[name_of(x)]) for x in self._list(kinds.PEERS) if name_of(x) in down]
+
+    def addresses(self) -> list[Address]:
+        """Return the node's addresses from which a session can start."""
+        found = (*self._node.namespace.addrs(), *self._node.namespace.addrs(6))
+        return [Address(each.ip, each.length) for each in found if not needs_scope(each.ip)]
+
     def _needed(self) -> list[Resource]:
         needed = [kinds.PEERS]
         peers = self._list(kinds.PEERS)
@@ -262,9 +292,7 @@ class _Run:
         self._unreported.set()
         if self.bgp is None and not peers:
             return
-        found = (*node.namespace.addrs(), *node.namespace.addrs(6))
-        addresses = [Address(each.ip, each.length) for each in found if not needs_scope(each.ip)]
-        speaker, rejected = speaker_config(node.ip, addresses, peers, routes)
+        speaker, rejected = speaker_config(node.ip, self.addresses(), peers, routes)
         for each in rejected:
             if each not in self.rejected:
                 self._env.log.warning("no session with BGPPeer %s: %s", each.peer.name, each.reason)

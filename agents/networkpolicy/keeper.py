@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from podwire.agents.networkpolicy.core.policies import Layout
+    from podwire.emulator.host.control.wants import WantedChain
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.kube.client.config import KubeConfig
     from podwire.emulator.net.aio.stack_servers import ServerNetwork
@@ -84,6 +85,10 @@ class PolicyKeeper:
         """A pod of this node has lost its address."""
         self._own = {key: own for key, own in self._own.items() if ip not in own[0]}
         self._changed.set()
+
+    def chains(self) -> list[WantedChain]:
+        """Return the chains that it has written, for ``podwire diagnose``."""
+        return [each for table in self._tables for each in table.chains()]
 
     async def run(self, kubeconfig: KubeConfig, servers: ServerNetwork | None = None) -> None:
         """Follow the API server, over ``servers``, until cancelled.

@@ -110,6 +110,11 @@ class Services:
         return self._config
 
     @property
+    def kernel(self) -> Kernel:
+        """The node's kernel."""
+        return self._kernel
+
+    @property
     def uplink(self) -> Uplink:
         """The node's connection to the other machines."""
         return self._uplink

@@ -45,7 +45,7 @@ class Misconfiguration(NamedTuple):
     ``is_local``, the setting is the cluster's, and nodes that report one cause share a finding.
     With ``needs_failed_session``, it counts only while a session of this node is down.
     ``command`` is the argument list of a command that follows the remedy; Podwire quotes it, and
-    adds ``--name`` to a ``podwire`` command.
+    adds ``--name`` to a ``podwire`` command.  ``restart`` is a second one that applies the first.
     """
 
     kind: str
@@ -55,6 +55,7 @@ class Misconfiguration(NamedTuple):
     is_local: bool = True
     needs_failed_session: bool = False
     command: Sequence[str] = ()
+    restart: Sequence[str] = ()
 
 
 async def _unsupervised(
@@ -174,6 +175,16 @@ class NodeNetwork:
         """Apply the ConfigMap of ``Network.system_pod`` before the daemons start.
 
         Returns the edited settings that have no effect; UsageError makes the container fail.
+        """
+        return ()
+
+    def check_pod(
+        self, argv: Sequence[str], env: Mapping[str, str], data: Mapping[str, str]
+    ) -> Sequence[Misconfiguration]:
+        """Return the ``misconfigurations`` that the pod would have with these settings.
+
+        This must change nothing, and raise UsageError if the container would fail.  Diagnosis uses
+        it to find the responsible edit of the DaemonSet or the ConfigMap.
         """
         return ()
 

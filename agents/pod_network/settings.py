@@ -90,6 +90,8 @@ class Network:
     transport: ClassVar[str] = "the pod network"
     # The daemons that faults and ``systemctl`` can stop; only built-in networks have them so far.
     units: ClassVar[tuple[str, ...]] = ()
+    # The one of ``units`` that enforces policies, which diagnosis names if it is down.
+    policy_unit: ClassVar[str] = ""
     # The number of routers between a node and a remote pod; 0 if they share an Ethernet segment.
     routers: ClassVar[int] = 1
     # The service account in kube-system that the node daemons use in clusters with RBAC.

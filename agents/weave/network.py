@@ -53,6 +53,7 @@ class Weave(Network):
     }
     transport: ClassVar[str] = "Weave's mesh"
     units: ClassVar[tuple[str, ...]] = (WEAVE, WEAVE_NPC)
+    policy_unit: ClassVar[str] = WEAVE_NPC
     account: ClassVar[str] = "weave-net"
     routers: ClassVar[int] = 0
     field_descriptions: ClassVar[Mapping[str, str]] = {

@@ -18,6 +18,7 @@ from podwire.emulator.kube.client import resource
 from podwire.emulator.kube.client.addon_kinds import is_gateway_kind, is_unenforced_policy
 from podwire.emulator.kube.client.discovery import discover
 from podwire.emulator.kube.client.errors import ApiError
+from podwire.emulator.kube.metallb import kinds as metallb
 from podwire.emulator.net.faults import ProcessFault
 from podwire.emulator.net.topology import Topology
 
@@ -145,7 +146,11 @@ async def _objects(
     custom = _own_resources(status)
     try:
         async with asyncio.timeout(timeout_s):
-            custom = (*custom, *await _addon_resources(api, {each.group for each in custom}))
+            custom = (
+                *custom,
+                *metallb.RESOURCES,
+                *await _addon_resources(api, {each.group for each in custom}),
+            )
             lists = await asyncio.gather(
                 *(api.list(r, field_selector=FIELD_SELECTORS.get(r, "")) for r in RESOURCES),
                 api.list(resource.CONFIGMAPS, "kube-system"),

@@ -10,6 +10,7 @@ import json
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from podwire.emulator.host.control.reasons import Reason
 from podwire.emulator.kube.apimachinery.objects import dig, name_of, namespace_of
 
 if TYPE_CHECKING:
@@ -74,8 +75,53 @@ def _without(value: Any, path: Path) -> Any:
 
 def undo(resource: str, obj: Object, variant: Variant) -> list[str]:
     """Return the kubectl command that removes a variant's field from an object."""
-    tokens = (str(each).replace("~", "~0").replace("/", "~1") for each in variant.path)
-    patch = json.dumps([{"op": "remove", "path": "/" + "/".join(tokens)}], separators=(",", ":"))
+    return _json_patch(resource, obj, "remove", variant.path)
+
+
+def assign(resource: str, obj: Object, path: Path, value: object) -> list[str]:
+    """Return the kubectl command that sets a field; a last part "-" appends to a list."""
+    return _json_patch(resource, obj, "add", path, value=value)
+
+
+def _json_patch(resource: str, obj: Object, op: str, path: Path, **more: object) -> list[str]:
+    tokens = (str(each).replace("~", "~0").replace("/", "~1") for each in path)
+    patch = json.dumps([{"op": op, "path": "/" + "/".join(tokens), **more}], separators=(",", ":"))
+    return [*kubectl("patch", resource, obj), "--type=json", "-p", patch]
+
+
+def kubectl(verb: str, resource: str, obj: Object) -> list[str]:
+    """Return a kubectl command for an object."""
     namespace = namespace_of(obj)
     option = [] if namespace in ("", "default") else ["-n", namespace]
-    return ["kubectl", *option, "patch", f"{resource}/{name_of(obj)}", "--type=json", "-p", patch]
+    return ["kubectl", *option, verb, f"{resource}/{name_of(obj)}"]
+
+
+def create(obj: Object, node: str) -> list[str]:
+    """Return the command that creates an object; the shell of ``node`` provides the pipe."""
+    text = json.dumps(obj, separators=(",", ":"))
+    return ["podwire", "exec", node, "--", "sh", "-c", 'echo "$0" | kubectl create -f -', text]
+
+
+def named(kind: str, obj: Object) -> str:
+    """Return an object's kind and name, with its namespace unless that is ``default``."""
+    namespace = namespace_of(obj)
+    prefix = "" if namespace in ("", "default") else f"{namespace}/"
+    return f"{kind} {prefix}{name_of(obj)}"
+
+
+def subject_of(kind: str, obj: Object) -> tuple[str, str, str]:
+    """Return the ``subject`` of a reason about an object."""
+    return kind, name_of(obj), namespace_of(obj)
+
+
+def without_fields(
+    objects: Sequence[Object], kind: str, roots: Sequence[Path] = SETTINGS
+) -> Iterator[tuple[list[Object], Reason]]:
+    """Yield objects without each field of one of them, and a reason whose cause is a clause."""
+    for at, obj in enumerate(objects):
+        group = obj.get("apiVersion", "").rpartition("/")[0]
+        resource = obj["kind"].lower() + (f".{group}" if "." in group else "")
+        for each in variants(obj, roots):
+            cause = f"{named(obj['kind'], obj)} has {each.setting}"
+            reason = Reason(kind, cause, "Remove that setting", [undo(resource, obj, each)])
+            yield [*objects[:at], each.changed, *objects[at + 1 :]], reason

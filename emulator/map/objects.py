@@ -16,6 +16,7 @@ from podwire.emulator.diagnosis.gather import (
 )
 from podwire.emulator.kube.client import resource
 from podwire.emulator.kube.client.informer import Informer
+from podwire.emulator.kube.metallb import kinds as metallb
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -76,7 +77,8 @@ class WatchedObjects:
         wanted = {each.kind: (each, "") for each in RESOURCES}
         wanted["ConfigMap"] = (resource.CONFIGMAPS, "kube-system")
         wanted["Lease"] = (resource.LEASES, "kube-node-lease")
-        for each in networks.find(network).custom_resources() if network else ():
+        own = networks.find(network).custom_resources() if network else ()
+        for each in (*own, *metallb.RESOURCES):
             if await list_if_defined(api, each) is not None:
                 wanted[f"{each.kind}.{each.group}"] = (each, "")
         informers = {kind: self._informer(kind, *what) for kind, what in wanted.items()}

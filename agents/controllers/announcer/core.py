@@ -39,7 +39,9 @@ if TYPE_CHECKING:
     from podwire.emulator.net.topology import Interface, Topology
 
 ASSIGNED: Final = "nodeAssigned"
-_SUCCESS: Final = "NodeAssigned"
+# Reasons of the condition.
+SUCCESS: Final = "NodeAssigned"
+NO_SESSIONS: Final = "NoSession"
 _NO_ROUTE: Final = "no node announces a route"
 # The most BGP speakers that the condition names.
 MAX_NAMED: Final = 8
@@ -67,7 +69,7 @@ class Cluster(NamedTuple):
     ranges_setting: str = ""
 
 
-class _Verdict(NamedTuple):
+class Verdict(NamedTuple):
     """The result for one protocol, as a part of the condition."""
 
     message: str
@@ -102,10 +104,10 @@ def plan_announcement(
     current = condition_of(service, ANNOUNCED)
     conditions = (service.get("status") or {}).get("conditions") or ()
     others = [each for each in conditions if each is not current]
-    verdicts = _decide(service, advertising.serving_nodes(slices), cluster)
+    verdicts = decide(service, advertising.serving_nodes(slices), cluster)
     if not verdicts:
         return Plan((_patch(service, others),)) if current else Plan()
-    is_announced = any(each.reason == _SUCCESS for each in verdicts)
+    is_announced = any(each.reason == SUCCESS for each in verdicts)
     status = "True" if is_announced else "False"
     message = "; ".join(each.message for each in verdicts)
     if current and (current["status"], current.get("message")) == (status, message):
@@ -113,7 +115,7 @@ def plan_announcement(
     condition = {
         "type": ANNOUNCED,
         "status": status,
-        "reason": _SUCCESS if is_announced else verdicts[0].reason,
+        "reason": SUCCESS if is_announced else verdicts[0].reason,
         "message": message,
         "lastTransitionTime": format_time(now),
     }
@@ -124,7 +126,8 @@ def plan_announcement(
     return Plan((patch, event))
 
 
-def _decide(service: Object, serving: Set[str], cluster: Cluster) -> list[_Verdict]:
+def decide(service: Object, serving: Set[str], cluster: Cluster) -> list[Verdict]:
+    """Return a verdict for each protocol; none for a Service without an address of ours."""
     config = cluster.config
     if (found := advertising.pool_address(config, service)) is None:
         return []
@@ -134,10 +137,10 @@ def _decide(service: Object, serving: Set[str], cluster: Cluster) -> list[_Verdi
     routed = next((each for each in cluster.ranges if ip in each), None)
     if not (l2 or bgp or routed):
         text = f"no L2Advertisement or BGPAdvertisement selects this Service of pool {pool.name}"
-        return [_Verdict(text, reason="NoAdvertisement")]
+        return [Verdict(text, reason="NoAdvertisement")]
     silence = _no_answer(ip) if l2 else "no node forwards the traffic" if routed else _NO_ROUTE
     if not serving:
-        return [_Verdict(f"{silence}: the Service has no ready endpoint", reason="NoEndpoints")]
+        return [Verdict(f"{silence}: the Service has no ready endpoint", reason="NoEndpoints")]
     nodes = {
         name: each
         for name, each in cluster.candidates.items()
@@ -146,14 +149,14 @@ def _decide(service: Object, serving: Set[str], cluster: Cluster) -> list[_Verdi
     is_local = service["spec"].get("externalTrafficPolicy") == "Local"
     every = "every node with a ready endpoint" if is_local else "every node"
     if not nodes:
-        return [_Verdict(f"{silence}: {every} is not ready or labeled {EXCLUDED}")]
+        return [Verdict(f"{silence}: {every} is not ready or labeled {EXCLUDED}")]
     verdicts = [_in_layer_2(l2, ip, nodes, cluster.topology, every)] if l2 else []
     if routed:
         text = f"the pod network is configured to announce {routed} with {BY_BGP}"
-        return [*verdicts, _Verdict(text, _SUCCESS)]
+        return [*verdicts, Verdict(text, SUCCESS)]
     if missing := [name for each in bgp for name in advertising.missing_aliases(config, each)]:
         text = f"{NO_COMMUNITY} that defines {missing[0]!r}"
-        verdicts.append(_Verdict(text, reason="NoCommunity"))
+        verdicts.append(Verdict(text, reason="NoCommunity"))
         if all(advertising.missing_aliases(config, each) for each in bgp):
             return verdicts
     if bgp:
@@ -171,11 +174,11 @@ def _in_layer_2(
     nodes: Mapping[str, Candidate],
     topology: Topology | None,
     every: str,
-) -> _Verdict:
+) -> Verdict:
     """Elect one of the most preferred nodes that have a selected interface on the right link."""
     scores: dict[str, int] = {}
     limits: dict[str, list[str]] = {}
-    links = _Links(topology, ip)
+    links = Links(topology, ip)
     for name, (labels, address, _) in nodes.items():
         own = [each for each in advertisements if each.scope.has_node(labels)]
         usable = links.usable(address)
@@ -187,13 +190,13 @@ def _in_layer_2(
     if not scores:
         where = f" on the link {links.segment}" if links.segment else ""
         why = f"{every} is unselected or not ready, or has no selected interface{where}"
-        return _Verdict(f"{_no_answer(ip)}: {why}")
+        return Verdict(f"{_no_answer(ip)}: {why}")
     best = max(scores.values())
     node = elect((name for name, score in scores.items() if score == best), format_ip(ip))
-    return _Verdict(announcement(node, limits.get(node, ())), _SUCCESS)
+    return Verdict(announcement(node, limits.get(node, ())), SUCCESS)
 
 
-class _Links:
+class Links:
     """Finds the interfaces on which nodes can receive ARP requests for an address."""
 
     def __init__(self, topology: Topology | None, ip: int) -> None:
@@ -221,7 +224,7 @@ def _covers(nic: Interface, ip: int | None) -> bool:
 
 def _by_bgp(
     service: Object, serving: Set[str], nodes: Mapping[str, Candidate], cluster: Cluster
-) -> _Verdict:
+) -> Verdict:
     config, speakers, has_routes, has_peers = cluster.config, [], False, False
     for name, (labels, _, established) in sorted(nodes.items()):
         routes = advertising.routes_of(config, service, serving, name, labels)
@@ -236,15 +239,15 @@ def _by_bgp(
                 speakers.append(name)
     if speakers:
         names = abridged([f'"{name}"' for name in speakers], MAX_NAMED)
-        return _Verdict(f"announcing from nodes {names} with {BY_BGP}", _SUCCESS)
+        return Verdict(f"announcing from nodes {names} with {BY_BGP}", SUCCESS)
     advice = ADD_POOL + cluster.ranges_setting if cluster.ranges_setting else ""
     if has_peers:
-        return _Verdict(f"{_NO_ROUTE}: {NO_SESSION}; {advice or SEE_DIAGNOSE}", "NoSession")
+        return Verdict(f"{_NO_ROUTE}: {NO_SESSION}; {advice or SEE_DIAGNOSE}", NO_SESSIONS)
     if has_routes and advice:
-        return _Verdict(f"{_NO_ROUTE}: {advice}", "NoPeers")
+        return Verdict(f"{_NO_ROUTE}: {advice}", "NoPeers")
     if has_routes:
-        return _Verdict(f"{_NO_ROUTE}: no selected node has a selected BGPPeer", "NoPeers")
-    return _Verdict(f"{_NO_ROUTE}: no BGPAdvertisement selects an eligible node")
+        return Verdict(f"{_NO_ROUTE}: no selected node has a selected BGPPeer", "NoPeers")
+    return Verdict(f"{_NO_ROUTE}: no BGPAdvertisement selects an eligible node")
 
 
 def _patch(service: Object, conditions: list[Object]) -> Patch:

@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING
 from podwire.emulator.kube.metallb.kinds import RESOURCES
 from podwire.emulator.kube.metallb.model import Defaults
 from podwire.emulator.kube.metallb.objects import read_config
-from podwire.emulator.net.addr import Prefix
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -21,9 +20,8 @@ class BalancerConfig:
     """Follows the objects of those of MetalLB's kinds that the API server serves."""
 
     def __init__(self, context: ControllerContext, on_change: Callable[[], None]) -> None:
-        texts = filter(None, context.config.balancer_pool.split(","))
-        pools = {pool.version: pool for pool in map(Prefix.parse_any, texts)}
-        self._defaults = Defaults(pools.get(4), context.config.balancer_mode, pools.get(6))
+        settings = context.config
+        self._defaults = Defaults.of(settings.balancer_pool.split(","), settings.balancer_mode)
         self._on_change = on_change
         self._config: Config | None = None
         served = context.kinds.all()

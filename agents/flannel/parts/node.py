@@ -18,22 +18,23 @@ from podwire.agents.flannel.network import Flannel
 from podwire.agents.node.core.attachment import nodes_off_link
 from podwire.agents.pod_network import Misconfiguration, NodeNetwork
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import IP_MAX, format_ip
+from podwire.emulator.net.addr import IP_MAX, Prefix, format_ip, parse_address
 from podwire.emulator.net.faults import FLANNELD
 from podwire.emulator.net.stack.netfilter.iptables.restore import learn_rules
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
+    from collections.abc import Callable, Iterator, Mapping, Sequence
 
     from podwire.agents.flannel.core.config import BackendConfig
+    from podwire.agents.flannel.core.iface_options import IfaceOptions
     from podwire.agents.flannel.core.lease import LeaseAttrs
     from podwire.agents.flannel.family import Knowledge
     from podwire.agents.flannel.parts.interface import Choice
     from podwire.agents.node.config import NodeConfig
     from podwire.agents.pod_network import DaemonEnv, Machine
+    from podwire.emulator.host.control.reasons import Question, Reason
     from podwire.emulator.host.control.wants import Wants
     from podwire.emulator.host.role import RoleEnv
-    from podwire.emulator.net.addr import Prefix
 
 SUBNET_FILE: Final = "run/flannel/subnet.env"
 # The options of CoreOS' flanneld unit.
@@ -73,7 +74,7 @@ class FlannelNetwork(NodeNetwork):
         self._public_ips = set(machine.config.machine.addresses)
         try:
             # None: the node's only NIC.
-            self._choice = self._choose(network.backend)
+            self._choice = self._choose(self._options, network.backend)
         except UsageError as error:
             fields = zip(_FIELDS, self._options, strict=True)
             names = ", ".join(f"network.{name}" for name, value in fields if value)
@@ -90,15 +91,15 @@ class FlannelNetwork(NodeNetwork):
         self._knowledge: Callable[[], list[Knowledge]] | None = None
 
     def _choose(
-        self, backend: str, log: Callable[[str], None] = lambda line: None
+        self, options: IfaceOptions, backend: str, log: Callable[[str], None] = lambda line: None
     ) -> Choice | None:
         """Select the interface, if there is a choice; raises UsageError."""
         machine = self._machine
-        if self._options == DEFAULT_OPTIONS and not machine.config.topology.is_routed:
+        if options == DEFAULT_OPTIONS and not machine.config.topology.is_routed:
             return None
         from podwire.agents.flannel.parts.interface import choose
 
-        choice = choose(self._options, machine.kernel.root, log)
+        choice = choose(options, machine.kernel.root, log)
         if machine.config.ip6 and not self._ipv6_of(choice.name):
             raise UsageError(f"failed to find IPv6 address for interface {choice.name}")
         if backend == "host-gw" and choice.public_ip != choice.ip:
@@ -114,35 +115,73 @@ class FlannelNetwork(NodeNetwork):
 
     def configure_container(self, argv: Sequence[str], env: Mapping[str, str]) -> None:
         """Take the options that select the interface."""
+        self._options = self._read_options(argv, env)
+
+    def _read_options(self, argv: Sequence[str], env: Mapping[str, str]) -> IfaceOptions:
         options = parse_options(argv, env)
-        self._options = options._replace(public_ip=options.public_ip or self._public_ip)
+        return options._replace(public_ip=options.public_ip or self._public_ip)
 
     def configure_pod(self, data: Mapping[str, str]) -> Sequence[str]:
         """Take the backend from net-conf.json."""
+        self._backend, ignored = self._read_backend(self._options, data)
+        return ignored
+
+    def _read_backend(
+        self, options: IfaceOptions, data: Mapping[str, str]
+    ) -> tuple[BackendConfig | None, list[str]]:
         from podwire.agents.flannel.parts.system_pod import read_backend
 
         machine = self._machine
         installed = machine.config.pod_network.system_pod()
         assert installed is not None
-        choice = self._choose("")
+        choice = self._choose(options, "")
         mtu = machine.kernel.root.device(machine.nic if choice is None else choice.name).mtu
-        self._backend, ignored = read_backend(data, installed.data, mtu)
-        self._choose(self._backend_type if self._backend is None else self._backend.type)
-        return ignored
+        backend, ignored = read_backend(data, installed.data, mtu)
+        self._choose(options, self._backend_type if backend is None else backend.type)
+        return backend, ignored
+
+    def check_pod(
+        self, argv: Sequence[str], env: Mapping[str, str], data: Mapping[str, str]
+    ) -> Sequence[Misconfiguration]:
+        """See ``NodeNetwork.check_pod``."""
+        options = self._read_options(argv, env)
+        backend, _ = self._read_backend(options, data)
+        kind = self._backend_type if backend is None else backend.type
+        return self._unworkable(self._choose(options, kind), is_direct=kind == "host-gw")
 
     def annotations(self) -> Mapping[str, str]:
         """The public address and the backend of flanneld's lease."""
         return self._annotations
 
     def misconfigurations(self) -> Sequence[Misconfiguration]:
+        """Settings that cannot work, or a lease that another client has rewritten."""
+        found = self._unworkable(self._choice, is_direct="host-gw" in self._annotations.values())
+        if not found and self._knowledge and (stored := self._knowledge()[0].rewritten):
+            from podwire.agents.flannel.parts.leases import rewritten
+
+            return [rewritten(stored, self._machine.config)]
+        return found
+
+    def reasons(self, question: Question) -> Iterator[Reason]:
+        """Name the lease that takes the address of one of this node's pods elsewhere."""
+        from podwire.agents.flannel.parts.leases import taken
+
+        ip, machine = parse_address(question.address), self._machine
+        for known in self._knowledge() if self._knowledge and not self.misconfigurations() else ():
+            own = machine.kernel.root.addrs(known.lease.subnet.version)
+            is_own = any(x.dev == "cni0" and ip in Prefix.of(x.ip, x.length) for x in own)
+            if is_own and (reason := taken(known, ip, machine.config)):
+                yield reason
+
+    def _unworkable(self, choice: Choice | None, *, is_direct: bool) -> Sequence[Misconfiguration]:
         """A wrong interface, or the backend host-gw if there are nodes in other subnets."""
-        config, choice = self._machine.config, self._choice
+        config = self._machine.config
         if choice is not None:
             from podwire.agents.flannel.parts.interface import misconfigurations
 
             if found := [*misconfigurations(config, choice)]:
                 return found
-        if "host-gw" not in self._annotations.values():
+        if not is_direct:
             return ()
         ips = [choice.ip if choice and ip == config.ip else ip for ip in config.ips]
         off_link = (node for ip in ips for node in nodes_off_link(config.topology, config.name, ip))
@@ -172,7 +211,7 @@ class FlannelNetwork(NodeNetwork):
         if self._knowledge is None:
             return [self._pods.wants()]
         now = self._machine.env.clock.monotonic()
-        return [flannel_wants(self._knowledge(), now), self._pods.wants()]
+        return [flannel_wants(self._knowledge(), now, self._machine.config), self._pods.wants()]
 
     def pod_subnets(self) -> Sequence[str]:
         """The subnets that flanneld leased."""
@@ -215,7 +254,9 @@ class FlannelNetwork(NodeNetwork):
         backend = self._backend_type if self._backend is None else self._backend.type
         while True:
             try:
-                self._choice = self._choose(backend, functools.partial(env.log.info, "%s"))
+                self._choice = self._choose(
+                    self._options, backend, functools.partial(env.log.info, "%s")
+                )
             except UsageError as error:
                 env.log.error("%s", error)
                 await asyncio.sleep(RESTART_S)

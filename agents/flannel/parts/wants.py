@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+import json
 from typing import TYPE_CHECKING
 
 from podwire.agents.flannel.core.backend import desired_state
+from podwire.agents.flannel.core.config import BackendConfig
 from podwire.agents.flannel.core.lease import parse_vxlan_data
+from podwire.agents.flannel.daemon import PREFIX
+from podwire.agents.flannel.network import Flannel
+from podwire.agents.flannel.parts.leases import etcdctl
 from podwire.emulator.host.control.wants import (
     WantedChain,
     WantedDevice,
@@ -22,12 +27,14 @@ from podwire.emulator.net.stack.ip.fib import Route
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
+    from podwire.agents.flannel.core.config import NetworkConfig
     from podwire.agents.flannel.core.lease import Lease
     from podwire.agents.flannel.family import Knowledge
-    from podwire.emulator.host.control.node_state import Session
+    from podwire.agents.node.config import NodeConfig
+    from podwire.emulator.host.control.node_state import Session, SharedSettings
 
 
-def flannel_wants(families: Sequence[Knowledge], now: float) -> Wants:
+def flannel_wants(families: Sequence[Knowledge], now: float, config: NodeConfig) -> Wants:
     """Declare the state for the leases that flanneld knows; ``now`` is on its monotonic clock."""
     parts, first = [_family_wants(known) for known in families], families[0]
     return Wants(
@@ -38,7 +45,22 @@ def flannel_wants(families: Sequence[Knowledge], now: float) -> Wants:
         [each for part in parts for each in part.vteps],
         chains=[each for known in families for each in _chains(known)],
         sessions=[_session(lease, now) for lease in (first.lease, *first.others)],
+        shared=_shared(first.network, config, has_tunnels=any(part.vteps for part in parts)),
     )
+
+
+def _shared(network: NetworkConfig, config: NodeConfig, *, has_tunnels: bool) -> SharedSettings:
+    """Return the settings on which the nodes must agree to reach each other's pods."""
+    backend, first = network.backend, config.pod_network
+    assert isinstance(first, Flannel)
+    values = {"Network": str(network.network), "Backend.Type": backend.type}
+    if has_tunnels:
+        values |= {"Backend.VNI": str(backend.vni), "Backend.Port": str(backend.vxlan_port)}
+    expected = BackendConfig(first.backend, version=backend.version)
+    put = "put", f"{PREFIX}/config", json.dumps(first.configuration)
+    is_edited = backend != expected or network.network not in first.pod_cidrs
+    reset = etcdctl(config, *put) if is_edited else []
+    return {"daemon": FLANNELD, "values": values, "reset": reset}
 
 
 def _family_wants(known: Knowledge) -> Wants:

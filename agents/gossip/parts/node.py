@@ -47,17 +47,19 @@ from podwire.agents.pod_network import NodeNetwork
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.rate_limited_warnings import RateLimitedWarnings
 from podwire.emulator.base.waits import wait_for_event
-from podwire.emulator.net.addr import format_ip, format_mac, parse_ip
+from podwire.emulator.host.control.reasons import Reason
+from podwire.emulator.net.addr import format_ip, format_mac, parse_address, parse_ip
 from podwire.emulator.net.topology import mac_of
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence
+    from collections.abc import Iterable, Iterator, Mapping, Sequence
 
     from podwire.agents.gossip.core.events import Event
     from podwire.agents.gossip.core.streams import MemberRecord
     from podwire.agents.gossip.network import Gossip
     from podwire.agents.gossip.parts.keys import KeyFile
     from podwire.agents.pod_network import DaemonEnv, Machine
+    from podwire.emulator.host.control.reasons import Question
     from podwire.emulator.host.control.wants import Wants
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.net.addr import Prefix
@@ -459,6 +461,20 @@ class GossipNode(NodeNetwork):
             if member.name != self._own.name and member.state is not MemberState.LEFT
         ]
         return [first._replace(sessions=sessions), *others, self._pods.wants()]
+
+    def reasons(self, question: Question) -> Iterator[Reason]:
+        """Report that this member has left, if the traffic is that of its pods or to other pods."""
+        name, network = self._own.name, self._machine.config.pod_network
+        ip, own = parse_address(question.address), self._dataplane.in_use(self._subnets.current)
+        is_sender = name == question.path[-1] and any(ip in each for each in network.pod_cidrs)
+        is_affected = is_sender != any(ip in each for each in own)
+        if is_affected and self._member.own.state is MemberState.LEFT:
+            cause = (
+                f"The {GOSSIP} daemon of {name} has left the cluster ('serf leave'), so the other "
+                "nodes have no routes to its pods."
+            )
+            command = "podwire", "exec", name, "--", "systemctl", "restart", GOSSIP
+            yield Reason("session-down", cause, "Make it join again", [command])
 
     def status(self) -> dict[str, Any]:
         """The subnets, the score of Lifeguard and all members."""

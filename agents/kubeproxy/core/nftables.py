@@ -83,12 +83,17 @@ def _host(ip: str) -> Prefix:
     return Prefix.single(parse_address(ip))
 
 
+def node_port_ips(node: NodeConfig) -> tuple[str, ...]:
+    """Return the addresses that serve node ports."""
+    return node.node_port_addresses or (node.node_ip,) * node.has_node_ports
+
+
 def new_table(node: NodeConfig) -> Table:
     """The table without any service."""
     table = Table(TABLE, "rules for kube-proxy", node.version)
     table.sets[CLUSTER_IPS] = AddressSet(comment="Active ClusterIPs")
     table.sets[NODE_PORT_IPS] = AddressSet(comment="IPs that accept NodePort traffic")
-    for ip in node.node_port_addresses or (node.node_ip,) * node.has_node_ports:
+    for ip in node_port_ips(node):
         table.sets[NODE_PORT_IPS].put(parse_address(ip), 0)
     table.maps |= {
         NO_ENDPOINT_SERVICES: VerdictMap(

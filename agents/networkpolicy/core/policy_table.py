@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from typing import TYPE_CHECKING
 
+from podwire.emulator.host.control.wants import WantedChain
 from podwire.emulator.net.stack.netfilter.iptables.programs import run_iptables
 from podwire.emulator.net.stack.netfilter.sets.sets import MAX_MAXELEM
 
@@ -27,6 +29,13 @@ class PolicyTable:
             self._program(rules)
             self._applied = rules
         self._put_in_front()
+
+    def chains(self) -> list[WantedChain]:
+        """Return the chains of the last ``apply``, with their numbers of rules."""
+        lines = self._applied.text.splitlines() if self._applied else ()
+        sizes = Counter(line.split(" ", 2)[1] for line in lines if line.startswith("-A "))
+        version = self.layout.version
+        return [WantedChain("filter", name, size, version=version) for name, size in sizes.items()]
 
     def invalidate(self) -> None:
         """Make the next ``apply`` write all rules and sets, which others may have changed."""

@@ -15,7 +15,12 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from podwire.agents.node.services import Services
-    from podwire.emulator.host.control.node_state import ProxyState, Session, Tunnel
+    from podwire.emulator.host.control.node_state import (
+        BalancerSettings,
+        ProxyState,
+        Session,
+        Tunnel,
+    )
     from podwire.emulator.net.stack.netns import NetNs
 
 # Of each protocol, a brief state has at most this many sessions that are up and quiet.
@@ -135,4 +140,14 @@ def proxy_state(services: Services, *, brief: bool) -> ProxyState:
         "mode": proxiers[0].mode if proxiers else "",
         "version": max(services.applied.rules.reached, 0),
         "ports": [] if brief else [port for proxier in proxiers for port in proxier.ports()],
+    }
+
+
+def balancer_settings(services: Services) -> BalancerSettings:
+    """Return what announcements depend on, apart from the API's objects."""
+    config = services.config
+    return {
+        "pools": [str(each) for each in (config.balancer_pool, config.balancer_pool6) if each],
+        "mode": config.balancer_mode,
+        "is_delegated": services.pods is not None and services.pods.peers_with_routers,
     }

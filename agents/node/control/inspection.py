@@ -51,6 +51,9 @@ def inspect(name: str, kernel: Kernel, services: Services, *, brief: bool = Fals
         "daemon_faults": obstacles.daemon_faults(services),
         "links": obstacles.impaired_links(services.uplink.links),
         "misconfigurations": obstacles.misconfigurations(services),
+        "system_pods": obstacles.system_pods(services),
+        "shared_settings": [each.shared for each in wants if each.shared],
+        "balancer": daemon_state.balancer_settings(services),
     }
     if 6 in families:
         state["versions"] = versions

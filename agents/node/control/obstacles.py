@@ -9,7 +9,12 @@ from podwire.emulator.net.addr import parse_address
 if TYPE_CHECKING:
     from podwire.agents.node.links import Links
     from podwire.agents.node.services import Services
-    from podwire.emulator.host.control.node_state import DaemonFault, ImpairedLink, Misconfigured
+    from podwire.emulator.host.control.node_state import (
+        DaemonFault,
+        ImpairedLink,
+        Misconfigured,
+        SystemPodState,
+    )
 
 
 def daemon_faults(services: Services) -> list[DaemonFault]:
@@ -42,11 +47,27 @@ def impaired_links(links: Links) -> list[ImpairedLink]:
 
 
 def misconfigurations(services: Services) -> list[Misconfigured]:
-    """Return the settings that the pod network considers unworkable."""
-    found = () if services.pods is None else services.pods.misconfigurations()
-    return [
-        cast(
-            "Misconfigured", {**each._asdict(), "peers": [*each.peers], "command": [*each.command]}
+    """Return the settings that the pod network and MetalLB's speaker consider unworkable."""
+    found = [] if services.pods is None else [*services.pods.misconfigurations()]
+    if found and services.system_pods is not None:
+        from podwire.agents.node.system_pods.explanations import with_edit
+
+        found = [with_edit(services.system_pods, each) for each in found]
+    if services.bgp_speaker is not None:
+        found += services.bgp_speaker.misconfigurations(
+            services.config.name, services.config.topology
         )
+    lists = ("peers", "command", "restart")
+    return [
+        cast("Misconfigured", each._asdict() | {name: [*getattr(each, name)] for name in lists})
         for each in found
     ]
+
+
+def system_pods(services: Services) -> list[SystemPodState]:
+    """Return the state of each system pod."""
+    if (pods := services.system_pods) is None:
+        return []
+    from podwire.agents.node.system_pods.explanations import state_of
+
+    return [state_of(pods, each, services.config) for each in pods.systems]

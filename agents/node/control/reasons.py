@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from podwire.agents.node.control.proxy_reasons import proxy_reasons
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.host.control.reasons import Question
 
@@ -27,6 +28,7 @@ def answer(services: Services, questions: Sequence[Sequence[Any]]) -> list[list[
 
 
 def _reasons(services: Services, question: Question) -> Iterator[Reason]:
+    yield from proxy_reasons(services, question)
     if services.pods is not None:
         yield from services.pods.reasons(question)
     if services.router is not None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
@@ -14,6 +14,15 @@ if TYPE_CHECKING:
 SYSTEM_NAMESPACE: Final = "kube-system"
 # The prefix of an annotation of that namespace for each DaemonSet that was installed.
 INSTALLED: Final = "installed.podwire.dev/"
+
+
+class Settings(NamedTuple):
+    """What a pod's first container starts with; ``container`` is its spec, before expansion."""
+
+    container: Object
+    argv: Sequence[str]
+    env: Mapping[str, str]
+    data: Mapping[str, str]
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,6 +90,10 @@ class SystemPod:
         meta = pod["metadata"]
         owners = ((each["kind"], each["name"]) for each in meta.get("ownerReferences") or ())
         return meta["namespace"] == self.namespace and ("DaemonSet", self.name) in owners
+
+    def restart(self) -> list[str]:
+        """Return the command that makes all its pods read their settings again."""
+        return ["kubectl", "-n", self.namespace, "rollout", "restart", f"daemonset/{self.name}"]
 
     def object(self, version: str, kind: str, name: str, **fields: Any) -> Object:
         """Return an API object with the namespace and labels of the DaemonSet."""

@@ -7,21 +7,22 @@ import contextlib
 import dataclasses
 import functools
 import hashlib
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.agents.kubeproxy.configuration import FILE, read_configuration
 from podwire.agents.kubeproxy.other_mode import remove_other_mode
 from podwire.agents.node.system_pods.container import DaemonContainer
 from podwire.agents.node.system_pods.kube_proxy import system_pods
+from podwire.agents.node.system_pods.manifests import Settings
 from podwire.agents.node.system_pods.startup import find_worker, until_settled, until_started
-from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.host.oci.core.references import Reference
 from podwire.emulator.net.faults import CRASH, HANG, KUBE_PROXY, STOP
 from podwire.emulator.userland.shell.run import base_name
 from podwire.emulator.userland.workloads.image import ETC_FILES, Image, PulledImage
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Sequence
+    from collections.abc import Callable, Iterator, Mapping, Sequence
 
     from podwire.agents.kubelet.container import Container
     from podwire.agents.kubelet.core.spec import ContainerSpec, PodSpec
@@ -29,8 +30,9 @@ if TYPE_CHECKING:
     from podwire.agents.kubeproxy.core.ruleset import NodeConfig as ProxyNode
     from podwire.agents.node.config import NodeConfig
     from podwire.agents.node.faults import NodeFaults
+    from podwire.agents.node.system_pods.edits import Edit
     from podwire.agents.node.system_pods.manifests import SystemContainer, SystemPod
-    from podwire.agents.pod_network import NodeNetwork
+    from podwire.agents.pod_network import Misconfiguration, NodeNetwork
     from podwire.emulator.net.aio.stack_servers import ServerNetwork
     from podwire.emulator.net.stack.kernel import Kernel
     from podwire.emulator.userland.workloads.context import ContainerContext
@@ -41,6 +43,14 @@ TOOLS: Final = (
     *("ip6tables", "ip6tables-save", "ip6tables-restore"),
     *("ip", "bridge", "ss", "sysctl", "curl", "ping"),
 )
+
+
+class Start(NamedTuple):
+    """A start of a pod's first container; ``error`` is why it rejected its settings, or ""."""
+
+    pod: PodSpec
+    settings: Settings
+    error: str = ""
 
 
 class SystemPods:
@@ -59,16 +69,18 @@ class SystemPods:
         self._faults = faults
         programs = self._programs = faults.programs
         self._network = network
-        self._pods = system_pods(config.pod_network, config.proxy_mode, config.era)
+        self.systems = system_pods(config.pod_network, config.proxy_mode, config.era)
         # The settings of kube-proxy's next start, for each IP version.
         self.proxies = self._first_proxies = proxies
         self._containers: dict[str, DaemonContainer] = {}
-        for own in (each for pod in self._pods for each in pod.containers):
+        for own in (each for pod in self.systems for each in pod.containers):
             self._containers[own.name] = DaemonContainer(programs, own.units)
             for name in own.units:
                 programs.defer_report(name)
         # The UID of the pod in which each container last ran.
         self._last_pods: dict[str, str] = {}
+        # By the name of the DaemonSet.
+        self._starts: dict[str, Start] = {}
         self._kubelet: Kubelet
         self._has_kubelet = asyncio.Event()
         programs.on_healed = self._restart_now
@@ -83,7 +95,7 @@ class SystemPods:
     ) -> None:
         """Report readiness once each pod is ready, has failed, or is not meant for this node."""
         await self._has_kubelet.wait()
-        for pod in self._pods:
+        for pod in self.systems:
             await until_started(pod, self._kubelet, self._config, servers, gathers=gathers)
             for name in (unit for each in pod.containers for unit in each.units):
                 self._programs.report(name)
@@ -91,14 +103,14 @@ class SystemPods:
 
     async def until_ready(self) -> None:
         """Wait for the readiness that ``start`` left out because the node's peers were not up."""
-        for pod in self._pods:
+        for pod in self.systems:
             if (worker := find_worker(pod, self._kubelet)) is not None:
                 await until_settled(worker, gathers=False)
 
     def problems(self) -> Iterator[str]:
         """Name the daemons that are down because of their pods; faults are listed elsewhere."""
         programs = self._programs
-        for pod in self._pods:
+        for pod in self.systems:
             units = (unit for each in pod.containers for unit in each.units)
             down = [each for each in units if each in programs.held]
             if down := [each for each in down if not programs.is_crashed(each)]:
@@ -110,7 +122,7 @@ class SystemPods:
 
     def _restart_now(self, unit: str) -> None:
         """End the backoff of a container whose daemon was healed."""
-        for pod in self._pods if self._has_kubelet.is_set() else ():
+        for pod in self.systems if self._has_kubelet.is_set() else ():
             for worker in self._kubelet.workers.values():
                 for own in pod.containers:
                     if unit in own.units and pod.owns(worker.pod.obj):
@@ -118,7 +130,7 @@ class SystemPods:
 
     def image_of(self, pod: PodSpec, spec: ContainerSpec) -> PulledImage | None:
         """Return the image of a system container, whatever its name; None for other containers."""
-        system = next((each for each in self._pods if each.owns(pod.obj)), None)
+        system = next((each for each in self.systems if each.owns(pod.obj)), None)
         if system is None:
             return None
         own = next((each for each in system.containers if each.name == spec.name), None)
@@ -168,30 +180,72 @@ class SystemPods:
         def configure() -> None:
             data = self._kubelet.content.config_map(pod, system.config_map)
             ignored = [*system.ignored_edits(own, pod.obj, data)]
-            if system.name == KUBE_PROXY:
-                ignored += self._configure_proxy((system.data if data is None else data).get(FILE))
-            elif own is system.containers[0]:
-                self._network.configure_container(ctx.argv, ctx.env)
-                ignored += self._network.configure_pod(system.data if data is None else data)
+            if own is system.containers[0]:
+                spec = next(x for x in pod.obj["spec"]["containers"] if x["name"] == own.name)
+                settings = Settings(spec, ctx.argv, ctx.env, system.data if data is None else data)
+                ignored += self._configure(system, Start(pod, settings))
             if ignored:
                 text = f"changing these is not emulated and has no effect: {'; '.join(ignored)}"
                 _warn(container, ctx, text)
 
         return await self._containers[own.name].run(ctx, configure)
 
-    def _configure_proxy(self, text: str | None) -> Sequence[str]:
-        root = self._kernel.root
+    def _configure(self, system: SystemPod, start: Start) -> Sequence[str]:
+        """Apply a pod's settings, and return those without effect."""
+        self._starts[system.name], settings = start, start.settings
+        try:
+            if system.name != KUBE_PROXY:
+                self._network.configure_container(settings.argv, settings.env)
+                return self._network.configure_pod(settings.data)
+            self.proxies, ignored = self._read_proxies(settings)
+        except PodwireError as error:
+            self._starts[system.name] = start._replace(error=str(error))
+            raise
+        for node in self.proxies:
+            remove_other_mode(self._kernel.root.netfilter.of(node.version), node.mode)
+        return ignored
+
+    def _read_proxies(self, settings: Settings) -> tuple[list[ProxyNode], list[str]]:
         versions = [node.version for node in self._first_proxies]
-        addresses = [each.ip for version in versions for each in root.addrs(version)]
-        cpus = self._kubelet.config.cpus
+        addresses = [each.ip for version in versions for each in self._kernel.root.addrs(version)]
+        text, cpus = settings.data.get(FILE), self._kubelet.config.cpus
         read = [
             read_configuration(text, node, addresses, cpus, versions)
             for node in self._first_proxies
         ]
-        self.proxies = [node for node, _ in read]
-        for node in self.proxies:
-            remove_other_mode(root.netfilter.of(node.version), node.mode)
-        return read[0][1]
+        return [node for node, _ in read], read[0][1]
+
+    def last_start(self, system: SystemPod) -> Start | None:
+        """Return the last start of a DaemonSet's pod; None if that pod is gone."""
+        start = self._starts.get(system.name)
+        worker = start and self._kubelet.workers.get(f"{start.pod.namespace}/{start.pod.name}")
+        return start if worker else None
+
+    def config_map(self, system: SystemPod) -> Mapping[str, str]:
+        """Return the ConfigMap of a pod that has started, as the kubelet last read it."""
+        start = self._starts[system.name]
+        return self._kubelet.content.config_map(start.pod, system.config_map) or start.settings.data
+
+    def edits(self, system: SystemPod) -> Iterator[Edit]:
+        """Yield how the settings of a pod's last start differ from the installed ones."""
+        from podwire.agents.node.system_pods.edits import edits
+
+        if start := self.last_start(system):
+            yield from edits(system, start.settings, self.config_map(system))
+
+    def check(self, system: SystemPod, settings: Settings) -> Sequence[Misconfiguration]:
+        """Like ``NodeNetwork.check_pod``, but also for kube-proxy."""
+        if system.name != KUBE_PROXY:
+            return self._network.check_pod(settings.argv, settings.env, settings.data)
+        self._read_proxies(settings)
+        return ()
+
+    def proxy_edits(self, version: int) -> Iterator[tuple[Edit, ProxyNode]]:
+        """Yield each edit of kube-proxy's settings, and those of an IP version without it."""
+        for edit in self.edits(self.systems[0]):
+            with contextlib.suppress(UsageError):
+                nodes, _ = self._read_proxies(edit.reverted)
+                yield from ((edit, each) for each in nodes if each.version == version)
 
 
 def _warn(container: Container, ctx: ContainerContext, text: str) -> None:

@@ -56,11 +56,13 @@ from podwire.emulator.base.errors import PeerError, UsageError
 from podwire.emulator.base.files.kept_file import KeptFile
 from podwire.emulator.base.rate_limited_warnings import RateLimitedWarnings
 from podwire.emulator.base.waits import wait_for_event
-from podwire.emulator.net.addr import format_ip, format_mac, local_mac, parse_ip
+from podwire.emulator.host.control.reasons import Reason
+from podwire.emulator.host.control.wants import Wants, restart_command
+from podwire.emulator.net.addr import format_ip, format_mac, local_mac, parse_address, parse_ip
 from podwire.emulator.net.topology import mac_of
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+    from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 
     from podwire.agents.node.config import NodeConfig
     from podwire.agents.node.underlay_map import UnderlayEntry
@@ -71,7 +73,7 @@ if TYPE_CHECKING:
     from podwire.agents.weave.core.mesh.events import Event
     from podwire.agents.weave.network import Weave
     from podwire.emulator.host.control.node_state import Tunnel
-    from podwire.emulator.host.control.wants import Wants
+    from podwire.emulator.host.control.reasons import Question
     from podwire.emulator.host.role import RoleEnv
 
 # The bridge's port to the mesh.
@@ -521,7 +523,26 @@ class WeaveNode(NodeNetwork):
         peers = [each["peer"] for each in sessions]
         sleeve: Tunnel = {"kind": "sleeve", "device": BRIDGE, "port": MESH_PORT, "peers": peers}
         wants = self._dataplane.wants(PORT_DEVICE)._replace(sessions=sessions, tunnels=[sleeve])
-        return [wants, self._pods.wants()]
+        npc = Wants(WEAVE_NPC, restart_command(WEAVE_NPC), chains=self._policies.chains())
+        return [wants, npc, self._pods.wants()]
+
+    def reasons(self, question: Question) -> Iterator[Reason]:
+        """Report that the bridge has no address, without which the node routes to no pod."""
+        config = self._machine.config
+        ends = map(parse_address, (question.source or question.address, question.address))
+        is_routed = [each in config.pod_network.pod_cidr for each in ends].count(True) == 1
+        if (
+            self._has_run
+            and is_routed
+            and question.path[-1] == config.name
+            and not self._dataplane.addresses
+        ):
+            cause = (
+                f"The bridge {BRIDGE} of {config.name} has no address ('weave hide'), so the node "
+                "does not route between its pods and other addresses."
+            )
+            command = "podwire", "exec", config.name, "--", "weave", "expose"
+            yield Reason("address-mismatch", cause, "Expose it again", [command])
 
     def _last_error(self, node: UnderlayEntry) -> str:
         """Why the last connection to a node ended or could not be opened."""

@@ -16,6 +16,7 @@ from podwire.emulator.diagnosis.core.dns.names import check_aliases
 from podwire.emulator.diagnosis.core.dns.server import check_server
 from podwire.emulator.diagnosis.core.explainers import consequences
 from podwire.emulator.diagnosis.core.explainers.kernel_losses import explain_loss
+from podwire.emulator.diagnosis.core.explainers.proxies import explain_outdated
 from podwire.emulator.diagnosis.core.explainers.service_failures import explain as explain_services
 from podwire.emulator.diagnosis.core.families import version_of
 from podwire.emulator.diagnosis.core.finding import Depth, FindingKind
@@ -23,8 +24,10 @@ from podwire.emulator.diagnosis.core.policies.addons import check_addon_policies
 from podwire.emulator.diagnosis.core.policies.blocks import check_blocks
 from podwire.emulator.diagnosis.core.policies.drops import explain_drop
 from podwire.emulator.diagnosis.core.policies.ineffective import check_policies, explain_not_blocked
+from podwire.emulator.diagnosis.core.policies.outdated import explain_outdated_policy
 from podwire.emulator.diagnosis.core.policies.ports import check_ports
 from podwire.emulator.diagnosis.core.reach import obstacles, survey
+from podwire.emulator.diagnosis.core.routing.settings import check_unapplied
 from podwire.emulator.diagnosis.core.services.checks import check as check_services
 from podwire.emulator.diagnosis.core.services.gateways import check_gateways
 from podwire.emulator.diagnosis.core.services.other_family import explain_other_family
@@ -68,6 +71,8 @@ EXPLAINERS: Final[tuple[Callable[[Attempt, Evidence], Finding | None], ...]] = (
     explain_duplicate,
     explain_reset,
     _explain_lookup,
+    explain_outdated,
+    explain_outdated_policy,
     explain_drop,
     _explain_in_fabric,
     explain_services,
@@ -87,6 +92,7 @@ CHECKS: Final[tuple[Callable[[Evidence], Iterable[Finding]], ...]] = (
     check_addon_policies,
     check_ports,
     check_blocks,
+    check_unapplied,
     check_kernels,
     check_addresses,
 )
@@ -108,7 +114,7 @@ def explain(attempt: Attempt, evidence: Evidence) -> Finding | None:
     found = next(filter(None, (each(attempt, evidence) for each in EXPLAINERS)), None)
     # A daemon's decision explains what is missing in a kernel, but not a failed machine or link.
     is_fundamental = found is not None and found.depth < Depth.CONFIGURATION
-    if not is_fundamental and (reason := reasons.explain(attempt, evidence)):
+    if not is_fundamental and (reason := reasons.explain(attempt, evidence, found)):
         return reason
     if found is None or found.depth is Depth.UNKNOWN:
         return consequences.explain(attempt, evidence) or found

@@ -27,6 +27,7 @@ def survey(evidence: Evidence) -> tuple[Fabric | None, list[Obstacle]]:
     roots += firewalls.blocking_firewalls(evidence)
     roots += machines.failed_daemons(evidence)
     roots += settings.misconfigurations(evidence)
+    roots += settings.disagreements(evidence)
     roots += settings.unconnected_pods(evidence)
     fabric = None
     if evidence.topology.is_routed:

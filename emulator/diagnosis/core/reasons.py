@@ -43,10 +43,12 @@ def _questions(attempt: Attempt, exchange: Exchange) -> Iterator[Question]:
     yield Question(source, exchange.address, exchange.port, protocol, way)
 
 
-def explain(attempt: Attempt, evidence: Evidence) -> Finding | None:
+def explain(attempt: Attempt, evidence: Evidence, found: Finding | None) -> Finding | None:
     """Return the first decision by which a daemon explains an attempt, or None."""
+    kind = found.kind if found else ""
     for question in questions(attempt):
-        if answers := evidence.reasons.get(question):
+        answers = evidence.reasons.get(question, ())
+        if answers := [(x, each) for x, each in answers if not each.is_detail or each.kind == kind]:
             # The machine at which the packet ended knows best.
             node, reason = min(answers, key=lambda each: each[0] != question.path[-1])
             alike = [(name, each) for name, each in answers if each.cause == reason.cause]

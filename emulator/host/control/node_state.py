@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
-from typing import Final, NotRequired, TypedDict
+from typing import TYPE_CHECKING, Final, NotRequired, TypedDict
+
+if TYPE_CHECKING:
+    from podwire.emulator.host.control.reasons import Reason
 
 # The reasons for drops that healthy traffic has, too: flooded frames, and late segments.
 ROUTINE_DROPS: Final = frozenset(("not_for_us", "no_socket", "unknown_protocol"))
@@ -291,6 +294,44 @@ class Misconfigured(TypedDict):
     is_local: bool
     needs_failed_session: bool
     command: list[str]
+    restart: NotRequired[list[str]]
+
+
+class SystemPodState(TypedDict):
+    """What a node knows of the DaemonSet whose pod runs its ``daemons``."""
+
+    namespace: str
+    name: str
+    daemons: list[str]
+    # The names of this node's Node, and of the pod that has started on it, or "".
+    node: str
+    pod: str
+    # The command that restarts its pods.
+    restart: list[str]
+    # A clause for each field of its ConfigMap that has changed since the pod started.
+    unapplied: list[str]
+    # Only if it rejects its settings; the cause is a clause.
+    failure: NotRequired[Reason]
+    # Only without a pod on this node: the command that installs the DaemonSet.
+    create: NotRequired[list[str]]
+
+
+class SharedSettings(TypedDict):
+    """The settings of a daemon that must be equal on all nodes that report them."""
+
+    daemon: str
+    values: dict[str, str]
+    # Only if they differ from the cluster file's: the command that stores those again.
+    reset: list[str]
+
+
+class BalancerSettings(TypedDict):
+    """The cluster file's ``loadBalancerPool`` and ``loadBalancerMode``."""
+
+    pools: list[str]
+    mode: str
+    # Whether the pod network has the sessions with the routers, in place of MetalLB.
+    is_delegated: bool
 
 
 class Conversation(TypedDict):
@@ -336,6 +377,9 @@ class NodeState(VersionState):
     daemon_faults: list[DaemonFault]
     links: list[ImpairedLink]
     misconfigurations: list[Misconfigured]
+    system_pods: NotRequired[list[SystemPodState]]
+    shared_settings: NotRequired[list[SharedSettings]]
+    balancer: NotRequired[BalancerSettings]
     # Whether its pod network enforces NetworkPolicies.
     enforces_policies: bool
     dns_port: PortImpairment

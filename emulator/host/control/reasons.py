@@ -38,7 +38,8 @@ class Reason(NamedTuple):
     and adds ``--name`` to a ``podwire`` command.
 
     ``subject`` is the kind, name and namespace of the object that has the setting; without one,
-    the finding is about this node.
+    the finding is about this node.  With ``is_detail``, the decision is usually harmless, so it
+    counts only if diagnosis finds a cause of this ``kind`` by itself.
     """
 
     kind: str
@@ -47,3 +48,4 @@ class Reason(NamedTuple):
     commands: Sequence[Sequence[str]] = ()
     effect: str = ""
     subject: tuple[str, str, str] | None = None
+    is_detail: bool = False

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from podwire.emulator.host.control.node_state import Session, Tunnel
+    from podwire.emulator.host.control.node_state import Session, SharedSettings, Tunnel
     from podwire.emulator.net.stack.ip.fib import Route
 
 FORWARDING: Final = ("net.ipv4.ip_forward", 1)
@@ -91,6 +91,7 @@ class Wants(NamedTuple):
     nftables: Sequence[str] = ()
     sessions: Sequence[Session] = ()
     tunnels: Sequence[Tunnel] = ()
+    shared: SharedSettings | None = None
 
 
 def restart_command(unit: str) -> str:

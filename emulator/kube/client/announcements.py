@@ -26,7 +26,6 @@ NO_COMMUNITY: Final = "a BGPAdvertisement waits for a Community"
 ADD_POOL: Final = "the pod network has the routers' sessions; add the pool to "
 OFF_LINK: Final = "the peer is on no link of this node, and ebgpMultiHop is not set"
 TAKEN: Final = "the router accepts one session per address, and the pod network peers with it"
-PEER_ASN: Final = "peerASN is "
 
 
 class NetworkRoutes(NamedTuple):

@@ -108,7 +108,7 @@ def routes_of(
         Route(
             Prefix.of(ip, each.length_for(version)),
             each.local_pref,
-            tuple(sorted({_community(config, text) for text in each.communities})),
+            tuple(sorted({community(config, text) for text in each.communities})),
             each.peers,
             pool.name,
         )
@@ -125,5 +125,6 @@ def missing_aliases(config: Config, advertisement: BgpAdvertisement) -> list[str
     return [name for name in names if name not in config.aliases]
 
 
-def _community(config: Config, text: str) -> tuple[int, ...]:
+def community(config: Config, text: str) -> tuple[int, ...]:
+    """Return the numbers of a community or of its alias."""
     return config.aliases.get(text) or parse_community(text)

@@ -4,13 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.emulator.net.addr import IP_MAX
+from podwire.emulator.net.addr import IP_MAX, Prefix
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Iterable, Mapping
 
     from podwire.emulator.kube.apimachinery.labels import Selector
-    from podwire.emulator.net.addr import Prefix
 
     Labels = Mapping[str, str]
     Selectors = tuple[Selector, ...]
@@ -132,6 +131,12 @@ class Defaults(NamedTuple):
     pool: Prefix | None = None
     mode: str = "l2"
     pool6: Prefix | None = None
+
+    @classmethod
+    def of(cls, pools: Iterable[str], mode: str) -> Defaults:
+        """Parse the pool's ranges, of which each IP version has at most one."""
+        found = {each.version: each for each in map(Prefix.parse_any, filter(None, pools))}
+        return cls(found.get(4), mode, found.get(6))
 
 
 class Config(NamedTuple):

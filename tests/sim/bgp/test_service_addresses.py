@@ -298,8 +298,8 @@ def test_mistakes_in_peers_and_advertisements_are_named(tmp_path: Path) -> None:
         condition, findings = await fabric.verdict()
         assert re.match("False: .* established BGP session", condition)
         text = "\n".join(findings)
-        assert re.search("on node-0 has .* peerASN is 64501, but the peer is in AS 65000", text)
-        assert re.search("on node-1 has .* another link.* nodeSelectors", text)
+        assert re.search("tor has peerASN 64501, but the peer is in AS 65000", text)
+        assert re.search("tor is on another link.* nodeSelectors", text)
 
         right = metallb("BGPPeer", "tor", **peer, peerASN=65000, nodeSelectors=on("node-0"))
         await cluster.apply(right)

@@ -6,59 +6,66 @@ from typing import TYPE_CHECKING
 
 from podwire.emulator.diagnosis.core.finding import (
     Depth,
-    Finding,
     FindingKind,
-    Subject,
+    about_machine,
     causing,
     with_effect,
 )
-from podwire.emulator.diagnosis.core.objects import label
+from podwire.emulator.diagnosis.core.journey import ROOT
+from podwire.emulator.diagnosis.core.objects import endpoints_of, label
 from podwire.emulator.diagnosis.core.obstacle import on_node
 from podwire.emulator.diagnosis.core.reach import why_stale
+from podwire.emulator.diagnosis.core.services.addresses import frontend_of
+from podwire.emulator.diagnosis.core.services.traffic import proxy_node
 from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.net.rule_text import saved_arguments
 from podwire.emulator.net.steps import RuleOwner
 
 if TYPE_CHECKING:
-    from podwire.emulator.diagnosis.core.attempt import Exchange
+    from podwire.emulator.diagnosis.core.attempt import Attempt, Client, Exchange
     from podwire.emulator.diagnosis.core.evidence import Evidence, Object
+    from podwire.emulator.diagnosis.core.finding import Finding
+    from podwire.emulator.host.control.node_messages import Step
     from podwire.emulator.net.steps import MatchedRule
 
 
-def former_endpoint(
-    service: Object, exchange: Exchange, node: str, evidence: Evidence
-) -> Finding | None:
-    """Explain that a node sent a Service's packet to an address that is not an endpoint."""
-    root = why_stale(evidence, node)
-    is_used = exchange.endpoint in evidence.pods_by_address or exchange.endpoint in evidence.owners
-    effect = (
-        f"{node} still sends Service {label(service)} to "
-        f"{join_host_port(exchange.endpoint, exchange.endpoint_port)}, "
-        + ("which is no longer an endpoint" if is_used else "a pod that is gone")
-    )
-    return _with_effect(root, effect) if root else None
+def explain_outdated(attempt: Attempt, evidence: Evidence) -> Finding | None:
+    """Return why a node's rules for Services are not updated, if they failed a connection."""
+    failed = (each for each in attempt.exchanges if each.failed and each.purpose == "connect")
+    found = (_of_service(attempt.client, x, evidence) for x in failed)
+    return next(filter(None, found), None)
+
+
+def _of_service(client: Client, exchange: Exchange, evidence: Evidence) -> Finding | None:
+    frontend, node = frontend_of(exchange, evidence), proxy_node(client, exchange, evidence)
+    if frontend is None or not node:
+        return None
+    endpoints = {(x.ip, x.port) for x in endpoints_of(frontend.service, frontend.port, evidence)}
+    ip, port = exchange.endpoint or exchange.address, exchange.endpoint_port or exchange.port
+    if not endpoints or (ip, port) in endpoints:
+        return None
+    name, steps = label(frontend.service), _steps_at(node, exchange)
+    if (ip, port) != (exchange.address, exchange.port):
+        is_used = ip in evidence.pods_by_address or ip in evidence.owners
+        what = "which is no longer an endpoint" if is_used else "a pod that is gone"
+        effect = f"{node} still sends Service {name} to {join_host_port(ip, port)}, {what}"
+    elif any(is_dropped_by(each, RuleOwner.KUBE_PROXY) for each in steps):
+        effect = f"{node} rejects connections to Service {name}"
+    elif _has_passed(steps):
+        effect = f"{node} has no rule for Service {name}"
+    else:
+        return None
+    return specified(why_stale(evidence, node), effect)
 
 
 def not_translated(
     service: Object, exchange: Exchange, node: str, evidence: Evidence
 ) -> Finding | None:
-    """Explain that a packet passed a node's rules with the address of a Service."""
-    steps = [each for each in exchange.steps if (each["node"], each["netns"]) == (node, "root")]
-    steps = [each for each in steps if each["direction"] == "request"]
-    drop = next((each for each in steps if each["event"] == "drop"), None)
-    is_rejected = bool(drop and drop["rule"] and drop["rule"]["owner"] == RuleOwner.KUBE_PROXY)
-    has_passed = any(
-        each["reason"] == "no_socket" or (each["event"] == "transmit" and drop is None)
-        for each in steps
-    )
-    if not has_passed and not is_rejected:
+    """Explain that a packet passed the current rules of a node with the address of a Service."""
+    steps, name = _steps_at(node, exchange), label(service)
+    if not _has_passed(steps):
         return None
-    name, root = label(service), why_stale(evidence, node)
-    if root:
-        verb = "rejects connections to" if is_rejected else "has no rule for"
-        return _with_effect(root, f"{node} {verb} Service {name}")
-    if is_rejected:
-        return None
+    tool = "ip6tables" if evidence.version == 6 else "iptables"
     for rule in (each["rule"] for each in steps if each["rule"]):
         if _bypasses_nat(rule):
             where = f"{rule['chain']} {rule['number']}"
@@ -66,21 +73,34 @@ def not_translated(
                 f"The rule '{rule['text']}' ({rule['table']} {where}) on {node} bypasses "
                 "kube-proxy's rules"
             )
-            tool = "ip6tables" if evidence.version == 6 else "iptables"
             line = f"{tool} -t {rule['table']} -D {where}"
-            remedy = f"Remove it: {on_node(node, [line])}"
-            found = _about_node(FindingKind.SERVICE_BYPASSED, node, cause, remedy)
-            return causing(found, f"the address of Service {name} is not translated")
+            remedy, so = (
+                f"Remove it: {on_node(node, [line])}",
+                f"the address of Service {name} is not translated",
+            )
+            kind = FindingKind.SERVICE_BYPASSED
+            return about_machine(kind, Depth.KERNEL, node, cause, remedy, so=so)
     cause = f"No rule of kube-proxy on {node} matched Service {name}, although it has endpoints"
-    remedy = (
-        "Try again, as kube-proxy may have written its rules since; "
-        f"otherwise: {on_node(node, ['systemctl restart kube-proxy'])}"
-    )
-    return _about_node(FindingKind.NO_SERVICE_RULE, node, cause, remedy)
+    is_nftables = node in evidence.nodes and evidence.nodes[node]["proxy"]["mode"] == "nftables"
+    line = "nft list ruleset" if is_nftables else f"{tool} -t nat -S"
+    remedy = f"Try again, as they may be new; otherwise read the rules: {on_node(node, [line])}"
+    return about_machine(FindingKind.NO_SERVICE_RULE, Depth.KERNEL, node, cause, remedy)
 
 
-def _about_node(kind: FindingKind, node: str, cause: str, remedy: str) -> Finding:
-    return Finding(kind, Depth.KERNEL, cause, remedy, Subject("Node", node), node=node)
+def _steps_at(node: str, exchange: Exchange) -> list[Step]:
+    place = node, ROOT, "request"
+    return [x for x in exchange.steps if (x["node"], x["netns"], x["direction"]) == place]
+
+
+def is_dropped_by(step: Step, owner: RuleOwner) -> bool:
+    """Return whether a step is the drop of a packet by a rule of an owner."""
+    return step["event"] == "drop" and step["rule"] is not None and step["rule"]["owner"] == owner
+
+
+def _has_passed(steps: list[Step]) -> bool:
+    """Whether a node has delivered or routed a packet, and no rule has dropped it."""
+    is_routed = any(each["route"] or each["reason"] == "no_socket" for each in steps)
+    return is_routed and not any(each["event"] == "drop" and each["rule"] for each in steps)
 
 
 def _bypasses_nat(rule: MatchedRule) -> bool:
@@ -91,6 +111,6 @@ def _bypasses_nat(rule: MatchedRule) -> bool:
     return rule["table"] == "nat" and rule["verdict"] in ("ACCEPT", "RETURN")
 
 
-def _with_effect(root: Finding, effect: str) -> Finding:
+def specified(root: Finding | None, effect: str) -> Finding | None:
     """Replace the general consequence in a cause with the specific one."""
-    return with_effect(causing(root, effect), effect)
+    return root and with_effect(causing(root, effect), effect)

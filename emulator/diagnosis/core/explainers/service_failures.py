@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from podwire.emulator.diagnosis.core.explainers.proxies import former_endpoint, not_translated
+from podwire.emulator.diagnosis.core.explainers.proxies import not_translated
 from podwire.emulator.diagnosis.core.finding import FindingKind
 from podwire.emulator.diagnosis.core.objects import (
     about_service,
@@ -134,14 +134,10 @@ def _of_frontend(
             return addresses.invalid_endpoint(service, endpoint.ip, evidence)
     node = traffic.proxy_node(attempt.client, exchange, evidence)
     if not node:
-        return None
-    if receiver != (exchange.address, exchange.port):
-        return former_endpoint(service, exchange, node, evidence)
-    return (
-        traffic.source_not_allowed(frontend, attempt.client, exchange.address)
-        or traffic.no_local_endpoint(frontend, attempt.client, node, evidence)
-        or not_translated(service, exchange, node, evidence)
-    )
+        is_external = frontend.kind == "external"
+        return traffic.unannounced_on_segment(service, evidence) if is_external else None
+    is_unchanged = receiver == (exchange.address, exchange.port)
+    return not_translated(service, exchange, node, evidence) if is_unchanged else None
 
 
 def _closed_port(attempt: Attempt, exchange: Exchange, evidence: Evidence) -> Finding:

@@ -2,21 +2,27 @@
 
 from __future__ import annotations
 
+from itertools import count
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.diagnosis.core.finding import Finding, FindingKind, causing
 from podwire.emulator.diagnosis.core.objects import about_service, endpoints_of, label, machine_of
 from podwire.emulator.diagnosis.core.obstacle import listed, on_node
-from podwire.emulator.kube.apimachinery.objects import items
+from podwire.emulator.diagnosis.core.services.traffic import (
+    ADVERTISEMENTS,
+    MAX_EXPLAINED,
+    with_setting,
+)
 from podwire.emulator.kube.client.announcements import (
     ADD_POOL,
-    BY_BGP,
     NO_SESSION,
     SEE_DIAGNOSE,
+    addresses_of,
     announced_condition,
     uses_bgp,
 )
 from podwire.emulator.net.addr import format_ip, parse_address
+from podwire.emulator.net.faults import SPEAKER
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -35,17 +41,18 @@ def unreachable_balancers(fabric: Fabric) -> Iterator[Finding]:
     clients = [name for name in fabric.groups() if known[name].kind == "client"]
     if not clients:
         return
-    for service in fabric.evidence.all("Service"):
-        entries = items(service, "status", "loadBalancer", "ingress")
+    numbers = count()
+    for service in filter(addresses_of, fabric.evidence.all("Service")):
         if not endpoints_of(service, None, fabric.evidence):
             continue
-        for ip in (parse_address(each["ip"]) for each in entries if each.get("ip")):
+        for ip in map(parse_address, addresses_of(service)):
             ends = (end for name in clients for end in fabric.walk(name, ip).dead_ends)
             router = next((end.path[-1] for end in ends if end.kind in _ENDS), "")
             if router and (root := silenced_by(fabric, router, service, ip)):
                 root.add_effects([f"{router} has no route to {_address(service, ip)}."])
             elif router:
-                yield unannounced(fabric, router, service, ip)
+                describe = unannounced if next(numbers) < MAX_EXPLAINED else _symptom
+                yield describe(fabric, router, service, ip)
 
 
 def _address(service: Object, ip: int) -> str:
@@ -71,11 +78,23 @@ def silenced_by(fabric: Fabric, router: str, service: Object, ip: int) -> Obstac
         return None
     names = _announcers(fabric, service)
     cuts = [fabric.cut_set(router, name, needs_sessions=True) for name in names]
-    return cuts[0][0] if cuts and all(cuts) else None
+    if cuts and all(cuts):
+        return cuts[0][0]
+    # Perhaps only some nodes have a BGPPeer.
+    lacks_session = condition.get("reason") == "NoSession" and ADD_POOL not in condition["message"]
+    for each in (each for each in fabric.obstacles if each.nodes.intersection(names)):
+        is_down = each.finding.kind == FindingKind.SESSION_DOWN or each.is_physical
+        if (lacks_session and is_down) or (each.daemon == SPEAKER and uses_bgp(service)):
+            return each
+    return None
 
 
 def unannounced(fabric: Fabric, router: str, service: Object, ip: int) -> Finding:
     """Describe why a router does not reach a Service's address, although the fabric works."""
+    return with_setting(_symptom(fabric, router, service, ip), service, fabric.evidence)
+
+
+def _symptom(fabric: Fabric, router: str, service: Object, ip: int) -> Finding:
     address, owner = _address(service, ip), dict(fabric.topology.floating).get(ip, "")
     informed = [name for name in fabric.routers if name != router and fabric.lookup(name, ip)]
     routes, condition = fabric.lookup(router, ip), announced_condition(service)
@@ -99,12 +118,6 @@ def unannounced(fabric: Fabric, router: str, service: Object, ip: int) -> Findin
         kind = FindingKind.ROUTE_MISSING
         cause = f"{router} has no route to {address}, unlike {listed(informed, 'routers')}"
         remedy = f"Add a route there, or see what BGP brings: {on_node(router, ['ip route'])}"
-        if BY_BGP in message:
-            remedy = (
-                "Remove the community no-advertise (65535:65282) or no-export (65535:65281) if "
-                "the BGPAdvertisement has one, or add a route there; see what BGP brings: "
-                + on_node(router, ["ip route"])
-            )
     else:
         kind = FindingKind.NOT_ANNOUNCED
         effect = "gets no ARP reply for it" if routes else "has no route to it"
@@ -112,18 +125,9 @@ def unannounced(fabric: Fabric, router: str, service: Object, ip: int) -> Findin
         so = f"{router} {effect}"
         if message and (owner or condition.get("status") == "False"):
             so += f" ({message.removesuffix(f'; {SEE_DIAGNOSE}')})"
-        remedy = (
-            "Check that an advertisement covers the address, that the nodes peer with their "
-            "routers, and that they lack the label "
-            "node.kubernetes.io/exclude-from-external-load-balancers"
-        )
+        remedy = f"Make an advertisement select the pool and a node: {ADVERTISEMENTS}"
         if setting := message.partition(ADD_POOL)[2]:
             remedy = f"Add the pool's range to {setting}"
         elif NO_SESSION in message:
             remedy = "Give each node a BGPPeer with the address and AS of a router on its link"
-        elif routes:
-            remedy = (
-                f"Make a node in {routes[0]['dst']} eligible (with externalTrafficPolicy Local, it "
-                "needs an endpoint), or announce the address by BGP"
-            )
     return causing(about_service(kind, service, f"{cause}.", remedy), so)

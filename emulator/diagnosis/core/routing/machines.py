@@ -5,6 +5,7 @@ from __future__ import annotations
 from itertools import product
 from typing import TYPE_CHECKING, Final
 
+from podwire.agents import networks
 from podwire.emulator.base.commands import Command, log_of, suggest
 from podwire.emulator.diagnosis.core.finding import Depth, FindingKind, about_machine, with_effect
 from podwire.emulator.diagnosis.core.obstacle import (
@@ -17,18 +18,22 @@ from podwire.emulator.diagnosis.core.obstacle import (
     on_node,
     sides,
 )
+from podwire.emulator.diagnosis.core.reasons import with_commands
+from podwire.emulator.host.control.reasons import Reason
 from podwire.emulator.net.addr import format_ip
 from podwire.emulator.net.faults import MACHINE, Impairment, LinkFault, impairments
 from podwire.emulator.net.faults import machine as endpoint
 from podwire.emulator.net.topology import MANAGEMENT
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterator, Sequence
 
     from podwire.emulator.diagnosis.core.evidence import Evidence
-    from podwire.emulator.host.control.node_state import NamespaceState
+    from podwire.emulator.host.control.node_state import NamespaceState, SystemPodState
     from podwire.emulator.net.topology import Machine
 
+# A remedy has a command for each of so many nodes.
+MAX_COMMANDS: Final = 8
 _STATES: Final = {"crashed": "has crashed", "powered-off": "has no power", "hung": "hangs"}
 _SERVERS: Final = {
     API_SERVER: ("The API server", "pods, Services and their rules on nodes are not updated"),
@@ -229,25 +234,59 @@ def _failed_nic(machine: Machine, root: NamespaceState, evidence: Evidence) -> I
 def failed_daemons(evidence: Evidence) -> Iterator[Obstacle]:
     """Yield the daemons that do not work; nodes with the same fault share a finding."""
     routers = {each.name for each in evidence.topology.of_kind("router")}
-    groups: dict[tuple[str, str, float, bool], list[str]] = {}
+    groups: dict[tuple[str, str, float, bool, str, str], list[str]] = {}
     for name, node in evidence.nodes.items():
-        if name not in evidence.starting:
-            for each in node["daemon_faults"]:
-                key = each["daemon"], each["state"], each["delay_s"], name in routers
-                groups.setdefault(key, []).append(name)
-    for (daemon, state, delay_s, is_router), names in groups.items():
+        for each in () if name in evidence.starting else node["daemon_faults"]:
+            daemon, state = each["daemon"], each["state"]
+            why = _why_no_pod(evidence, name, daemon) if state == "no-pod" else ("", "")
+            key = daemon, state, each["delay_s"], name in routers, *why
+            groups.setdefault(key, []).append(name)
+    for (daemon, state, delay_s, is_router, setting, remedy), names in groups.items():
         breaks, consequence = _ROUTER_DAEMON if is_router else _DAEMONS.get(daemon, _NETWORK_DAEMON)
+        if evidence.network and daemon == networks.find(evidence.network).policy_unit:
+            consequence = "the node's rules do not follow policies and pods"
         predicate = _DAEMON_STATES.get(state, f"is slow by {delay_s:g} s")
         if state == "slow":
             breaks, consequence = Breaks.NOTHING, "changes take effect late"
-        first = names[0]
-        command = str(suggest("heal", f"{first}/{daemon}"))
+        command = " && ".join(str(suggest("heal", f"{x}/{daemon}")) for x in names[:MAX_COMMANDS])
         if state == "stopped":
-            command = on_node(first, [f"systemctl start {daemon}"])
-        remedy = f"Restore it{' on each node, as in' if names[1:] else ''}: {command}"
-        if state == "no-pod":
-            remedy = "Check its DaemonSet and pods: kubectl get daemonsets,pods -A -o wide"
-        who = f"{daemon} on {listed(names)}" if names[1:] else f"{first}'s {daemon}"
-        kind, cause = FindingKind.of(f"daemon-{state}"), f"{who} {predicate}"
-        finding = about_machine(kind, Depth.DAEMON, first, cause, remedy, so=consequence)
-        yield Obstacle(finding, breaks, frozenset(names), daemon=daemon)
+            command = on_nodes(names, f"systemctl start {daemon}")
+        which = " on each node, as in" if names[MAX_COMMANDS:] else ""
+        remedy = remedy or f"Restore it{which}: {command}"
+        who = f"{daemon} on {listed(names)}" if names[1:] else f"{names[0]}'s {daemon}"
+        cause = f"{who} {predicate}" + (f", because {setting}" if setting else "")
+        kind = FindingKind.of(f"daemon-{state}")
+        finding = about_machine(kind, Depth.DAEMON, names[0], cause, remedy, so=consequence)
+        # Unless the cause is known here, that of the pod's failure is a separate finding.
+        systems = (system_pod(evidence, x, daemon) for x in names if setting or state != "no-pod")
+        pods = frozenset((x["namespace"], x["pod"]) for x in systems if x)
+        yield Obstacle(finding, breaks, frozenset(names), daemon=daemon, pods=pods)
+
+
+def on_nodes(names: Sequence[str], line: str) -> str:
+    """Return a command line for the host that runs a command on the first few nodes."""
+    return " && ".join(on_node(name, [line]) for name in names[:MAX_COMMANDS])
+
+
+def system_pod(evidence: Evidence, node: str, daemon: str) -> SystemPodState | None:
+    """Return the system pod that runs a daemon of a node, if there is one."""
+    systems = evidence.nodes[node].get("system_pods", ())
+    return next((each for each in systems if daemon in each["daemons"]), None)
+
+
+def _why_no_pod(evidence: Evidence, name: str, daemon: str) -> tuple[str, str]:
+    """Return the setting for which a daemon's pod does not run, if it is known, and the remedy."""
+    from podwire.agents.controllers.daemonset.reasons import why_no_pod
+
+    reason = None
+    if (system := system_pod(evidence, name, daemon)) and "failure" in system:
+        reason = Reason(*system["failure"])
+    elif system and (node := evidence.get("Node", system["node"])):
+        if daemon_set := evidence.get("DaemonSet", system["name"], system["namespace"]):
+            reason = why_no_pod(daemon_set, node)
+        elif "create" in system:
+            cause = f"DaemonSet {system['namespace']}/{system['name']} does not exist"
+            reason = Reason("", cause, "Create it again", [system["create"]])
+    if reason is None:
+        return "", "Check its DaemonSet and pods: kubectl get daemonsets,pods -A -o wide"
+    return reason.cause, with_commands(reason.remedy, reason.commands)

@@ -15,7 +15,6 @@ from podwire.emulator.diagnosis.core.obstacle import (
     on_node,
     sides,
 )
-from podwire.emulator.diagnosis.core.routing import bgp_peers
 from podwire.emulator.host.control.wants import DISABLED
 
 if TYPE_CHECKING:
@@ -49,9 +48,6 @@ def failed_sessions(
         unexplained = {pair: sessions[pair] for pair in by_root.pop(-1, ())}
         for at, pairs in by_root.items():
             candidates[at].add_effects(f"{_down(protocol, *each)}." for each in sides(pairs))
-        for mistake in bgp_peers.mistakes(unexplained, evidence):
-            yield mistake
-            unexplained = {x: each for x, each in unexplained.items() if not mistake.adjoins(*x)}
         for near, far in sides(unexplained):
             own = {pair: each for pair, each in sessions.items() if {*pair} <= near | far}
             finding = _describe(own, near, far, evidence)

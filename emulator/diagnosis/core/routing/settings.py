@@ -6,9 +6,17 @@ import re
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.commands import Command
-from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, Subject, causing
+from podwire.emulator.diagnosis.core.finding import (
+    Depth,
+    Finding,
+    FindingKind,
+    Subject,
+    about_machine,
+    causing,
+)
 from podwire.emulator.diagnosis.core.obstacle import Breaks, Obstacle, listed
 from podwire.emulator.diagnosis.core.reasons import with_commands
+from podwire.emulator.diagnosis.core.routing.machines import on_nodes, system_pod
 from podwire.emulator.net.addr import Prefix
 from podwire.emulator.net.topology import Address
 
@@ -44,9 +52,52 @@ def misconfigurations(evidence: Evidence) -> Iterator[Obstacle]:
 
 
 def _remedy(setting: Misconfigured) -> str:
-    # Nodes of earlier releases report no command.
-    command = setting.get("command")
-    return with_commands(setting["remedy"], [command] if command else ())
+    # Nodes of earlier releases report no commands.
+    commands = setting.get("command"), setting.get("restart")
+    return with_commands(setting["remedy"], [*filter(None, commands)])
+
+
+def disagreements(evidence: Evidence) -> Iterator[Obstacle]:
+    """Yield the first setting of each daemon that differs between nodes, although it must not."""
+    values: dict[str, dict[str, dict[str, list[str]]]] = {}
+    resets: dict[tuple[str, str], list[str]] = {}
+    for name, node in evidence.nodes.items():
+        for each in node.get("shared_settings", ()):
+            resets[each["daemon"], name] = each["reset"]
+            for key, value in each["values"].items():
+                by_value = values.setdefault(each["daemon"], {}).setdefault(key, {})
+                by_value.setdefault(value, []).append(name)
+    for daemon, settings in values.items():
+        if not (key := next((key for key, each in settings.items() if len(each) > 1), "")):
+            continue
+        groups = sorted(settings[key].items(), key=lambda group: len(group[1]))
+        near, far = groups[0][1], [name for _, names in groups[1:] for name in names]
+        used = ", but ".join(f"{value} on {listed(names)}" for value, names in groups)
+        edited = [name for name in (*near, *far) if resets[daemon, name]]
+        if system := system_pod(evidence, near[0], daemon):
+            remedy = with_commands("Restart all its pods, so that they agree", [system["restart"]])
+        elif edited:
+            text = "Store the cluster file's settings again, and restart it where they differ"
+            remedy = with_commands(text, [resets[daemon, edited[0]]])
+            remedy += f" && {on_nodes(edited, f'systemctl restart {daemon}')}"
+        else:
+            remedy = f"Restart it: {on_nodes(near, f'systemctl restart {daemon}')}"
+        kind, cause = FindingKind.TUNNEL_MISMATCH, f"{daemon} runs with {key} {used}"
+        so = "the pods of these nodes cannot communicate"
+        finding = about_machine(kind, Depth.CONFIGURATION, near[0], cause, remedy, so=so)
+        yield Obstacle(finding, Breaks.ROUTES | Breaks.PODS, frozenset(near), frozenset(far))
+
+
+def check_unapplied(evidence: Evidence) -> Iterator[Finding]:
+    """Yield a note for each system pod that started before its ConfigMap was changed."""
+    for node in evidence.nodes.values():
+        for each in node.get("system_pods", ()):
+            if each["unapplied"]:
+                cause = f"{each['unapplied'][0]} when pods of {each['name']} started."
+                remedy = with_commands("To apply the change, restart them", [each["restart"]])
+                about = Subject("DaemonSet", each["name"], each["namespace"])
+                kind = FindingKind.SETTING_NOT_APPLIED
+                yield Finding(kind, Depth.CONFIGURATION, cause, remedy, about, is_note=True)
 
 
 def unconnected_pods(evidence: Evidence) -> Iterator[Obstacle]:

@@ -16,7 +16,6 @@ from podwire.emulator.diagnosis.core.objects import (
 )
 from podwire.emulator.diagnosis.core.services.addresses import invalid_endpoint, is_within
 from podwire.emulator.diagnosis.core.services.endpoints import why_no_endpoints
-from podwire.emulator.diagnosis.core.services.fallback_pool import uses_fallback_pool
 from podwire.emulator.diagnosis.core.services.ingresses import backend_of, class_problem, routes_of
 from podwire.emulator.diagnosis.core.services.listeners import (
     is_closed,
@@ -25,10 +24,7 @@ from podwire.emulator.diagnosis.core.services.listeners import (
     why_endpoint_closed,
 )
 from podwire.emulator.diagnosis.core.services.pods import TRANSIENT, why_not_ready
-from podwire.emulator.diagnosis.core.services.traffic import (
-    pending_load_balancer,
-    unannounced_on_segment,
-)
+from podwire.emulator.diagnosis.core.services.traffic import check_balancers
 from podwire.emulator.kube.apimachinery.objects import dig, items
 
 if TYPE_CHECKING:
@@ -52,6 +48,7 @@ def check(evidence: Evidence) -> list[Finding]:
 
 
 def _problems(evidence: Evidence) -> Iterator[Finding | None]:
+    yield from check_balancers(evidence)
     dns_pods = set()
     for service in evidence.all("Service"):
         if subject("Service", service) == _CLUSTER_DNS:
@@ -92,9 +89,6 @@ def _is_warming_up(pod: Object, evidence: Evidence) -> bool:
 
 
 def _of_service(service: Object, evidence: Evidence) -> Iterator[Finding | None]:
-    yield pending_load_balancer(service, evidence)
-    yield uses_fallback_pool(service)
-    yield unannounced_on_segment(service, evidence)
     if not ports_of(service):
         yield why_no_endpoints(service, evidence)
     for port in ports_of(service):

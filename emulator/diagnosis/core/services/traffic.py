@@ -1,37 +1,43 @@
-"""Explains why a node does not forward a Service's traffic to an existing endpoint."""
+"""Explains why a Service's traffic reaches no node: its address is pending or not announced."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.diagnosis.core.families import host_prefix
 from podwire.emulator.diagnosis.core.finding import FindingKind
 from podwire.emulator.diagnosis.core.objects import (
     about_service,
-    endpoints_of,
     external_addresses,
-    kubectl,
     label,
     last_warning,
-    listed,
-    machine_of,
-    patch_service,
     quoted,
+    slices_of,
 )
 from podwire.emulator.diagnosis.core.places import is_router
-from podwire.emulator.diagnosis.core.services.addresses import is_outside, is_within, node_at
-from podwire.emulator.kube.apimachinery.objects import items
+from podwire.emulator.diagnosis.core.reasons import with_commands
+from podwire.emulator.diagnosis.core.services.addresses import is_outside, node_at
+from podwire.emulator.kube.apimachinery.objects import dig, namespace_of
 from podwire.emulator.kube.client.announcements import (
     SEE_DIAGNOSE,
     addresses_of,
     announced_condition,
 )
+from podwire.emulator.kube.client.meta import annotations_of
+from podwire.emulator.kube.metallb import kinds
+from podwire.emulator.kube.metallb.allocation import FALLBACK_REASON
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from podwire.emulator.diagnosis.core.attempt import Client, Exchange
     from podwire.emulator.diagnosis.core.evidence import Evidence, Object
     from podwire.emulator.diagnosis.core.finding import Finding
-    from podwire.emulator.diagnosis.core.services.addresses import Frontend
+
+# ``diagnose`` looks for the settings of so many Services; MetalLB decides again for each field.
+MAX_EXPLAINED: Final = 16
+ADVERTISEMENTS: Final = "kubectl get l2advertisements,bgpadvertisements -A -o yaml"
+_POOLS: Final = "Compare the Service with the pools: kubectl get ipaddresspools -A -o yaml"
 
 
 def proxy_node(client: Client, exchange: Exchange, evidence: Evidence) -> str:
@@ -45,56 +51,65 @@ def proxy_node(client: Client, exchange: Exchange, evidence: Evidence) -> str:
     return next((each for each in others if each in evidence.nodes), "")
 
 
-def source_not_allowed(frontend: Frontend, client: Client, address: str) -> Finding | None:
-    """Explain that ``loadBalancerSourceRanges`` excludes the client."""
-    service = frontend.service
-    ranges = items(service, "spec", "loadBalancerSourceRanges")
-    if frontend.kind != "external" or address in items(service, "spec", "externalIPs"):
-        return None
-    if not ranges or any(is_within(client.ip, each) for each in ranges):
-        return None
-    cause = (
-        f"The loadBalancerSourceRanges of Service {label(service)} allow only {listed(ranges)}; "
-        f"{client.label} has the address {client.ip}"
-    )
-    remedy = f"Add {host_prefix(client.ip)} to the ranges: {kubectl('edit', service, 'service')}"
-    return about_service(FindingKind.SOURCE_RANGES, service, cause, remedy)
-
-
-def no_local_endpoint(
-    frontend: Frontend, client: Client, node: str, evidence: Evidence
-) -> Finding | None:
-    """Explain that a traffic policy is ``Local``, and that the node has no endpoint."""
-    service = frontend.service
-    is_internal = frontend.kind == "cluster"
-    field = "internalTrafficPolicy" if is_internal else "externalTrafficPolicy"
-    # The external policy does not apply to a node's own traffic, or to that of its pods.
-    if service["spec"].get(field) != "Local" or (not is_internal and node == client.node):
-        return None
-    endpoints = endpoints_of(service, frontend.port, evidence)
-    nodes = [machine_of(each.node, evidence) for each in endpoints if each.node]
-    if node in nodes:
-        return None
-    cause = f"Service {label(service)} has {field} Local, and {node} has none of its endpoints"
-    cause += f"; they are on {listed(nodes)}" if nodes else ""
-    patch = patch_service(service, field, "Cluster")
-    other = (
-        f"Connect to {nodes[0]}" if nodes and frontend.kind == "node" else f"Run a pod on {node}"
-    )
-    return about_service(FindingKind.TRAFFIC_POLICY, service, cause, f"{other}, or: {patch}", node)
+def check_balancers(evidence: Evidence) -> Iterator[Finding]:
+    """Yield the LoadBalancer Services without an address of MetalLB's, or without announcement."""
+    services = (x for x in evidence.all("Service") if x["spec"].get("type") == "LoadBalancer")
+    found = ((x, _unassigned(x, evidence) or _unannounced(x, evidence)) for x in services)
+    for at, (service, finding) in enumerate((x, each) for x, each in found if each):
+        yield with_setting(finding, service, evidence) if at < MAX_EXPLAINED else finding
 
 
 def pending_load_balancer(service: Object, evidence: Evidence) -> Finding | None:
-    """Explain why a LoadBalancer Service gets no address, if one was refused or is not ours."""
-    spec = service["spec"]
-    if spec.get("type") != "LoadBalancer" or external_addresses(service):
+    """Explain why a LoadBalancer Service gets no address, if one was rejected or is not ours."""
+    found = None if external_addresses(service) else _unassigned(service, evidence)
+    return found and with_setting(found, service, evidence)
+
+
+def unannounced_on_segment(service: Object, evidence: Evidence) -> Finding | None:
+    """Explain why clients cannot reach a Service's address in a cluster without routers."""
+    found = _unannounced(service, evidence)
+    return found and with_setting(found, service, evidence)
+
+
+def with_setting(finding: Finding, service: Object, evidence: Evidence) -> Finding:
+    """Add the setting for which MetalLB does not assign or announce a Service's address."""
+    from podwire.agents.controllers.announcer.reasons import Inputs, why_unannounced
+    from podwire.agents.controllers.loadbalancer.reasons import why_unassigned
+
+    machines = (each.name for each in evidence.topology.of_kind("node"))
+    node = next((each for each in machines if "balancer" in evidence.nodes.get(each, ())), None)
+    if node is None:
+        return finding
+    settings, topology = evidence.nodes[node]["balancer"], evidence.topology
+    objects = [x for each in kinds.RESOURCES for x in evidence.all(f"{each.kind}.{each.group}")]
+    if finding.kind in (FindingKind.LOAD_BALANCER_PENDING, FindingKind.LOAD_BALANCER_FALLBACK):
+        labels = dig(evidence.get("Namespace", namespace_of(service)), "metadata", "labels") or {}
+        others = evidence.all("Service")
+        reason = why_unassigned(service, others, objects, settings, labels, topology.by_address)
+    else:
+        slices, nodes = slices_of(service, evidence), evidence.all("Node")
+        reason = why_unannounced(Inputs(service, slices, nodes, objects, settings, topology), node)
+    if reason is None:
+        return finding
+    cause = f"{finding.cause.removesuffix('.')}; {reason.cause}."
+    return replace(finding, cause=cause, remedy=with_commands(reason.remedy, reason.commands))
+
+
+def _unassigned(service: Object, evidence: Evidence) -> Finding | None:
+    name, remedy = label(service), _POOLS
+    if addresses_of(service) and (why := annotations_of(service).get(FALLBACK_REASON)):
+        cause = (
+            f"Service {name} uses the cluster file's loadBalancerPool; MetalLB would leave it "
+            f"pending: {why}"
+        )
+        return about_service(FindingKind.LOAD_BALANCER_FALLBACK, service, cause, remedy)
+    if service["spec"].get("type") != "LoadBalancer" or external_addresses(service):
         return None
-    if name := spec.get("loadBalancerClass"):
-        why = f"no controller has served its loadBalancerClass {name}"
+    if other := service["spec"].get("loadBalancerClass"):
+        why = f"no controller has served its loadBalancerClass {other}"
         remedy = "Recreate the Service without loadBalancerClass"
     elif message := last_warning(service, evidence, "AllocationFailed"):
         why = quoted(message.partition('": ')[2])
-        remedy = "Compare the Service with the pools: kubectl get ipaddresspools -A -o yaml"
     elif message := last_warning(service, evidence, "SyncLoadBalancerFailed"):
         why = quoted(message.rpartition("load balancer: ")[2])
         remedy = (
@@ -102,12 +117,11 @@ def pending_load_balancer(service: Object, evidence: Evidence) -> Finding | None
         )
     else:
         return None
-    cause = f"The load balancer address of Service {label(service)} is pending: {why}"
+    cause = f"The load balancer address of Service {name} is pending: {why}"
     return about_service(FindingKind.LOAD_BALANCER_PENDING, service, cause, remedy)
 
 
-def unannounced_on_segment(service: Object, evidence: Evidence) -> Finding | None:
-    """Explain why clients cannot reach a Service's address in a cluster without routers."""
+def _unannounced(service: Object, evidence: Evidence) -> Finding | None:
     condition, topology = announced_condition(service), evidence.topology
     if topology.is_routed or not topology.of_kind("client") or condition.get("status") != "False":
         return None
@@ -115,8 +129,5 @@ def unannounced_on_segment(service: Object, evidence: Evidence) -> Finding | Non
         return None
     why = condition.get("message", "").removesuffix(f"; {SEE_DIAGNOSE}")
     cause = f"No node announces Service {label(service)}'s address {addresses[0]} ({why})"
-    remedy = (
-        "Make an advertisement select the pool, an eligible node, and an interface or a peer of "
-        "that node: kubectl get l2advertisements,bgpadvertisements -A -o yaml"
-    )
+    remedy = f"Make an advertisement select the pool and a node: {ADVERTISEMENTS}"
     return about_service(FindingKind.NOT_ANNOUNCED, service, cause, remedy)

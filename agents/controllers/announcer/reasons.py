@@ -1,0 +1,132 @@
+"""Finds the setting for which clients do not learn a LoadBalancer's address; pure."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from podwire.agents.controllers.announcer.core import (
+    NO_SESSIONS,
+    SUCCESS,
+    Cluster,
+    Links,
+    candidate_of,
+    decide,
+)
+from podwire.emulator.base.text.phrases import listed
+from podwire.emulator.host.control.reasons import Reason
+from podwire.emulator.kube.apimachinery.objects import name_of
+from podwire.emulator.kube.client.announcements import announced_condition
+from podwire.emulator.kube.client.meta import labels_of
+from podwire.emulator.kube.counterfactuals import create, named, without_fields
+from podwire.emulator.kube.metallb import advertising, kinds
+from podwire.emulator.kube.metallb.model import Defaults
+from podwire.emulator.kube.metallb.objects import read_config
+from podwire.emulator.net.addr import Prefix
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+
+    from podwire.emulator.host.control.node_state import BalancerSettings
+    from podwire.emulator.kube.apimachinery.objects import Object
+    from podwire.emulator.kube.metallb.model import BgpAdvertisement, Config
+    from podwire.emulator.net.topology import Topology
+
+# no-export, no-advertise and no-export-subconfed (RFC 1997) keep a route at the first router.
+_CONFINING: Final = {(65535, 65281), (65535, 65282), (65535, 65283)}
+_KIND: Final = "not-announced"
+
+
+class Inputs(NamedTuple):
+    """All that the announcement of a Service depends on; ``objects`` are MetalLB's."""
+
+    service: Object
+    slices: Sequence[Object]
+    nodes: Sequence[Object]
+    objects: Sequence[Object]
+    settings: BalancerSettings
+    topology: Topology
+
+    @property
+    def config(self) -> Config:
+        """MetalLB's configuration."""
+        return read_config(self.objects, Defaults.of(self.settings["pools"], self.settings["mode"]))
+
+
+def why_unannounced(inputs: Inputs, machine: str) -> Reason | None:
+    """Return the setting as a clause; ``machine`` is a node on which kubectl can run."""
+    actual = _progress(inputs)
+    found = (why for changed, why in _changes(inputs, machine) if _progress(changed) > actual)
+    return _node_label(inputs, actual) or next(found, None)
+
+
+def _progress(inputs: Inputs) -> int:
+    """Return 2 if clients can learn the address, 1 if only a session is missing, otherwise 0."""
+    service, topology = inputs.service, inputs.topology
+    config, is_delegated = inputs.config, inputs.settings["is_delegated"]
+    if (found := advertising.pool_address(config, service)) is None:
+        return 0
+    is_heard = not topology.is_routed or Links(topology, found[1]).segment
+    passed_on = tuple(each for each in config.bgp if not _is_confined(config, each))
+    # The pod network's ranges include the address if only the nodes were missing.
+    is_covered = is_delegated and announced_condition(service).get("reason") == "NoNodes"
+    cluster = Cluster(
+        config._replace(l2=config.l2 if is_heard else (), bgp=passed_on),
+        {name_of(each): candidate for each in inputs.nodes if (candidate := candidate_of(each))},
+        topology,
+        has_routers=inputs.settings["mode"] == "bgp" and not is_delegated,
+        ranges=(Prefix.single(found[1]),) if is_covered else (),
+    )
+    results = {x.reason for x in decide(service, advertising.serving_nodes(inputs.slices), cluster)}
+    return 2 if SUCCESS in results else int(NO_SESSIONS in results)
+
+
+def _is_confined(config: Config, advertisement: BgpAdvertisement) -> bool:
+    if advertising.missing_aliases(config, advertisement):
+        return False
+    return any(advertising.community(config, x) in _CONFINING for x in advertisement.communities)
+
+
+def _count_confined(config: Config) -> int:
+    return sum(_is_confined(config, each) for each in config.bgp)
+
+
+def _node_label(inputs: Inputs, actual: int) -> Reason | None:
+    """Name the excluded nodes, each of which could announce the address."""
+    key, names = advertising.EXCLUDED, []
+    for node in (each for each in inputs.nodes if key in labels_of(each)):
+        labels = {name: value for name, value in labels_of(node).items() if name != key}
+        changed = {**node, "metadata": {**node["metadata"], "labels": labels}}
+        if _progress(inputs._replace(nodes=[changed])) > actual:
+            names.append(name_of(node))
+    if not names:
+        return None
+    cause = f"{listed(names, 3)} {'have' if names[1:] else 'has'} the label {key}"
+    command = ["kubectl", "label", "nodes", *names, f"{key}-"]
+    return Reason(_KIND, cause, "Remove that label", [command])
+
+
+def _changes(inputs: Inputs, machine: str) -> Iterator[tuple[Inputs, Reason]]:
+    """Yield the inputs without each field of MetalLB's objects, and with a new advertisement."""
+    service, confined = inputs.service, _count_confined(inputs.config)
+    for objects, reason in without_fields(inputs.objects, _KIND):
+        changed = inputs._replace(objects=objects)
+        if confined and _count_confined(changed.config) < confined:
+            note = "and no-advertise and no-export keep a route at the first router"
+            reason = reason._replace(cause=f"{reason.cause}, {note}")
+        yield changed, reason
+    for (other,), reason in without_fields([{**service, "kind": "Service"}], _KIND):
+        yield inputs._replace(service=other), reason
+    found = advertising.pool_address(inputs.config, service)
+    pools = (each for each in inputs.objects if each["kind"] == kinds.POOLS.kind)
+    pool = next((each for each in pools if found and name_of(each) == found[0].name), None)
+    for resource in (kinds.L2_ADVERTISEMENTS, kinds.BGP_ADVERTISEMENTS) if pool else ():
+        assert pool is not None
+        added = {
+            "apiVersion": f"{resource.group}/{resource.version}",
+            "kind": resource.kind,
+            "metadata": {key: pool["metadata"][key] for key in ("name", "namespace")},
+            "spec": {"ipAddressPools": [name_of(pool)]},
+        }
+        cause = f"no {resource.kind} selects {named(pool['kind'], pool)}"
+        reason = Reason(_KIND, cause, "Create one", [create(added, machine)])
+        yield inputs._replace(objects=[*inputs.objects, added]), reason

@@ -1,0 +1,77 @@
+"""Asks a node's kube-proxy which setting keeps a connection to a Service from working."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from podwire.agents.kubeproxy.core.reasons import is_for, why_not_forwarded
+from podwire.agents.kubeproxy.core.verdict import Connection, verdict
+from podwire.emulator.kube.client.meta import key_of
+from podwire.emulator.kube.counterfactuals import named
+from podwire.emulator.net.addr import format_ip, ip_version, parse_address
+from podwire.emulator.net.faults import KUBE_PROXY
+from podwire.emulator.net.stack.netfilter.conntrack import settings
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
+
+    from podwire.agents.kubeproxy.core.model import Backends
+    from podwire.agents.kubeproxy.core.ruleset import NodeConfig
+    from podwire.agents.node.services import Services
+    from podwire.emulator.host.control.reasons import Question, Reason
+
+
+def proxy_reasons(services: Services, question: Question) -> Iterator[Reason]:
+    """Yield the settings of kube-proxy, and then those of the Service, that explain a failure."""
+    config, address = services.config, parse_address(question.address)
+    proxier = services.proxiers.get(ip_version(address))
+    if proxier is None or services.kubelet is None or config.name not in question.path:
+        return
+    # A kube-proxy that does not run has outdated endpoints.
+    if not question.source or not services.units[KUBE_PROXY].gate.is_healthy:
+        return
+    node, system, root = proxier.node, services.system_pods, services.kernel.root
+    edits = [*system.proxy_edits(node.version)] if system else []
+    limit = _conntrack_limit(node)
+    for edit, other in edits:
+        if root.sysctl.get(settings.MAX) == limit < _conntrack_limit(other):
+            so = f"kube-proxy limits the conntrack table to {limit} entries, and it is full"
+            yield edit.reason("conntrack-full", so)._replace(is_detail=True)
+    local = {each.ip for each in root.addrs(node.version)}
+    source = parse_address(question.source)
+    connection = Connection(source, address, question.port, question.protocol, local)
+    # The first node on the way translates a Service's own addresses.
+    outside = {each.name for each in config.topology.of_kind("client", "router", "gateway")}
+    first = next(each for each in question.path if each not in outside)
+    if first != config.name and not connection.is_local(address):
+        return
+    found = (each for each in services.kubelet.services.lister.list() if is_for(each, connection))
+    if (service := next(found, None)) is None:
+        return
+    endpoints, name = proxier.endpoints(key_of(service)), named("Service", service)
+    actual = verdict(service, endpoints, node, connection)
+    for edit, other in edits:
+        result = verdict(service, endpoints, other, connection)
+        if result.is_forwarded and not actual.is_forwarded:
+            so = f"kube-proxy does not forward connections to {name} at {format_ip(address)}"
+            yield edit.reason("no-service-rule", so)
+        elif result.is_forwarded and actual.is_masqueraded and not result.is_masqueraded:
+            so = f"kube-proxy masquerades connections to {name}, and policies see a node's address"
+            yield edit.reason("policy-masquerade", so)._replace(is_detail=True)
+    if not actual.is_forwarded:
+        others = _nodes_of(services, endpoints.values())
+        if reason := why_not_forwarded(service, endpoints, node, connection, config.name, others):
+            yield reason
+
+
+def _conntrack_limit(node: NodeConfig) -> int:
+    return dict(node.sysctls or ()).get(settings.MAX, 0)
+
+
+def _nodes_of(services: Services, endpoints: Iterable[Backends]) -> list[str]:
+    """Return the nodes to which the pod network routes endpoints."""
+    ips = {parse_address(each.ip) for one in endpoints for each in one.every() if each.ready}
+    wants = services.pods.wants() if services.pods else ()
+    routes = (each for one in wants for each in one.routes if each.peer)
+    peers = {services.links.name_of(x.peer) for x in routes if any(ip in x.route.dst for ip in ips)}
+    return [each.name for each in services.config.nodes if each.name in peers]

@@ -1,0 +1,165 @@
+"""Lists how a system container's settings differ from the installed ones; pure.
+
+Each ``Edit`` has the settings without that difference, with which a daemon can repeat a decision.
+"""
+
+from __future__ import annotations
+
+import json
+from dataclasses import replace
+from itertools import islice
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+import yaml
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.files.yamltext import load_yaml
+from podwire.emulator.host.control.reasons import Reason
+from podwire.emulator.kube.counterfactuals import MAX_VARIANTS
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Mapping, Sequence
+
+    from podwire.agents.node.system_pods.manifests import Settings, SystemPod
+    from podwire.emulator.kube.apimachinery.objects import Object
+
+
+class Edit(NamedTuple):
+    """A difference: ``setting`` is a clause that names it, and ``commands`` undo it."""
+
+    subject: tuple[str, str, str]
+    setting: str
+    reverted: Settings
+    commands: Sequence[Sequence[str]]
+    remedy: str = "Restore the installed value"
+
+    def reason(self, kind: str, consequence: str) -> Reason:
+        """Return it as the cause of a consequence."""
+        cause = f"{self.setting}, so {consequence}."
+        return Reason(kind, cause, self.remedy, self.commands, subject=self.subject)
+
+
+def edits(system: SystemPod, settings: Settings, current: Mapping[str, str]) -> Iterator[Edit]:
+    """Yield the edited settings, parts before the whole; the ConfigMap now has ``current``."""
+    yield from islice(_of_config_map(system, settings, current), MAX_VARIANTS)
+    yield from _of_container(system, settings)
+
+
+def unapplied(system: SystemPod, settings: Settings, current: Mapping[str, str]) -> list[str]:
+    """Name the fields in which the ConfigMap differs from the one that a container has read."""
+    return [
+        f"{'.'.join(path)} is {_shown(now)} in {_place(system, key)}, but was {_shown(then)}"
+        for key in system.read_keys
+        if current.get(key) != settings.data.get(key)
+        for path, now, then in _differences(
+            _parsed(current.get(key)), _parsed(settings.data.get(key))
+        )
+    ]
+
+
+def _place(system: SystemPod, key: str) -> str:
+    return f"{key} of ConfigMap {system.namespace}/{system.config_map}"
+
+
+def _of_config_map(
+    system: SystemPod, settings: Settings, current: Mapping[str, str]
+) -> Iterator[Edit]:
+    def edit(key: str, setting: str, reverted: str, repaired: str | None) -> Edit:
+        subject = "ConfigMap", system.config_map, system.namespace
+        before = settings._replace(data={**settings.data, key: reverted})
+        if repaired is None:
+            text = f"{system.name} still runs with {setting} from an earlier {_place(system, key)}"
+            return Edit(subject, text, before, [system.restart()], "Restart its pods")
+        patch = _patch(system, f"configmap/{system.config_map}", {"data": {key: repaired}})
+        remedy = "Restore the installed value, and restart the pods"
+        text = f"{_place(system, key)} has {setting}"
+        return Edit(subject, text, before, [patch, system.restart()], remedy)
+
+    for key in system.read_keys:
+        first, text = system.data[key], settings.data.get(key)
+        if text == first:
+            continue
+        used, installed, now = _parsed(text), _parsed(first), _parsed(current.get(key))
+        differences = [*_differences(used, installed)] if used else []
+        settled = [f"{'.'.join(path)}: {_shown(value)}" for path, value, _ in differences]
+        for (path, value, default), setting in zip(differences, settled, strict=True):
+            is_current = (path, value, default) in _differences(now, installed)
+            repaired = _text(_with(now, path, default), first) if is_current else None
+            yield edit(key, setting, _text(_with(used, path, default), first), repaired)
+        whole = ", ".join(settled) or "no valid settings"
+        yield edit(key, whole, first, first if now == used else None)
+
+
+def _of_container(system: SystemPod, settings: Settings) -> Iterator[Edit]:
+    own, spec = system.containers[0], settings.container
+    subject, first = ("DaemonSet", system.name, system.namespace), own.spec()
+
+    def edit(setting: str, reverted: Settings, **fields: Any) -> Edit:
+        body = {"spec": {"template": {"spec": {"containers": [{"name": own.name, **fields}]}}}}
+        text = f"DaemonSet {system.namespace}/{system.name} has {setting}"
+        return Edit(subject, text, reverted, [_patch(system, f"daemonset/{system.name}", body)])
+
+    # The last one covers several flags that have the same effect.
+    for flags in (*((each,) for each in own.read_flags), own.read_flags):
+        without = replace(own, read_flags=flags).fixed_words
+        used, default = (
+            [word for word in words if word not in without(words)]
+            for words in (settings.argv, first.get("args", ()))
+        )
+        if used != default:
+            fields = {name: without(spec.get(name) or ()) for name in ("command", "args")}
+            fields["args"] += default
+            changed = {name: each for name, each in fields.items() if each != spec.get(name, [])}
+            reverted = settings._replace(argv=[*without(settings.argv), *default])
+            yield edit(" ".join(used) or f"no --{flags[0]}", reverted, **changed)
+    before, after = ({x["name"]: x for x in each.get("env", ())} for each in (first, spec))
+    for name in own.read_variables:
+        if before.get(name) != after.get(name):
+            value = before.get(name, {}).get("value", "")
+            entry = {"valueFrom": None, **before[name]} if name in before else {"$patch": "delete"}
+            reverted = settings._replace(env={**settings.env, name: value})
+            setting = f"{name}={settings.env.get(name, '')}"
+            yield edit(setting, reverted, env=[{"name": name, **entry}])
+
+
+def _patch(system: SystemPod, target: str, body: Object) -> list[str]:
+    text = json.dumps(body, separators=(",", ":"))
+    return ["kubectl", "-n", system.namespace, "patch", target, "-p", text]
+
+
+def _parsed(text: str | None) -> Object:
+    """Return the mapping in a file; it is empty if the file is not one."""
+    try:
+        document = next(iter(load_yaml(text or "")), None)
+    except UsageError:
+        return {}
+    return document if isinstance(document, dict) else {}
+
+
+def _differences(one: Object, other: Object) -> Iterator[tuple[tuple[str, ...], Any, Any]]:
+    """Yield the path and both values of each field that differs; None stands for a missing one."""
+    for key in {**one, **other}:
+        this, that = one.get(key), other.get(key)
+        if isinstance(this, dict) and isinstance(that, dict):
+            yield from (((str(key), *path), *values) for path, *values in _differences(this, that))
+        elif this != that:
+            yield (str(key),), this, that
+
+
+def _with(document: Object, path: Sequence[str], value: Any) -> Object:
+    inner = _with(document[path[0]], path[1:], value) if path[1:] else value
+    changed = {**document, path[0]: inner}
+    return {key: each for key, each in changed.items() if key != path[0] or each is not None}
+
+
+def _text(document: Object, installed: str) -> str:
+    """Write a document in the format of the installed file."""
+    if not any(_differences(document, _parsed(installed))):
+        return installed
+    if installed.startswith("{"):
+        return json.dumps(document, indent=2, default=str) + "\n"
+    return yaml.safe_dump(document, sort_keys=False)
+
+
+def _shown(value: Any) -> str:
+    return "unset" if value is None else json.dumps(value, ensure_ascii=False, default=str)
