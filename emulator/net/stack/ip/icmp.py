@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.base.errors import WireError
 from podwire.emulator.net.addr import IP_MAX, needs_scope
 from podwire.emulator.net.stack.ip.fib import RouteType
+from podwire.emulator.net.stack.netfilter.conntrack.connection import CONFIRMED
 from podwire.emulator.net.stack.packet import TCP, Drop, DropReason, IcmpError, Packet
 from podwire.emulator.net.wire import icmpv4, ip, ipv4, tcp
 from podwire.emulator.net.wire.checksum import checksum
@@ -242,6 +243,10 @@ class IcmpLayer(ABC):
         message = icmpv4.Icmp(kind, code, rest, quoted)
         error = Packet(self._error_packet(packet, source, message, oif))
         error.trace = trace
+        connection = packet.ct
+        if connection is not None and connection.status & CONFIRMED:
+            # nf_ct_attach: between DNAT and SNAT, the quoted packet has neither of its tuples.
+            error.ct, error.ct_reply = connection, not packet.ct_reply
         self.sent[kind] += 1
         self._layer.ip.output_packet(error, oif)
         return True
