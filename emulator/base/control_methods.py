@@ -36,6 +36,8 @@ class NodeMethod(StrEnum):
     PROBE_FULL_SIZE = auto()
     PROBE_RELEASE = auto()
     WALK = auto()
+    WALK_ADDRESSES = auto()
+    WALK_VIEWS = auto()
     REACHES = auto()
     UNTIL_APPLIED = auto()
     ALL_ARE_THERE = auto()

@@ -9,10 +9,12 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections import defaultdict
+from itertools import chain
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.client.status import HANGING_AFTER_S, machines_of
+from podwire.emulator.diagnosis.core.walked_pairs import ATTEMPTS, Cover, aspects
 from podwire.emulator.diagnosis.core.walked_paths import Path, failures_of, worth_recording
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.host.control.walks import Report, Turn
@@ -20,14 +22,17 @@ from podwire.emulator.net.addr import parse_address
 from podwire.emulator.net.topology import Topology
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Sequence
+    from collections.abc import Awaitable, Callable, Hashable, Sequence
 
     from podwire.emulator.diagnosis.core.flows import Failure, Flow
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
     from podwire.emulator.host.control.transport import Connector
+    from podwire.emulator.host.control.walks import View
 
 T = TypeVar("T")
 
+# Of more flows than this, those between machines share their walks; see ``walked_pairs.py``.
+MAX_UNSHARED: Final = 256
 # Flows of one walk; with all their paths they stay below the nodes' limit.
 MAX_FLOWS: Final = 2048
 # Turns in one call, which blocks the node for about 50 ms.
@@ -38,9 +43,17 @@ async def walk(status: ClusterStatus, transport: Connector, flows: Sequence[Flow
     """Return the flows that fail, in their order."""
     async with contextlib.AsyncExitStack() as stack:
         walker = _Walker(status, transport, stack)
-        failed = await walker.failed_paths(flows)
+        shared = await walker.aspects_of(flows) if len(flows) > MAX_UNSHARED else {}
+        cover = Cover(shared)
+        paths = await walker.paths_of([each for each in flows if each not in shared])
+        for _ in range(ATTEMPTS if shared else 0):
+            chosen = await walker.paths_of(cover.choose())
+            cover.add_working({e.flow for e in chosen} - {e.flow for e in chosen if not e.works})
+            paths += chosen
+        failed = [each for each in paths if each.has_failed]
         recorded = await walker.follow(worth_recording(failed), records=True)
     found = failures_of(failed, recorded, walker.routers)
+    found |= cover.inferred(found)
     return [found[each] for each in flows if each in found]
 
 
@@ -52,7 +65,7 @@ class _Walker:
         machines = machines_of(status)
         topology = Topology.from_json(status.get("topology") or Topology().to_json())
         self.routers = frozenset(each.name for each in topology.of_kind("router"))
-        self._names = {parse_address(each["ip"]): each["name"] for each in machines}
+        self._names: dict[int, str] = {parse_address(each["ip"]): each["name"] for each in machines}
         # The gateway of a routed cluster takes no packets from its NICs.
         for ip, machine in topology.by_address.items():
             self._names.setdefault(ip, "" if machine.kind == "gateway" else machine.name)
@@ -76,13 +89,46 @@ class _Walker:
                 del self._controls[name]
         return None
 
-    async def failed_paths(self, flows: Sequence[Flow]) -> list[Path]:
+    async def aspects_of(self, flows: Sequence[Flow]) -> dict[Flow, tuple[Hashable, ...]]:
+        """Return the aspects of the flows that lead to an address of one other machine."""
+        names = [*self._controls]
+        listed = await asyncio.gather(*(self._ask(e, NodeClient.walk_addresses) for e in names))
+        owners: dict[str, str] = {}
+        aliases: dict[str, list[str]] = {}
+        for name, (root, *pods) in ((n, e) for n, e in zip(names, listed, strict=True) if e):
+            for ip in chain(root, *pods):
+                owners[ip] = "" if owners.get(ip, name) != name else name
+                # A machine chooses among its addresses, and its first one carries pods' packets.
+                aliases[ip] = [ip, *(root if ip in root else root[:1])]
+        pairs = [e for e in flows if owners.get(e.address, "") not in ("", e.node)]
+        pairs = [each for each in pairs if each.source in aliases]
+        ends: dict[str, dict[str, None]] = defaultdict(dict)
+        for flow in pairs:
+            ends[flow.node][flow.address] = ends[owners[flow.address]][flow.source] = None
+        everyone = {ip: None for each in ends.values() for ip in each}
+        ends |= dict.fromkeys(self.routers, everyone)
+
+        async def views_of(name: str) -> dict[str, View]:
+            wanted = [aliases[ip] for ip in ends[name]]
+            found = await self._ask(name, lambda node: node.walk_views(wanted))
+            return dict(zip(ends[name], found or (), strict=False))
+
+        views = dict(zip(ends, await asyncio.gather(*map(views_of, ends)), strict=True))
+        routers = [views[name] for name in sorted(self.routers) if views[name]]
+        transit = {ip: hash(tuple(each[ip][0] for each in routers)) for ip in everyone}
+        return {
+            flow: aspects(flow, near, far, (transit[flow.source], transit[flow.address]))
+            for flow in pairs
+            if (near := views[flow.node].get(flow.address))
+            and (far := views[owners[flow.address]].get(flow.source))
+        }
+
+    async def paths_of(self, flows: Sequence[Flow]) -> list[Path]:
         """Walk all paths of the flows."""
-        failed = []
+        paths = []
         for at in range(0, len(flows), MAX_FLOWS):
-            paths = await self.follow([Path(each) for each in flows[at : at + MAX_FLOWS]])
-            failed += [each for each in paths if each.has_failed]
-        return failed
+            paths += await self.follow([Path(each) for each in flows[at : at + MAX_FLOWS]])
+        return paths
 
     async def follow(self, paths: list[Path], *, records: bool = False) -> list[Path]:
         """Follow the paths to their ends; without ``records``, their alternatives are added."""

@@ -37,7 +37,7 @@ if TYPE_CHECKING:
         Session,
     )
     from podwire.emulator.host.control.reasons import Reason
-    from podwire.emulator.host.control.walks import Report
+    from podwire.emulator.host.control.walks import Report, View
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.host.sockets.control import Call
     from podwire.emulator.net.stack.kernel import Kernel
@@ -81,6 +81,8 @@ class Handlers:
                 NodeMethod.REASONS: self._reasons,
                 NodeMethod.SESSIONS: self._sessions,
                 NodeMethod.WALK: self._walk,
+                NodeMethod.WALK_ADDRESSES: self._walk_addresses,
+                NodeMethod.WALK_VIEWS: self._walk_views,
                 NodeMethod.DROPS: self._drops,
                 NodeMethod.TRAFFIC: self._traffic,
                 NodeMethod.CHANGES: self._changes,
@@ -241,6 +243,17 @@ class Handlers:
 
             self._walks = Walks(self._kernel, self._uplink, self._services)
         return self._walks.serve(call)
+
+    async def _walk_addresses(self, call: Call) -> list[list[str]]:
+        from podwire.agents.node.control.walk.views import own_addresses
+
+        return own_addresses(self._kernel)
+
+    async def _walk_views(self, call: Call) -> list[View]:
+        from podwire.agents.node.control.walk.views import Views
+
+        views = Views(self._kernel, self._uplink.links, self._services.pods)
+        return [views.of(each) for each in call.param("ends", list)]
 
     async def _drops(self, call: Call) -> list[DroppedFlow]:
         return self._drop_log.flows(clear=call.param("clear", bool, False))

@@ -12,6 +12,7 @@ class Flow(NamedTuple):
     """A connection from the namespace of ``node`` that has the address ``source``.
 
     A machine chooses its own source address, as its programs would.  A ping has the port 0.
+    Without ``full_size``, TCP ends after the handshake, which halves the cost.
     """
 
     node: str
@@ -19,6 +20,7 @@ class Flow(NamedTuple):
     address: str
     port: int
     protocol: Protocol
+    full_size: bool = True
 
 
 class Failure(NamedTuple):

@@ -11,7 +11,7 @@ from podwire.emulator.diagnosis.core.flows import Failure
 from podwire.emulator.host.control.walks import CONNECT, FROM_SERVER, Frame, Turn
 
 if TYPE_CHECKING:
-    from collections.abc import Container, Iterator, Mapping, Sequence
+    from collections.abc import Iterator, Mapping, Sequence
 
     from podwire.emulator.diagnosis.core.attempt import Exchange
     from podwire.emulator.diagnosis.core.flows import Flow
@@ -58,15 +58,20 @@ class Path:
     original: Path | None = None
     _frames: list[Frame] = field(default_factory=list)
     _turns: int = 0
-    # The machine that began the stage, and the MTUs that its segment has exceeded and been fit to.
+    # The machine that began the stage, the last MTU that its segment exceeded, and earlier ones.
     _sender: str = ""
     _mtu: int = 0
     _tried: set[int] = field(default_factory=set)
 
     @property
+    def works(self) -> bool:
+        """Whether the connection is known to work."""
+        return self.outcome is not None and self.outcome["ok"]
+
+    @property
     def has_failed(self) -> bool:
         """Whether the connection is known not to work."""
-        return not self.is_unknown if self.outcome is None else not self.outcome["ok"]
+        return not self.is_unknown if self.outcome is None else not self.works
 
     def next_turns(self, number: int, names: Mapping[int, str]) -> Iterator[tuple[str, Turn]]:
         """Yield what machines must do next; ``names`` has "" for receivers that drop everything."""
@@ -76,7 +81,7 @@ class Path:
         if self.outcome is not None or self._turns > MAX_TURNS:
             return
         if not self._turns:
-            work[flow.node] = {"start": (flow.source, flow.address, flow.port)}
+            work[flow.node] = {"start": (flow.source, flow.address, flow.port, flow.full_size)}
         for frame in frames:
             self.is_unknown |= frame.receiver not in names
             if name := names.get(frame.receiver):
@@ -84,7 +89,7 @@ class Path:
         is_new = self._mtu not in (0, *self._tried) and len(self._tried) < MAX_MTU_STEPS
         if not work and is_new and self.stage != CONNECT:
             self._tried.add(self._mtu)
-            work[self._sender], self.steps, self.obstacle = {"mtu": self._mtu}, [], ("", "")
+            work[self._sender], self.steps, self.obstacle = {"repeats": True}, [], ("", "")
         self._turns += len(work)
         for name, fields in work.items():
             options = {key: n for (at, key), n in self.options.items() if n and at == name}
@@ -128,7 +133,7 @@ class Path:
         """What paths that fail in the same way have in common."""
         return self.obstacle, self.stage, self.flow.protocol, self.outcome and self.outcome["text"]
 
-    def exchange(self, routers: Container[str]) -> Exchange:
+    def exchange(self, routers: frozenset[str]) -> Exchange:
         """Describe a failed path as a probe's."""
         flow, is_connect = self.flow, self.stage == CONNECT
         text = "no response" if is_connect else "small packets pass, but a full-size one is lost"
@@ -156,7 +161,7 @@ def worth_recording(failed: Sequence[Path]) -> list[Path]:
 
 
 def failures_of(
-    failed: Sequence[Path], recorded: Sequence[Path], routers: Container[str]
+    failed: Sequence[Path], recorded: Sequence[Path], routers: frozenset[str]
 ) -> dict[Flow, Failure]:
     """Combine the failed paths of each flow; one that works when it is repeated does not count."""
     exchanges = {each.original: each.exchange(routers) for each in recorded if each.has_failed}

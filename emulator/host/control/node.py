@@ -39,7 +39,7 @@ if TYPE_CHECKING:
         Session,
     )
     from podwire.emulator.host.control.reasons import Question
-    from podwire.emulator.host.control.walks import Reports, Turn
+    from podwire.emulator.host.control.walks import Reports, Turn, View
 
 
 class OutdatedNodeError(UsageError):
@@ -277,6 +277,14 @@ class NodeClient(TypedClient):
         """
         found = await self._call_recent(NodeMethod.WALK, walk=walk, turns=turns, records=records)
         return found[0], found[1]
+
+    async def walk_addresses(self) -> list[list[str]]:
+        """Return the addresses of each network namespace, the root namespace first."""
+        return cast("list[list[str]]", await self._call_recent(NodeMethod.WALK_ADDRESSES))
+
+    async def walk_views(self, ends: Sequence[Sequence[str]]) -> list[View]:
+        """Return the node's view of remote ends, each with the addresses its packets can have."""
+        return cast("list[View]", await self._call_recent(NodeMethod.WALK_VIEWS, ends=ends))
 
     # Convergence
 

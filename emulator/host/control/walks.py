@@ -32,8 +32,9 @@ class Frame(NamedTuple):
 class Turn(NamedTuple):
     """What a node must do for a path.
 
-    ``options`` has the node's decisions that do not take their first option.  With ``start`` it
-    connects from a source to an address and port, and with ``mtu`` repeats its full-size segment.
+    ``options`` has the node's decisions that do not take their first option.  With ``start`` (a
+    flow's source, address, port and ``full_size``) it connects, and with ``repeats`` it sends its
+    full-size segment again, within the path MTU that it knows by now.
     """
 
     path: int
@@ -41,8 +42,8 @@ class Turn(NamedTuple):
     stage: int
     options: dict[str, int]
     frames: Sequence[Frame] = ()
-    start: tuple[str, str, int] | None = None
-    mtu: int = 0
+    start: tuple[str, str, int, bool] | None = None
+    repeats: bool = False
 
 
 class Report(NamedTuple):
@@ -64,5 +65,8 @@ class Report(NamedTuple):
     steps: Sequence[Step]
 
 
+# How a machine reaches a remote end.  The first number is equal for the ends that it treats alike,
+# the second on all machines that send to that end with the same next hops, MAC addresses and MTUs.
+View = Sequence[int]
 # The fields of each ``Report``.
 Reports = Sequence[Sequence[Any]]

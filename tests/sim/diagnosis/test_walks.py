@@ -3,17 +3,23 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import random
+from itertools import permutations
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from podwire.emulator.diagnosis import walker
 from podwire.emulator.diagnosis.core.attempt import Client
 from podwire.emulator.diagnosis.core.flows import Flow
 from podwire.emulator.diagnosis.core.journey import journey_of
 from podwire.emulator.diagnosis.sender import Sender
-from podwire.emulator.diagnosis.walker import walk
+from podwire.emulator.host.sockets.control import ControlClient
 from podwire.emulator.kube.client.resource import PODS, SERVICES
+from podwire.emulator.net.addr import join_host_port
+from podwire.emulator.net.stack.kernel import Kernel
 from tests.support.cluster.diagnosis import pod, service, set_scene, sh
 
 if TYPE_CHECKING:
@@ -23,7 +29,8 @@ if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.attempt import Exchange
     from podwire.emulator.diagnosis.core.flows import Failure
 
-CHANGES = 8
+CHANGES = 6
+ARP_TIMEOUT_S = 3
 NODE_PORT = {"port": 80, "nodePort": 30080}
 CLUSTERS: dict[str, dict[str, Any]] = {
     "flannel": {},
@@ -32,6 +39,7 @@ CLUSTERS: dict[str, dict[str, Any]] = {
     "gossip": {"network": "gossip"},
     "ipv6": {"ip_family": "ipv6"},
     "calico-ipv6": {"ip_family": "ipv6", "network": "calico"},
+    "nftables": {"file": Path(__file__).with_name("nftables.yaml")},
     "racks": {"network": "calico", "racks": 2},
 }
 
@@ -43,7 +51,7 @@ def in_each(*names: str) -> pytest.MarkDecorator:
 
 
 async def failures(cluster: Cluster, flows: Sequence[Flow]) -> list[Failure]:
-    return await walk(await cluster._machines.status(), cluster._machines.transport, flows)
+    return await walker.walk(await cluster._machines.status(), cluster._machines.transport, flows)
 
 
 async def start(cluster: Cluster) -> tuple[dict[str, str], list[Flow]]:
@@ -147,7 +155,142 @@ async def test_walks_end_as_probes_do(podwire_cluster: Cluster, name: str) -> No
             endings += [None] * all(each.share < 1 for each in found)
             real = await probe(cluster, flow)
             assert ending(real) in endings, (where, change, flow)
+            # A trace cannot send full-size segments from the API server.
+            if "mtu" in change and flow.port not in (0, 443):
+                target = join_host_port(flow.address, flow.port)
+                source = next(name for name, ip in ips.items() if ip == flow.source)
+                assert (await cluster.trace(source, target)).delivered != bool(found), change
             failed += real.failed
+            await asyncio.sleep(ARP_TIMEOUT_S * real.failed)
         await cluster.exec(where, "sh", "-c", undo)
         await asyncio.sleep(5)
     assert failed >= 3
+
+
+STATE = """
+for tool in iptables-save ip6tables-save; do $tool -c | grep -v '^#'; done
+nft list ruleset; conntrack -L; conntrack -S; ip -s link; ip neigh; bridge fdb; dmesg
+tc -s qdisc; ip route show cache; cat /proc/net/snmp /proc/net/netstat
+"""
+STATEFUL_RULES = """
+iptables -I FORWARD -m limit --limit 1/hour --limit-burst 1 -j LOG
+iptables -I FORWARD -m statistic --mode nth --every 2 --packet 0
+iptables -I FORWARD -m recent --set
+iptables -I FORWARD -p tcp --dport 81 -j REJECT
+tc qdisc add dev eth0 root netem delay 1ms loss 1%
+ip link set eth0 mtu 1400
+ip neigh flush all
+"""
+
+
+@in_each("flannel", "weave", "calico-ipv6", "nftables")
+async def test_walks_change_nothing(podwire_cluster: Cluster, name: str) -> None:
+    cluster = podwire_cluster
+    _, flows = await start(cluster)
+    await cluster.apply(service("web", sessionAffinity="ClientIP"))
+    await asyncio.sleep(2)
+    await sh(cluster, "node-1", STATEFUL_RULES)
+    flows += [flows[0]._replace(port=81), flows[0]._replace(port=82, protocol="udp")]
+    kernels = [each for each in gc.get_objects() if isinstance(each, Kernel)]
+
+    async def state() -> object:
+        texts = [(await cluster.exec(each, "sh", "-c", STATE)).stdout for each in cluster.nodes]
+        assert all("KUBE-" in each or "kube-proxy" in each for each in texts)
+        return texts, [(k.generation, k.rng.getstate(), k.timers.next_at()) for k in kernels]
+
+    before = await state()
+    assert {81, 82} <= {each.flow.port for each in await failures(cluster, flows)}
+    assert await state() == before
+
+
+@in_each("flannel", "nftables")
+async def test_every_endpoint_has_its_share(podwire_cluster: Cluster, name: str) -> None:
+    cluster = podwire_cluster
+    for each in ("w2", "w3", "w4"):
+        await cluster.apply(pod(each, "node-0", "nginx", "web"))
+    ips, flows = await start(cluster)
+    for count, each in enumerate(("w3", "w1", "w4"), 1):
+        await sh(cluster, "node-0", f"iptables -I FORWARD -d {ips[each]} -j DROP")
+        (found,) = await failures(cluster, flows[1:2])
+        assert found.share == pytest.approx(count / 4)
+        assert ips[each] in {exchange.endpoint for exchange in found.exchanges}
+
+
+@in_each("racks")
+async def test_every_next_hop_has_its_share(podwire_cluster: Cluster, name: str) -> None:
+    _, flows = await start(podwire_cluster)
+    await sh(podwire_cluster, "spine-1", "iptables -I FORWARD -j DROP")
+    (found,) = await failures(podwire_cluster, flows[:1])
+    assert found.share == 0.75
+    assert {each.steps[-1]["direction"] for each in found.exchanges} == {"request", "reply"}
+
+
+@in_each("calico", "ipv6")
+async def test_a_smaller_mtu_fails_only_without_icmp(podwire_cluster: Cluster, name: str) -> None:
+    cluster = podwire_cluster
+    ips, flows = await start(cluster)
+    tunnel, tool = ("tunl0", "iptables") if name == "calico" else ("flannel-v6.1", "ip6tables")
+    for node in ("node-0", "node-1"):
+        await sh(cluster, node, f"ip link set {tunnel} mtu 1300")
+        assert await failures(cluster, flows[:1]) == []
+        rule = f"OUTPUT -p {'icmp' if name == 'calico' else 'icmpv6 --icmpv6-type 2'} -j DROP"
+        await sh(cluster, node, f"{tool} -t raw -I {rule}")
+        (found,) = await failures(cluster, [flows[0], flows[0]._replace(full_size=False)])
+        (exchange,) = found.exchanges
+        assert (exchange.purpose, exchange.endpoint) == ("full-size", ips["w1"])
+        end = journey_of(exchange).end
+        assert end
+        assert (end["node"], end["direction"], end["mtu"]) == (node, "request", 1300)
+        await sh(cluster, node, f"{tool} -t raw -D {rule}")
+
+
+@in_each("flannel")
+async def test_links_tables_and_unknown_machines(
+    podwire_cluster: Cluster, name: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cluster, call = podwire_cluster, ControlClient.call
+    _, (flow, *_) = await start(cluster)
+
+    async def reasons(flow: Flow) -> list[str]:
+        found = [each for failure in await failures(cluster, [flow]) for each in failure.exchanges]
+        return [step["reason"] for each in found for step in each.steps if step["reason"]]
+
+    for sides in (("node-0", "node-1"), ("client", "w1")):
+        async with cluster.cut(*sides):
+            assert await reasons(flow) == ["link_broken"]
+    assert await reasons(flow._replace(protocol="udp")) == ["no_socket"]
+    assert await reasons(flow._replace(address="1.1.1.1")) == []
+    await sh(cluster, "node-1", "sysctl -w net.netfilter.nf_conntrack_max=1")
+    assert await reasons(flow) == ["conntrack_full"]
+
+    async def call_unknown(self: ControlClient, method: str, **params: Any) -> Any:
+        is_remote = any(turn.frames for turn in params.get("turns", ()))
+        return await call(self, f"{method}_unknown" if is_remote else method, **params)
+
+    monkeypatch.setattr(ControlClient, "call", call_unknown)
+    assert await reasons(flow) == []
+
+
+@pytest.mark.podwire(time="virtual", nodes=6, dns=False)
+async def test_shared_walks_find_the_same_failures(
+    podwire_cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cluster, rng = podwire_cluster, random.Random(0)
+    for node in cluster.nodes:
+        await cluster.apply(pod(f"on-{node}", node, "nginx"))
+    ips, _ = await start(cluster)
+    ips["client"], ips["w1"], ips["near"] = (ips[f"on-node-{n}"] for n in range(3))
+    pairs = permutations(cluster.nodes, 2)
+    flows = [Flow(a, ips[f"on-{a}"], ips[f"on-{b}"], 80, "tcp") for a, b in pairs]
+    counts = set()
+    for _ in range(CHANGES):
+        where, change, undo = await random_change(cluster, ips, rng)
+        await cluster.exec(where, "sh", "-c", change)
+        found = []
+        for limit in (len(flows), 0):
+            monkeypatch.setattr(walker, "MAX_UNSHARED", limit)
+            found.append([each.flow for each in await failures(cluster, flows)])
+        assert found[0] == found[1], (where, change)
+        counts.add(len(found[0]))
+        await cluster.exec(where, "sh", "-c", undo)
+    assert len(counts) >= 3

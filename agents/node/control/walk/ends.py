@@ -87,13 +87,15 @@ class Ends:
         self._port = _PORTS[path % len(_PORTS)]
         self.stage = CONNECT
         self.outcome: ProbeOutcome | None = None
+        self._full_size = True
         self._client: _Socket | None = None
         self._server: _Socket | None = None
-        # The MSS option that the sender of each stage has received.
-        self._peer_mss: dict[int, int] = {}
+        # The limit for the sender of each stage, from its peer or from its own kernel.
+        self._mss: dict[int, int] = {}
 
-    def open(self, ns: NetNs, dst: int, port: int) -> None:
-        """Send the client's first packet."""
+    def open(self, ns: NetNs, dst: int, port: int, full_size: bool) -> None:
+        """Send the client's first packet; without ``full_size``, TCP ends after the handshake."""
+        self._full_size = full_size
         try:
             src = connected_source(ns, 0, dst, "")
             client = self._client = _Socket(ns, src, dst, self._port, port)
@@ -109,17 +111,19 @@ class Ends:
             family = family_of(dst)
             self._reject(icmp_errno(*family.icmp_errors[drop.icmp], family.version))
 
-    def send_full_size(self, mtu: int = 0) -> None:
-        """Send the largest segment of the current stage that fits ``mtu``, unless that is 0."""
+    def send_full_size(self) -> None:
+        """Send the largest segment of the current stage that the sender believes to pass."""
         numbers = _CLIENT_SEQ + 1, _SERVER_SEQ + 1
         sock = self._client if self.stage == FROM_CLIENT else self._server
         if sock is None:
             return
         seq, ack = numbers if self.stage == FROM_CLIENT else numbers[::-1]
-        size = min(sock.mss, self._peer_mss[self.stage], mtu - sock.headers if mtu else MAX_PAYLOAD)
+        size = min(sock.mss, self._mss[self.stage])
         # With MTU probing, TCP finds a size that passes without ICMP.
         payload = bytes(1 if sock.ns.sockets.settings.mtu_probing else max(size, 1))
-        sock.send_segment(Segment(seq, ack, ACK, _WINDOW, payload))
+        drop = sock.send_segment(Segment(seq, ack, ACK, _WINDOW, payload))
+        if drop is not None and drop.mtu:
+            self._mss[self.stage] = drop.mtu - sock.headers
 
     def deliver(self, ns: NetNs, packet: Packet, *, is_open: bool) -> Drop | None:
         """Take a segment or a datagram; ``is_open`` means that a real server would accept it."""
@@ -153,12 +157,12 @@ class Ends:
                 self._reject(errno.ECONNREFUSED)
         elif flags == SYN:
             self._server = sock
-            self._peer_mss[FROM_SERVER] = tcp.mss_of(data, at) or MAX_PAYLOAD
+            self._mss[FROM_SERVER] = tcp.mss_of(data, at) or MAX_PAYLOAD
             options = tcp.Options(mss=sock.mss)
             reply = Segment(_SERVER_SEQ, _CLIENT_SEQ + 1, SYN | ACK, _WINDOW, b"", options)
             self._later(partial(sock.send_segment, reply))
-        elif flags & SYN:
-            self._peer_mss[FROM_CLIENT] = tcp.mss_of(data, at) or MAX_PAYLOAD
+        elif flags & SYN and self._full_size:
+            self._mss[FROM_CLIENT] = tcp.mss_of(data, at) or MAX_PAYLOAD
             self._advance(FROM_CLIENT)
         elif sock == self._server:
             self._advance(FROM_SERVER)

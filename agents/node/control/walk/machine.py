@@ -95,8 +95,8 @@ class ImaginedMachine:
             sandbox.waiting = path.waiting
         if turn.start is not None:
             self._start(*turn.start)
-        if turn.mtu:
-            self._actions.append(partial(path.ends.send_full_size, turn.mtu))
+        if turn.repeats:
+            self._actions.append(path.ends.send_full_size)
         self._actions.extend(partial(self._receive, *each) for each in turn.frames)
         self._run(path)
         if path.waiting and not path.obstacle:
@@ -135,14 +135,15 @@ class ImaginedMachine:
             path.trace = TraceBuffer(self._kernel, trace_filter(path.ends))
         self._kernel.tracer = path.trace
 
-    def _start(self, source: str, address: str, port: int) -> None:
+    def _start(self, source: str, address: str, port: int, full_size: bool) -> None:
         if not self._owners:
             for ns in map(self._kernel.netns, reversed(self._kernel.netns_names())):
                 self._owners |= {each.ip: ns for each in (*ns.addrs(), *ns.addrs(6))}
         if (owner := self._owners.get(parse_address(source))) is None:
             self._path.is_unknown = True
         else:
-            self._actions.append(partial(self._path.ends.open, owner, parse_address(address), port))
+            ends = self._path.ends
+            self._actions.append(partial(ends.open, owner, parse_address(address), port, full_size))
 
     def _receive(self, sender: int, receiver: int, kind: str, payload: bytes, port: int) -> None:
         nic = self._nics.get(receiver)

@@ -127,7 +127,7 @@ class PodImpairments:
             packet.flow.cacheable = False
         # The pod at whose veth the fault normally applies.
         pod = destination if destination in self._pods else source
-        if pod in self._local or not (self._targets(source) and self._targets(destination)):
+        if pod in self._local or not (self.targets(source) and self.targets(destination)):
             return []
         # The ends as the veths of the receiver and of a remote sender see them.
         seen_source = opposite.dst if destination in self._pods else 0
@@ -136,12 +136,12 @@ class PodImpairments:
         key = (
             source,
             destination,
-            seen_source if self._targets(seen_source) else 0,
+            seen_source if self.targets(seen_source) else 0,
             seen_destination,
         )
         links = self._links.get(key)
         if links is None:
-            sender, receiver, seen_sender, seen_receiver = map(self._targets, key)
+            sender, receiver, seen_sender, seen_receiver = map(self.targets, key)
             missed = [
                 fault
                 for fault in self._two_sided
@@ -180,13 +180,14 @@ class PodImpairments:
         if links is None:
             faults = self._two_sided if source and destination else self._one_sided
             found: tuple[Impairment, ...] = impairments(
-                faults, self._targets(source), self._targets(destination)
+                faults, self.targets(source), self.targets(destination)
             )
             links = [ImpairedLink(each, self._kernel.rng) for each in found]
             self._links[source, destination] = links
         return links
 
-    def _targets(self, ip: int) -> frozenset[Target]:
+    def targets(self, ip: int) -> frozenset[Target]:
+        """Return the targets of faults that an address matches."""
         return self._pods.get(ip) or self._hosts.get(ip, _UNKNOWN)
 
     def _other_end(self, packet: Packet, inbound: bool) -> tuple[int, tuple[int, ...]]:

@@ -1,0 +1,2 @@
+kubeProxy:
+  mode: nftables
