@@ -336,6 +336,7 @@ class Container:
             run=self.execute,
             cwd=self._directory,
             watches=self.watches,
+            name_servers=self.sandbox.name_servers,
         )
 
     def shell_context(

@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Protocol
 
 from podwire.agents.kubelet.core.sysctls import apply_sysctls
 from podwire.emulator.net.aio.stack import StackNetwork
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from podwire.agents.kubelet.config import KubeletConfig
     from podwire.agents.kubelet.core.spec import PodSpec
     from podwire.emulator.net.stack.kernel import Kernel
     from podwire.emulator.net.stack.netns import NetNs
+    from podwire.emulator.userland.dns.core.review import Replica
 
 
 class PodAttachment(Protocol):
@@ -69,6 +72,8 @@ class Sandbox:
     pid: int = 0
     # About sysctls of the pod that have no effect.
     warnings: tuple[str, ...] = ()
+    # The last name server that ran in the pod, if any.
+    name_servers: list[Callable[[], Replica]] = field(default_factory=list)
 
     @property
     def ip(self) -> str:

@@ -20,6 +20,7 @@ class NodeMethod(StrEnum):
     INSPECT = auto()
     REASONS = auto()
     SESSIONS = auto()
+    REVIEW_DNS = auto()
     DROPS = auto()
     TRAFFIC = auto()
     CHANGES = auto()

@@ -12,6 +12,7 @@ from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.client.status import HANGING_AFTER_S, machines_of
 from podwire.emulator.cluster.client.topology import with_all_faults
 from podwire.emulator.diagnosis.core.evidence import Evidence
+from podwire.emulator.diagnosis.dns_reviews import dns_reviews
 from podwire.emulator.host.control.node import NodeClient, OutdatedNodeError
 from podwire.emulator.host.control.transport import UNIX_SOCKETS
 from podwire.emulator.kube.client import resource
@@ -87,7 +88,8 @@ async def gather(
     )
     named = {machine["name"]: state for machine, state in zip(machines, states, strict=True)}
     logs = await dns_logs(api, objects.get("Pod", ()))
-    return evidence_of(await with_all_faults(status), named, objects, api_error, logs)
+    evidence = evidence_of(await with_all_faults(status), named, objects, api_error, logs)
+    return evidence.with_facts(dns_reviews=await dns_reviews(evidence, status, transport))
 
 
 def evidence_of(

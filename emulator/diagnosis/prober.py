@@ -143,6 +143,7 @@ class Prober:
             tuple(found["servers"]),
             tuple(found["search"]),
             found["duration_s"],
+            found["question"].rstrip(".") if found["source"] == "dns" else "",
         )
 
     async def _trace_queries(

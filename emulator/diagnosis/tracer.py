@@ -21,6 +21,7 @@ from podwire.emulator.diagnosis.core.routing.settings import unconnected_pods
 from podwire.emulator.diagnosis.core.services.pods import why_not_ready
 from podwire.emulator.diagnosis.core.suspects import suspects
 from podwire.emulator.diagnosis.daemons import with_reasons
+from podwire.emulator.diagnosis.dns_reviews import with_dns_reviews
 from podwire.emulator.diagnosis.gather import gather, versions_of, why_down
 from podwire.emulator.diagnosis.prober import Options, Prober
 from podwire.emulator.diagnosis.sender import Sender
@@ -97,6 +98,7 @@ async def trace(
         evidence = await gather(api, _with_only(status, reached), transport)
     else:
         evidence = await _evidence_of_failure(api, status, transport, attempt, reached)
+    attempt = await with_dns_reviews(attempt, evidence, status, transport)
     evidence = await with_reasons(
         evidence.of_version(targets.version), [attempt], status, transport
     )

@@ -79,12 +79,12 @@ def plan_dns(
     # Nodes of before 2019 have only the label that was beta until then.
     labels = [(node["metadata"].get("labels") or {}) for node in nodes]
     is_old = not any(OS_LABEL in each for each in labels)
-    objects = _objects(address, f"beta.{OS_LABEL}" if is_old else OS_LABEL)
+    objects = installed(address, f"beta.{OS_LABEL}" if is_old else OS_LABEL)
     finished = {"metadata": {"annotations": {UNFINISHED: None}}}
     return Plan((*objects, Patch(SERVICEACCOUNTS, NAMESPACE, ACCOUNT, finished)))
 
 
-def _objects(address: str, os_label: str) -> list[Create]:
+def installed(address: str, os_label: str = OS_LABEL) -> list[Create]:
     """Everything but the ServiceAccount can exist already: then it is the user's own."""
     account = _object("v1", "ServiceAccount", ACCOUNT)
     account["metadata"]["annotations"] = {UNFINISHED: "true"}

@@ -29,6 +29,7 @@ if TYPE_CHECKING:
     from podwire.agents.node.control.walk.service import Walks
     from podwire.agents.node.services import Services
     from podwire.agents.node.uplink import Uplink
+    from podwire.emulator.host.control.dns_review import DnsRequest, DnsReview
     from podwire.emulator.host.control.node_messages import NodeStatus, TcpEnds
     from podwire.emulator.host.control.node_state import (
         Conversation,
@@ -83,6 +84,7 @@ class Handlers:
                 NodeMethod.WALK: self._walk,
                 NodeMethod.WALK_ADDRESSES: self._walk_addresses,
                 NodeMethod.WALK_VIEWS: self._walk_views,
+                NodeMethod.REVIEW_DNS: self._review_dns,
                 NodeMethod.DROPS: self._drops,
                 NodeMethod.TRAFFIC: self._traffic,
                 NodeMethod.CHANGES: self._changes,
@@ -254,6 +256,12 @@ class Handlers:
 
         views = Views(self._kernel, self._uplink.links, self._services.pods)
         return [views.of(each) for each in call.param("ends", list)]
+
+    async def _review_dns(self, call: Call) -> DnsReview | None:
+        from podwire.agents.node.control.dns_state import review_dns
+
+        request = cast("DnsRequest", call.param("request", dict))
+        return review_dns(self._services.kubelet, call.param("pod", str), request)
 
     async def _drops(self, call: Call) -> list[DroppedFlow]:
         return self._drop_log.flows(clear=call.param("clear", bool, False))

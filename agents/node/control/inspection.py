@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, cast
 
 from podwire.agents.node.control import daemon_state, obstacles
 from podwire.agents.node.control.blocked import blocked
+from podwire.agents.node.control.dns_state import resolvers
 from podwire.agents.node.control.kernel_state import brief_state, namespace_state
 from podwire.agents.node.control.mismatches import mismatches
 from podwire.agents.node.control.versions import wants_of_version
@@ -45,6 +46,7 @@ def inspect(name: str, kernel: Kernel, services: Services, *, brief: bool = Fals
         "name": name,
         "enforces_policies": services.enforces_policies,
         "dns_port": _dns_port(kernel),
+        "resolvers": resolvers(services.kubelet),
         "daemons": {unit.name: unit.state for unit in services.units.values()},
         "proxy": daemon_state.proxy_state(services, brief=brief),
         "detours": {} if services.pods is None else {**services.pods.detours()},

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from podwire.emulator.diagnosis.core.families import only
 from podwire.emulator.net.topology import NIC
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from podwire.emulator.host.control.dns_review import DnsReview
     from podwire.emulator.host.control.node_messages import Step
 
 Protocol = Literal["tcp", "udp", "icmp"]
@@ -101,6 +104,10 @@ class Lookup:
     servers: tuple[str, ...] = ()
     search: tuple[str, ...] = ()
     duration_s: float = 0.0
+    # The search name that decided the result, and the DNS pod and the plugin that answered it.
+    question: str = ""
+    replica: str = ""
+    by: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,3 +131,5 @@ class Attempt:
     mtus: tuple[tuple[str, int], ...] = ()
     # The names of the machines' network interfaces.
     nics: frozenset[str] = frozenset([NIC])
+    # What each DNS pod would answer to the lookup.
+    dns_reviews: Mapping[str, DnsReview] = field(default_factory=dict)

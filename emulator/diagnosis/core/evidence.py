@@ -12,6 +12,7 @@ from podwire.emulator.net.topology import Topology
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
+    from podwire.emulator.host.control.dns_review import DnsReview
     from podwire.emulator.host.control.node_state import NamespaceState, NodeState
     from podwire.emulator.host.control.reasons import Question, Reason
 
@@ -48,6 +49,8 @@ class Evidence:
     silent: Mapping[str, str] = field(default_factory=dict)
     # The last lines of the log of each DNS pod that is not ready, by its name.
     dns_logs: Mapping[str, str] = field(default_factory=dict)
+    # What each DNS pod finds when it checks its answers for all Services.
+    dns_reviews: Mapping[str, DnsReview] = field(default_factory=dict)
     # The answers of the daemons to the questions that failures raised, each with its machine.
     reasons: Mapping[Question, Sequence[tuple[str, Reason]]] = field(default_factory=dict)
     # The length of the pauses of each slow machine.

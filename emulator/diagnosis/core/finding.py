@@ -165,6 +165,7 @@ class FindingKind(StrEnum):
     DNS_LOOP = "dns-loop"  # CoreDNS forwards queries to itself.
     DNS_FORBIDDEN = "dns-forbidden"  # RBAC denies CoreDNS access to the API.
     DNS_ZONE = "dns-zone"  # The Corefile does not serve the name's zone.
+    DNS_ANSWER = "dns-answer"  # CoreDNS gives a wrong answer for a Service.
     DNS_UPSTREAM = "dns-upstream"  # No upstream server resolves external names.
     DNS_POLICY = "dns-policy"  # A pod uses its node's resolver.
     DNS_SERVER = "dns-server"  # A pod uses a wrong name server.

@@ -102,12 +102,15 @@ def short_path(attempt: Attempt, pods: Mapping[str, str]) -> list[Stage]:
 def _lookup(attempt: Attempt, lookup: Lookup, queries: Sequence[Exchange]) -> Stage:
     asked = {"hosts": "/etc/hosts", "api": "the API server"}.get(lookup.source)
     asked = asked or f"DNS server {', '.join(lookup.servers)}"
+    asked += f", {lookup.replica}, {lookup.by}" if lookup.replica else ""
     if lookup.error:
+        asked = f"{lookup.question}, {asked}" if lookup.replica else asked
         summary = f"{lookup.name} does not resolve: {lookup.error} ({asked})"
     else:
         found = abridged(lookup.addresses, 3)
         slow = f", {duration(lookup.duration_s)}" if lookup.duration_s >= _NOTABLE_DELAY_S else ""
-        summary = f"{' → '.join((lookup.name, *lookup.aliases[-1:]))} is {found} ({asked}{slow})"
+        names = dict.fromkeys((lookup.name, lookup.question or lookup.name, *lookup.aliases[-1:]))
+        summary = f"{' → '.join(names)} is {found} ({asked}{slow})"
     steps = [step for each in queries for step in each.steps]
     return _at_client(attempt, "lookup", summary, steps, bool(lookup.error))
 

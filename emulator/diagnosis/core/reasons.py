@@ -52,11 +52,12 @@ def explain(attempt: Attempt, evidence: Evidence, found: Finding | None) -> Find
             # The machine at which the packet ended knows best.
             node, reason = min(answers, key=lambda each: each[0] != question.path[-1])
             alike = [(name, each) for name, each in answers if each.cause == reason.cause]
-            return _finding(node, reason, [each.effect for _, each in alike if each.effect])
+            return finding_of(node, reason, [each.effect for _, each in alike if each.effect])
     return None
 
 
-def _finding(node: str, reason: Reason, effects: Sequence[str]) -> Finding:
+def finding_of(node: str, reason: Reason, effects: Sequence[str] = ()) -> Finding:
+    """Return the finding for a reason that a machine gives."""
     return Finding(
         FindingKind.of(reason.kind),
         Depth.CONFIGURATION,

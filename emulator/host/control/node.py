@@ -14,6 +14,7 @@ from podwire.emulator.net.addr import IP_MAX, format_ip
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 
+    from podwire.emulator.host.control.dns_review import DnsRequest, DnsReview
     from podwire.emulator.host.control.node_messages import (
         CaptureChunk,
         ContainerReport,
@@ -121,6 +122,13 @@ class NodeClient(TypedClient):
         """Return for each question the decisions of the node's daemons that explain it."""
         answers = await self._call_recent(NodeMethod.REASONS, questions=[*map(list, questions)])
         return [[Reason(*each) for each in reasons] for reasons in answers]
+
+    async def review_dns(self, pod: str, request: DnsRequest) -> DnsReview | None:
+        """Check what the pod NAMESPACE/NAME would answer; None if it has not run CoreDNS."""
+        found = await self._call_recent(NodeMethod.REVIEW_DNS, pod=pod, request=request)
+        if found and found["reason"]:
+            found["reason"] = Reason(*found["reason"])
+        return cast("DnsReview | None", found)
 
     async def drops(self, *, clear: bool = False) -> list[DroppedFlow]:
         """Return the conversations that lost packets recently; ``clear`` forgets them."""

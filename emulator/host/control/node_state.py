@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, NotRequired, TypedDict
 
 if TYPE_CHECKING:
+    from podwire.emulator.host.control.dns_review import PodResolver
     from podwire.emulator.host.control.reasons import Reason
 
 # The reasons for drops that healthy traffic has, too: flooded frames, and late segments.
@@ -383,3 +384,4 @@ class NodeState(VersionState):
     # Whether its pod network enforces NetworkPolicies.
     enforces_policies: bool
     dns_port: PortImpairment
+    resolvers: NotRequired[list[PodResolver]]

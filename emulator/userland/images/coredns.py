@@ -6,7 +6,9 @@ import asyncio
 import contextlib
 import hashlib
 import logging
+import random
 from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.kube.client.resource import ENDPOINTSLICES, NAMESPACES, PODS, SERVICES
@@ -33,6 +35,7 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.client.informer import Handler, Informer
     from podwire.emulator.kube.client.resource import Resource
     from podwire.emulator.userland.dns.core.corefile import ServerBlock
+    from podwire.emulator.userland.dns.core.review import Replica
     from podwire.emulator.userland.dns.core.server import DnsServer
     from podwire.emulator.userland.workloads.context import ContainerContext
 
@@ -61,6 +64,8 @@ class CoreDns:
         self._watches = ctx.watches
         self._lameduck_s = 0.0
         self._endpoints: dict[tuple[str, int], str] = {}
+        self._loaded: list[ServerBlock] = []
+        self._serving: DnsServer | None = None
 
     def _synced(self) -> bool:
         if self._wanted and not self._can_reach.is_set():
@@ -70,56 +75,67 @@ class CoreDns:
     def _read(self, path: str) -> str:
         return self._ctx.files.read(path).decode("utf-8", "replace")
 
-    def _corefile(self) -> str:
-        """The text of the Corefile; raises CorefileError."""
+    def _corefile(self, instead: str | None) -> str:
+        """The text of the Corefile, or one to put there; raises CorefileError."""
         name = self._file
         try:
-            return self._read(name if name.startswith("/") else f"/{name}")
+            text = self._read(name if name.startswith("/") else f"/{name}")
         except OSError:
             if name != "Corefile":
                 raise CorefileError(f"open {name}: no such file or directory") from None
             return DEFAULT_COREFILE
+        return text if instead is None else instead
 
-    def _parse(self) -> list[ServerBlock]:
+    def _parse(self, instead: str | None = None, *, is_quiet: bool = False) -> list[ServerBlock]:
         """Read the Corefile with its imports; raises CorefileError."""
         ctx = self._ctx
         return parse_corefile(
-            self._corefile(),
+            self._corefile(instead),
             self._file,
             env=ctx.env,
             read=self._read,
             listdir=ctx.files.listdir,
-            log=ctx.print,
+            log=_discard if is_quiet else ctx.print,
         )
 
     def _build(self, blocks: list[ServerBlock]) -> DnsServer:
         """Make the server of a Corefile; raises CorefileError."""
-        server = build_server(
-            blocks,
-            Environment(
-                env=self._ctx.env,
-                read=self._read,
-                log=self._ctx.print,
-                now=self._ctx.clock.time,
-                rng=self._ctx.rng,
-                cluster=self._names,
-                is_synced=self._synced,
-                addresses=self._ctx.addresses,
-            ),
-        )
+        server = build_server(blocks, self._environment(self._ctx.print, self._ctx.rng))
         self._digest = _digest_of(blocks)
         return server
 
+    def _environment(self, log: Callable[[str], None], rng: random.Random) -> Environment:
+        return Environment(
+            env=self._ctx.env,
+            read=self._read,
+            log=log,
+            now=self._ctx.clock.time,
+            rng=rng,
+            cluster=self._names,
+            is_synced=self._synced,
+            addresses=self._ctx.addresses,
+        )
+
+    def _replica(self) -> Replica:
+        """Return what diagnosis reviews; that neither logs nor draws the node's random numbers."""
+        from podwire.emulator.userland.dns.core.review import Replica
+
+        given = self._environment(_discard, random.Random(0))
+        return Replica(given, partial(self._parse, is_quiet=True), self._loaded, self._serving)
+
     async def run(self) -> int:
         """Serve until stopped; 1 if the Corefile is wrong or a port is in use."""
+        self._ctx.name_servers[:] = [self._replica]
         try:
-            server = self._build(self._parse())
+            self._loaded = self._parse()
+            server = self._build(self._loaded)
         except CorefileError as error:
             self._ctx.print(str(error))
             return 1
         try:
             return await self._run(server)
         finally:
+            self._serving = None
             for resource, (_, handler) in self._followed.items():
                 assert self._watches is not None
                 self._watches.leave(resource, handler)
@@ -213,6 +229,7 @@ class CoreDns:
         except OSError as error:
             self._ctx.print(str(error.strerror))
             return 1
+        self._serving = server
         for port in server.ports.values():
             for name in port.zones:
                 self._ctx.print(f"{name}:{port.number}{port.suffix}")
@@ -259,6 +276,7 @@ class CoreDns:
                     "listener file descriptors"
                 )
                 continue
+            self._loaded = blocks
             self._watch(server)
             interval_s, self._lameduck_s = server.reload_s, server.lameduck_s
             if server.endpoints != self._endpoints:
@@ -316,6 +334,10 @@ class PrintedLog(logging.Handler):
     def emit(self, record: logging.LogRecord) -> None:
         """See logging.Handler."""
         self._write(f"[WARNING] plugin/kubernetes: {record.getMessage()}")
+
+
+def _discard(line: str) -> None:
+    """Ignore a line of the log."""
 
 
 def _digest_of(blocks: list[ServerBlock]) -> str:

@@ -7,7 +7,7 @@ is cancelled at the end of the grace period, which emulates SIGKILL.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Protocol
 
 if TYPE_CHECKING:
@@ -17,6 +17,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.base.clock import Clock
     from podwire.emulator.net.aio.stack import StackNetwork
+    from podwire.emulator.userland.dns.core.review import Replica
     from podwire.emulator.userland.program_io import ByteSink, Files
     from podwire.emulator.userland.workloads.cluster_watches import ClusterWatches
 
@@ -46,7 +47,8 @@ class ContainerContext:
 
     ``argv`` is the command line of the image or pod; ``addresses`` are the pod's, loopback first;
     ``cwd`` is the directory in which the program starts; ``watches`` is for the cluster's own
-    programs, which share their API watches.
+    programs, which share their API watches.  A name server puts itself in ``name_servers``, the
+    pod's list, through which diagnosis reviews it even after it has exited.
     """
 
     argv: tuple[str, ...]
@@ -64,6 +66,7 @@ class ContainerContext:
     run: CommandRunner
     cwd: str = "/"
     watches: ClusterWatches | None = None
+    name_servers: list[Callable[[], Replica]] = field(default_factory=list)
 
     @property
     def address(self) -> str:

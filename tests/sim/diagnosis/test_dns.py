@@ -97,7 +97,7 @@ async def test_wrong_dns_policy_server_and_search_settings_of_a_pod(
     cluster = podwire_cluster
     await start(cluster)
     name = await client(cluster, "plain", dnsPolicy="Default")
-    await expect(cluster, name, "web:80", "node's resolver", "dnsPolicy: ClusterFirst")
+    await expect(cluster, name, "web:80", "node's resolver", "dnsPolicy ClusterFirst")
     name = await client(cluster, "host", hostNetwork=True)
     await expect(cluster, name, "web:80", "hostNetwork", "ClusterFirstWithHostNet")
     name = await client(cluster, "bare", dnsPolicy="None", dnsConfig={"nameservers": ["10.3.0.10"]})
@@ -106,10 +106,12 @@ async def test_wrong_dns_policy_server_and_search_settings_of_a_pod(
     await expect(cluster, name, "web.default:80", "ndots:1")
     name = await client(cluster, "aliased", hostAliases=[{"ip": "10.2.9.9", "hostnames": ["web"]}])
     await expect(cluster, name, "web:80", "10.2.9.9", "hostAliases", "hides Service web")
-    assert await kinds(cluster) == []
+    assert await kinds(cluster) == ["hosts-shadow"]
+    notes = [each.kind for each in await cluster.diagnose(notes=True) if each.is_note]
+    assert {*notes} == {"dns-policy", "dns-search"}
     name = await client(cluster, "own", dnsPolicy="None", dnsConfig={"nameservers": ["10.3.0.53"]})
     await expect(cluster, name, "web:80", "10.3.0.53", "10.3.0.10", "dnsConfig")
-    assert await kinds(cluster) == ["dns-server"]
+    assert await kinds(cluster) == ["hosts-shadow", "dns-server"]
 
 
 @pytest.mark.podwire(time="virtual", nodes=2, rbac=True)

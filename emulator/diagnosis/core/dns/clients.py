@@ -2,28 +2,55 @@
 
 from __future__ import annotations
 
+import shlex
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from podwire.agents.networkpolicy.core.flows import Flow
-from podwire.emulator.diagnosis.core.dns import server
+from podwire.emulator.diagnosis.core.dns import names, server
+from podwire.emulator.diagnosis.core.dns.installed import compact
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, causing
 from podwire.emulator.diagnosis.core.objects import (
     endpoints_of,
     external_addresses,
-    has_finished,
+    kubectl,
     label,
     listed,
+    machine_of,
+    selects,
     subject,
 )
-from podwire.emulator.diagnosis.core.places import is_in
 from podwire.emulator.diagnosis.core.policies import drops, rules
-from podwire.emulator.kube.apimachinery.objects import items, name_of, namespace_of
+from podwire.emulator.diagnosis.core.services.endpoints import WORKLOADS
+from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
+from podwire.emulator.userland.dns.core.checks import DOMAIN, full_name
+from podwire.emulator.userland.dns.core.lookup import candidates
+from podwire.emulator.userland.dns.core.resolv_conf import parse_resolv_conf
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Iterable, Iterator, Sequence
 
-    from podwire.emulator.diagnosis.core.attempt import Lookup
     from podwire.emulator.diagnosis.core.evidence import Evidence, Object
+    from podwire.emulator.host.control.dns_review import PodResolver
+
+
+def distinct_resolvers(evidence: Evidence) -> list[PodResolver]:
+    """Return one of each resolver configuration that pods have."""
+    found = (each for node in evidence.nodes.values() for each in node.get("resolvers", ()))
+    return [*{repr({**each, "pods": ()}): each for each in found}.values()]
+
+
+def resolver_of(pod: Object | None, evidence: Evidence) -> PodResolver | None:
+    """Return the resolver of a pod; None if its node has not reported it."""
+    node = evidence.nodes.get(machine_of(dig(pod, "spec", "nodeName") or "", evidence))
+    found = (e for e in items(node, "resolvers") if pod and name_of(pod) in e["pods"])
+    return next((each for each in found if pod and each["namespace"] == namespace_of(pod)), None)
+
+
+def asks(resolver: PodResolver, service: Object) -> bool:
+    """Whether a Service is the first name server of a resolver."""
+    servers = parse_resolv_conf(resolver["resolv_conf"]).nameservers
+    return bool(servers) and servers[0] in items(service, "spec", "clusterIPs")
 
 
 def _about(kind: FindingKind, pod: Object, cause: str, remedy: str) -> Finding:
@@ -34,103 +61,170 @@ def _policy_of(pod: Object) -> str:
     return str(pod["spec"].get("dnsPolicy", "ClusterFirst"))
 
 
-def asks_node(pod: Object) -> Finding | None:
+def _with_spec(pod: Object, spec: Object, evidence: Evidence) -> str:
+    """Return the command that changes the workload of a pod, or recreates a pod without one."""
+    for kind in WORKLOADS if items(pod, "metadata", "ownerReferences") else ():
+        for each in evidence.all(kind):
+            labels = dig(each, "spec", "template", "metadata", "labels") or {}
+            if namespace_of(each) == namespace_of(pod) and selects(labels, pod["metadata"]):
+                patch = compact({"spec": {"template": {"spec": spec}}})
+                return str(kubectl("patch", each, kind.lower(), "--type=merge", "-p", patch))
+    options = "--dry-run=client", "-o", "json", "--type=merge", "-p", compact({"spec": spec})
+    return f"{kubectl('patch', pod, 'pod', *options)} | kubectl replace --force -f -"
+
+
+def _with_cluster_dns(pod: Object, evidence: Evidence) -> str:
+    policy = "ClusterFirstWithHostNet" if pod["spec"].get("hostNetwork") else "ClusterFirst"
+    command = _with_spec(pod, {"dnsPolicy": policy}, evidence)
+    return f"the pod with dnsPolicy {policy}: {command}"
+
+
+def _edit(kind: FindingKind, pod: Object, cause: str, evidence: Evidence) -> Finding | None:
+    """Return a finding if a pod's resolv.conf is not the one that the kubelet wrote."""
+    resolver = resolver_of(pod, evidence)
+    if resolver is None or resolver["resolv_conf"] == resolver["original"]:
+        return None
+    lines = resolver["original"].splitlines()
+    script = "; ".join(shlex.join(("echo", *each.split())) for each in lines)
+    command = kubectl("exec", pod, "", "--", "sh", "-c", f"({script}) > /etc/resolv.conf")
+    cause += "; its /etc/resolv.conf is not the one that the kubelet wrote"
+    return _about(kind, pod, cause, f"Restore the file: {command}")
+
+
+def asks_node(pod: Object, evidence: Evidence) -> Finding | None:
     """Return a finding if a pod uses its node's resolver instead of cluster DNS."""
-    policy, is_on_host = _policy_of(pod), pod["spec"].get("hostNetwork")
+    policy = _policy_of(pod)
     if policy == "Default":
         why = "dnsPolicy Default"
-    elif policy == "ClusterFirst" and is_on_host:
+    elif policy == "ClusterFirst" and pod["spec"].get("hostNetwork"):
         why = "hostNetwork with dnsPolicy ClusterFirst"
     else:
         return None
     so = "it asks the node's resolver instead of cluster DNS, and that knows no Services"
-    better = "ClusterFirstWithHostNet" if is_on_host else "ClusterFirst"
-    remedy = f"Recreate the pod with dnsPolicy: {better}"
+    remedy = f"Recreate {_with_cluster_dns(pod, evidence)}"
     return causing(_about(FindingKind.DNS_POLICY, pod, f"Pod {label(pod)} has {why}", remedy), so)
 
 
 def wrong_server(pod: Object, servers: Sequence[str], evidence: Evidence) -> Finding | None:
     """Return a finding if a pod is configured to ask other servers than cluster DNS."""
-    service = server.dns_service(evidence)
-    if not servers or asks_node(pod):
+    address = dig(server.dns_service(evidence), "spec", "clusterIP")
+    if asks_node(pod, evidence) or address in servers[:1]:
         return None
-    is_own_choice = _policy_of(pod) == "None"
-    if service is None:
-        is_gone = not is_own_choice and server.service_at(servers[0], evidence) is None
-        return server.missing_service(servers[0]) if is_gone else None
-    address = service["spec"].get("clusterIP")
-    if address == servers[0]:
-        return None
-    cause = f"Pod {label(pod)} asks the name server {servers[0]}, but cluster DNS is at {address}"
-    remedy = f"Recreate the pod with {address} first in its dnsConfig, or dnsPolicy: ClusterFirst"
-    if not is_own_choice:
-        remedy = f"Restore the pod's /etc/resolv.conf, or give kube-dns the ClusterIP {servers[0]}"
-    return _about(FindingKind.DNS_SERVER, pod, cause, remedy)
+    asked = f"the name server {servers[0]}" if servers else "no name server"
+    cause = f"Pod {label(pod)} asks {asked}, but cluster DNS is at {address}"
+    if address and (found := _edit(FindingKind.DNS_SERVER, pod, cause, evidence)):
+        return found
+    if _policy_of(pod) != "None":
+        is_gone = servers and server.service_at(servers[0], evidence) is None
+        return server.misplaced_service(evidence, servers[0]) if is_gone else None
+    cause += "; it has dnsPolicy None, and these nameservers in its dnsConfig"
+    remedy = f"Recreate {_with_cluster_dns(pod, evidence)}"
+    return _about(FindingKind.DNS_SERVER, pod, cause, remedy) if address else None
 
 
-def wrong_search(pod: Object, lookup: Lookup, full_name: str) -> Finding | None:
+def wrong_search(pod: Object, name: str, full_name: str, evidence: Evidence) -> Finding | None:
     """Return a finding if a pod's resolver does not expand a name to a Service's full name."""
-    name = lookup.name.lower()
-    if name.rstrip(".") == full_name:
+    resolver, name = resolver_of(pod, evidence), name.lower()
+    if resolver is None:
         return None
+    config, use = parse_resolv_conf(resolver["resolv_conf"]), f"Use the name {full_name}"
     suffix = full_name.removeprefix(f"{name.rstrip('.')}.")
-    options = {
-        each["name"]: each.get("value") for each in items(pod, "spec", "dnsConfig", "options")
-    }
-    ndots = str(options.get("ndots") or (1 if _policy_of(pod) == "None" else 5))
+    if f"{full_name}." in candidates(name, config, resolver["libc"]):
+        return None
     if name.endswith("."):
-        cause, so = f"{name} ends with a dot", f"the search domains of {label(pod)} do not apply"
-        remedy = "omit the dot"
-    elif suffix == full_name:
+        cause = f"{name} ends with a dot, so the search domains of {label(pod)} do not apply"
+        return _about(FindingKind.DNS_SEARCH, pod, cause, f"{use}, or omit the dot")
+    if suffix == full_name:
         cause = f"{name} does not exist; the Service's full name is {full_name}"
-        return _about(FindingKind.NAME_DOMAIN, pod, cause, f"Use the name {full_name}")
-    elif suffix not in lookup.search:
-        has = f"only {listed(lookup.search)}" if lookup.search else "no domains"
-        cause, so = f"Pod {label(pod)} searches {has}", f"it never asks for {full_name}"
-        remedy = f"add {suffix} to its dnsConfig.searches"
-    elif ndots.isdigit() and name.count(".") >= int(ndots):
-        cause = f"Pod {label(pod)} has ndots:{ndots}"
-        so = f"its resolver takes {name} for a full name"
-        remedy = f"set ndots to {name.count('.') + 1} or more in its dnsConfig"
+        return _about(FindingKind.NAME_DOMAIN, pod, cause, use)
+    if suffix in config.search:
+        cause = f"Pod {label(pod)} has ndots:{config.ndots}, so it takes {name} for a full name"
+        others = [
+            each for each in items(pod, "spec", "dnsConfig", "options") if each["name"] != "ndots"
+        ]
+        change = {"options": [*others, {"name": "ndots", "value": "5"}]}
     else:
-        return None
-    remedy = f"Use the name {full_name}, or {remedy}"
-    return causing(_about(FindingKind.DNS_SEARCH, pod, cause, remedy), so)
-
-
-def shadowed(pod: Object, lookup: Lookup, service: Object, evidence: Evidence) -> Finding | None:
-    """Return a finding if a pod's hosts file hides a Service behind another address."""
-    own = {service["spec"].get("clusterIP"), *external_addresses(service)}
-    own |= {each.ip for each in endpoints_of(service, None, evidence)}
-    if own & set(lookup.addresses):
-        return None
-    aliases = items(pod, "spec", "hostAliases")
-    remedy = "Remove the entry from its /etc/hosts"
-    source = "its /etc/hosts"
-    if any(lookup.name in items(each, "hostnames") for each in aliases):
-        source, remedy = "its hostAliases", "Recreate the pod without that entry in hostAliases"
-    elif lookup.name == (pod["spec"].get("hostname") or name_of(pod)):
-        source = "its own hostname"
-        remedy = f"Use the name {name_of(service)}.{namespace_of(service)}"
-    cause = (
-        f"In pod {label(pod)}, {lookup.name} is {listed(lookup.addresses)} because of {source}, "
-        f"which hides Service {label(service)}"
+        has = f"only {listed(config.search)}" if config.search else "no domains"
+        cause = f"Pod {label(pod)} searches {has}, so it never asks for {full_name}"
+        usual = f"{namespace_of(pod)}.svc.{DOMAIN}", f"svc.{DOMAIN}", DOMAIN
+        change = {"searches": [*dict.fromkeys((*usual, *config.search))]}
+    command = _with_spec(pod, {"dnsConfig": change}, evidence)
+    remedy = f"{use}, or recreate the pod with other {''.join(change)} in its dnsConfig: {command}"
+    found = _edit(FindingKind.DNS_SEARCH, pod, cause, evidence)
+    return found or _about(
+        FindingKind.DNS_SEARCH, pod, f"{cause} (dnsPolicy {_policy_of(pod)}, dnsConfig)", remedy
     )
-    return _about(FindingKind.HOSTS_SHADOW, pod, cause, remedy)
+
+
+def is_foreign(addresses: Iterable[str], service: Object, evidence: Evidence) -> bool:
+    """Whether none of the addresses belongs to a Service or its endpoints."""
+    own = {*items(service, "spec", "clusterIPs"), *external_addresses(service)}
+    for each in map(evidence.of_version, evidence.versions):
+        own |= {end.ip for end in endpoints_of(service, None, each)}
+    return own.isdisjoint(addresses)
+
+
+def shadowed(pod: Object, name: str, service: Object, evidence: Evidence) -> Finding | None:
+    """Return a finding if an entry that was added to a pod's hosts file hides a Service."""
+    for number, address, entry in items(resolver_of(pod, evidence), "hosts"):
+        if entry != name.lower().rstrip(".") or not is_foreign([address], service, evidence):
+            continue
+        source, aliases = f"line {number} of its /etc/hosts", items(pod, "spec", "hostAliases")
+        command = str(kubectl("exec", pod, "", "--", "sed", "-i", f"{number}d", "/etc/hosts"))
+        if any(name in items(each, "hostnames") for each in aliases):
+            kept = (
+                {**e, "hostnames": [n for n in items(e, "hostnames") if n != name]} for e in aliases
+            )
+            spec = {"hostAliases": [each for each in kept if each["hostnames"]]}
+            source, command = "its hostAliases", _with_spec(pod, spec, evidence)
+        cause = (
+            f"In pod {label(pod)}, {name} is {address} because of {source}, "
+            f"which hides Service {label(service)}"
+        )
+        return _about(FindingKind.HOSTS_SHADOW, pod, cause, f"Remove the entry: {command}")
+    return None
 
 
 def check_clients(evidence: Evidence) -> Iterator[Finding]:
-    """Yield the pods whose name server does not exist, and the policies that forget DNS."""
-    for pod in evidence.all("Pod"):
-        servers = items(pod, "spec", "dnsConfig", "nameservers")
-        if _policy_of(pod) != "None" or not servers or has_finished(pod):
-            continue
-        is_vacant = is_in(servers[0], evidence.service_cidr) and not server.may_serve(
-            servers[0], evidence
-        )
-        if is_vacant and (found := wrong_server(pod, servers, evidence)):
-            yield found
+    """Yield the resolvers that miss Services, and the policies that forget DNS."""
+    samples = {namespace_of(each): each for each in evidence.all("Service")}
+    for resolver in distinct_resolvers(evidence):
+        space = resolver["namespace"]
+        if (pod := evidence.get("Pod", resolver["pods"][0], space)) is not None:
+            yield from filter(None, _of_resolver(pod, resolver, samples.get(space), evidence))
     yield from {each.subject: each for each in _dropped_queries(evidence)}.values()
+
+
+def _of_resolver(
+    pod: Object, resolver: PodResolver, sample: Object | None, evidence: Evidence
+) -> Iterator[Finding | None]:
+    """Yield what keeps a pod from resolving Services; as a note if its spec asks for that."""
+    for _, _, name in resolver["hosts"]:
+        meant = names.parse_name(name, namespace_of(pod), evidence)
+        if meant and (service := evidence.get("Service", meant.service, meant.namespace)):
+            yield shadowed(pod, name, service, evidence)
+    if (dns := server.dns_service(evidence)) is None:
+        return
+    is_edited = resolver["resolv_conf"] != resolver["original"]
+    servers = parse_resolv_conf(resolver["resolv_conf"]).nameservers
+    if found := asks_node(pod, evidence):
+        # Agents of nodes and the DNS pods themselves usually do this.
+        is_agent = pod["spec"].get("hostNetwork") and not sample
+        if not is_agent and namespace_of(pod) != server.NAMESPACE:
+            yield replace(found, is_note=True)
+    elif not asks(resolver, dns):
+        owner = servers and server.service_at(servers[0], evidence)
+        if not (servers and server.may_serve(servers[0], evidence)):
+            yield wrong_server(pod, servers, evidence)
+        elif not owner and (found := wrong_server(pod, servers, evidence)):
+            yield replace(found, is_note=not is_edited)
+    else:
+        name, space = name_of(sample or dns), namespace_of(sample or dns)
+        for each in (name, f"{name}.{space}") if sample else (f"{name}.{space}",):
+            if found := wrong_search(pod, each, full_name(name, space), evidence):
+                is_chosen = _policy_of(pod) == "None" or each != name
+                yield replace(found, is_note=is_chosen and not is_edited)
+                return
 
 
 def _allows_pods(policy: Object) -> bool:

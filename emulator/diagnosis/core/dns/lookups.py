@@ -16,11 +16,12 @@ from podwire.emulator.diagnosis.core.finding import (
     Subject,
     with_effect,
 )
-from podwire.emulator.diagnosis.core.objects import label, listed, quoted
+from podwire.emulator.diagnosis.core.objects import label, listed, quoted, subject
 from podwire.emulator.diagnosis.core.path import duration
 from podwire.emulator.diagnosis.core.services.pods import TRANSIENT
-from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
+from podwire.emulator.kube.apimachinery.objects import items, name_of, namespace_of
 from podwire.emulator.net.steps import DropOrigin
+from podwire.emulator.userland.dns.core.checks import full_name
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -40,14 +41,13 @@ def explain_lookup(attempt: Attempt, evidence: Evidence, explain: Explainer) -> 
     """Return the cause of a problem with the lookup; ``explain`` finds that of a lost packet."""
     lookup = attempt.lookup
     if lookup is None:
-        return None
+        return _of_direct_query(attempt, evidence)
     case = _Case(attempt, lookup, evidence, explain)
     probes = tuple(each for each in attempt.exchanges if each.purpose != "lookup")
     has_failed = any(each.failed for each in probes)
-    if not lookup.error and has_failed:
-        return case.wrong_address()
     if not lookup.error:
-        return None if attempt.lost else case.slowness()
+        found = case.wrong_answer() or case.wrong_address(has_failed=has_failed)
+        return found if found or has_failed or attempt.lost else case.slowness()
     found = case.failure() or case.unknown()
     if has_failed and lookup.error in _SILENT:
         # The Service's address was tried too.  What breaks both is best shown by the connection.
@@ -55,6 +55,22 @@ def explain_lookup(attempt: Attempt, evidence: Evidence, explain: Explainer) -> 
         if other is not None and _is_root(other, found, attempt.client.pod):
             return with_effect(other, f"{lookup.name} does not resolve")
     return found
+
+
+def _of_direct_query(attempt: Attempt, evidence: Evidence) -> Finding | None:
+    """Explain a probe of the address of cluster DNS, unless it is lost on the way."""
+    target, service = attempt.destination, server.dns_service(evidence)
+    addresses = items(service, "spec", "clusterIPs")
+    if service is None or target.port != server.PORT or target.protocol != "udp":
+        return None
+    if not (probes := [each for each in attempt.exchanges if each.address in addresses]):
+        return None
+    reviews = {name: each for name, each in evidence.dns_reviews.items() if each["is_in_effect"]}
+    is_closed = any(step["reason"] == "no_socket" for each in probes for step in each.steps)
+    is_lost = not is_closed and any(each.failed for each in probes)
+    return server.why_down(service, evidence) or (
+        None if is_lost else server.why_wrong(reviews, evidence)
+    )
 
 
 def _is_root(of_connection: Finding, of_lookup: Finding, client: str) -> bool:
@@ -80,6 +96,8 @@ class _Case:
         self._service = evidence.get("Service", name.service, name.namespace) if name else None
         self._server = server.service_at(lookup.servers[0], evidence) if lookup.servers else None
         self._query = next((each for each in attempt.exchanges if each.purpose == "lookup"), None)
+        answers = (each["answer"] for each in attempt.dns_reviews.values())
+        self._answer = next(filter(None, answers), None)
 
     def failure(self) -> Finding | None:
         """Return the reason why the name does not resolve."""
@@ -95,31 +113,38 @@ class _Case:
         if lookup.error in _SILENT and is_lost:
             return None
         if self._name is None:
-            return names.why_not_external(lookup, evidence)
+            return names.why_not_external(lookup, self._answer, evidence)
         if self._service is None:
             return names.why_no_service(self._name, evidence)
-        parts = (self._name.host, name_of(self._service), namespace_of(self._service), "svc")
-        full_name = ".".join(filter(None, (*parts, server.DOMAIN)))
-        return (
-            (self._pod and clients.wrong_search(self._pod, lookup, full_name))
-            or server.wrong_zone(evidence, self._name.namespace)
-            or names.why_no_records(self._name, self._service, lookup, evidence)
+        return self._wrong_search() or names.why_no_records(
+            self._name, self._service, lookup, self._answer, evidence
         )
+
+    def _wrong_search(self) -> Finding | None:
+        if self._pod is None or self._name is None:
+            return None
+        meant = full_name(self._name.service, self._name.namespace, self._name.host)
+        return clients.wrong_search(self._pod, self._lookup.name, meant, self._evidence)
+
+    def wrong_answer(self) -> Finding | None:
+        """Return the reason why a replica answers the name wrongly."""
+        reviews = {n: each for n, each in self._attempt.dns_reviews.items() if each["is_in_effect"]}
+        return server.why_wrong(reviews, self._evidence)
 
     def _resolver_problem(self) -> Finding | None:
         """Return the reason why the queries reach no server that knows Services."""
         lookup, evidence, pod = self._lookup, self._evidence, self._pod
         is_silent = lookup.error in _SILENT
         if pod is not None:
-            if self._service is not None and (found := clients.asks_node(pod)):
+            if self._service is not None and (found := clients.asks_node(pod, evidence)):
                 return found
-            is_vacant = bool(lookup.servers) and not server.may_serve(lookup.servers[0], evidence)
+            is_vacant = not lookup.servers or not server.may_serve(lookup.servers[0], evidence)
             is_wrong = is_vacant if is_silent else self._service is not None and not self._server
             if is_wrong and (found := clients.wrong_server(pod, lookup.servers, evidence)):
                 return found
         if self._server is not None and (found := server.why_down(self._server, evidence)):
             return found
-        return self._lost_query() if is_silent else None
+        return self.wrong_answer() or (self._lost_query() if is_silent else None)
 
     def _is_unanswered(self) -> bool:
         """Whether a query reached the server, which may be waiting for its upstream."""
@@ -170,11 +195,26 @@ class _Case:
         about = Subject("Name", lookup.name)
         return Finding(FindingKind.UNKNOWN, Depth.UNKNOWN, cause, remedy, about)
 
-    def wrong_address(self) -> Finding | None:
-        """Return a finding if the hosts file misled a client whose connection then failed."""
-        if self._lookup.source != "hosts" or self._pod is None or self._service is None:
+    def wrong_address(self, *, has_failed: bool) -> Finding | None:
+        """Return a finding if the pod's own settings lead the name away from its Service."""
+        pod, service, lookup = self._pod, self._service, self._lookup
+        if (
+            not pod
+            or not service
+            or not clients.is_foreign(lookup.addresses, service, self._evidence)
+        ):
             return None
-        return clients.shadowed(self._pod, self._lookup, self._service, self._evidence)
+        if lookup.source != "hosts":
+            return self._wrong_search() if lookup.source == "dns" and not lookup.aliases else None
+        found = clients.shadowed(pod, lookup.name, service, self._evidence)
+        if found or not has_failed or lookup.name != (pod["spec"].get("hostname") or name_of(pod)):
+            return found
+        cause = (
+            f"In pod {label(pod)}, {lookup.name} is {listed(lookup.addresses)} because that is "
+            f"its hostname, which hides Service {label(service)}"
+        )
+        remedy = f"Use the name {name_of(service)}.{namespace_of(service)}"
+        return Finding(FindingKind.HOSTS_SHADOW, Depth.WORKLOAD, cause, remedy, subject("Pod", pod))
 
     def slowness(self) -> Finding | None:
         """Return the reason why the lookup took much longer than the connection."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from podwire.emulator.diagnosis.core.dns import server
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, Subject, as_clause
@@ -18,14 +18,14 @@ from podwire.emulator.diagnosis.core.objects import (
 )
 from podwire.emulator.diagnosis.core.services.endpoints import why_no_endpoints
 from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
+from podwire.emulator.userland.dns.core.checks import DOMAIN, full_name
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from podwire.emulator.diagnosis.core.attempt import Lookup
     from podwire.emulator.diagnosis.core.evidence import Evidence, Object
-
-_NODE_RESOLVER: Final = "/etc/resolv.conf"
+    from podwire.emulator.host.control.dns_review import DnsAnswer
 
 
 class ServiceName(NamedTuple):
@@ -44,10 +44,9 @@ def parse_name(name: str, namespace: str, evidence: Evidence) -> ServiceName | N
     if is_certain:
         at = parts.index("svc", 1)
         parts, domain = parts[:at], ".".join(parts[at + 1 :])
-    elif name.lower().rstrip(".").endswith(f".{server.DOMAIN}"):
+    elif name.lower().rstrip(".").endswith(f".{DOMAIN}"):
         parts, is_certain = parts[:-2], True
     namespaces = [name_of(each) for each in evidence.all("Namespace")]
-    services = [name_of(each) for each in evidence.all("Service")]
     match parts:
         case [service]:
             return ServiceName(service, namespace, "", domain)
@@ -60,7 +59,7 @@ def parse_name(name: str, namespace: str, evidence: Evidence) -> ServiceName | N
         case [service, space] if (
             is_certain
             or space in namespaces
-            or (service in services and similar(space, namespaces))
+            or evidence.get("Service", service, similar(space, namespaces))
         ):
             return ServiceName(service, space, "", domain)
         case [host, service, space] if is_certain or space in namespaces:
@@ -105,11 +104,13 @@ def why_no_service(name: ServiceName, evidence: Evidence) -> Finding:
 
 
 def why_no_records(
-    name: ServiceName, service: Object, lookup: Lookup, evidence: Evidence
+    name: ServiceName, service: Object, lookup: Lookup, answer: DnsAnswer | None, evidence: Evidence
 ) -> Finding | None:
     """Return the reason why an existing Service has no address under a name."""
     if service["spec"].get("type") == "ExternalName":
-        return _broken_alias(service, evidence) or _external_alias(service, lookup, evidence)
+        return _broken_alias(service, evidence) or _external_alias(
+            service, lookup, answer, evidence
+        )
     if (is_headless(service) or name.host) and (found := why_no_endpoints(service, evidence)):
         why = f"{lookup.name} has no address, as a headless Service's name stands for its endpoints"
         return replace(found, cause=f"{found.cause}. {why}")
@@ -148,27 +149,27 @@ def _broken_alias(service: Object, evidence: Evidence) -> Finding | None:
     if name is None:
         return None
     if evidence.get("Service", name.service, name.namespace) is None:
-        if name.domain != server.DOMAIN:
+        if name.domain != DOMAIN:
             return None
         why = as_clause(why_no_service(name, evidence).cause)
         return _alias(service, why, f"Correct its externalName: {edit}")
     if not name.domain:
-        full = ".".join(
-            filter(None, (name.host, name.service, name.namespace, "svc", server.DOMAIN))
-        )
+        full = full_name(name.service, name.namespace, name.host)
         why = "search domains do not apply to an alias"
         return _alias(service, why, f"Set its externalName to {full}: {edit}")
     return None
 
 
-def _external_alias(service: Object, lookup: Lookup, evidence: Evidence) -> Finding:
+def _external_alias(
+    service: Object, lookup: Lookup, answer: DnsAnswer | None, evidence: Evidence
+) -> Finding:
     target = service["spec"]["externalName"]
     name = parse_name(target, namespace_of(service), evidence)
     behind = name and evidence.get("Service", name.service, name.namespace)
     edit = f"its externalName: {kubectl('edit', service, 'service')}"
     if behind and (found := why_no_endpoints(behind, evidence)):
         return _alias(service, found.cause, f"{found.remedy}; or correct {edit}")
-    if not behind and (problem := _upstream_problem(target, lookup, evidence)):
+    if not behind and (problem := _upstream_problem(lookup, answer, evidence)):
         return _alias(service, problem[0], f"{problem[1]}; or correct {edit}")
     remedy = f"Correct {edit}"
     if name is None:
@@ -176,10 +177,10 @@ def _external_alias(service: Object, lookup: Lookup, evidence: Evidence) -> Find
     return _alias(service, "cluster DNS gets no address for it", remedy)
 
 
-def why_not_external(lookup: Lookup, evidence: Evidence) -> Finding:
+def why_not_external(lookup: Lookup, answer: DnsAnswer | None, evidence: Evidence) -> Finding:
     """Return the reason why a name outside the cluster does not resolve."""
     about = Subject("Name", lookup.name)
-    if problem := _upstream_problem(lookup.name, lookup, evidence):
+    if problem := _upstream_problem(lookup, answer, evidence):
         cause = f"{lookup.name} is outside the cluster, and {problem[0]}"
         return Finding(FindingKind.DNS_UPSTREAM, Depth.CONFIGURATION, cause, problem[1], about)
     cause = f"{lookup.name} is not a Service, and the upstream name server has no address for it"
@@ -187,18 +188,18 @@ def why_not_external(lookup: Lookup, evidence: Evidence) -> Finding:
     return Finding(FindingKind.NAME_UNKNOWN, Depth.SERVICE, cause, remedy, about)
 
 
-def _upstream_problem(name: str, lookup: Lookup, evidence: Evidence) -> tuple[str, str] | None:
+def _upstream_problem(
+    lookup: Lookup, answer: DnsAnswer | None, evidence: Evidence
+) -> tuple[str, str] | None:
     """Return why no upstream server responds to queries for a name, and the remedy."""
-    is_direct = not any(server.service_at(each, evidence) for each in lookup.servers)
-    upstreams = [_NODE_RESOLVER] if is_direct else server.upstreams(evidence, name)
-    if not is_direct and server.has_no_upstream(evidence, name):
-        why = "the Corefile forwards no queries for it"
-        remedy = f"Add 'forward . {_NODE_RESOLVER}': {server.EDIT_COREFILE}"
+    if answer and not answer["upstream"]:
+        why = f"the Corefile forwards no queries for it: {answer['answered_by']} answers"
+        remedy = f"Check its plugin 'forward': {server.SHOW_COREFILE}"
     elif lookup.error in ("NXDOMAIN", "NODATA"):
         return None
-    elif _NODE_RESOLVER not in upstreams and upstreams:
-        why = f"CoreDNS gets no answer from its upstream server {listed(upstreams)}"
-        remedy = f"Forward to a server that it can reach: {server.EDIT_COREFILE}"
+    elif answer and not server.is_gateway(answer["upstream"], evidence):
+        why = f"CoreDNS gets no answer from its upstream server {answer['upstream']}"
+        remedy = f"Give {answer['answered_by']} a server that it can reach: {server.SHOW_COREFILE}"
     elif lookup.error == "REFUSED":
         why = "the cluster has no upstream name server"
         remedy = "Set 'externalDNS: true' in the cluster file"

@@ -4,34 +4,48 @@ from __future__ import annotations
 
 import re
 from dataclasses import replace
+from itertools import islice
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.base.commands import Command, suggest
+from podwire.emulator.base.commands import suggest
+from podwire.emulator.diagnosis.core.dns.installed import recreate, restored
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, Subject, causing
-from podwire.emulator.diagnosis.core.objects import listed, ports_of, quoted, selected_pods, subject
+from podwire.emulator.diagnosis.core.objects import (
+    about_service,
+    label,
+    listed,
+    ports_of,
+    protocol_of,
+    quoted,
+    selected_pods,
+    subject,
+)
 from podwire.emulator.diagnosis.core.path import duration
+from podwire.emulator.diagnosis.core.reasons import finding_of
 from podwire.emulator.diagnosis.core.services.endpoints import why_no_endpoints
 from podwire.emulator.diagnosis.core.services.pods import TRANSIENT, is_ready, why_not_ready
-from podwire.emulator.kube.apimachinery.objects import dig, items, name_of
-from podwire.emulator.userland.dns.core.corefile import CorefileError, parse_corefile
+from podwire.emulator.kube.apimachinery.objects import name_of
+from podwire.emulator.net.addr import Prefix, format_ip
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterator, Mapping
 
     from podwire.emulator.diagnosis.core.evidence import Evidence, Object
-    from podwire.emulator.userland.dns.core.corefile import ServerBlock
+    from podwire.emulator.host.control.dns_review import DnsReview
 
 NAMESPACE: Final = "kube-system"
-DOMAIN: Final = "cluster.local"
 PORT: Final = 53
-EDIT_COREFILE: Final = f"kubectl -n {NAMESPACE} edit configmap coredns"
+SHOW_COREFILE: Final = f"kubectl -n {NAMESPACE} get configmap coredns -o yaml"
 RESTART: Final = f"kubectl -n {NAMESPACE} rollout restart deployment coredns"
-_COREFILE: Final = Subject("ConfigMap", "coredns", NAMESPACE)
+COREFILE: Final = Subject("ConfigMap", "coredns", NAMESPACE)
 _SERVICE: Final = Subject("Service", "kube-dns", NAMESPACE)
 _FORBIDDEN: Final = re.compile(
     r'User \\?"system:serviceaccount:([^"\\]+)\\?" cannot (\w+) resource \\?"(\w+)'
 )
-_COREFILE_ERROR: Final = re.compile(r"Error during parsing|^plugin/\w+: |Corefile:\d+")
+_COREFILE_ERROR: Final = re.compile(
+    r"Error during parsing|^plugin/\w+: |Corefile:\d+|plugin/loop: Loop"
+)
+_PASSING: Final = (*TRANSIENT, FindingKind.ENDPOINTS_STALE)
 
 
 def dns_service(evidence: Evidence) -> Object | None:
@@ -51,9 +65,13 @@ def may_serve(address: str, evidence: Evidence) -> bool:
         return any(each["port"] == PORT for each in ports_of(service))
     if (owner := evidence.owners.get(address)) is not None:
         return any(each["port"] == PORT for each in owner.namespace["listeners"])
+    return is_gateway(address, evidence) or address in evidence.pods_by_address
+
+
+def is_gateway(address: str, evidence: Evidence) -> bool:
+    """Whether an address is that of a gateway, which is the nodes' name server."""
     routes = (each for node in evidence.nodes.values() for each in node["namespaces"][0]["routes"])
-    is_gateway = any(each["via"] == address for each in routes)
-    return is_gateway or address in evidence.pods_by_address
+    return any(each["via"] == address for each in routes)
 
 
 def not_responding() -> Finding:
@@ -72,19 +90,42 @@ def slow(delay_s: float) -> Finding:
 
 def why_down(service: Object, evidence: Evidence) -> Finding | None:
     """Return the reason why no pod serves a DNS Service; None if one does."""
-    found = why_no_endpoints(service, evidence)
-    if found is None:
+    if not any(each["port"] == PORT and protocol_of(each) == "udp" for each in ports_of(service)):
+        cause = f"The queries of pods find no UDP port {PORT} in Service {label(service)}"
+        found = about_service(FindingKind.SERVICE_PORT, service, cause, "Add the port")
+        return _explained(found, service, evidence)
+    if (reason := why_no_endpoints(service, evidence)) is None:
         return None
-    known = next(_logged_problems(service, evidence), None)
-    if known is not None:
-        return known
-    return replace(
-        found,
-        cause=f"Cluster DNS has no ready pod: {found.problem}",
+    found = replace(
+        reason,
+        cause=f"Cluster DNS has no ready pod: {reason.problem}",
         consequence="",
         effects=("Names do not resolve in pods",),
-        depth=min(found.depth, Depth.WORKLOAD),
+        depth=min(reason.depth, Depth.WORKLOAD),
     )
+    return _explained(found, service, evidence)
+
+
+def _explained(found: Finding, service: Object, evidence: Evidence) -> Finding:
+    """Replace the failure of a DNS pod or its Service with what causes it, if that is known."""
+    is_failing = found.subject.kind == "Pod" and found.kind not in TRANSIENT
+    known = why_wrong(evidence.dns_reviews, evidence) if is_failing else None
+    return known or restored(next(_logged_problems(service, evidence), found), evidence)
+
+
+def why_wrong(reviews: Mapping[str, DnsReview], evidence: Evidence) -> Finding | None:
+    """Return a reason that a replica gives; those that clients already meet come first."""
+    for name, review in sorted(reviews.items(), key=lambda each: not each[1]["is_in_effect"]):
+        reason, pod = review["reason"], evidence.get("Pod", name, NAMESPACE)
+        if reason is None or pod is None:
+            continue
+        found = finding_of("", reason)
+        if found.subject.kind != "Service":
+            return found if found.subject.kind == "ConfigMap" else restored(found, evidence)
+        # A replica lags briefly after each change of a Service, so this must be seen twice.
+        if is_ready(pod):
+            return replace(found, depth=Depth.WORKLOAD, effects=(f"Pod {label(pod)} is affected",))
+    return None
 
 
 def _logged_problems(service: Object, evidence: Evidence) -> Iterator[Finding]:
@@ -97,134 +138,54 @@ def _logged_problems(service: Object, evidence: Evidence) -> Iterator[Finding]:
 
 
 def _logged_problem(pod: Object, evidence: Evidence) -> Finding | None:
+    """Read the log of a pod; only that of a real CoreDNS has more than its review."""
     log = evidence.dns_logs.get(name_of(pod), "")
-    if "plugin/loop: Loop" in log:
-        to = f" ('forward' names {listed(targets)})" if (targets := upstreams(evidence)) else ""
-        cause = f"CoreDNS crashes in a loop because it forwards queries to itself{to}"
-        remedy = f"Forward to a real upstream server, such as /etc/resolv.conf: {EDIT_COREFILE}"
-        return Finding(FindingKind.DNS_LOOP, Depth.CONFIGURATION, cause, remedy, _COREFILE)
     if errors := [line for line in log.splitlines() if _COREFILE_ERROR.search(line)]:
+        kind = FindingKind.DNS_LOOP if "plugin/loop" in errors[-1] else FindingKind.DNS_COREFILE
         cause = f"CoreDNS rejects its Corefile ({quoted(errors[-1])})"
-        remedy = f"Correct the Corefile: {EDIT_COREFILE}"
-        return Finding(FindingKind.DNS_COREFILE, Depth.CONFIGURATION, cause, remedy, _COREFILE)
+        return Finding(kind, Depth.CONFIGURATION, cause, f"Correct it: {SHOW_COREFILE}", COREFILE)
     if not (denials := _FORBIDDEN.findall(log)):
         return None
     account, resources = denials[-1][0], listed(sorted(resource for _, _, resource in denials))
-    cause = f"CoreDNS is not ready: RBAC forbids its service account {account} to list {resources}"
-    bind = Command(
-        "kubectl create clusterrolebinding system:coredns",
-        ("--clusterrole=system:coredns", f"--serviceaccount={account}"),
+    cause = (
+        f"CoreDNS is not ready: RBAC forbids its service account {account} to list {resources}, "
+        "which the ClusterRole and ClusterRoleBinding system:coredns should allow"
     )
-    remedy, about = (
-        f"Restore the ClusterRole system:coredns and its binding: {bind}",
-        subject("Pod", pod),
-    )
+    remedy = f"Restore them: {recreate('apply', 'ClusterRole', 'ClusterRoleBinding')} && {RESTART}"
+    about = subject("Pod", pod)
     return Finding(FindingKind.DNS_FORBIDDEN, Depth.CONFIGURATION, cause, remedy, about)
 
 
-def _no_file(path: str) -> str:
-    raise FileNotFoundError(path)
-
-
-def _blocks(evidence: Evidence) -> list[ServerBlock] | None:
-    """Return the Corefile's server blocks; None unless the ConfigMap alone determines them."""
-    text = dig(evidence.get("ConfigMap", "coredns", NAMESPACE), "data", "Corefile")
-    if not text or re.search(r"^\s*import\s|\{[$%]", text, re.MULTILINE):
-        return None
-    try:
-        return parse_corefile(
-            text, "Corefile", env={}, read=_no_file, listdir=lambda _: [], log=lambda _: None
-        )
-    except CorefileError:
-        return None
-
-
-def upstreams(evidence: Evidence, name: str = "") -> list[str]:
-    """Return where the Corefile forwards queries for a name, or for any name."""
-    blocks = _blocks(evidence) or []
-    if name:
-        zones = [zone for each in blocks for zone in each.zones if _is_under(name, zone)]
-        blocks = [each for each in blocks if max(zones, key=len, default="") in each.zones]
-    forwards = (e.args for block in blocks for e in block.directives if e.name == "forward")
-    applying = (args for args in forwards if args and (not name or _is_under(name, args[0])))
-    return [server for args in applying for server in args[1:]]
-
-
-def has_no_upstream(evidence: Evidence, name: str) -> bool:
-    """Whether the Corefile is known to forward no queries for a name."""
-    return _blocks(evidence) is not None and not upstreams(evidence, name)
-
-
-def _is_under(name: str, zone: str) -> bool:
-    zone = zone.lower().strip(".")
-    return not zone or f".{name.lower().strip('.')}".endswith(f".{zone}")
-
-
-def wrong_zone(evidence: Evidence, namespace: str = "") -> Finding | None:
-    """Return a finding if the Corefile does not serve the cluster's domain or a namespace."""
-    blocks = _blocks(evidence)
-    rewrites = (each for b in blocks or () for each in b.directives if each.name == "rewrite")
-    # A rewrite may map the domain to the zone.
-    if blocks is None or any(DOMAIN in " ".join(each.args) for each in rewrites):
-        return None
-    plugins = [(b, each) for b in blocks for each in b.directives if each.name == "kubernetes"]
-    zones = [zone.strip(".") for block, each in plugins for zone in each.args or block.zones]
-    lines = (line.words for _, each in plugins for line in each.block)
-    limits = [
-        word.text for option, *words in lines if option.text == "namespaces" for word in words
-    ]
-    so = ""
-    if not plugins:
-        cause, so = "The Corefile has no kubernetes plugin", f"CoreDNS knows no names in {DOMAIN}"
-        remedy = f"Add 'kubernetes {DOMAIN} in-addr.arpa ip6.arpa'"
-    elif DOMAIN not in zones:
-        served = listed(zone or "." for zone in zones if not zone.endswith(".arpa"))
-        cause = f"CoreDNS serves Services in {served or 'no domain'}, but pods search {DOMAIN}"
-        remedy = f"Give the Corefile's kubernetes plugin the zone {DOMAIN}"
-    elif namespace and limits and namespace not in limits:
-        cause = f"CoreDNS serves only the namespaces {listed(limits)}, not {namespace}"
-        remedy = f"Add {namespace} to 'namespaces' in the Corefile"
-    else:
-        return None
-    remedy += f": {EDIT_COREFILE}"
-    return causing(Finding(FindingKind.DNS_ZONE, Depth.CONFIGURATION, cause, remedy, _COREFILE), so)
-
-
-def missing_service(address: str = "") -> Finding:
-    """Return the finding that the Service of cluster DNS was deleted."""
-    cause = f"Service {NAMESPACE}/kube-dns does not exist"
-    so, cluster_ip = "nothing answers the queries of pods", "its old ClusterIP"
-    if address:
-        so, cluster_ip = f"{so} at {address}", f"the ClusterIP {address}"
-    remedy = (
-        f"Create it again with {cluster_ip}, the selector k8s-app=kube-dns, and port 53 for UDP "
-        "and TCP"
+def misplaced_service(evidence: Evidence, address: str) -> Finding:
+    """Return the finding that the Service of cluster DNS is not where the kubelets expect it."""
+    kind, problem, verb = FindingKind.DNS_SERVICE_MISSING, "does not exist", "create"
+    if service := dns_service(evidence):
+        kind, verb = FindingKind.DNS_SERVER, "replace --force"
+        problem = f"has the clusterIP {service['spec'].get('clusterIP')}"
+    remedy = f"Create it again: {recreate(verb, 'Service', address=address)}"
+    found = Finding(
+        kind, Depth.CONFIGURATION, f"Service {NAMESPACE}/kube-dns {problem}", remedy, _SERVICE
     )
-    found = Finding(FindingKind.DNS_SERVICE_MISSING, Depth.CONFIGURATION, cause, remedy, _SERVICE)
-    return causing(found, so)
+    return causing(found, f"nothing answers the queries of pods at {address}")
 
 
 def check_server(evidence: Evidence) -> Iterator[Finding]:
     """Yield the problems of cluster DNS."""
-    service = dns_service(evidence)
-    if service is None:
-        services = evidence.all("Service")
+    service, services = dns_service(evidence), evidence.all("Service")
+    address = format_ip(Prefix.parse_any(evidence.service_cidr).host(10)) if services else ""
+    if address and service_at(address, evidence) is None:
         is_replaced = any(port["port"] == PORT for each in services for port in ports_of(each))
-        if evidence.get("Deployment", "coredns", NAMESPACE) and not is_replaced:
-            yield missing_service()
+        if evidence.get("Deployment", "coredns", NAMESPACE) and (service or not is_replaced):
+            yield misplaced_service(evidence, address)
+    if service is None:
         return
     ports = [each["dns_port"] for each in evidence.nodes.values()]
     if any(each["loss"] for each in ports):
         yield not_responding()
     elif delay_s := max((each["delay_s"] for each in ports), default=0.0):
         yield slow(delay_s)
-    pods = selected_pods(service, evidence)
-    reasons = filter(None, (why_not_ready(each, evidence) for each in pods))
-    found = why_down(service, evidence) or next(_logged_problems(service, evidence), None)
-    found = found or next((each for each in reasons if each.kind not in TRANSIENT), None)
-    if found is not None and found.kind not in (*TRANSIENT, FindingKind.ENDPOINTS_STALE):
-        yield found
-    volumes = (each for pod in pods for each in items(pod, "spec", "volumes"))
-    uses_corefile = any(dig(each, "configMap", "name") == _COREFILE.name for each in volumes)
-    if uses_corefile and (zone := wrong_zone(evidence)):
-        yield zone
+    reasons = filter(None, (why_not_ready(p, evidence) for p in selected_pods(service, evidence)))
+    explained = (_explained(each, service, evidence) for each in reasons)
+    found = (why_down(service, evidence), *explained, why_wrong(evidence.dns_reviews, evidence))
+    lasting = (each for each in found if each and each.kind not in _PASSING)
+    yield from islice(lasting, 1)

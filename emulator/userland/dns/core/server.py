@@ -73,7 +73,8 @@ class Zone:
 
     names: tuple[str, ...]
     answer: Next
-    plugins: list[Plugin]
+    # Each with the directives that it was built from.
+    plugins: dict[Plugin, list[Directive]]
 
 
 @dataclass(slots=True)
@@ -153,7 +154,7 @@ def build_server(blocks: Sequence[ServerBlock], given: Environment) -> DnsServer
             for address in bound_addresses(block.directives, given.addresses)
         ]
         plugins = _plugins(server, ports[0], block, given)
-        zone = Zone(block.zones, chain(plugins), plugins)
+        zone = Zone(block.zones, chain([*plugins]), plugins)
         for port, name in itertools.product(ports, block.zones):
             if name in port.zones:
                 line = block.directives[0].line if block.directives else None
@@ -171,7 +172,9 @@ def build_server(blocks: Sequence[ServerBlock], given: Environment) -> DnsServer
     return server
 
 
-def _plugins(server: DnsServer, port: Port, block: ServerBlock, given: Environment) -> list[Plugin]:
+def _plugins(
+    server: DnsServer, port: Port, block: ServerBlock, given: Environment
+) -> dict[Plugin, list[Directive]]:
     found: dict[str, list[Setup]] = {}
     for directive in block.directives:
         name = directive.name
@@ -190,14 +193,14 @@ def _plugins(server: DnsServer, port: Port, block: ServerBlock, given: Environme
             given.log(unused_text(name, "this plugin"))
         elif name != "bind":
             raise _unknown(directive)
-    plugins: list[Plugin] = []
+    plugins: dict[Plugin, list[Directive]] = {}
     autopaths, options = [], None
     for name, place in PLUGINS.items():
         setups = found.get(name, [])
         module, _, kind = place.partition(":")
         for setup in [setups] if setups and name in _COMBINED else setups:
             made = getattr(import_module(f"{__package__}.plugins.{module}"), kind)(setup)
-            plugins.append(made)
+            plugins[made] = [s.directive for s in (setup if isinstance(setup, list) else [setup])]
             if name == "kubernetes":
                 made.is_alone = found.keys() <= _WITHOUT_INFLUENCE
                 server.uses_cluster = True

@@ -108,6 +108,12 @@ class Cache:
         # A reply that is kept grows older from now on.
         return replace(reply, lasting=False) if self._keep(key, reply, request) else reply
 
+    def peek(self, request: Request) -> Reply | None:
+        """Return the reply that is cached for a request, without changing the cache."""
+        key = (request.name, request.type, request.dnssec_ok)
+        items = filter(None, (part.items.get(key) for part in (self._success, self._denial)))
+        return next((each.reply for each in items if request.now < each.stored_at + each.ttl), None)
+
     def _keep(self, key: _Key, reply: Reply, request: Request) -> bool:
         """Remember a reply; False if it is not of the kind, or its zone is not cached."""
         if reply.truncated:

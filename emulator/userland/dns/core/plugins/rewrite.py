@@ -228,6 +228,10 @@ class Rewrite:
             for setup in setups
         ]
 
+    def first_match(self, request: Request) -> int:
+        """Return the index of the first rule that applies to a request."""
+        return next(index for index, rule in enumerate(self._rules) if rule.apply(request))
+
     def handle(self, request: Request, after: Next) -> Handling:
         changed, answers = request, []
         for rule in self._rules:

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.yamltext import load_yaml
+from podwire.emulator.kube.apimachinery.patch import mergepatch
 from podwire.emulator.kube.client.rest import PATCH_TYPES
 from podwire.emulator.userland.shell.commands.kubectl.core import applying, output
 from podwire.emulator.userland.shell.commands.kubectl.core.arguments import Option
@@ -36,10 +37,15 @@ async def patch(kube: Session) -> int:
         (change,) = load_yaml(text)
     except (UsageError, ValueError) as error:
         raise UsageError(f"unable to parse {text!r}: {error}") from None
+    if kube.dry_run and (args.text("dry-run"), type_, type(change)) != ("client", "merge", dict):
+        raise UsageError("--dry-run is emulated only as 'client', for an object of --type=merge")
     for kind, obj in await read_selected(kube):
         metadata = obj["metadata"]
         path = kind.path_of(obj)
-        changed = await kube.request("PATCH", path, body=change, content=PATCH_TYPES[type_])
+        if kube.dry_run:
+            changed = mergepatch.apply(obj, change)
+        else:
+            changed = await kube.request("PATCH", path, body=change, content=PATCH_TYPES[type_])
         if wanted := args.text("output"):
             ctx.out(output.render(wanted, [(kind, changed)], kube.release, is_list=False))
             continue
@@ -55,6 +61,7 @@ VERB: Final = Verb(
         "patch": Option("p"),
         "patch-file": Option(),
         "type": Option(),
+        "dry-run": Option(alone="client"),
         "output": OUTPUT,
     },
     "kubectl patch (-f FILE | TYPE NAME) -p PATCH [--type=strategic|merge|json]",

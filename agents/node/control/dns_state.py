@@ -1,0 +1,71 @@
+"""Reports the resolvers of a node's pods, and what its replicas of CoreDNS would answer."""
+
+from __future__ import annotations
+
+from itertools import islice
+from typing import TYPE_CHECKING, Final
+
+from podwire.agents.kubelet.core.resolv_conf import resolv_conf
+from podwire.agents.kubelet.sandbox import hosts_file
+from podwire.agents.node.core.dns_service import INSTALLED
+from podwire.agents.node.gateway.name_server import PORT
+from podwire.emulator.kube.apimachinery.objects import dig, items
+from podwire.emulator.kube.client.meta import key_of
+from podwire.emulator.userland.dns.resolver import Resolver, host_entries
+from podwire.emulator.userland.program_io import read_text
+
+if TYPE_CHECKING:
+    from podwire.agents.kubelet.daemon import Kubelet
+    from podwire.emulator.host.control.dns_review import DnsRequest, DnsReview, PodResolver
+
+# Of one pod; a hosts file that blocks advertisements has many thousands.
+MAX_HOSTNAMES: Final = 256
+
+
+def resolvers(kubelet: Kubelet | None) -> list[PodResolver]:
+    """Return the distinct resolver configurations of the pods' first running containers."""
+    if kubelet is None:
+        return []
+    found: dict[str, PodResolver] = {}
+    of_node = kubelet.config.read_resolv_conf()
+    for worker in kubelet.workers.values():
+        pod, container = worker.pod, next(iter(worker.containers.values()), None)
+        if container is None or not isinstance(resolver := container.network.resolver, Resolver):
+            continue
+        managed = {*hosts_file(pod, container.sandbox, kubelet.config).decode().splitlines()}
+        aliases = {each["ip"] for each in pod.host_aliases}
+        lines = enumerate(read_text(container.files.read, "/etc/hosts").splitlines(), 1)
+        added = (
+            (number, address, name.lower())
+            for number, line in lines
+            if line not in managed or line.partition("\t")[0] in aliases
+            for address, names in host_entries(line)
+            for name in names
+        )
+        own: PodResolver = {
+            "namespace": pod.namespace,
+            "pods": [],
+            "libc": resolver.libc,
+            "resolv_conf": resolver.resolv_conf(),
+            "original": resolv_conf(pod, kubelet.config, of_node).text.decode(),
+            "hosts": [*islice(added, MAX_HOSTNAMES)],
+        }
+        found.setdefault(repr(own), own)["pods"].append(pod.name)
+    return [*found.values()]
+
+
+def review_dns(kubelet: Kubelet | None, pod: str, request: DnsRequest) -> DnsReview | None:
+    """Serve ``NodeClient.review_dns``."""
+    worker = kubelet and kubelet.workers.get(pod)
+    if not worker or worker.sandbox is None or not worker.sandbox.name_servers:
+        return None
+    from podwire.emulator.userland.dns.core.review import review
+
+    container = worker.pod.obj["spec"]["containers"][0]
+    gets = (dig(container, each, "httpGet") for each in ("livenessProbe", "readinessProbe"))
+    paths = {each.get("path", "").strip("/"): each["port"] for each in gets if each}
+    probes = {key: paths[key] for key in ("health", "ready") if isinstance(paths.get(key), int)}
+    own = (each for each in request["services"] if key_of(each) == INSTALLED)
+    targets = (p["targetPort"] for s in own for p in items(s, "spec", "ports") if p["port"] == PORT)
+    port = next((each for each in targets if isinstance(each, int)), PORT)
+    return review(worker.sandbox.name_servers[0](), request, port, probes)

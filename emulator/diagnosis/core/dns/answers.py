@@ -1,0 +1,71 @@
+"""Chooses what the replicas of CoreDNS are asked, and interprets their reviews."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final
+
+from podwire.agents.controllers.clusterdns.core import COREFILE, NAMESPACE
+from podwire.emulator.diagnosis.core.dns import clients, server
+from podwire.emulator.diagnosis.core.objects import selected_pods
+from podwire.emulator.kube.apimachinery.objects import dig, items, name_of
+
+if TYPE_CHECKING:
+    from podwire.emulator.diagnosis.core.attempt import Attempt, Lookup
+    from podwire.emulator.diagnosis.core.evidence import Evidence, Object
+    from podwire.emulator.host.control.dns_review import DnsRequest
+
+# Each replica is asked about every Service, so their number is bounded.
+MAX_REPLICAS: Final = 8
+
+
+def requests(evidence: Evidence, attempt: Attempt | None) -> list[tuple[Object, DnsRequest]]:
+    """Return the pods of cluster DNS, each with what it is asked."""
+    if (service := server.dns_service(evidence)) is None:
+        return []
+    name, resolvers = "", clients.distinct_resolvers(evidence)
+    if attempt and attempt.lookup:
+        pod = evidence.get("Pod", attempt.client.pod, attempt.client.namespace)
+        name, resolvers = attempt.lookup.name, [*filter(None, [clients.resolver_of(pod, evidence)])]
+    origin = evidence.origin or evidence
+    request: DnsRequest = {
+        "name": name,
+        "resolvers": [each for each in resolvers if clients.asks(each, service)],
+        "services": [_with_only(each, "spec") for each in origin.all("Service")],
+        "slices": [_with_only(each, "endpoints") for each in origin.all("EndpointSlice")],
+        "config_map": None,
+        "standard": COREFILE,
+    }
+    pods = [p for p in selected_pods(service, evidence) if "deletionTimestamp" not in p["metadata"]]
+    return [(p, {**request, "config_map": _config_map(p, evidence)}) for p in pods[:MAX_REPLICAS]]
+
+
+def _with_only(obj: Object, field: str) -> Object:
+    metadata = {key: obj["metadata"].get(key) for key in ("name", "namespace", "labels")}
+    return {"metadata": metadata, field: obj.get(field)}
+
+
+def _config_map(pod: Object, evidence: Evidence) -> Object | None:
+    names = (dig(each, "configMap", "name") for each in items(pod, "spec", "volumes"))
+    found = (evidence.get("ConfigMap", name, NAMESPACE) for name in names if name)
+    return next((each for each in found if dig(each, "data", "Corefile") is not None), None)
+
+
+def attributed(attempt: Attempt, lookup: Lookup, evidence: Evidence) -> Attempt:
+    """Add the replica and the plugin that answered to the lookup of an attempt."""
+    pods = evidence.of_version(evidence.versions[0]).pods_by_address
+    queries = (each for each in attempt.exchanges if each.purpose == "lookup" and not each.failed)
+    reached = [name_of(pods[each.endpoint]) for each in queries if each.endpoint in pods]
+    is_answered = lookup.error not in ("timeout", "unreachable")
+    # The resolver's own queries may have reached another replica than the traced one.
+    for name in (*reached, *attempt.dns_reviews) if reached or is_answered else ():
+        answer = dig(attempt.dns_reviews.get(name), "answer")
+        if answer and (
+            answer["upstream"]
+            or (lookup.error and answer["error"])
+            or {*lookup.addresses} & {*answer["addresses"]}
+        ):
+            question = answer["question"] if lookup.error else lookup.question
+            by = answer["answered_by"]
+            return replace(attempt, lookup=replace(lookup, question=question, replica=name, by=by))
+    return attempt

@@ -1,0 +1,65 @@
+"""The lookups with which a replica of CoreDNS is checked, and the results that they should have."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from podwire.emulator.userland.dns.core.cluster import is_address
+from podwire.emulator.userland.dns.core.lookup import candidates
+from podwire.emulator.userland.dns.core.resolv_conf import ResolvConf, parse_resolv_conf
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from podwire.emulator.host.control.dns_review import DnsRequest
+    from podwire.emulator.userland.dns.core.cluster import ClusterNames, Service
+
+DOMAIN: Final = "cluster.local"
+# The Services that each resolver looks up by their short names; all would make the cost quadratic.
+MAX_SAMPLES: Final = 4
+
+
+class Check(NamedTuple):
+    """A name that a program looks up; ``service`` is None if it is not that of a Service."""
+
+    name: str
+    config: ResolvConf
+    libc: str
+    # The complete name that should decide the result.
+    question: str
+    service: Service | None = None
+    addresses: frozenset[str] = frozenset()
+    has_endpoints: bool = False
+
+
+def full_name(service: str, namespace: str, host: str = "") -> str:
+    """Return the name of a Service, or of one of its endpoints."""
+    return f"{host}.{service}.{namespace}.svc.{DOMAIN}".removeprefix(".")
+
+
+def checks(request: DnsRequest, names: ClusterNames) -> Iterator[Check]:
+    """Yield the request's name; or each Service's full name, and samples for each resolver."""
+    samples: dict[str, list[str]] = {}
+    for space, service in () if request["name"] else names.services:
+        samples.setdefault(space, []).append(service)
+        for host in dict.fromkeys(("", *(e.hostname for e in names.endpoints(space, service)))):
+            yield _check(f"{full_name(service, space, host)}.", ResolvConf(), "glibc", names)
+    for resolver in request["resolvers"]:
+        space, config = resolver["namespace"], parse_resolv_conf(resolver["resolv_conf"])
+        asked = [request["name"] or "kubernetes.default"]
+        for service in samples.get(space, ())[:MAX_SAMPLES]:
+            asked += (service, f"{service}.{space}", full_name(service, space))
+        yield from (_check(name, config, resolver["libc"], names) for name in asked)
+
+
+def _check(name: str, config: ResolvConf, libc: str, names: ClusterNames) -> Check:
+    """Expect the addresses of the first search name that belongs to a Service."""
+    for question in candidates(name.lower(), config, libc):
+        host, label, space = ["", "", *question.removesuffix(f".svc.{DOMAIN}.").rsplit(".", 2)][-3:]
+        if (service := names.services.get((space, label))) is None:
+            continue
+        ready = [each.ip for each in names.endpoints(space, label) if host in ("", each.hostname)]
+        if (ready or not host) and all(map(is_address, ready)):
+            addresses = frozenset(ready if host else service.addresses or ready)
+            return Check(name, config, libc, question, service, addresses, bool(ready))
+    return Check(name, config, libc, f"{name.lower().removesuffix('.')}.")
