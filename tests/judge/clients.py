@@ -19,6 +19,8 @@ PATIENCE_S: Final = 4
 # Nothing listens there, so a firewall that admits a client lets it be refused.
 CLOSED_PORT: Final = 9999
 _CURL_REFUSED: Final = 7
+# Any response is a success; the flows by name check the records.
+_QUESTION: Final = "kubernetes.default.svc.cluster.local"
 _PADDING: Final = f"X-Padding: {'x' * LARGE_BYTES}"
 _PORTS: Final = {"pod": SERVER_PORT, "node-port": NODE_PORT, "dns": 53, "closed": CLOSED_PORT}
 
@@ -132,12 +134,12 @@ class Clients:
         if flow.via == "ingress":
             return f"http://{HOST}/"
         endpoint = self._endpoint(flow)
-        return endpoint if flow.via in ("dns", "pod") else f"http://{endpoint}/"
+        return endpoint if flow.via == "dns" else f"http://{endpoint}/"
 
     def _command(self, flow: Flow) -> list[str]:
         if flow.via == "dns":
             server = self.addresses[flow.via, flow.target, flow.version]
-            return ["dig", "+tries=1", "+time=2", f"@{server}", "shop.default.svc.cluster.local"]
+            return ["dig", "+tries=1", "+time=2", f"@{server}", _QUESTION]
         url = f"http://{self._endpoint(flow)}/"
         if flow.source == "batch" and flow.via == "name":
             return ["timeout", str(PATIENCE_S), "wget", "-nv", "-t", "1", "-O", "/dev/null", url]

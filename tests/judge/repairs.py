@@ -17,8 +17,8 @@ if TYPE_CHECKING:
     from tests.judge.clients import Flow
     from tests.judge.scene import Answer, Scene
 
-# The waits after a remedy; together they exceed the reload of a Corefile and BGP's retries.
-_WAITS_S: Final = (3, 12, 45, 90)
+# The waits after a remedy; together they exceed the life of a redirect that the fault has caused.
+_WAITS_S: Final = (3, 20, 100, 190)
 _MAX_ROUNDS: Final = 5
 _TABLE_EDIT: Final = re.compile(r" -- (ip6?tables|ip( -[46])? route|nft) ")
 
@@ -86,7 +86,8 @@ async def follow(
     repair, credit, tried = Repair(failing=goal), max(len(changes), len(right)), []
     while repair.failing and credit and len(tried) < _MAX_ROUNDS:
         if tried:
-            was_right = any(each.is_named_by(answers[0].cause) for each in changes)
+            followed = next(each for each in answers if commands_in(each.remedy))
+            was_right = any(each.is_named_by(followed.cause) for each in changes)
             answers = await scene.diagnose() if traced is None else [await scene.trace(traced)]
             answers = [each for each in answers if each is not None]
             repair.log += [f"then: {each}" for each in answers[:2]] or ["then: healthy"]

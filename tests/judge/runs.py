@@ -29,16 +29,18 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 # Daemons have restored what they can by then, and a silent node is NotReady.
-SETTLE_S: Final = 100
+SETTLE_S: Final = 70
+# Felix takes longer.
+CALICO_SETTLE_S: Final = 100
 # Readiness probes have noticed a change of an object by then.
 READINESS_S: Final = 35
 # BGP's hold time has passed by then.
 LATE_S: Final = 200
 # Multiplies the attempts of a flow where a miss would be unfair.
 THOROUGH: Final = 6
-_MAX_GROUPS: Final = 5
+_MAX_GROUPS: Final = 4
 # A seed draws again if a daemon undoes its change.
-_MAX_TRIES: Final = 3
+_MAX_TRIES: Final = 2
 _MAX_DRAWS: Final = 100
 _TRACED_FLOWS: Final = 2
 
@@ -136,7 +138,7 @@ class Judge:
     async def _effects(self, change: Change) -> set[Flow]:
         scene = self.scene
         await scene.make([change])
-        await scene.wait(SETTLE_S)
+        await scene.wait(CALICO_SETTLE_S)
         failing = await scene.clients.failing(scene.wanted, THOROUGH)
         return {*failing, *await scene.clients.connecting(scene.forbidden)}
 
@@ -199,14 +201,14 @@ def _due(seen: Observation) -> list[Flow]:
 
 async def _observe(scene: Scene, changes: Sequence[Change], rng: Random) -> Observation:
     clients, made = scene.clients, await scene.make(changes)
-    waits_s = (SETTLE_S if each.machines else each.delay_s + READINESS_S for each in made)
+    settle_s = CALICO_SETTLE_S if scene.shape.network == "calico" else SETTLE_S
+    waits_s = (settle_s if each.machines else each.delay_s + READINESS_S for each in made)
     await scene.wait(max(waits_s, default=0))
 
     async def look(effort: float) -> Observation:
         failing = await clients.failing(scene.wanted, effort)
         admitted = await clients.connecting(scene.forbidden)
-        flows = failing or scene.wanted
-        chosen = rng.sample(flows, min(len(flows), _TRACED_FLOWS))
+        chosen = rng.sample(failing, min(len(failing), _TRACED_FLOWS)) or [rng.choice(scene.wanted)]
         findings = await scene.diagnose()
         traces = {each: await scene.trace(each) for each in chosen}
         # A tool that reports nothing is right if the clients have recovered meanwhile.

@@ -197,16 +197,18 @@ def _directives(rng: Random, survey: Survey, plugin: str) -> list[str]:
         "autopath": ["autopath @kubernetes"],
         "file": ["file /etc/coredns/db.missing cluster.local"],
         "bind": ["bind lo"],
-    }.get(plugin, [plugin, f"{plugin} misspelled"])
+    }.get(plugin, [rng.choice((plugin, f"{plugin} misspelled"))])
 
 
 def corefile(rng: Random, survey: Survey) -> Change:
     """Add, replace or remove a plugin, or add a server block; then reload or restart CoreDNS."""
     obj = survey.get("ConfigMap", "coredns")
-    plugin = rng.choice((*PLUGINS, "bind", "kubernetes"))
+    plugin, directive = rng.choice(
+        [(name, each) for name in (*PLUGINS, "bind") for each in _directives(rng, survey, name)]
+    )
     own = re.compile(rf"^    {plugin}\b[^{{\n]*(\{{[^}}]*\}})?\n", re.MULTILINE)
-    text, directive = obj["data"]["Corefile"], rng.choice(_directives(rng, survey, plugin))
-    label, what = f"Corefile {plugin}", word(plugin)
+    text = obj["data"]["Corefile"]
+    label, what = f"Corefile {plugin}", word(plugin, "misspelled", "db.missing")
     if own.search(text) and rng.random() < 0.25:
         text, label = own.sub("", text), f"{label} removed"
     elif plugin in ("forward", "whoami") and rng.random() < 0.5:

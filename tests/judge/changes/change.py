@@ -49,7 +49,7 @@ class Change:
 def word(*texts: object) -> str:
     """Return the pattern of any of these names, numbers or addresses, as a whole word."""
     choices = "|".join(re.escape(str(each)) for each in texts)
-    return rf"(?<![\w-])(?<!\d\.)(?:{choices})(?![\w-]|\.\d|:[\da-f]*:)"
+    return rf"(?<![\w-])(?!(?<=\d\.)\d)(?:{choices})(?![\w-]|\.\d|:[\da-f]*:)"
 
 
 def field_name(name: str) -> str:

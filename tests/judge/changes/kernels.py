@@ -79,10 +79,11 @@ def sysctl(rng: Random, survey: Survey) -> Change:
     by_key: dict[str, list[str]] = {}
     for name in place.sysctls:
         if 6 in survey.shape.versions or ".ipv6." not in name:
-            by_key.setdefault(name.rpartition(".")[2], []).append(name)
-    key = rng.choice(sorted(by_key))
-    name = rng.choice([each for each in by_key[key] if ".lo." not in each])
-    current = place.sysctls[name]
+            # The many timeouts of conntrack together are as likely as one other setting.
+            group = "timeout" if "_timeout" in name else name.rpartition(".")[2]
+            by_key.setdefault(group, []).append(name)
+    name = rng.choice([e for e in by_key[rng.choice(sorted(by_key))] if ".lo." not in e])
+    key, current = name.rpartition(".")[2], place.sysctls[name]
     if name in _VECTORS:
         value = rng.choice(_VECTORS[name])
     elif _DEFAULTS.get(name, _DEFAULTS.get(key, 0)) in (0, 1) and current in ("0", "1"):
@@ -90,6 +91,8 @@ def sysctl(rng: Random, survey: Survey) -> Change:
     else:
         value = rng.choice(("0", "1", "1", "2", "100000"))
     names = ("ip_forward", "forwarding") if key in ("ip_forward", "forwarding") else (key,)
+    if key in ("ip_default_ttl", "hop_limit"):
+        names = (key, f"TTL {value}", f"hop limit {value}")
     setting = f"'{name}={value}'" if " " in value else f"{name}={value}"
     return at(place, f"sysctl {key}", [f"sysctl -w {setting}"], word(*names))
 

@@ -35,6 +35,8 @@ if TYPE_CHECKING:
 _CALICO: Final = "crd.projectcalico.org/v1"
 _CALICO_KINDS: Final = ("FelixConfiguration", "BGPConfiguration", "BGPPeer", "IPPool", "Node")
 _FLANNEL_FIELDS: Final = ("Type", "Port", "VNI", "MTU", "DirectRouting", "Learning")
+# Restarted daemons have their routes again by then.
+_RESTART_S: Final = 30
 _NOWHERE: Final = {"matchLabels": {"tier": "edge"}}
 _EXCLUDED: Final = "node.kubernetes.io/exclude-from-external-load-balancers"
 
@@ -204,9 +206,11 @@ def config_map(rng: Random, survey: Survey) -> Change:
     restart = f"kubectl -n {obj['metadata']['namespace']} delete pod -l {label} --wait=false"
     if is_partial := rng.random() < 0.5:
         restart += f" --field-selector spec.nodeName={rng.choice(NODES)}"
-    commands = (patch(obj, {"data": {key: dump(document)}}), restart)
+    commands: tuple[str, ...] = (patch(obj, {"data": {key: dump(document)}}), restart)
+    if owner == "calico":  # its setting applies to new pods
+        commands += ("sleep 5", recreate("vault"))
     namings = [_field_naming(owner, field, value)]
     if owner == "flannel":  # its fields have common words as names
         namings = [(owner, word(value) if not isinstance(value, bool) else field_name(field))]
     title = f"{owner} {path} on {'one node' if is_partial else 'all nodes'}"
-    return Change(title, commands, tuple(namings), delay_s=RESYNC_S)
+    return Change(title, commands, tuple(namings), delay_s=_RESTART_S)
