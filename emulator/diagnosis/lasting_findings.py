@@ -5,8 +5,11 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.diagnosis.core import causes
+from podwire.emulator.diagnosis.core import causes, outcomes
+from podwire.emulator.diagnosis.core.flow_plan import planned_flows
+from podwire.emulator.diagnosis.daemons import with_reasons
 from podwire.emulator.diagnosis.gather import gather
+from podwire.emulator.diagnosis.walker import walk
 from podwire.emulator.host.control.transport import UNIX_SOCKETS
 
 if TYPE_CHECKING:
@@ -31,15 +34,26 @@ async def settled_findings(
     transport: Connector = UNIX_SOCKETS,
 ) -> tuple[list[Finding], Evidence]:
     """Return the findings and notes, and their evidence; it looks twice if one may be transient."""
-    evidence = await gather(api, await fetch_status(), transport)
-    first = causes.examine(evidence)
+    status = await fetch_status()
+    evidence = await gather(api, status, transport)
+    first = await findings_of(evidence, status, transport)
     problems = [each for each in first if not each.is_note]
     if causes.lasting(problems, ()) == problems:
         return first, evidence
     await asyncio.sleep(SETTLE_S)
     status = await fetch_status()
     evidence = await gather(api, status, transport, known=_uninvolved(evidence, problems))
-    return causes.lasting(causes.examine(evidence), first), evidence
+    return causes.lasting(await findings_of(evidence, status, transport), first), evidence
+
+
+async def findings_of(
+    evidence: Evidence, status: ClusterStatus, transport: Connector
+) -> list[Finding]:
+    """Return the findings and notes of one look: check the state, and follow flows through it."""
+    lost = outcomes.losses(await walk(status, transport, planned_flows(evidence)), evidence)
+    if lost:
+        evidence = await with_reasons(evidence, (each.attempt for each in lost), status, transport)
+    return outcomes.with_outcomes(lost, evidence)
 
 
 def _uninvolved(evidence: Evidence, findings: list[Finding]) -> dict[str, NodeState]:

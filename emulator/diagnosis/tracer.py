@@ -107,11 +107,7 @@ async def trace(
     probes = [each._replace(exchange=judged(attempt, each.exchange, evidence)) for each in probes]
     exchanges = tuple(judged(attempt, each, evidence) for each in attempt.exchanges)
     attempt = replace(attempt, exchanges=exchanges)
-    pods = {
-        owner.namespace["name"]: pod["metadata"]["name"]
-        for address, pod in evidence.pods_by_address.items()
-        if (owner := evidence.owners.get(address)) and owner.namespace["name"] != "root"
-    }
+    pods = evidence.pod_names
     finding = (
         _without_address(attempt, evidence)
         or explain(attempt, evidence)

@@ -117,12 +117,21 @@ def explain(attempt: Attempt, evidence: Evidence) -> Finding | None:
     if not is_fundamental and (reason := reasons.explain(attempt, evidence, found)):
         return reason
     if found is None or found.depth is Depth.UNKNOWN:
-        return consequences.explain(attempt, evidence) or found
+        return consequences.explain(attempt, evidence) or _checked(attempt, evidence) or found
     root = consequences.root_of(found, evidence, obstacles(evidence))
     if root is None:
         return found
     root.add_effects([found.cause])
     return root.finding
+
+
+def _checked(attempt: Attempt, evidence: Evidence) -> Finding | None:
+    """Return a finding of the checks about an end of a failed attempt, or the place of its loss."""
+    failed = [each for each in attempt.exchanges if each.failed]
+    if not failed and not (attempt.lookup and attempt.lookup.error):
+        return None
+    subjects = consequences.involved(attempt, failed, evidence)
+    return next((each for each in diagnose(evidence) if each.subject in subjects), None)
 
 
 def diagnose(evidence: Evidence) -> list[Finding]:
@@ -135,6 +144,10 @@ def diagnose(evidence: Evidence) -> list[Finding]:
 
 def examine(evidence: Evidence) -> list[Finding]:
     """Return the problems of ``diagnose``, and the notes."""
+    return [*(evidence.origin or evidence).derived(_examine)]
+
+
+def _examine(evidence: Evidence) -> list[Finding]:
     merged: dict[tuple[str, str], Finding] = {}
     versions: dict[tuple[str, str], set[int]] = {}
     is_dual = len(evidence.versions) > 1
@@ -153,8 +166,12 @@ def examine(evidence: Evidence) -> list[Finding]:
         _with_family(each, versions[key]) if is_dual and each.cause not in consequent else each
         for key, each in merged.items()
     ]
-    # At one depth, what explains more comes first.
-    return sorted(found, key=lambda finding: (finding.depth, -len(finding.effects)))
+    return ranked(found)
+
+
+def ranked(findings: Iterable[Finding]) -> list[Finding]:
+    """Return the most fundamental findings first; at one depth, those that explain more."""
+    return sorted(findings, key=lambda finding: (finding.depth, -len(finding.effects)))
 
 
 def _with_family(finding: Finding, versions: set[int]) -> Finding:

@@ -4,19 +4,20 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
 from functools import cached_property
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, cast
 
 from podwire.emulator.diagnosis.core import families
 from podwire.emulator.net.topology import Topology
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Callable, Mapping, Sequence
 
     from podwire.emulator.host.control.dns_review import DnsReview
     from podwire.emulator.host.control.node_state import NamespaceState, NodeState
     from podwire.emulator.host.control.reasons import Question, Reason
 
 Object = dict[str, Any]
+T = TypeVar("T")
 
 
 class Owner(NamedTuple):
@@ -81,17 +82,17 @@ class Evidence:
         origin = self.origin or self
         if version not in self.ranges or (self.origin and version == self.version):
             return self
-        pod_cidr, service_cidr = self.ranges[version]
-        return replace(
-            origin,
-            version=version,
-            origin=origin,
-            pod_cidr=pod_cidr,
-            service_cidr=service_cidr,
-            topology=families.topology_in(origin.topology, version),
-            objects=families.objects_in(origin.objects, version),
-            nodes={name: families.node_in(each, version) for name, each in origin.nodes.items()},
-        )
+        return origin.derived(_projections)[version]
+
+    def derived(self, compute: Callable[[Evidence], T]) -> T:
+        """Return ``compute(self)``, which is called only once; the result must not be changed."""
+        if compute not in self._derived:
+            self._derived[compute] = compute(self)
+        return cast("T", self._derived[compute])
+
+    @cached_property
+    def _derived(self) -> dict[object, object]:
+        return {}
 
     def with_facts(self, **fields: Any) -> Evidence:
         """Return a copy with other values of fields that all IP versions share."""
@@ -131,6 +132,15 @@ class Evidence:
         }
 
     @cached_property
+    def pod_names(self) -> Mapping[str, str]:
+        """The names of the pods by those of their network namespaces."""
+        return {
+            owner.namespace["name"]: pod["metadata"]["name"]
+            for address, pod in self.pods_by_address.items()
+            if (owner := self.owners.get(address)) and owner.namespace["name"] != "root"
+        }
+
+    @cached_property
     def owners(self) -> Mapping[str, Owner]:
         """The owner of each address on a device, except those of loopback and dummy devices."""
         found: dict[str, Owner] = {}
@@ -140,3 +150,19 @@ class Evidence:
                 addresses = (each.partition("/")[0] for d in devices for each in d["addresses"])
                 found |= dict.fromkeys(addresses, Owner(name, namespace))
         return found
+
+
+def _projections(origin: Evidence) -> dict[int, Evidence]:
+    return {
+        version: replace(
+            origin,
+            version=version,
+            origin=origin,
+            pod_cidr=pod_cidr,
+            service_cidr=service_cidr,
+            topology=families.topology_in(origin.topology, version),
+            objects=families.objects_in(origin.objects, version),
+            nodes={name: families.node_in(each, version) for name, each in origin.nodes.items()},
+        )
+        for version, (pod_cidr, service_cidr) in origin.ranges.items()
+    }

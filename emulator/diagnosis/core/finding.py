@@ -192,6 +192,7 @@ class FindingKind(StrEnum):
     POLICY_UNENFORCED = "policy-unenforced"  # The pod network does not enforce a policy.
     # Unknown causes
     SYMPTOM = "symptom"  # A trace failed or was slow; only the symptom is known.
+    TRAFFIC_LOST = "traffic-lost"  # Connections fail; only the place is known.
     UNKNOWN = "unknown"  # A lookup failed for an unknown reason.
 
     @classmethod

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from podwire.emulator.diagnosis.core.finding import Depth
@@ -22,6 +23,12 @@ def obstacles(evidence: Evidence) -> list[Obstacle]:
 
 def survey(evidence: Evidence) -> tuple[Fabric | None, list[Obstacle]]:
     """Return the fabric of a routed cluster, and ``obstacles``."""
+    fabric, found = evidence.derived(_survey)
+    # Callers add effects to them.
+    return fabric, [*map(replace, found)]
+
+
+def _survey(evidence: Evidence) -> tuple[Fabric | None, list[Obstacle]]:
     roots = list(machines.failed_machines(evidence))
     roots += machines.failed_links(evidence, frozenset().union(*(each.nodes for each in roots)))
     roots += firewalls.blocking_firewalls(evidence)

@@ -29,7 +29,7 @@ def describe(attempt: Attempt, pods: Mapping[str, str]) -> Finding | None:
     if lookup is not None and lookup.error:
         symptom = f"the lookup of {lookup.name} fails ({lookup.error})"
     elif failed is not None:
-        symptom = _last_hop(failed, pods)
+        symptom = last_hop(failed, pods)
     elif attempt.losses:
         seen = last_seen(attempt.losses[0].steps, pods)
         symptom = f"{attempt.lost} of {attempt.sent} probes are lost; {seen}"
@@ -41,7 +41,7 @@ def describe(attempt: Attempt, pods: Mapping[str, str]) -> Finding | None:
     return _finding(attempt, f"The cause is unknown; {symptom}.", remedy)
 
 
-def _last_hop(exchange: Exchange, pods: Mapping[str, str]) -> str:
+def last_hop(exchange: Exchange, pods: Mapping[str, str]) -> str:
     """Return where a packet ended; the reset or ICMP error that follows is of less interest."""
     end = journey_of(exchange).end
     if end is None or end["event"] != "drop":

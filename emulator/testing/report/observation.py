@@ -9,10 +9,9 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.cluster.client.status import machines_of
-from podwire.emulator.diagnosis.core import causes
 from podwire.emulator.diagnosis.core.evidence import Evidence
 from podwire.emulator.diagnosis.gather import gather
-from podwire.emulator.diagnosis.lasting_findings import settled_findings
+from podwire.emulator.diagnosis.lasting_findings import findings_of, settled_findings
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.resource import NETWORKPOLICIES, PODS, SERVICES
@@ -88,11 +87,12 @@ async def observe(machines: Machines, journal: Journal, occasion: str = "") -> O
 async def _diagnose(seen: Observation, machines: Machines, api: RestClient, since: float) -> None:
     async with seen.reading("the diagnosis", DIAGNOSIS_TIMEOUT_S):
         if seen.occasion:
-            seen.evidence = await gather(api, await machines.status(), machines.transport)
-            seen.findings = causes.diagnose(seen.evidence)
+            status = await machines.status()
+            seen.evidence = await gather(api, status, machines.transport)
+            found = await findings_of(seen.evidence, status, machines.transport)
         else:
             found, seen.evidence = await settled_findings(api, machines.status, machines.transport)
-            seen.findings = [each for each in found if not each.is_note]
+        seen.findings = [each for each in found if not each.is_note]
     if seen.evidence.api_error:
         seen.gaps.append(f"pods and events: {seen.evidence.api_error}")
 

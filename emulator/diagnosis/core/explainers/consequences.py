@@ -4,9 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from podwire.emulator.diagnosis.core.finding import Depth
+from podwire.emulator.diagnosis.core.finding import Depth, Subject
+from podwire.emulator.diagnosis.core.journey import journey_of
+from podwire.emulator.diagnosis.core.objects import subject
 from podwire.emulator.diagnosis.core.obstacle import API_SERVER, Breaks
 from podwire.emulator.diagnosis.core.reach import is_idle_daemon, obstacles, why_unreachable
+from podwire.emulator.diagnosis.core.services.addresses import services_at
 from podwire.emulator.kube.apimachinery.labels import from_label_selector
 from podwire.emulator.kube.apimachinery.objects import is_true, namespace_of
 from podwire.emulator.net.addr import parse_address
@@ -14,9 +17,9 @@ from podwire.emulator.net.addr import parse_address
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from podwire.emulator.diagnosis.core.attempt import Attempt
+    from podwire.emulator.diagnosis.core.attempt import Attempt, Exchange
     from podwire.emulator.diagnosis.core.evidence import Evidence, Object
-    from podwire.emulator.diagnosis.core.finding import Finding, Subject
+    from podwire.emulator.diagnosis.core.finding import Finding
     from podwire.emulator.diagnosis.core.obstacle import Obstacle
 
 
@@ -51,6 +54,20 @@ def explain(attempt: Attempt, evidence: Evidence) -> Finding | None:
     return None
 
 
+def involved(attempt: Attempt, failed: Sequence[Exchange], evidence: Evidence) -> set[Subject]:
+    """Return the objects at the ends of failed exchanges, and the machines that lost them."""
+    target = attempt.destination
+    found = {Subject(target.kind, target.name, target.namespace)}
+    for exchange in failed:
+        found.update(subject("Service", each) for each in services_at(exchange.address, evidence))
+        if pod := evidence.pods_by_address.get(exchange.endpoint):
+            found.add(subject("Pod", pod))
+        if end := journey_of(exchange).end:
+            found.add(Subject("Network", evidence.network))
+            found.update(Subject(kind, end["node"]) for kind in ("Machine", "Node"))
+    return found
+
+
 def _machine_at(address: str, evidence: Evidence) -> str:
     if (pod := evidence.pods_by_address.get(address)) is not None:
         return str(pod["spec"].get("nodeName", ""))
@@ -58,17 +75,15 @@ def _machine_at(address: str, evidence: Evidence) -> str:
     return "" if machine is None else machine.name
 
 
-def _pods_of(subject: Subject, evidence: Evidence) -> Sequence[Object]:
-    about = evidence.get(*subject)
-    if about is None or subject.kind == "Pod":
+def _pods_of(topic: Subject, evidence: Evidence) -> Sequence[Object]:
+    about = evidence.get(*topic)
+    if about is None or topic.kind == "Pod":
         return [about] if about else []
     selector = about.get("spec", {}).get("selector") or {}
-    parsed = from_label_selector(
-        {"matchLabels": selector} if subject.kind == "Service" else selector
-    )
+    parsed = from_label_selector({"matchLabels": selector} if topic.kind == "Service" else selector)
     if parsed is None or not parsed.requirements:
         return []
-    pods = (pod for pod in evidence.all("Pod") if namespace_of(pod) == subject.namespace)
+    pods = (pod for pod in evidence.all("Pod") if namespace_of(pod) == topic.namespace)
     return [pod for pod in pods if parsed.matches(pod["metadata"].get("labels"))]
 
 

@@ -1,0 +1,207 @@
+"""Chooses the flows that ``diagnose`` follows; their number is linear in pods and Services.
+
+In a small cluster, every pod and node connects to every open port of a pod, and to every Service.
+A larger one is sampled: each pod, each Service port and each pair of nodes is in at least one flow.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, NamedTuple, cast
+
+from podwire.emulator.diagnosis.core.families import only, version_of
+from podwire.emulator.diagnosis.core.flows import Flow
+from podwire.emulator.diagnosis.core.objects import (
+    endpoints_of,
+    external_addresses,
+    is_headless,
+    machine_of,
+    ports_of,
+    protocol_of,
+    slices_of,
+)
+from podwire.emulator.diagnosis.core.services.ingresses import backend_of, is_controller, routes_of
+from podwire.emulator.diagnosis.core.services.listeners import is_closed, listeners_at
+from podwire.emulator.net.addr import format_ip
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+
+    from podwire.emulator.diagnosis.core.attempt import Protocol
+    from podwire.emulator.diagnosis.core.evidence import Evidence, Object
+
+# Of one class, such as pods to Services, all combinations are followed up to this number.
+MAX_COMBINATIONS: Final = 400
+MAX_PORTS_PER_POD: Final = 4
+_PROTOCOLS: Final = ("tcp", "udp")
+
+
+class _Client(NamedTuple):
+    node: str
+    source: str
+
+
+class _Target(NamedTuple):
+    address: str
+    port: int
+    protocol: Protocol
+
+
+def planned_flows(evidence: Evidence) -> list[Flow]:
+    """Return the flows of all IP versions."""
+    plans = (_Plan(evidence.of_version(each)) for each in evidence.versions)
+    return [*dict.fromkeys(flow for each in plans for flow in each.flows())]
+
+
+def _sample(clients: Sequence[_Client], targets: Sequence[_Target]) -> Iterator[Flow]:
+    """Combine all clients with all targets, or each with some of the others."""
+    if not clients or not targets:
+        return
+    longer, shorter = max(len(clients), len(targets)), min(len(clients), len(targets))
+    rounds = min(shorter, max(1, MAX_COMBINATIONS // longer))
+    for shift in range(rounds):
+        for index in range(longer):
+            # The shift applies to the shorter list.
+            near, far = (index, index + shift) if len(clients) == longer else (index + shift, index)
+            yield Flow(*clients[near % len(clients)], *targets[far % len(targets)])
+
+
+class _Plan:
+    """The clients and targets of one IP version."""
+
+    def __init__(self, evidence: Evidence) -> None:
+        self._evidence = evidence
+        self._nodes, self._outside = self._machines("node"), self._machines("client")
+        running = {each.node for each in self._nodes}
+        self._pods = [
+            _Client(owner.node, address)
+            for address, pod in evidence.pods_by_address.items()
+            if (owner := evidence.owners.get(address)) and owner.node in running
+            if "deletionTimestamp" not in pod["metadata"]
+        ]
+        self._endpoint_counts: dict[_Target, int] = {}
+        self._servers = {pod: self._open_ports(pod.source) for pod in self._pods}
+
+    def _machines(self, kind: str) -> list[_Client]:
+        evidence, found = self._evidence, []
+        for each in evidence.topology.of_kind(kind):
+            own = only(map(format_ip, (each.ip, *each.addresses)), evidence.version)
+            if own and each.name in evidence.nodes and each.name not in evidence.starting:
+                found.append(_Client(each.name, own[0]))
+        return found
+
+    def _open_ports(self, address: str) -> list[_Target]:
+        listeners = listeners_at(address, self._evidence)
+        ports = sorted({(each["protocol"], each["port"]) for each in listeners})
+        return [
+            _Target(address, port, cast("Protocol", protocol))
+            for protocol, port in ports
+            # A client's unconnected UDP socket looks like a server's.
+            if protocol == "tcp" and not is_closed(address, port, protocol, self._evidence)
+        ][:MAX_PORTS_PER_POD]
+
+    def flows(self) -> Iterator[Flow]:
+        """Yield the flows; those that users are most likely to miss come first."""
+        inner, outer, dns = self._frontends()
+        servers = [target for each in self._servers.values() for target in each]
+        yield from (Flow(*pod, *target) for target in dns for pod in self._pods)
+        yield from self._to_services(self._pods, inner)
+        yield from _sample(self._pods, servers)
+        yield from self._between_nodes()
+        yield from self._to_backends()
+        yield from self._to_services(self._outside, outer)
+        yield from self._to_services(self._nodes, [*inner, *outer])
+        yield from _sample(self._nodes, servers)
+        yield from self._of_kubelets()
+        if self._evidence.topology.is_routed:
+            addresses = [_Target(each.source, 0, "icmp") for each in self._nodes]
+            yield from _sample([*self._nodes, *self._outside], addresses)
+
+    def _to_services(self, clients: Sequence[_Client], ports: Sequence[_Target]) -> Iterator[Flow]:
+        """Connect to each port from as many clients as the number of endpoints allows."""
+        paths = sum(self._endpoint_counts[each] for each in ports)
+        count = min(len(clients), max(1, MAX_COMBINATIONS // max(1, paths)))
+        for index, target in enumerate(ports):
+            for turn in range(count):
+                client = clients[(index + turn * len(clients) // count) % len(clients)]
+                yield Flow(*client, *target, full_size=paths <= MAX_COMBINATIONS)
+
+    def _of_kubelets(self) -> Iterator[Flow]:
+        """Connect each node with its own pods, as the kubelet's probes do."""
+        nodes = {each.node: each for each in self._nodes}
+        for pod, ports in self._servers.items():
+            yield from (Flow(*nodes[pod.node], *target) for target in ports)
+
+    def _between_nodes(self) -> Iterator[Flow]:
+        """Connect each node's pods with those of each other node."""
+        clients = {each.node: each for each in (*self._nodes, *self._pods)}
+        targets = {pod.node: _Target(pod.source, 0, "icmp") for pod in self._pods}
+        targets |= {pod.node: ports[0] for pod, ports in self._servers.items() if ports}
+        for near, client in clients.items():
+            yield from (Flow(*client, *target) for far, target in targets.items() if near != far)
+
+    def _frontends(self) -> tuple[list[_Target], list[_Target], list[_Target]]:
+        """Return the Services' ports within the cluster, for outside clients, and of DNS."""
+        evidence = self._evidence
+        inner: list[_Target] = []
+        outer: list[_Target] = []
+        dns: list[_Target] = []
+        known_until = self._known_until()
+        for service in evidence.all("Service"):
+            address = service["spec"].get("clusterIP")
+            if not address or is_headless(service) or version_of(address) != evidence.version:
+                continue
+            if max(map(_revision, (service, *slices_of(service, evidence)))) > known_until:
+                continue
+            is_dns = service is evidence.get("Service", "kube-dns", "kube-system")
+            for port in ports_of(service):
+                # The checks of Services report a port without endpoints.
+                count = len(endpoints_of(service, port, evidence))
+                if protocol_of(port) not in _PROTOCOLS or not count:
+                    continue
+                target = _Target(address, port["port"], cast("Protocol", protocol_of(port)))
+                if not is_dns:
+                    own = [*self._outer(service, port, target)]
+                    self._endpoint_counts |= dict.fromkeys((target, *own), count)
+                    inner.append(target)
+                    outer += own
+                elif target.protocol == "udp":
+                    dns.append(target)
+        return inner, outer, dns
+
+    def _known_until(self) -> float:
+        """Return the revision up to which every working kube-proxy has applied the Services."""
+        states = (self._evidence.nodes[each.node] for each in self._nodes)
+        working = (
+            each["proxy"]["version"]
+            for each in states
+            if not each["daemon_faults"] and all(session["up"] for session in each["sessions"])
+        )
+        return min(filter(None, working), default=float("inf"))
+
+    def _outer(self, service: Object, port: Object, inner: _Target) -> Iterator[_Target]:
+        evidence = self._evidence
+        for address in only(external_addresses(service), evidence.version):
+            yield inner._replace(address=address)
+        if not (number := port.get("nodePort")):
+            return
+        nodes = self._nodes
+        if service["spec"].get("externalTrafficPolicy") == "Local":
+            hosts = {machine_of(e.node, evidence) for e in endpoints_of(service, port, evidence)}
+            nodes = [each for each in nodes if each.node in hosts]
+        yield from (_Target(each.source, number, inner.protocol) for each in nodes)
+
+    def _to_backends(self) -> Iterator[Flow]:
+        """Connect the Ingress controllers with the endpoints that Ingresses name."""
+        evidence = self._evidence
+        controllers = [e for e in self._pods if is_controller(evidence.pods_by_address[e.source])]
+        routes = (route for each in evidence.all("Ingress") for route in routes_of(each))
+        targets: dict[_Target, None] = {}
+        for backend in (backend_of(each, evidence) for each in routes if controllers):
+            for each in endpoints_of(*backend, evidence) if isinstance(backend, tuple) else ():
+                if version_of(each.ip) == evidence.version:
+                    targets[_Target(each.ip, each.port, "tcp")] = None
+        yield from _sample(controllers, [*targets])
+
+
+def _revision(obj: Object) -> int:
+    return int(obj["metadata"].get("resourceVersion") or 0)

@@ -1,0 +1,193 @@
+"""Turns the flows that do not arrive into findings, with the explainers of a trace."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from podwire.emulator.base.commands import suggest
+from podwire.emulator.diagnosis.core import causes, symptoms
+from podwire.emulator.diagnosis.core.attempt import Attempt, Client, Destination
+from podwire.emulator.diagnosis.core.families import version_of
+from podwire.emulator.diagnosis.core.finding import (
+    Depth,
+    Finding,
+    FindingKind,
+    about_machine,
+    with_effect,
+)
+from podwire.emulator.diagnosis.core.journey import journey_of
+from podwire.emulator.diagnosis.core.objects import label
+from podwire.emulator.diagnosis.core.places import machine_with
+from podwire.emulator.diagnosis.core.policies.drops import dropped_flow, is_allowed
+from podwire.emulator.diagnosis.core.reach import obstacles
+from podwire.emulator.diagnosis.core.services.addresses import frontend_of
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
+from podwire.emulator.net.addr import join_host_port
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Sequence
+
+    from podwire.emulator.diagnosis.core.attempt import Exchange
+    from podwire.emulator.diagnosis.core.evidence import Evidence
+    from podwire.emulator.diagnosis.core.flows import Failure
+
+# The different failures that are explained; each can take a few milliseconds.
+MAX_LOSSES: Final = 48
+# These settings exist to reject some clients.
+_INTENDED: Final = (FindingKind.SOURCE_RANGES, FindingKind.PINGS_IGNORED)
+
+
+class Loss(NamedTuple):
+    """One of the flows that fail in the same way, and the share of its connections that do."""
+
+    attempt: Attempt
+    share: float
+
+
+def losses(failures: Iterable[Failure], evidence: Evidence) -> list[Loss]:
+    """Return one example of each way of failing, except where a policy works as written."""
+    found: dict[object, Loss] = {}
+    for failure in failures:
+        view = evidence.of_version(version_of(failure.flow.address))
+        for exchange in failure.exchanges:
+            way = _way_of_failing(exchange)
+            if way in found or len(found) == MAX_LOSSES:
+                continue
+            attempt = _attempt(failure, exchange, view)
+            flow = dropped_flow(exchange, view)
+            if flow is None or is_allowed(flow, view):
+                found[way] = Loss(attempt, failure.share)
+    return [*found.values()]
+
+
+def _way_of_failing(exchange: Exchange) -> object:
+    """Return where and why a packet ended; unless a rule dropped it, also what it was for."""
+    end = journey_of(exchange).end
+    if end is None:
+        return exchange.address, exchange.port
+    what = end["rule"]["text"] if end["rule"] else end["header"]["dst"]
+    return end["node"], end["netns"], end["reason"], version_of(exchange.address), what
+
+
+def _attempt(failure: Failure, exchange: Exchange, evidence: Evidence) -> Attempt:
+    flow, topology = failure.flow, evidence.topology
+    client = Client(flow.node, flow.node, flow.source)
+    if pod := evidence.pods_by_address.get(flow.source):
+        client = Client(label(pod), flow.node, flow.source, name_of(pod), namespace_of(pod))
+    target = Destination(
+        _with_port(flow.address, flow.port), flow.address, flow.port, flow.protocol
+    )
+    frontend = frontend_of(exchange, evidence)
+    obj = frontend.service if frontend else evidence.pods_by_address.get(flow.address)
+    if obj is not None:
+        kind = "Service" if frontend else "Pod"
+        target = target._replace(kind=kind, name=name_of(obj), namespace=namespace_of(obj))
+    return Attempt(
+        client,
+        target,
+        exchanges=(exchange,),
+        routers=frozenset(each.name for each in topology.of_kind("router")),
+        nics=frozenset(nic.name for each in topology.machines for nic in each.interfaces),
+    )
+
+
+def _with_port(address: str, port: int) -> str:
+    return join_host_port(address, port) if port else address
+
+
+def with_outcomes(lost: Iterable[Loss], evidence: Evidence) -> list[Finding]:
+    """Return the findings of the checks, and the causes of losses that are not among them."""
+    found = causes.examine(evidence)
+    unexplained: dict[tuple[str, str], Finding] = {}
+    explained: set[tuple[str, str]] = set()
+    for loss in lost:
+        attempt = loss.attempt
+        view = evidence.of_version(version_of(attempt.client.ip))
+        end = journey_of(attempt.exchanges[0]).end
+        place = (end["node"], end["reason"]) if end else (attempt.client.node, "")
+        cause = causes.explain(attempt, view)
+        if cause is None or cause.depth is Depth.UNKNOWN:
+            unexplained.setdefault(place, _unexplained(loss, place[0], view))
+            continue
+        explained.add(place)
+        cause = _as_obstacle(cause, attempt, view)
+        same = next((each for each in found if _is_same(cause, each)), None)
+        if same is None:
+            cause = replace(cause, is_note=cause.is_note or _is_valid(cause, attempt))
+            same = with_effect(cause, f"{_what_fails(loss)}.")
+            found.append(same)
+        found = _with_consequences(same, found, attempt, view)
+    found += (each for place, each in unexplained.items() if place not in explained)
+    return causes.ranked(found)
+
+
+def joined(checked: Sequence[Finding], earlier: Iterable[Finding]) -> list[Finding]:
+    """Add the earlier findings that the checks do not have now."""
+    others = (each for each in earlier if not any(_is_same(each, one) for one in checked))
+    return causes.ranked((*checked, *others))
+
+
+def _with_consequences(
+    root: Finding, found: Sequence[Finding], attempt: Attempt, evidence: Evidence
+) -> list[Finding]:
+    """Make effects of the sessions and the kubelet's probes that take the way of a lost flow."""
+    client, target = attempt.client, attempt.destination
+    ends = {client.node, machine_with(evidence, target.host)}
+
+    def follows(each: Finding) -> bool:
+        if root.is_note or root.depth >= each.depth:
+            return False
+        if each.kind == FindingKind.SESSION_DOWN:
+            return {each.node, each.peer} == ends
+        is_probed = each.subject == (target.kind, target.name, target.namespace) and len(ends) == 1
+        return is_probed and each.kind == FindingKind.POD_PROBE
+
+    merged = replace(root, effects=(*root.effects, *(e.cause for e in found if follows(e))))
+    return [merged if each is root else each for each in found if not follows(each)]
+
+
+def _as_obstacle(cause: Finding, attempt: Attempt, evidence: Evidence) -> Finding:
+    """Return the failed link, firewall or kernel state of which a cause is one instance."""
+    exchange = attempt.exchanges[0]
+    near, far = attempt.client.node, machine_with(evidence, exchange.endpoint or exchange.address)
+    for each in obstacles(evidence):
+        is_at_place = cause.node in each.nodes or (each.is_physical and each.separates(near, far))
+        if each.finding.depth == cause.depth and is_at_place:
+            return each.finding
+    return cause
+
+
+def _is_valid(cause: Finding, attempt: Attempt) -> bool:
+    """Whether no real client is known to suffer from a cause."""
+    if cause.kind == FindingKind.TRAFFIC_POLICY:
+        return not attempt.client.pod
+    # A ping only represents the traffic of a pod that serves no port.
+    is_filtered_ping = not attempt.destination.port and cause.depth is Depth.FIREWALL
+    return is_filtered_ping or cause.kind in _INTENDED
+
+
+def _is_same(cause: Finding, other: Finding) -> bool:
+    """Whether two findings describe one fault, perhaps for different flows."""
+    if cause.problem == other.problem or (cause.kind, cause.subject) == (other.kind, other.subject):
+        return True
+    return cause.remedy == other.remedy
+
+
+def _what_fails(loss: Loss) -> str:
+    client, target = loss.attempt.client, loss.attempt.destination
+    which = "Connections" if loss.share > 0.995 else f"About {loss.share:.0%} of the connections"
+    name = f"{target.kind} {target.name} ({target.label})" if target.kind else target.label
+    return f"{which.replace('%', ' %')} from {client.label} to {name} fail"
+
+
+def _unexplained(loss: Loss, node: str, evidence: Evidence) -> Finding:
+    client, target = loss.attempt.client, loss.attempt.destination
+    seen = symptoms.last_hop(loss.attempt.exchanges[0], evidence.pod_names)
+    options = ["-v", *(("--udp",) if target.protocol == "udp" else ())]
+    options += ("-n", client.namespace) if client.namespace != "default" else ()
+    trace = suggest("trace", *options, client.pod or client.node, target.label)
+    cause = f"{_what_fails(loss)} for an unknown reason; {seen}"
+    return about_machine(
+        FindingKind.TRAFFIC_LOST, Depth.UNKNOWN, node, cause, f"See each step: {trace}"
+    )
