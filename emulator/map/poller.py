@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.base.commands import suggesting_for
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.client.status import machines_of
-from podwire.emulator.diagnosis.core import causes
+from podwire.emulator.diagnosis.core import causes, outcomes
 from podwire.emulator.diagnosis.gather import evidence_of, why_down
 from podwire.emulator.host.watched_process import is_suspended
 from podwire.emulator.map.core import pace
@@ -20,6 +20,7 @@ from podwire.emulator.map.core.timers import timers
 from podwire.emulator.map.core.traffic import Traffic
 from podwire.emulator.map.machines import WatchedMachine
 from podwire.emulator.map.objects import WatchedObjects
+from podwire.emulator.map.outcomes import WatchedOutcomes
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Collection, Iterable
@@ -52,6 +53,7 @@ class Poller:
         self._fetch_status, self._transport, self._group = status, transport, group
         self._events, self._clock = events, clock
         self._objects = WatchedObjects(api, self._object_changed)
+        self._outcomes = WatchedOutcomes(transport)
         self._machines: dict[str, tuple[WatchedMachine, asyncio.Task[None]]] = {}
         self._status: ClusterStatus | None = None
         self._status_error = ""
@@ -81,6 +83,7 @@ class Poller:
         status = await self._read_status()
         if is_first:
             self._group.create_task(self._objects.run(status["network"]), name="map.objects")
+            self._group.create_task(self._outcomes.run(), name="map.outcomes")
             self._group.create_task(self._sweep(), name="map.sweep")
         self._topology = status.get("topology")
         self._follow(status)
@@ -261,6 +264,10 @@ class Poller:
         self._earlier += last.findings if last else ()
         findings, self._earlier = causes.lasting(found, self._earlier), found
         self._is_unconfirmed, self._silent = len(findings) < len(found), set(evidence.silent)
+        # A large cluster's states are too old and too brief for following flows.
+        if not self._is_large:
+            self._outcomes.offer(current, status)
+            findings = outcomes.joined(findings, self._outcomes.findings)
         reports = {name: each.take_traffic() for name, (each, _) in self._machines.items()}
         offset = now - asyncio.get_running_loop().time()
         read_at = {name: each.read_at + offset for name, (each, _) in self._machines.items()}
