@@ -10,7 +10,7 @@ from podwire.emulator.base.commands import Command, suggest
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cluster.client.status import machines_of
 from podwire.emulator.cluster.faults.targets import laptop_hint
-from podwire.emulator.diagnosis.core import symptoms
+from podwire.emulator.diagnosis.core import reasons, symptoms
 from podwire.emulator.diagnosis.core.attempt import Attempt
 from podwire.emulator.diagnosis.core.causes import explain
 from podwire.emulator.diagnosis.core.explainers.service_failures import judged
@@ -48,6 +48,8 @@ if TYPE_CHECKING:
 SMALL_CLUSTER: Final = 16
 # In a larger one, the machines that it inspects in addition to those that its probes reached.
 MAX_SUSPECTS: Final = 16
+# What daemons did because of the setting that is the cause.
+MAX_DECISIONS_SHOWN: Final = 2
 
 
 async def trace(
@@ -115,6 +117,8 @@ async def trace(
     )
     if client.ip and not any(each.purpose == "connect" for each in attempt.exchanges):
         await _check_that_it_exists(targets, wanted, attempt, finding)
+    if finding and finding == reasons.explain(attempt, evidence, finding):
+        notes += finding.effects[:MAX_DECISIONS_SHOWN]
     notes += [each async for each in _unseen_faults(injector, attempt)]
     notes += _smaller_mtus(attempt)
     notes += (each.cause for each in check_addon_policies(evidence))
