@@ -20,6 +20,7 @@ if TYPE_CHECKING:
 TIME_SHARE: Final = 0.1
 # A machine that hangs prolongs a round without using the CPU.
 MAX_PAUSE_S: Final = 10.0
+HEALTHY_PAUSE_S: Final = 2.0
 
 
 class WatchedOutcomes:
@@ -52,4 +53,5 @@ class WatchedOutcomes:
             # The nodes can have changed since the evidence was read.
             self.findings = [new[key] for key in new if key in earlier and key not in checked]
             earlier = {*new.keys() - checked}
-            await asyncio.sleep(min(MAX_PAUSE_S, (clock() - started) / TIME_SHARE))
+            pause_s = min(MAX_PAUSE_S, (clock() - started) / TIME_SHARE)
+            await asyncio.sleep(pause_s if earlier else max(pause_s, HEALTHY_PAUSE_S))

@@ -90,6 +90,24 @@ def test_a_fault_made_by_hand_appears_within_a_second_with_the_finding_of_diagno
     podwire.run(main, time="virtual")
 
 
+def test_a_fault_that_only_a_flow_meets_appears_and_ends():
+    rule = "PREROUTING -t raw -p tcp -j NOTRACK"
+
+    async def main():
+        async with podwire.Cluster(nodes=2, time="virtual") as cluster:
+            await set_scene(cluster)
+            async with watching(cluster) as frame, asyncio.timeout(10):
+                await sh(cluster, "node-0", f"iptables -I {rule}")
+                while not frame["findings"]:
+                    await asyncio.sleep(0.1)
+                assert "NOTRACK" in frame["findings"][0]["cause"]
+                await sh(cluster, "node-0", f"iptables -D {rule}")
+                while frame["findings"]:
+                    await asyncio.sleep(0.1)
+
+    podwire.run(main, time="virtual")
+
+
 def test_without_viewers_nothing_runs_and_a_slow_viewer_gets_the_newest_frame(monkeypatch):
     meter = traffic._Meter
 
