@@ -6,7 +6,7 @@ A larger one is sampled: each pod, each Service port and each pair of nodes is i
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, NamedTuple, cast
+from typing import TYPE_CHECKING, Final, Literal, NamedTuple, cast
 
 from podwire.emulator.diagnosis.core.families import only, version_of
 from podwire.emulator.diagnosis.core.flows import Flow
@@ -35,15 +35,18 @@ MAX_PORTS_PER_POD: Final = 4
 _PROTOCOLS: Final = ("tcp", "udp")
 
 
-class _Client(NamedTuple):
-    node: str
-    source: str
-
-
 class _Target(NamedTuple):
     address: str
     port: int
     protocol: Protocol
+
+
+class _Client(NamedTuple):
+    node: str
+    source: str
+
+    def to(self, target: _Target, *, full_size: bool = True) -> Flow:
+        return Flow(self.node, self.source, target.address, target.port, target.protocol, full_size)
 
 
 def planned_flows(evidence: Evidence) -> list[Flow]:
@@ -62,7 +65,7 @@ def _sample(clients: Sequence[_Client], targets: Sequence[_Target]) -> Iterator[
         for index in range(longer):
             # The shift applies to the shorter list.
             near, far = (index, index + shift) if len(clients) == longer else (index + shift, index)
-            yield Flow(*clients[near % len(clients)], *targets[far % len(targets)])
+            yield clients[near % len(clients)].to(targets[far % len(targets)])
 
 
 class _Plan:
@@ -81,7 +84,7 @@ class _Plan:
         self._endpoint_counts: dict[_Target, int] = {}
         self._servers = {pod: self._open_ports(pod.source) for pod in self._pods}
 
-    def _machines(self, kind: str) -> list[_Client]:
+    def _machines(self, kind: Literal["node", "client"]) -> list[_Client]:
         evidence, found = self._evidence, []
         for each in evidence.topology.of_kind(kind):
             own = only(map(format_ip, (each.ip, *each.addresses)), evidence.version)
@@ -103,7 +106,7 @@ class _Plan:
         """Yield the flows; those that users are most likely to miss come first."""
         inner, outer, dns = self._frontends()
         servers = [target for each in self._servers.values() for target in each]
-        yield from (Flow(*pod, *target) for target in dns for pod in self._pods)
+        yield from (pod.to(target) for target in dns for pod in self._pods)
         yield from self._to_services(self._pods, inner)
         yield from _sample(self._pods, servers)
         yield from self._between_nodes()
@@ -123,13 +126,13 @@ class _Plan:
         for index, target in enumerate(ports):
             for turn in range(count):
                 client = clients[(index + turn * len(clients) // count) % len(clients)]
-                yield Flow(*client, *target, full_size=paths <= MAX_COMBINATIONS)
+                yield client.to(target, full_size=paths <= MAX_COMBINATIONS)
 
     def _of_kubelets(self) -> Iterator[Flow]:
         """Connect each node with its own pods, as the kubelet's probes do."""
         nodes = {each.node: each for each in self._nodes}
         for pod, ports in self._servers.items():
-            yield from (Flow(*nodes[pod.node], *target) for target in ports)
+            yield from (nodes[pod.node].to(target) for target in ports)
 
     def _between_nodes(self) -> Iterator[Flow]:
         """Connect each node's pods with those of each other node."""
@@ -137,7 +140,7 @@ class _Plan:
         targets = {pod.node: _Target(pod.source, 0, "icmp") for pod in self._pods}
         targets |= {pod.node: ports[0] for pod, ports in self._servers.items() if ports}
         for near, client in clients.items():
-            yield from (Flow(*client, *target) for far, target in targets.items() if near != far)
+            yield from (client.to(target) for far, target in targets.items() if near != far)
 
     def _frontends(self) -> tuple[list[_Target], list[_Target], list[_Target]]:
         """Return the Services' ports within the cluster, for outside clients, and of DNS."""

@@ -1,0 +1,71 @@
+"""``diagnose`` reports the connections that fail, and shares its findings with ``trace``."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import pytest
+
+from podwire.emulator.diagnosis.core import causes, flow_plan
+from podwire.emulator.diagnosis.core.flow_plan import planned_flows
+from tests.support.cluster.diagnosis import evidence_of, pod, service, set_scene, sh
+
+if TYPE_CHECKING:
+    from podwire import Cluster
+
+pytestmark = pytest.mark.podwire(time="virtual", nodes=3)
+
+
+async def test_a_rule_against_one_port_is_one_finding_with_the_remedy_of_the_trace(
+    podwire_cluster: Cluster,
+) -> None:
+    await set_scene(podwire_cluster)
+    await sh(podwire_cluster, "node-0", "iptables -I FORWARD -p tcp --dport 80 -j DROP")
+    (finding,) = await podwire_cluster.diagnose()
+    assert (finding.kind, finding.node) == ("firewall-drop", "node-0")
+    assert finding.remedy == (await podwire_cluster.trace("client", "web:80")).remedy
+
+
+async def test_a_loss_that_nothing_explains_is_reported_with_its_place(
+    podwire_cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await set_scene(podwire_cluster)
+    await sh(podwire_cluster, "node-0", "iptables -t raw -I PREROUTING -p tcp --dport 80 -j DROP")
+    monkeypatch.setattr(causes, "EXPLAINERS", ())
+    monkeypatch.setattr(causes, "CHECKS", ())
+    (finding,) = await podwire_cluster.diagnose()
+    assert (finding.kind, finding.node) == ("traffic-lost", "node-0")
+    assert "from client to Service web" in finding.cause
+
+
+async def test_a_trace_without_a_cause_has_the_finding_of_the_checks(
+    podwire_cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await set_scene(podwire_cluster)
+    await podwire_cluster.apply(service("typo", "wbe"))
+    await podwire_cluster.apply(service("other", "nothing"))
+    monkeypatch.setattr(causes, "EXPLAINERS", ())
+    trace = await podwire_cluster.trace("client", "service/typo:80")
+    findings = await podwire_cluster.diagnose()
+    assert [trace.cause] == [each.cause for each in findings if each.subject.name == "typo"]
+
+
+async def test_a_sample_has_every_pod_service_and_pair_of_nodes(
+    podwire_cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await set_scene(podwire_cluster)
+    names = [f"s{number}" for number in range(12)]
+    for number, name in enumerate(names):
+        await podwire_cluster.apply([pod(name, f"node-{number % 3}", "nginx"), service(name)])
+    for name in names:
+        await podwire_cluster.wait(f"service/{name}", "served")
+    evidence = await evidence_of(podwire_cluster)
+    complete = planned_flows(evidence)
+    monkeypatch.setattr(flow_plan, "MAX_COMBINATIONS", 1)
+    sample = planned_flows(evidence)
+    assert len(sample) < len(complete) / 4
+    assert {each.source for each in sample} == {each.source for each in complete}
+    assert {each.address for each in sample} == {each.address for each in complete}
+    pods = evidence.pods_by_address
+    pairs = {(e.node, pods[e.address]["spec"]["nodeName"]) for e in sample if e.address in pods}
+    assert len(pairs) == 3 * 3
