@@ -1,13 +1,16 @@
-"""Evaluates iptables rules for an imagined packet, without counters, connections or logs.
+"""Evaluates only a namespace's iptables rules for an imagined packet; ``walk/`` has all stages.
 
 The nat table is omitted, as it cannot drop.  So is nftables: only kube-proxy writes its tables.
 """
 
 from __future__ import annotations
 
+import functools
 import shlex
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from podwire.agents.node.control.walk.labels import Labels
+from podwire.emulator.net.addr import parse_address
 from podwire.emulator.net.rule_text import saved_arguments
 from podwire.emulator.net.stack.netfilter.conntrack.connection import (
     STEADY,
@@ -15,26 +18,27 @@ from podwire.emulator.net.stack.netfilter.conntrack.connection import (
     Connection,
     Tuple,
 )
-from podwire.emulator.net.stack.netfilter.walk import header_tests
+from podwire.emulator.net.stack.netfilter.walk import Walker
 from podwire.emulator.net.stack.packet import ICMP, ICMPV6, TCP, UDP, Packet
+from podwire.emulator.net.stack.sandbox import rules_only
 from podwire.emulator.net.steps import RuleOwner
 from podwire.emulator.net.wire import icmpv4, icmpv6, ip, ipv4, tcp, udp
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
+    from collections.abc import Hashable, Iterable, Iterator, Sequence
 
-    from podwire.emulator.net.stack.netfilter.extension import Predicate
     from podwire.emulator.net.stack.netfilter.netfilter import Netfilter
-    from podwire.emulator.net.stack.netfilter.rules import Chain, RuleSpec, Table
+    from podwire.emulator.net.stack.netfilter.rules import RuleSpec
+    from podwire.emulator.net.steps import Facts, MatchedRule
 
 INCOMING: Final = ("PREROUTING", "INPUT")
 OUTGOING: Final = ("OUTPUT", "POSTROUTING")
 FORWARDED: Final = ("PREROUTING", "FORWARD", "POSTROUTING")
 _DISCOVERY_HOP_LIMIT: Final = 255
 _TABLES: Final = ("raw", "mangle", "filter")
-# Matches that keep state or need a socket.  They are assumed to let the packet pass.
-_UNPREDICTABLE: Final = frozenset(("limit", "statistic", "recent", "owner"))
-_LOOK_AT_ADDRESSES: Final = frozenset(("set", "conntrack", "rpfilter"))
+# Address ranges of the rules that are tried, after an address for documentation that none names.
+MAX_PEERS: Final = 256
+_STRANGERS: Final = {4: parse_address("192.0.2.77"), 6: parse_address("2001:db8:77::77")}
 
 
 class Flow(NamedTuple):
@@ -82,11 +86,15 @@ class Verdict(NamedTuple):
         return f"{table}{operation} {self.chain} {self.spec.save()}"
 
 
-class _Tests(NamedTuple):
-    """The conditions of a rule, divided by whether they depend on the packet's addresses."""
+class _LastRule:
+    """A ``Trace`` that keeps the rule that matched last."""
 
-    general: tuple[Predicate, ...]
-    addresses: tuple[Predicate, ...]
+    rule: MatchedRule | None = None
+
+    def step(
+        self, netns: str, stage: str, detail: str, packet: Packet, facts: Facts | None = None
+    ) -> None:
+        self.rule = (facts or {}).get("rule")
 
 
 class DryRun:
@@ -97,106 +105,63 @@ class DryRun:
         # ``tables`` would apply kube-proxy's postponed changes.
         made = netfilter.made_tables
         self._tables = [made[name] for name in _TABLES if name in made]
-        self._tests: dict[int, _Tests] = {}
-        # The address tests that the last walk depended on, with their devices.
-        self._decisive: list[tuple[tuple[Predicate, ...], str, str]] = []
+        self._walker = Walker(netfilter, netfilter.netns)
 
-    @property
-    def depends_on_addresses(self) -> bool:
-        """Whether the last verdict could be different for other addresses."""
-        return bool(self._decisive)
+    @functools.cached_property
+    def _labels(self) -> Labels:
+        labels = Labels()
+        labels.add_firewall(self._netfilter)
+        return labels
 
     def verdict(self, flow: Flow) -> Verdict | None:
         """Return what drops the flow's packet; None if it passes."""
-        self._decisive = []
-        packet, connection = _packet(flow), _connection(flow)
-        for name in flow.chains:
-            in_dev = "" if name == "POSTROUTING" else flow.in_dev
-            out_dev = "" if name == "PREROUTING" else flow.out_dev
-            for table in self._tables:
-                if packet.ct is None and table.name != "raw":
-                    packet.ct = connection
-                if name in table.builtins:
-                    chain = table.present[name]
-                    found = self._walk(table, chain, packet, in_dev, out_dev)
-                    if isinstance(found, Verdict):
-                        return found
-                    if not found and chain.policy == "DROP":
-                        return Verdict(table.name, name, None, self._netfilter.version)
-        return None
+        last = _LastRule()
+        with rules_only(self._netfilter):
+            if self._passes(flow, None) or self._passes(flow, last) or last.rule is None:
+                return None
+        rule, version = last.rule, self._netfilter.version
+        if not rule["number"]:
+            return Verdict(rule["table"], rule["chain"], None, version)
+        chain = self._netfilter.made_tables[rule["table"]].present[rule["chain"]]
+        found = chain.rules[rule["number"] - 1]
+        return Verdict(rule["table"], chain.name, found.spec, version, found.owner)
 
     def verdicts(
         self, flow: Flow, field: str, addresses: Iterable[int]
     ) -> Iterator[tuple[Verdict, Sequence[int]]]:
         """Yield what drops the flow with each address as its ``src`` or ``dst``.
 
-        Addresses that no rule on the way distinguishes share one walk.
+        Addresses that no rule distinguishes share one evaluation.
         """
-        left = list(addresses)
-        while left:
-            flow = flow._replace(src=left[0]) if field == "src" else flow._replace(dst=left[0])
-            found, same = self.verdict(flow), left
-            if self._decisive:
-                packet = _packet(flow)
-                signatures = [self._signature(packet, flow, field, each) for each in left]
-                same = [
-                    each for each, s in zip(left, signatures, strict=True) if s == signatures[0]
-                ]
-            if found is not None:
-                yield found, same
-            done = set(same)
-            left = [each for each in left if each not in done]
+        groups: dict[Hashable, list[int]] = {}
+        for address in addresses:
+            groups.setdefault(self._labels.of(address), []).append(address)
+        found: dict[Verdict | None, list[int]] = {}
+        for ips in groups.values():
+            each = flow._replace(src=ips[0]) if field == "src" else flow._replace(dst=ips[0])
+            found.setdefault(self.verdict(each), []).extend(ips)
+        return ((verdict, ips) for verdict, ips in found.items() if verdict is not None)
 
-    def _signature(self, packet: Packet, flow: Flow, field: str, address: int) -> list[bool]:
-        setattr(packet, field, address)
-        packet.ct = _connection(flow._replace(src=packet.src, dst=packet.dst))
-        return [all(test(packet, i, o) for test in tests) for tests, i, o in self._decisive]
+    def blocks_every_peer(self, flow: Flow) -> bool:
+        """Report whether the flow is dropped whatever the address of its other end is."""
+        version = self._netfilter.version
+        peers = [_STRANGERS[version], *self._labels.examples(version)][:MAX_PEERS]
+        dropped = self.verdicts(flow, "src" if flow.in_dev else "dst", peers)
+        return sum(len(ips) for _, ips in dropped) == len(peers)
 
-    def _walk(
-        self, table: Table, chain: Chain, packet: Packet, in_dev: str, out_dev: str
-    ) -> Verdict | bool:
-        """Return the rule that drops the packet, or whether a rule accepts it."""
-        for rule in chain.rules:
-            spec = rule.spec
-            if not self._matches(spec, packet, in_dev, out_dev):
-                continue
-            if spec.jump in ("DROP", "REJECT"):
-                return Verdict(table.name, chain.name, spec, self._netfilter.version, rule.owner)
-            if spec.jump in ("ACCEPT", "RETURN"):
-                return spec.jump == "ACCEPT"
-            if spec.next_chain:
-                found = self._walk(table, table.present[spec.jump], packet, in_dev, out_dev)
-                if found or spec.goto:
-                    return found
-            elif spec.target is not None and spec.jump == "MARK":
-                spec.target.compile(self._netfilter)(packet, in_dev, out_dev)
-            elif spec.jump == "NOTRACK" or (spec.jump == "CT" and "--notrack" in spec.save()):
-                packet.ct = UNTRACKED
-        return False
-
-    def _matches(self, spec: RuleSpec, packet: Packet, in_dev: str, out_dev: str) -> bool:
-        tests = self._tests.get(id(spec))
-        if tests is None:
-            tests = self._tests[id(spec)] = self._compile(spec)
-        if not all(test(packet, in_dev, out_dev) for test in tests.general):
-            return False
-        if tests.addresses:
-            self._decisive.append((tests.addresses, in_dev, out_dev))
-        return all(test(packet, in_dev, out_dev) for test in tests.addresses)
-
-    def _compile(self, spec: RuleSpec) -> _Tests:
-        general = header_tests(spec._replace(src=None, dst=None))
-        addresses = header_tests(spec._replace(proto=0, in_dev="", out_dev="", fragment=0))
-        for match in spec.matches:
-            if match.name in _UNPREDICTABLE:
-                if spec.jump not in ("ACCEPT", "RETURN"):
-                    general.append(lambda _packet, _in, _out: False)
-            elif (test := match.compile(self._netfilter)) is not None:
-                is_state = match.name == "conntrack" and match.save().count("--") == 1
-                is_state = is_state and "--ctstate" in match.save()
-                varies = match.name in _LOOK_AT_ADDRESSES and not is_state
-                (addresses if varies else general).append(test)
-        return _Tests(tuple(general), tuple(addresses))
+    def _passes(self, flow: Flow, trace: _LastRule | None) -> bool:
+        packet = _packet(flow)
+        packet.trace = trace
+        for name in flow.chains:
+            in_dev = "" if name == "POSTROUTING" else flow.in_dev
+            out_dev = "" if name == "PREROUTING" else flow.out_dev
+            for table in self._tables:
+                if packet.ct is None and table.name != "raw":
+                    packet.ct = _connection(flow)
+                chain = table.present[name] if name in table.builtins else None
+                if chain and self._walker.run(table, chain, packet, in_dev, out_dev) is not None:
+                    return False
+        return True
 
 
 def _packet(flow: Flow) -> Packet:

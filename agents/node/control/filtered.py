@@ -32,7 +32,7 @@ def filtered(ns: NetNs, version: int = 4) -> list[FilteredTraffic]:
     run = DryRun(ns.netfilter.of(version))
     found: dict[tuple[str, int], FilteredTraffic] = {}
     for kind, port, flow in _flows(ns, own.ip, own.dev):
-        if (verdict := run.verdict(flow)) is not None and not run.depends_on_addresses:
+        if (verdict := run.verdict(flow)) is not None and run.blocks_every_peer(flow):
             found.setdefault(
                 (kind, port),
                 {"kind": kind, "port": port, "rule": verdict.text, "repair": verdict.repair},

@@ -25,7 +25,7 @@ MAX_PATHS: Final = 128
 MAX_TURNS: Final = 4096
 # Links with ever smaller MTUs that one path can have.
 MAX_MTU_STEPS: Final = 4
-# Failed paths that get steps: the first for each obstacle, and all if there are only a few.
+# Failed paths that get steps: the first of each kind, and all if there are only a few.
 MAX_RECORDED: Final = 256
 FEW_RECORDED: Final = 64
 
@@ -51,13 +51,14 @@ class Path:
     stage: int = CONNECT
     outcome: ProbeOutcome | None = None
     is_unknown: bool = False
-    # The machine and the ``obstacle`` of the last report with one.
-    obstacle: tuple[str, str] = ("", "")
     steps: list[Step] = field(default_factory=list)
     # The path that this one repeats with steps.
     original: Path | None = None
     _frames: list[Frame] = field(default_factory=list)
     _turns: int = 0
+    # Of the stage: the first drop, and the next hop that each machine on the way still awaits.
+    _drop: str = ""
+    _awaited: dict[str, str] = field(default_factory=dict)
     # The machine that began the stage, the last MTU that its segment exceeded, and earlier ones.
     _sender: str = ""
     _mtu: int = 0
@@ -89,7 +90,7 @@ class Path:
         is_new = self._mtu not in (0, *self._tried) and len(self._tried) < MAX_MTU_STEPS
         if not work and is_new and self.stage != CONNECT:
             self._tried.add(self._mtu)
-            work[self._sender], self.steps, self.obstacle = {"repeats": True}, [], ("", "")
+            work[self._sender], self.steps, self._drop = {"repeats": True}, [], ""
         self._turns += len(work)
         for name, fields in work.items():
             options = {key: n for (at, key), n in self.options.items() if n and at == name}
@@ -102,11 +103,12 @@ class Path:
             return []
         if report.stage > self.stage:
             self.stage, self._sender, self._mtu, self._tried = report.stage, name, 0, set()
-            self.steps, self.obstacle = [], ("", "")
+            self.steps, self._drop, self._awaited = [], "", {}
         if report.stage == self.stage:
             self.steps += report.steps
             self._mtu = report.mtu or self._mtu
-            self.obstacle = (name, report.obstacle) if report.obstacle else self.obstacle
+            self._drop = self._drop or (report.drop and f"{name} {report.drop}")
+            self._awaited[name] = report.awaited
         self._frames += [Frame(*each) for each in report.frames]
         self.outcome = self.outcome or report.outcome
         self.is_unknown |= report.is_unknown
@@ -131,7 +133,9 @@ class Path:
     @property
     def kind(self) -> object:
         """What paths that fail in the same way have in common."""
-        return self.obstacle, self.stage, self.flow.protocol, self.outcome and self.outcome["text"]
+        awaited = tuple(each for each in self._awaited.items() if each[1])
+        where = self._drop or awaited or tuple(self._awaited)[-1:]
+        return where, self.stage, self.flow.protocol, self.outcome and self.outcome["text"]
 
     def exchange(self, routers: frozenset[str]) -> Exchange:
         """Describe a failed path as a probe's."""

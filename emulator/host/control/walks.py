@@ -49,8 +49,8 @@ class Turn(NamedTuple):
 class Report(NamedTuple):
     """What happened in a turn.
 
-    ``decisions`` has the weights of the options of each decision.  ``obstacle`` identifies a drop
-    or an unanswered ARP request by its place and reason.  ``mtu`` is the limit that a drop named.
+    ``decisions`` has the weights of the options of each decision.  ``drop`` is the namespace and
+    reason of the first drop, ``mtu`` the limit that one named, and ``awaited`` an unresolved hop.
     ``outcome`` is final.  A path ``is_unknown`` if nothing can be concluded from its failure.
     """
 
@@ -58,8 +58,9 @@ class Report(NamedTuple):
     frames: Sequence[Frame]
     decisions: dict[str, Sequence[float]]
     outcome: ProbeOutcome | None
-    obstacle: str
+    drop: str
     mtu: int
+    awaited: str
     is_unknown: bool
     # Those of ``stage``, if the walk records them.
     steps: Sequence[Step]

@@ -35,6 +35,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.ip.fib import Route
     from podwire.emulator.net.stack.kernel import Kernel
     from podwire.emulator.net.stack.netfilter.conntrack.table import ConntrackTable
+    from podwire.emulator.net.stack.netfilter.netfilter import Netfilter
     from podwire.emulator.net.stack.netns import NetNs
     from podwire.emulator.net.stack.packet import Drop, Packet
     from podwire.emulator.net.stack.skb import Skb
@@ -67,7 +68,31 @@ class World(Protocol):
         """Take a frame in place of the program of a tap device."""
 
 
-class Sandbox:
+class Chance:
+    """Decides the random matches of rules for imagined packets; by itself, none happens."""
+
+    def choose(self, decider: object, weights: Sequence[float]) -> int:
+        """Return the option that a rule takes for the current connection."""
+        return 0
+
+    def happens(self, decider: object, probability: float) -> bool:
+        """Return whether a random event of a rule happens to the current connection."""
+        if not 0 < probability < 1:
+            return probability > 0
+        return bool(self.choose(decider, (1 - probability, probability)))
+
+
+@contextlib.contextmanager
+def rules_only(netfilter: Netfilter) -> Iterator[None]:
+    """Let chains without NAT run without side effects; much cheaper than a ``Sandbox``."""
+    netfilter.sandbox, netfilter.log.is_muted = Chance(), True
+    try:
+        yield
+    finally:
+        netfilter.sandbox, netfilter.log.is_muted = None, False
+
+
+class Sandbox(Chance):
     """The state that imagined packets have created in one kernel."""
 
     def __init__(self, kernel: Kernel, world: World) -> None:
@@ -176,14 +201,8 @@ class Sandbox:
     # -- for the packet path ---------------------------------------------------------------------
 
     def choose(self, decider: object, weights: Sequence[float]) -> int:
-        """Return the option that a rule takes for the current connection."""
+        """See ``Chance``."""
         return self.world.choose(str(id(decider)), weights)
-
-    def happens(self, decider: object, probability: float) -> bool:
-        """Return whether a random event of a rule happens to the current connection."""
-        if not 0 < probability < 1:
-            return probability > 0
-        return bool(self.choose(decider, (1 - probability, probability)))
 
     def choose_path(self, route: Route, packet: Packet) -> Route:
         """Return a next hop of a multipath route."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.net.addr import Prefix
+from podwire.emulator.net.addr import Prefix, ip_version
 from podwire.emulator.net.stack.netfilter.matches.state import ConntrackMatch
 from podwire.emulator.net.stack.netfilter.sets.members import IP
 from podwire.emulator.net.steps import RuleOwner
@@ -28,6 +28,11 @@ class Labels:
         """Return the labels of an address."""
         found = self._by_mask.items()
         return tuple([label for mask, ranges in found for label in ranges.get(ip & mask, ())])
+
+    def examples(self, version: int) -> list[int]:
+        """Return an address in each range of an IP version."""
+        ranges = ((first, mask) for mask, each in self._by_mask.items() for first in each)
+        return [first | ~mask & 2 for first, mask in ranges if ip_version(first) == version]
 
     def add(self, prefix: Prefix, label: Hashable = None) -> None:
         """Label a prefix; by default, differently from all others."""

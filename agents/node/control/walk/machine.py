@@ -53,7 +53,7 @@ class _Path:
         self.options = options
         self.frames: list[Frame] = []
         self.decisions: dict[str, Sequence[float]] = {}
-        self.obstacle = ""
+        self.drop = ""
         self.mtu = 0
         self.is_unknown = False
 
@@ -99,17 +99,16 @@ class ImaginedMachine:
             self._actions.append(path.ends.send_full_size)
         self._actions.extend(partial(self._receive, *each) for each in turn.frames)
         self._run(path)
-        if path.waiting and not path.obstacle:
-            device, next_hop = next(iter(path.waiting))
-            path.obstacle = f"{device.ns.name} {device.name} {format_ip(next_hop)}"
+        awaited = (f"{dev.ns.name} {dev.name} {format_ip(hop)}" for dev, hop in path.waiting)
         steps = [] if path.trace is None else path.trace.take()
         return Report(
             path.ends.stage,
             path.frames,
             path.decisions,
             path.ends.outcome,
-            path.obstacle,
+            path.drop,
             path.mtu,
+            next(awaited, ""),
             path.is_unknown,
             [cast("Step", step._asdict()) for step in steps],
         )
@@ -171,9 +170,9 @@ class ImaginedMachine:
         path = self._path
         path.mtu = path.mtu or drop.mtu
         # A bridge floods frames for unknown addresses.
-        if not path.obstacle and drop.reason is not DropReason.NOT_FOR_US:
+        if not path.drop and drop.reason is not DropReason.NOT_FOR_US:
             rule = drop.detail if drop.origin is DropOrigin.RULE else ""
-            path.obstacle = f"{ns.name} {drop.reason} {rule}"
+            path.drop = f"{ns.name} {drop.reason} {rule}"
         if ns.kernel is not self._kernel and isinstance(carrier, Packet):
             # The Internet is not emulated.
             path.is_unknown |= ipaddress.ip_address(format_ip(carrier.dst)).is_global

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.netfilter.conntrack.nat import Nat
     from podwire.emulator.net.stack.netfilter.matches.recent import RecentLists
     from podwire.emulator.net.stack.netfilter.sets.sets import IpSets
-    from podwire.emulator.net.stack.sandbox import Sandbox
+    from podwire.emulator.net.stack.sandbox import Chance
     from podwire.emulator.net.steps import ChainNote
 
 # The values of ``Match.reads``.  The first includes devices, marks and the ctstate; the second
@@ -81,7 +81,7 @@ class RuleEnvironment(Protocol):
     sets: IpSets
     notes: dict[str, ChainNote]
     # None unless the packet is imagined; rules must then change no state.
-    sandbox: Sandbox | None
+    sandbox: Chance | None
 
     def owner_of(self, packet: Packet) -> tuple[int, int] | None:
         """Return the user and group of the socket that sent a packet; None without a socket."""

@@ -57,7 +57,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.net.stack.netfilter.lazy import ChainSource, EndpointChains
     from podwire.emulator.net.stack.netfilter.nftables.ruleset import Ruleset
-    from podwire.emulator.net.stack.sandbox import Sandbox
+    from podwire.emulator.net.stack.sandbox import Chance
     from podwire.emulator.net.steps import ChainNote
 
 _HOOK_NAMES: Final = tuple(hook.name for hook in Hook)
@@ -140,7 +140,7 @@ class Netfilter(PacketFilter):
             else ipv4.sets
         )
         self.tracking = False
-        self.sandbox: Sandbox | None = None
+        self.sandbox: Chance | None = None
         # False until a table has been installed, which never happens in most pods.
         self._has_chains = False
         # A note on a chain, by ``TABLE CHAIN``, e.g. the policy it belongs to: traces and drops
