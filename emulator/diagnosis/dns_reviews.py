@@ -31,7 +31,7 @@ async def dns_reviews(
 
     async def ask(pod: Object, request: DnsRequest) -> None:
         machine = machine_of(pod["spec"].get("nodeName", ""), evidence)
-        if machine in evidence.nodes:
+        if machine in evidence.nodes and machine in controls:
             # The node may just have failed, or run an earlier release.
             with contextlib.suppress(PodwireError, TimeoutError):
                 node = NodeClient(controls[machine], transport)

@@ -10,6 +10,7 @@ from podwire.emulator.base.commands import suggesting_for
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.client.status import machines_of
 from podwire.emulator.diagnosis.core import causes, outcomes
+from podwire.emulator.diagnosis.dns_reviews import dns_reviews
 from podwire.emulator.diagnosis.gather import evidence_of, why_down
 from podwire.emulator.host.watched_process import is_suspended
 from podwire.emulator.map.core import pace
@@ -27,6 +28,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.diagnosis.core.evidence import Evidence
     from podwire.emulator.diagnosis.core.finding import Finding
+    from podwire.emulator.host.control.dns_review import DnsReview
     from podwire.emulator.host.control.node_state import NodeState
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus, ComponentStatus
     from podwire.emulator.host.control.transport import Connector
@@ -36,6 +38,9 @@ if TYPE_CHECKING:
 # The first poll waits this much longer, because nodes load code and all objects are listed.
 FIRST_PATIENCE_S: Final = 3.0
 STATUS_TIMEOUT_S: Final = 10.0
+# A review of cluster DNS costs its nodes time for each Service, so it gets a bounded share.
+DNS_INTERVAL_S: Final = 2.0
+DNS_TIME_SHARE: Final = 0.02
 
 
 class Poller:
@@ -69,6 +74,7 @@ class Poller:
         self._silent: set[str] = set()
         self._asked_cost_s = 0.0
         self._earlier: list[Finding] = []
+        self._dns_reviews: dict[str, DnsReview] = {}
         self._traffic = Traffic(clock())
         self._cost_s = 0.0
         self._average_cost_s = 0.0
@@ -85,6 +91,7 @@ class Poller:
             self._group.create_task(self._objects.run(status["network"]), name="map.objects")
             self._group.create_task(self._outcomes.run(), name="map.outcomes")
             self._group.create_task(self._sweep(), name="map.sweep")
+            self._group.create_task(self._review_dns(), name="map.dns")
         self._topology = status.get("topology")
         self._follow(status)
         count = len(self._machines)
@@ -146,6 +153,21 @@ class Poller:
                 await asyncio.sleep(step_s)
                 if not (machine.has_changed or self._is_busy):
                     machine.ask()
+
+    async def _review_dns(self) -> None:
+        """Check the answers of cluster DNS periodically; a problem must be seen twice."""
+        clock, pause_s = asyncio.get_running_loop().time, DNS_INTERVAL_S
+        earlier: dict[str, DnsReview] = {}
+        while True:
+            await asyncio.sleep(pause_s)
+            if self._status and (last := self._events.last) and not last.evidence.api_error:
+                started = clock()
+                found = await dns_reviews(last.evidence, self._status, self._transport)
+                lasting = {pod: each for pod, each in found.items() if each == earlier.get(pod)}
+                if lasting != self._dns_reviews:
+                    self._news.set()
+                self._dns_reviews, earlier = lasting, found
+                pause_s = max(DNS_INTERVAL_S, (clock() - started) / DNS_TIME_SHARE)
 
     async def pause(self, started: float, interval_s: float, refresh: asyncio.Event) -> None:
         """Wait for the end of an interval or ``refresh``; in a large cluster, also for news."""
@@ -253,7 +275,7 @@ class Poller:
         api_error = why_down(status["controlplane"]) or api_error
         return evidence_of(
             status, states, self._objects.objects(), api_error, self._objects.dns_logs
-        )
+        ).with_facts(dns_reviews=self._dns_reviews)
 
     def _observe(self, status: ClusterStatus, interval_s: float) -> Observation:
         evidence, now = self._evidence(status), self._clock()

@@ -42,12 +42,17 @@ def resolvers(kubelet: Kubelet | None) -> list[PodResolver]:
             for address, names in host_entries(line)
             for name in names
         )
+        text, written = (
+            resolver.resolv_conf(),
+            resolv_conf(pod, kubelet.config, of_node).text.decode(),
+        )
+        is_edited = read_text(container.files.read, "/etc/resolv.conf") != written
         own: PodResolver = {
             "namespace": pod.namespace,
             "pods": [],
             "libc": resolver.libc,
-            "resolv_conf": resolver.resolv_conf(),
-            "original": resolv_conf(pod, kubelet.config, of_node).text.decode(),
+            "resolv_conf": text,
+            "original": written if is_edited else text,
             "hosts": [*islice(added, MAX_HOSTNAMES)],
         }
         found.setdefault(repr(own), own)["pods"].append(pod.name)

@@ -14,7 +14,7 @@ class PodResolver(TypedDict):
     namespace: str
     pods: list[str]
     libc: str
-    # The text in effect, and what the kubelet wrote.
+    # The text in effect, and what the kubelet wrote if the file differs from that.
     resolv_conf: str
     original: str
     # What hostAliases or a user added to /etc/hosts: the line's number, the address and a name.

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+import json
+import re
 from typing import TYPE_CHECKING, Any
 
 import pytest
 
 from podwire.agents.controllers.clusterdns.core import COREFILE
 from podwire.emulator.base.errors import UsageError
+from tests.sim.map.test_live import watching
 from tests.support.cluster.diagnosis import pod, service, set_scene, sh
 
 if TYPE_CHECKING:
@@ -181,3 +184,66 @@ async def test_lost_dns_queries(podwire_cluster: Cluster) -> None:
         cluster, "client", "web:80", "to-web drops the DNS queries of client", "UDP and TCP"
     )
     assert await kinds(cluster) == ["policy-dns"]
+
+
+async def paste_remedy(cluster: Cluster, *facts: str, wait_s: float = 15) -> None:
+    """Check that the only finding has the facts, and that its command repairs the cluster."""
+    (finding,) = await cluster.diagnose(notes=True)
+    assert [each for each in facts if each not in finding.cause] == [], finding.cause
+    await sh(cluster, "node-0", finding.remedy.partition(": ")[2])
+    await asyncio.sleep(wait_s)
+    assert await cluster.diagnose(notes=True) == []
+    await sh(cluster, "client", "curl -fsS -m 2 http://web")
+
+
+@pytest.mark.podwire(time="virtual", nodes=2)
+async def test_a_wrong_answer_is_found_even_if_a_server_responds_there(
+    podwire_cluster: Cluster,
+) -> None:
+    cluster = podwire_cluster
+    await start(cluster)
+    name, text = (
+        "web.default.svc.cluster.local",
+        str(await cluster.trace("client", "web.default:80")),
+    )
+    assert re.search(rf"→ {name} is .*, coredns-\S+, plugin kubernetes \(Corefile:7\)", text)
+
+    entry = f"{(await cluster.get('pod/w1'))['status']['podIP']} {name}"
+    hosts = f"    hosts {{\n {entry}\n fallthrough\n }}\n    ready\n"
+    await restart_dns(cluster, COREFILE.replace("    ready\n", hosts))
+    trace = await cluster.trace("client", "http://web/")
+    assert f"has '{entry}' in line 7" in trace.cause
+    assert "plugin hosts (Corefile:7))" in str(trace)
+    async with watching(cluster) as frame, asyncio.timeout(60):
+        while not frame["findings"]:
+            await asyncio.sleep(1)
+        assert entry in frame["findings"][0]["cause"]
+    await paste_remedy(cluster, entry)
+
+
+@pytest.mark.podwire(time="virtual", nodes=2)
+async def test_remedies_restore_the_objects_of_dns_and_the_settings_of_a_pod(
+    podwire_cluster: Cluster,
+) -> None:
+    cluster = podwire_cluster
+    await start(cluster)
+    for name, path, value in (
+        ("service/kube-dns", "/spec/ports/0/targetPort", 5353),
+        ("deployment/coredns", "/spec/template/spec/containers/0/args/1", "/etc/other"),
+    ):
+        patch = json.dumps([{"op": "replace", "path": path, "value": value}])
+        await kubectl(cluster, f"-n kube-system patch {name} --type=json -p '{patch}'")
+        await asyncio.sleep(10)
+        await paste_remedy(cluster, name.partition("/")[2], str(value))
+
+    for script, fact in (
+        ("echo nameserver 10.3.0.99 > /etc/resolv.conf", "10.3.0.99"),
+        ("echo 10.3.0.1 web >> /etc/hosts", "line 9 of its /etc/hosts"),
+    ):
+        await sh(cluster, "client", script)
+        await expect(cluster, "client", "web:80", fact)
+        await paste_remedy(cluster, fact, wait_s=0)
+
+    await kubectl(cluster, "delete pod client --now")
+    await client(cluster, "client", dnsPolicy="None", dnsConfig={"nameservers": ["10.3.0.10"]})
+    await paste_remedy(cluster, "searches no domains", "dnsPolicy None", wait_s=5)

@@ -23,7 +23,7 @@ from podwire.emulator.diagnosis.core.objects import (
 from podwire.emulator.diagnosis.core.policies import drops, rules
 from podwire.emulator.diagnosis.core.services.endpoints import WORKLOADS
 from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
-from podwire.emulator.userland.dns.core.checks import DOMAIN, full_name
+from podwire.emulator.userland.dns.core.checks import full_name
 from podwire.emulator.userland.dns.core.lookup import candidates
 from podwire.emulator.userland.dns.core.resolv_conf import parse_resolv_conf
 
@@ -128,32 +128,38 @@ def wrong_search(pod: Object, name: str, full_name: str, evidence: Evidence) -> 
     if resolver is None:
         return None
     config, use = parse_resolv_conf(resolver["resolv_conf"]), f"Use the name {full_name}"
-    suffix = full_name.removeprefix(f"{name.rstrip('.')}.")
+    suffix, own = full_name.removeprefix(f"{name.rstrip('.')}."), dig(pod, "spec", "dnsConfig")
+    options = {each["name"]: each for each in items(own, "options")}
+    change: list[Object] | None = None
     if f"{full_name}." in candidates(name, config, resolver["libc"]):
-        return None
-    if name.endswith("."):
+        if not config.no_aaaa or resolver["libc"] == "musl" or 4 in evidence.versions:
+            return None
+        has = "has the option no-aaaa, so it never asks for IPv6 addresses"
+        change = [each for key, each in options.items() if key != "no-aaaa"]
+    elif name.endswith("."):
         cause = f"{name} ends with a dot, so the search domains of {label(pod)} do not apply"
         return _about(FindingKind.DNS_SEARCH, pod, cause, f"{use}, or omit the dot")
-    if suffix == full_name:
+    elif suffix == full_name:
         cause = f"{name} does not exist; the Service's full name is {full_name}"
         return _about(FindingKind.NAME_DOMAIN, pod, cause, use)
-    if suffix in config.search:
-        cause = f"Pod {label(pod)} has ndots:{config.ndots}, so it takes {name} for a full name"
-        others = [
-            each for each in items(pod, "spec", "dnsConfig", "options") if each["name"] != "ndots"
-        ]
-        change = {"options": [*others, {"name": "ndots", "value": "5"}]}
+    elif suffix in config.search:
+        has = f"has ndots:{config.ndots}, so its resolver takes {name} for a full name"
+        change = [*(options | {"ndots": {"name": "ndots", "value": "5"}}).values()]
     else:
-        has = f"only {listed(config.search)}" if config.search else "no domains"
-        cause = f"Pod {label(pod)} searches {has}, so it never asks for {full_name}"
-        usual = f"{namespace_of(pod)}.svc.{DOMAIN}", f"svc.{DOMAIN}", DOMAIN
-        change = {"searches": [*dict.fromkeys((*usual, *config.search))]}
-    command = _with_spec(pod, {"dnsConfig": change}, evidence)
-    remedy = f"{use}, or recreate the pod with other {''.join(change)} in its dnsConfig: {command}"
-    found = _edit(FindingKind.DNS_SEARCH, pod, cause, evidence)
-    return found or _about(
-        FindingKind.DNS_SEARCH, pod, f"{cause} (dnsPolicy {_policy_of(pod)}, dnsConfig)", remedy
-    )
+        domains = f"only {listed(config.search)}" if config.search else "no domains"
+        has = f"searches {domains}, so it never asks for {full_name}"
+    cause, remedy = f"Pod {label(pod)} {has}", f"Recreate {_with_cluster_dns(pod, evidence)}"
+    if found := _edit(FindingKind.DNS_SEARCH, pod, cause, evidence):
+        return found
+    variables = {each["name"] for each in items(pod["spec"]["containers"][0], "env")}
+    if overrides := sorted(variables & {"LOCALDOMAIN", "RES_OPTIONS"}):
+        source, remedy = listed(overrides), f"{use}, or change its environment"
+    elif change is not None:
+        command = _with_spec(pod, {"dnsConfig": {"options": change}}, evidence)
+        source, remedy = "dnsConfig", f"Recreate the pod with other options: {command}"
+    else:
+        source = "dnsPolicy None and dnsConfig"
+    return _about(FindingKind.DNS_SEARCH, pod, f"{cause} (set by its {source})", remedy)
 
 
 def is_foreign(addresses: Iterable[str], service: Object, evidence: Evidence) -> bool:

@@ -19,11 +19,7 @@ if TYPE_CHECKING:
 _POD: Final = "Deployment/spec/template/spec"
 _MAIN: Final = f"{_POD}/containers/0"
 _START: Final = (f"{_MAIN}/command", f"{_MAIN}/args", f"{_MAIN}/volumeMounts", f"{_POD}/volumes")
-_PROBES: Final = (
-    f"{_MAIN}/readinessProbe/httpGet",
-    f"{_MAIN}/livenessProbe/httpGet",
-    f"{_MAIN}/image",
-)
+_PROBES: Final = (f"{_MAIN}/readinessProbe/httpGet", f"{_MAIN}/livenessProbe/httpGet")
 _PORTS: Final = ("Service/spec/ports",)
 # The fields that can cause each kind of failure; a difference in any other one is a customization.
 _SUSPECTS: Final = {
@@ -36,7 +32,7 @@ _SUSPECTS: Final = {
     FindingKind.POD_UNSCHEDULABLE: (f"{_POD}/nodeSelector", f"{_POD}/affinity"),
     FindingKind.POD_IMAGE: (f"{_MAIN}/image",),
     FindingKind.POD_VOLUME: (f"{_POD}/volumes", "ConfigMap/kind"),
-    FindingKind.POD_CRASH: (*_START, *_PROBES),
+    FindingKind.POD_CRASH: (*_START, *_PROBES, f"{_MAIN}/image"),
     FindingKind.POD_PROBE: (*_PROBES, *_START),
     FindingKind.DNS_COREFILE: _START,
     FindingKind.DNS_ANSWER: _START,
@@ -64,12 +60,9 @@ def restored(found: Finding, evidence: Evidence) -> Finding:
             problem, command = "does not exist", recreate("create", kind)
         elif path[1:] and not _includes(value, wanted):
             problem = f"has {'.'.join(path)}: {quoted(compact(value))}"
-            patch = [
-                {"op": "add" if wanted else "remove", "path": f"/{'/'.join(path)}", "value": wanted}
-            ]
-            command = str(
-                kubectl("patch", present, kind.lower(), "--type=json", "-p", compact(patch))
-            )
+            op = {"op": "add", "value": wanted} if wanted else {"op": "remove"}
+            patch = compact([{**op, "path": f"/{'/'.join(path)}"}])
+            command = str(kubectl("patch", present, kind.lower(), "--type=json", "-p", patch))
         else:
             continue
         cause = f"{found.cause}; {kind} {label(original)} {problem}"

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from itertools import pairwise
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.commands import suggest
@@ -46,7 +45,7 @@ def explain_lookup(attempt: Attempt, evidence: Evidence, explain: Explainer) -> 
     probes = tuple(each for each in attempt.exchanges if each.purpose != "lookup")
     has_failed = any(each.failed for each in probes)
     if not lookup.error:
-        found = case.wrong_answer() or case.wrong_address(has_failed=has_failed)
+        found = server.why_wrong(attempt.dns_reviews, evidence) or case.wrong_address(has_failed)
         return found if found or has_failed or attempt.lost else case.slowness()
     found = case.failure() or case.unknown()
     if has_failed and lookup.error in _SILENT:
@@ -59,18 +58,14 @@ def explain_lookup(attempt: Attempt, evidence: Evidence, explain: Explainer) -> 
 
 def _of_direct_query(attempt: Attempt, evidence: Evidence) -> Finding | None:
     """Explain a probe of the address of cluster DNS, unless it is lost on the way."""
-    target, service = attempt.destination, server.dns_service(evidence)
-    addresses = items(service, "spec", "clusterIPs")
-    if service is None or target.port != server.PORT or target.protocol != "udp":
+    service = server.dns_service(evidence)
+    own = {(each, server.PORT, "udp") for each in items(service, "spec", "clusterIPs")}
+    probes = [each for each in attempt.exchanges if (each.address, each.port, each.protocol) in own]
+    if service is None or not probes:
         return None
-    if not (probes := [each for each in attempt.exchanges if each.address in addresses]):
-        return None
-    reviews = {name: each for name, each in evidence.dns_reviews.items() if each["is_in_effect"]}
     is_closed = any(step["reason"] == "no_socket" for each in probes for step in each.steps)
-    is_lost = not is_closed and any(each.failed for each in probes)
-    return server.why_down(service, evidence) or (
-        None if is_lost else server.why_wrong(reviews, evidence)
-    )
+    reviews = evidence.dns_reviews if is_closed or not any(e.failed for e in probes) else {}
+    return server.why_down(service, evidence) or server.why_wrong(reviews, evidence)
 
 
 def _is_root(of_connection: Finding, of_lookup: Finding, client: str) -> bool:
@@ -126,11 +121,6 @@ class _Case:
         meant = full_name(self._name.service, self._name.namespace, self._name.host)
         return clients.wrong_search(self._pod, self._lookup.name, meant, self._evidence)
 
-    def wrong_answer(self) -> Finding | None:
-        """Return the reason why a replica answers the name wrongly."""
-        reviews = {n: each for n, each in self._attempt.dns_reviews.items() if each["is_in_effect"]}
-        return server.why_wrong(reviews, self._evidence)
-
     def _resolver_problem(self) -> Finding | None:
         """Return the reason why the queries reach no server that knows Services."""
         lookup, evidence, pod = self._lookup, self._evidence, self._pod
@@ -144,7 +134,8 @@ class _Case:
                 return found
         if self._server is not None and (found := server.why_down(self._server, evidence)):
             return found
-        return self.wrong_answer() or (self._lost_query() if is_silent else None)
+        found = server.why_wrong(self._attempt.dns_reviews, evidence)
+        return found or (self._lost_query() if is_silent else None)
 
     def _is_unanswered(self) -> bool:
         """Whether a query reached the server, which may be waiting for its upstream."""
@@ -195,14 +186,10 @@ class _Case:
         about = Subject("Name", lookup.name)
         return Finding(FindingKind.UNKNOWN, Depth.UNKNOWN, cause, remedy, about)
 
-    def wrong_address(self, *, has_failed: bool) -> Finding | None:
+    def wrong_address(self, has_failed: bool) -> Finding | None:
         """Return a finding if the pod's own settings lead the name away from its Service."""
         pod, service, lookup = self._pod, self._service, self._lookup
-        if (
-            not pod
-            or not service
-            or not clients.is_foreign(lookup.addresses, service, self._evidence)
-        ):
+        if not (pod and service and clients.is_foreign(lookup.addresses, service, self._evidence)):
             return None
         if lookup.source != "hosts":
             return self._wrong_search() if lookup.source == "dns" and not lookup.aliases else None
@@ -227,7 +214,7 @@ class _Case:
             f"The lookup of {lookup.name} takes {duration(lookup.duration_s)}, the connection only "
             f"{duration(round_trip_s)}"
         )
-        found = self._slow_server(query) if query else None
+        found = server.injected_fault(self._evidence) if self._server else None
         if found is None and self._pod and not server.may_serve(lookup.servers[0], self._evidence):
             found = clients.wrong_server(self._pod, lookup.servers, self._evidence)
         found = found or self._lost_query()
@@ -239,15 +226,3 @@ class _Case:
             about = Subject("Name", lookup.name)
             return Finding(FindingKind.DNS_SLOW, Depth.UNKNOWN, cause, remedy, about)
         return replace(found, cause=f"{took}. {found.cause}")
-
-    def _slow_server(self, query: Exchange) -> Finding | None:
-        """Return a finding if the time passes between the DNS pod and its node."""
-        owner = self._evidence.owners.get(query.endpoint)
-        if owner is None or self._server is None:
-            return None
-        for before, after in pairwise(query.steps):
-            seconds = after["at"] - before["at"]
-            is_reply = before["direction"] == "reply" and before["node"] == after["node"]
-            if is_reply and before["netns"] == owner.namespace["name"] and seconds >= SLOW_S / 2:
-                return server.slow(seconds)
-        return None

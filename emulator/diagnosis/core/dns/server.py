@@ -42,9 +42,7 @@ _SERVICE: Final = Subject("Service", "kube-dns", NAMESPACE)
 _FORBIDDEN: Final = re.compile(
     r'User \\?"system:serviceaccount:([^"\\]+)\\?" cannot (\w+) resource \\?"(\w+)'
 )
-_COREFILE_ERROR: Final = re.compile(
-    r"Error during parsing|^plugin/\w+: |Corefile:\d+|plugin/loop: Loop"
-)
+_COREFILE_ERROR: Final = re.compile(r"Error during parsing|^plugin/\w+: |Corefile:\d+|loop: Loop")
 _PASSING: Final = (*TRANSIENT, FindingKind.ENDPOINTS_STALE)
 
 
@@ -81,11 +79,15 @@ def not_responding() -> Finding:
     return Finding(FindingKind.DNS_DOWN, Depth.DAEMON, cause, remedy, _SERVICE)
 
 
-def slow(delay_s: float) -> Finding:
-    """Return the finding that the DNS pods delay their responses."""
+def injected_fault(evidence: Evidence) -> Finding | None:
+    """Return a finding if the DNS pods discard queries, or delay their responses."""
+    ports = [each["dns_port"] for each in evidence.nodes.values()]
+    if any(each["loss"] for each in ports):
+        return not_responding()
+    delay_s = max((each["delay_s"] for each in ports), default=0.0)
     cause = f"Cluster DNS is slow: it delays each response by {duration(delay_s)}"
     remedy = f"End the delay: {suggest('heal')}"
-    return Finding(FindingKind.DNS_SLOW, Depth.DAEMON, cause, remedy, _SERVICE)
+    return Finding(FindingKind.DNS_SLOW, Depth.DAEMON, cause, remedy, _SERVICE) if delay_s else None
 
 
 def why_down(service: Object, evidence: Evidence) -> Finding | None:
@@ -109,15 +111,17 @@ def why_down(service: Object, evidence: Evidence) -> Finding | None:
 def _explained(found: Finding, service: Object, evidence: Evidence) -> Finding:
     """Replace the failure of a DNS pod or its Service with what causes it, if that is known."""
     is_failing = found.subject.kind == "Pod" and found.kind not in TRANSIENT
-    known = why_wrong(evidence.dns_reviews, evidence) if is_failing else None
+    known = why_wrong(evidence.dns_reviews, evidence, is_latent=True) if is_failing else None
     return known or restored(next(_logged_problems(service, evidence), found), evidence)
 
 
-def why_wrong(reviews: Mapping[str, DnsReview], evidence: Evidence) -> Finding | None:
-    """Return a reason that a replica gives; those that clients already meet come first."""
+def why_wrong(
+    reviews: Mapping[str, DnsReview], evidence: Evidence, *, is_latent: bool = False
+) -> Finding | None:
+    """Return why a replica answers wrongly; with ``is_latent``, also why it would after a start."""
     for name, review in sorted(reviews.items(), key=lambda each: not each[1]["is_in_effect"]):
         reason, pod = review["reason"], evidence.get("Pod", name, NAMESPACE)
-        if reason is None or pod is None:
+        if reason is None or pod is None or not (is_latent or review["is_in_effect"]):
             continue
         found = finding_of("", reason)
         if found.subject.kind != "Service":
@@ -163,9 +167,8 @@ def misplaced_service(evidence: Evidence, address: str) -> Finding:
         kind, verb = FindingKind.DNS_SERVER, "replace --force"
         problem = f"has the clusterIP {service['spec'].get('clusterIP')}"
     remedy = f"Create it again: {recreate(verb, 'Service', address=address)}"
-    found = Finding(
-        kind, Depth.CONFIGURATION, f"Service {NAMESPACE}/kube-dns {problem}", remedy, _SERVICE
-    )
+    cause = f"Service {NAMESPACE}/kube-dns {problem}"
+    found = Finding(kind, Depth.CONFIGURATION, cause, remedy, _SERVICE)
     return causing(found, f"nothing answers the queries of pods at {address}")
 
 
@@ -179,13 +182,9 @@ def check_server(evidence: Evidence) -> Iterator[Finding]:
             yield misplaced_service(evidence, address)
     if service is None:
         return
-    ports = [each["dns_port"] for each in evidence.nodes.values()]
-    if any(each["loss"] for each in ports):
-        yield not_responding()
-    elif delay_s := max((each["delay_s"] for each in ports), default=0.0):
-        yield slow(delay_s)
+    yield from filter(None, [injected_fault(evidence)])
     reasons = filter(None, (why_not_ready(p, evidence) for p in selected_pods(service, evidence)))
     explained = (_explained(each, service, evidence) for each in reasons)
-    found = (why_down(service, evidence), *explained, why_wrong(evidence.dns_reviews, evidence))
-    lasting = (each for each in found if each and each.kind not in _PASSING)
-    yield from islice(lasting, 1)
+    wrong = why_wrong(evidence.dns_reviews, evidence, is_latent=True)
+    found = filter(None, (why_down(service, evidence), *explained, wrong))
+    yield from islice((each for each in found if each.kind not in _PASSING), 1)

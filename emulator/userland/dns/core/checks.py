@@ -37,11 +37,18 @@ def full_name(service: str, namespace: str, host: str = "") -> str:
     return f"{host}.{service}.{namespace}.svc.{DOMAIN}".removeprefix(".")
 
 
-def checks(request: DnsRequest, names: ClusterNames) -> Iterator[Check]:
-    """Yield the request's name; or each Service's full name, and samples for each resolver."""
+def checks(
+    request: DnsRequest, names: ClusterNames, served: ClusterNames | None = None
+) -> Iterator[Check]:
+    """Yield the request's name; or each Service's full name, and samples for each resolver.
+
+    The full names that ``served`` has with the same records are left out.
+    """
     samples: dict[str, list[str]] = {}
     for space, service in () if request["name"] else names.services:
         samples.setdefault(space, []).append(service)
+        if served and _records(served, space, service) == _records(names, space, service):
+            continue
         for host in dict.fromkeys(("", *(e.hostname for e in names.endpoints(space, service)))):
             yield _check(f"{full_name(service, space, host)}.", ResolvConf(), "glibc", names)
     for resolver in request["resolvers"]:
@@ -50,6 +57,12 @@ def checks(request: DnsRequest, names: ClusterNames) -> Iterator[Check]:
         for service in samples.get(space, ())[:MAX_SAMPLES]:
             asked += (service, f"{service}.{space}", full_name(service, space))
         yield from (_check(name, config, resolver["libc"], names) for name in asked)
+
+
+def _records(names: ClusterNames, space: str, service: str) -> object:
+    own = names.services.get((space, service))
+    endpoints = {(each.ip, each.hostname) for each in names.endpoints(space, service)}
+    return space in names.namespaces, own, endpoints
 
 
 def _check(name: str, config: ResolvConf, libc: str, names: ClusterNames) -> Check:

@@ -60,7 +60,7 @@ def review(
         names.namespaces.add(each["metadata"]["namespace"])
     for each in request["slices"]:
         names.slice_changed(None, each)
-    wanted, config_map = [*checks(request, names)], request["config_map"]
+    config_map = request["config_map"]
     text = config_map["data"]["Corefile"] if config_map else None
     actual = Judge(replica.given, port, probes)
     ideal = Judge(replica.given._replace(cluster=names, is_synced=lambda: True), port, probes)
@@ -72,6 +72,9 @@ def review(
         is_loaded = replica.parse(text) == replica.loaded
     except CorefileError:
         is_loaded = False
+    # With the standard Corefile, an answer can be wrong only if the replica's objects are.
+    is_standard = is_loaded and text == request["standard"]
+    wanted = [*checks(request, names, replica.given.cluster if is_standard else None)]
     running = actual.verdict(lambda: replica.loaded, wanted, replica.live) if replica.live else None
     is_right = running is not None and not running.problem
     stored, reason = judge(text, () if is_right and is_loaded else wanted), None
@@ -84,9 +87,11 @@ def review(
             reason = _with_repair(reason, config_map["metadata"]["name"], *found)
     elif running and running.problem and not stored.problem:
         reason = _of_replica(running, is_loaded=is_loaded)
-    outcome = running.outcome if running and request["name"] else None
+    answer = _answer(running.outcome) if running and running.outcome and request["name"] else None
+    if answer and not is_loaded:
+        answer["answered_by"] += " of an earlier Corefile"
     is_in_effect = running is not None and not is_right
-    return {"answer": outcome and _answer(outcome), "reason": reason, "is_in_effect": is_in_effect}
+    return {"answer": answer, "reason": reason, "is_in_effect": is_in_effect}
 
 
 def _is_delegated(verdict: Verdict, names: ClusterNames) -> bool:

@@ -1,0 +1,221 @@
+"""A review of CoreDNS reports the mistakes in a Corefile, and repairs nothing else."""
+
+from __future__ import annotations
+
+import json
+import random
+from typing import TYPE_CHECKING, Any
+
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from podwire.agents.controllers.clusterdns.core import COREFILE
+from podwire.emulator.userland.dns.core.corefile import ServerBlock, parse_corefile
+from podwire.emulator.userland.dns.core.review import Replica, review
+from podwire.emulator.userland.dns.core.server import Environment
+from tests.support.net.dns_server import NameServer
+
+if TYPE_CHECKING:
+    from podwire.emulator.host.control.dns_review import DnsRequest, DnsReview
+
+WEB = "web.default.svc.cluster.local"
+FILES = {"/etc/resolv.conf": "nameserver 172.17.4.1\n"}
+RESOLV_CONF = "search default.svc.cluster.local svc.cluster.local cluster.local\noptions ndots:5\n"
+SPECS: dict[str, dict[str, Any]] = {
+    "web": {"clusterIPs": ["10.3.0.5", "fd00::5"]},
+    "db": {"clusterIP": "None"},
+    "idle": {"clusterIP": "10.3.0.6"},
+    "alias": {"type": "ExternalName", "externalName": "db.example.com"},
+}
+SERVICES = [
+    {"metadata": {"name": name, "namespace": "default"}, "spec": {"ports": [{"port": 80}], **spec}}
+    for name, spec in SPECS.items()
+]
+SLICES = [
+    {
+        "metadata": {
+            "name": name,
+            "namespace": "default",
+            "labels": {"kubernetes.io/service-name": name},
+        },
+        "endpoints": [{"addresses": ["10.2.0.7"], "hostname": "first"}],
+    }
+    for name in ("web", "db")
+]
+
+
+def plugin(text: str) -> tuple[str, str]:
+    return "    prometheus", "".join(
+        f"    {line}\n" for line in text.split("; ")
+    ) + "    prometheus"
+
+
+def option(text: str) -> tuple[str, str]:
+    return "       pods insecure\n", f"       pods insecure\n       {text}\n"
+
+
+def block(text: str) -> tuple[str, str]:
+    return "# end\n", text.replace("; }", "\n}").replace("; ", "\n    ") + "\n# end\n"
+
+
+CUSTOMIZATIONS = (
+    plugin("log"),
+    plugin("rewrite name shop.example.com " + WEB),
+    plugin("rewrite continue ttl regex .* 5"),
+    plugin("hosts {; 192.0.2.1 db.example.com; fallthrough; }"),
+    plugin('template IN A wild.example {; answer "{{ .Name }} 60 IN A 192.0.2.2"; }'),
+    option("endpoint_pod_names"),
+    option("ignore empty_service"),
+    block("corp.example:53 {; forward . 192.0.2.53; }"),
+    ("ttl 30", "ttl 5"),
+)
+# Each with the words that its cause must have.
+MISTAKES = (
+    (plugin(f"hosts {{; 10.3.0.77 {WEB}; fallthrough; }}"), f"10.3.0.77 {WEB}"),
+    (plugin("hosts {; 192.0.2.3 first.db.default.svc.cluster.local; fallthrough; }"), "192.0.2.3"),
+    (plugin("hosts {; 192.0.2.4 alias.default.svc.cluster.local; fallthrough; }"), "192.0.2.4"),
+    (
+        plugin("hosts {; 192.0.2.5 web.default.default.svc.cluster.local; fallthrough; }"),
+        "192.0.2.5",
+    ),
+    (plugin("hosts {; 192.0.2.6 other.example; }"), "lacks 'fallthrough'"),
+    (plugin(f"rewrite name {WEB} idle.default.svc.cluster.local"), "rewrite name web"),
+    (plugin("rewrite type AAAA A"), "rewrite type"),
+    (plugin("template ANY ANY svc.cluster.local {; rcode NXDOMAIN; }"), "template ANY"),
+    (plugin("bind 127.0.0.1"), "bind"),
+    (plugin("acl {; allow; }"), "acl"),
+    (option("namespaces kube-system"), "namespaces kube-system"),
+    (option("noendpoints"), "noendpoints"),
+    (block("default.svc.cluster.local:53 {; whoami; }"), "whoami"),
+    (("kubernetes cluster.local", "kubernetes corp.local"), "corp.local"),
+    ((".:53 {", ".:5353 {"), "5353"),
+    ((".:53 {", "example.org:53 {"), "example.org"),
+    (("    ready\n", ""), "lacks 'ready'"),
+    (("forward . /etc/resolv.conf", "forward . 127.0.0.1"), "127.0.0.1"),
+    (("1000\n    }\n", "1000\n"), "lacks '}'"),
+)
+
+
+def corefile(*changes: tuple[str, str]) -> str:
+    text = f"{COREFILE}# end\n"
+    for old, new in changes:
+        assert old in text
+        text = text.replace(old, new, 1)
+    return text
+
+
+def running(text: str) -> NameServer:
+    server = NameServer(text, files=FILES)
+    server.add_namespace("default")
+    for service in SERVICES:
+        server.names.service_changed(None, service)
+    for piece in SLICES:
+        server.names.slice_changed(None, piece)
+    return server
+
+
+def reviewed(text: str, live: NameServer | None = None, loaded: str = "") -> DnsReview:
+    """Review a stored Corefile, and a server that has ``loaded`` or the same one."""
+
+    def read(path: str) -> str:
+        if path not in FILES:
+            raise FileNotFoundError(path)
+        return FILES[path]
+
+    def parse(text: str | None) -> list[ServerBlock]:
+        return parse_corefile(text or "", "Corefile", env={}, read=read, listdir=list, log=print)
+
+    server = live or running(COREFILE)
+    own = "127.0.0.1", "10.2.0.2"
+    environment = Environment(
+        {},
+        read,
+        lambda _: None,
+        lambda: server.now,
+        random.Random(0),
+        server.names,
+        lambda: True,
+        own,
+    )
+    replica = Replica(
+        environment, parse, parse(loaded or text) if live else [], live and live.server
+    )
+    request: DnsRequest = {
+        "name": "",
+        "resolvers": [
+            {
+                "namespace": "default",
+                "pods": ["client"],
+                "libc": "musl",
+                "resolv_conf": RESOLV_CONF,
+                "original": RESOLV_CONF,
+                "hosts": [],
+            }
+        ],
+        "services": SERVICES,
+        "slices": SLICES,
+        "config_map": {"metadata": {"name": "coredns"}, "data": {"Corefile": text}},
+        "standard": COREFILE,
+    }
+    return review(replica, request, 53, {"health": 8080, "ready": 8181})
+
+
+@settings(max_examples=40)
+@given(st.lists(st.sampled_from(CUSTOMIZATIONS), unique=True), st.sampled_from(MISTAKES))
+def test_a_mistake_is_named_and_repaired_without_losing_a_customization(
+    customizations: list[tuple[str, str]], mistake: tuple[tuple[str, str], str]
+) -> None:
+    valid = corefile(*customizations)
+    server = running(valid)
+    logged = [*server.log]
+    assert reviewed(valid, server)["reason"] is None
+    assert server.log == logged
+
+    reason = reviewed(corefile(*customizations, mistake[0]))["reason"]
+    assert reason is not None
+    assert mistake[1] in reason.cause
+    repaired = json.loads(reason.commands[0][-1])["data"]["Corefile"]
+    assert {*valid.splitlines()} <= {*repaired.splitlines(), "    }"}
+    server = running(repaired)
+    assert reviewed(repaired, server)["reason"] is None
+    assert server.ask(WEB).answer[0].endswith(" A 10.3.0.5")
+    assert server.ask("db.default.svc.cluster.local").answer[0].endswith(" A 10.2.0.7")
+
+
+def test_a_corefile_that_is_not_loaded_yet() -> None:
+    wrong = corefile(MISTAKES[0][0])
+    pending = reviewed(wrong, running(COREFILE), COREFILE)
+    assert pending["reason"]
+    assert "have not loaded it yet" in pending["reason"].cause
+    assert not pending["is_in_effect"]
+    outdated = reviewed(COREFILE, running(wrong), wrong)
+    assert outdated["reason"]
+    assert "has not loaded the current Corefile" in outdated["reason"].cause
+    assert [each[3:5] for each in outdated["reason"].commands] == [("rollout", "restart")]
+    assert outdated["is_in_effect"]
+
+
+def test_outdated_objects_and_cache_entries_of_a_replica() -> None:
+    server = running(COREFILE)
+    server.names.slice_changed(SLICES[0], None)
+    reason = reviewed(COREFILE, server)["reason"]
+    assert reason
+    assert "has not received the API's current objects" in reason.cause
+    assert "first.web.default" in reason.cause
+
+    text = corefile(("       disable denial cluster.local\n", ""))
+    server = running(text)
+    server.names.service_changed(SERVICES[0], None)
+    assert reviewed(text, server)["reason"]
+    server.names.service_changed(None, SERVICES[0])
+    # The review has not cached the denial.
+    assert server.ask(WEB).rcode == "NOERROR"
+
+    server.names.service_changed(SERVICES[0], None)
+    assert server.ask(WEB).rcode == "NXDOMAIN"
+    server.names.service_changed(None, SERVICES[0])
+    reason = reviewed(text, server)["reason"]
+    assert reason
+    assert "plugin cache (Corefile:16)" in reason.cause
+    server.now += 30
+    assert reviewed(text, server)["reason"] is None
