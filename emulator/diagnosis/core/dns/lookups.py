@@ -57,13 +57,16 @@ def explain_lookup(attempt: Attempt, evidence: Evidence, explain: Explainer) -> 
 
 
 def _of_direct_query(attempt: Attempt, evidence: Evidence) -> Finding | None:
-    """Explain a probe of the address of cluster DNS, unless it is lost on the way."""
+    """Explain a probe that is sent to cluster DNS itself, unless it is lost on the way."""
+    steps = [step for each in attempt.exchanges for step in each.steps]
+    if any(each.get("origin") == DropOrigin.DNS_FAULT for each in steps):
+        return server.not_responding()
     service = server.dns_service(evidence)
     own = {(each, server.PORT, "udp") for each in items(service, "spec", "clusterIPs")}
     probes = [each for each in attempt.exchanges if (each.address, each.port, each.protocol) in own]
     if service is None or not probes:
         return None
-    is_closed = any(step["reason"] == "no_socket" for each in probes for step in each.steps)
+    is_closed = any(each.get("reason") == "no_socket" for each in steps)
     reviews = evidence.dns_reviews if is_closed or not any(e.failed for e in probes) else {}
     return server.why_down(service, evidence) or server.why_wrong(reviews, evidence)
 
@@ -149,15 +152,13 @@ class _Case:
         query = self._query
         if query is None or query.result == "ok" or self._is_unanswered():
             return None
-        if any(each.get("origin") == DropOrigin.DNS_FAULT for each in query.steps):
-            return server.not_responding()
         # Unlike other datagrams, a query that is not answered has failed.
         found = self._explain_as_packet(
             replace(query, result="timeout") if not query.failed else query
         )
         if found is None or found.depth is Depth.UNKNOWN:
             return None
-        if found.kind == FindingKind.POLICY_DNS:
+        if found.kind in (FindingKind.POLICY_DNS, FindingKind.DNS_DOWN):
             return found
         effect = f"the DNS queries of {self._attempt.client.label} are lost"
         cause = f"{effect[0].upper()}{effect[1:]}: {found.cause}"
