@@ -54,7 +54,7 @@ def _ruling(kind: str, policy: dict[str, Any], flow: Flow, objects: Objects) -> 
         "Calico NetworkPolicy" if namespace else kind,
         name,
         namespace,
-        str(Command("kubectl", (*option, "edit", f"{kind.lower()}.{GROUP}", name))),
+        str(Command("kubectl", (*option, "get", f"{kind.lower()}.{GROUP}", name, "-o", "yaml"))),
         rank=rank or math.copysign(math.ulp(0), -1 if mine < theirs else 1),
         order="no order" if order is None else f"order {order:g}",
     )

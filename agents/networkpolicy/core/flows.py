@@ -84,7 +84,7 @@ class Miss(NamedTuple):
     distance: float
     wanted: str
     found: str
-    remedy: str
+    remedy: str = ""
 
 
 class Ruling(NamedTuple):
@@ -98,7 +98,7 @@ class Ruling(NamedTuple):
     kind: str
     name: str
     namespace: str
-    edit_command: str
+    show_command: str
     action: Literal["allow", "deny", ""] = ""
     rule: int = 0
     misses: tuple[Miss, ...] = ()

@@ -192,11 +192,14 @@ def _findings(evidence: Evidence) -> list[Finding]:
         from podwire.emulator.diagnosis.core.fabric.balancers import unreachable_balancers
 
         others += unreachable_balancers(fabric)
+    effects: dict[int, list[str]] = {}
     for finding in (finding for check in checks for finding in check(evidence)):
         if (root := consequences.root_of(finding, evidence, roots)) is not None:
-            root.add_effects([finding.cause])
+            effects.setdefault(id(root), []).append(finding.cause)
         else:
             others.append(finding)
+    for root in roots:
+        root.add_effects(effects.get(id(root), ()))
     return [*(root.finding for root in roots), *others]
 
 

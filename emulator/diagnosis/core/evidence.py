@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Hashable, Iterator
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, cast
@@ -17,6 +18,8 @@ if TYPE_CHECKING:
     from podwire.emulator.host.control.reasons import Question, Reason
 
 Object = dict[str, Any]
+# The entries of an index; a key can have many objects.
+Entries = Iterator[tuple[Hashable, Object]]
 T = TypeVar("T")
 
 
@@ -111,6 +114,15 @@ class Evidence:
     def get(self, kind: str, name: str, namespace: str = "") -> Object | None:
         """Return an object, or None."""
         return self._by_name.get((kind, namespace, name))
+
+    def find(self, index: Callable[[Evidence], Entries], key: Hashable) -> Sequence[Object]:
+        """Return the objects that ``index`` yields with a key; it runs only once."""
+        if index not in self._derived:
+            groups: dict[Hashable, list[Object]] = {}
+            for each, obj in index(self):
+                groups.setdefault(each, []).append(obj)
+            self._derived[index] = groups
+        return cast("dict[Hashable, list[Object]]", self._derived[index]).get(key, ())
 
     @cached_property
     def _by_name(self) -> Mapping[tuple[str, str, str], Object]:

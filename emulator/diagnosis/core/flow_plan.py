@@ -19,8 +19,8 @@ from podwire.emulator.diagnosis.core.objects import (
     protocol_of,
     slices_of,
 )
-from podwire.emulator.diagnosis.core.services.ingresses import backend_of, is_controller, routes_of
-from podwire.emulator.diagnosis.core.services.listeners import is_closed, listeners_at
+from podwire.emulator.diagnosis.core.services.ingresses import backends, is_controller
+from podwire.emulator.diagnosis.core.services.sockets import is_closed, listeners_at
 from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
@@ -197,12 +197,14 @@ class _Plan:
         """Connect the Ingress controllers with the endpoints that Ingresses name."""
         evidence = self._evidence
         controllers = [e for e in self._pods if is_controller(evidence.pods_by_address[e.source])]
-        routes = (route for each in evidence.all("Ingress") for route in routes_of(each))
-        targets: dict[_Target, None] = {}
-        for backend in (backend_of(each, evidence) for each in routes if controllers):
-            for each in endpoints_of(*backend, evidence) if isinstance(backend, tuple) else ():
-                if version_of(each.ip) == evidence.version:
-                    targets[_Target(each.ip, each.port, "tcp")] = None
+        endpoints = (
+            each for backend in backends(evidence) for each in endpoints_of(*backend, evidence)
+        )
+        targets = {
+            _Target(e.ip, e.port, "tcp"): None
+            for e in endpoints
+            if version_of(e.ip) == evidence.version
+        }
         yield from _sample(controllers, [*targets])
 
 

@@ -5,20 +5,28 @@ from __future__ import annotations
 import json
 from dataclasses import replace
 from difflib import get_close_matches
+from itertools import chain, islice, product
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.commands import Command
 from podwire.emulator.base.text import phrases
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, Subject
-from podwire.emulator.kube.apimachinery.labels import service_selects
+from podwire.emulator.diagnosis.core.selectors import (
+    ANY_NAMESPACE,
+    MAX_CANDIDATES,
+    selected,
+    spellings,
+)
+from podwire.emulator.kube import counterfactuals
 from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
 from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Sequence
 
-    from podwire.emulator.diagnosis.core.evidence import Evidence, Object
+    from podwire.emulator.diagnosis.core.evidence import Entries, Evidence, Object
 
+SERVICE_NAME: Final = "kubernetes.io/service-name"
 MAX_LISTED: Final = 3
 MAX_QUOTED_CHARACTERS: Final = 160
 
@@ -47,10 +55,21 @@ def kubectl(verb: str, obj: Object, kind: str = "", *arguments: str) -> Command:
     return Command("kubectl", (*option, *verb.split(), *target, *arguments))
 
 
-def patch_service(service: Object, field: str, value: str) -> Command:
+def patch_service(service: Object, field: str, value: object) -> Command:
     """Return the command that sets a field of a Service's spec."""
-    patch = json.dumps({"spec": {field: value}}, separators=(",", ":"))
-    return kubectl("patch", service, "service", "-p", patch)
+    change = json.dumps({"spec": {field: value}}, separators=(",", ":"))
+    return kubectl("patch", service, "service", "-p", change)
+
+
+def patch(obj: Object, kind: str, path: counterfactuals.Path, value: object) -> str:
+    """Return the command that sets a field; a last part "-" appends to a list."""
+    program, *arguments = counterfactuals.assign(kind, obj, path, value)
+    return str(Command(program, tuple(arguments)))
+
+
+def show(obj: Object, kind: str) -> Command:
+    """Return the command that prints an object."""
+    return kubectl("get", obj, kind, "-o", "yaml")
 
 
 def listed(words: Iterable[object]) -> str:
@@ -68,6 +87,25 @@ def similar(word: str, known: Iterable[str]) -> str:
     """Return the known word of which ``word`` may be a misspelling, or ""."""
     by_lower = {each.lower(): each for each in known}
     return next((by_lower[each] for each in get_close_matches(word.lower(), by_lower, n=1)), "")
+
+
+def _names(evidence: Evidence) -> Entries:
+    """Index the Services by name, and by namespace and the spellings of the name."""
+    for each in evidence.all("Service"):
+        yield name_of(each), each
+        keys = product((namespace_of(each), ANY_NAMESPACE), ("", *spellings(name_of(each))))
+        yield from ((key, each) for key in keys)
+
+
+def services_named(name: str, evidence: Evidence) -> Sequence[Object]:
+    """Return the Services that have a name, in all namespaces."""
+    return evidence.find(_names, name)
+
+
+def similar_service(name: str, namespace: str, evidence: Evidence) -> str:
+    """Return the name of a Service of which ``name`` may be a misspelling, or ""."""
+    groups = (evidence.find(_names, (namespace, word)) for word in (*spellings(name), ""))
+    return similar(name, map(name_of, islice(chain(*groups), MAX_CANDIDATES)))
 
 
 def punctuated(finding: Finding) -> Finding:
@@ -94,6 +132,16 @@ def condition(obj: Object, kind: str) -> Object:
     return next((each for each in items(obj, "status", "conditions") if each["type"] == kind), {})
 
 
+def _events(evidence: Evidence) -> Entries:
+    return ((dig(each, "involvedObject", "uid"), each) for each in evidence.all("Event"))
+
+
+def events_of(obj: Object, evidence: Evidence, *reasons: str) -> list[Object]:
+    """Return the events of an object that have one of the reasons."""
+    found = evidence.find(_events, obj["metadata"].get("uid"))
+    return [each for each in found if each.get("reason") in reasons]
+
+
 def last_warning(obj: Object, evidence: Evidence, *reasons: str, part: str = "") -> str:
     """Return the message of an object's latest event with one of the reasons, or "".
 
@@ -101,10 +149,8 @@ def last_warning(obj: Object, evidence: Evidence, *reasons: str, part: str = "")
     """
     found = [
         event
-        for event in evidence.all("Event")
-        if event.get("reason") in reasons
-        and dig(event, "involvedObject", "uid") == obj["metadata"].get("uid")
-        and (not part or (event["involvedObject"].get("fieldPath") or "}").endswith(f"{{{part}}}"))
+        for event in events_of(obj, evidence, *reasons)
+        if (not part or (event["involvedObject"].get("fieldPath") or "}").endswith(f"{{{part}}}"))
     ]
     found.sort(key=lambda event: event.get("lastTimestamp") or "")
     return str(found[-1].get("message", "")) if found else ""
@@ -128,19 +174,11 @@ def has_finished(pod: Object) -> bool:
     return dig(pod, "status", "phase") in ("Succeeded", "Failed")
 
 
-def selects(selector: Object, metadata: Object | None) -> bool:
-    """Whether a Service's selector matches the labels in the metadata."""
-    return service_selects(selector, dig(metadata, "labels"))
-
-
 def selected_pods(service: Object, evidence: Evidence) -> list[Object]:
     """Return the pods that a Service selects, whatever their state."""
-    selector, namespace = service["spec"].get("selector") or {}, namespace_of(service)
-    return [
-        pod
-        for pod in evidence.all("Pod")
-        if namespace_of(pod) == namespace and selects(selector, pod["metadata"])
-    ]
+    selector = {"matchLabels": service["spec"].get("selector")}
+    pods = selected("Pod", namespace_of(service), selector, evidence)
+    return [*pods] if selector["matchLabels"] else []
 
 
 def ports_of(service: Object) -> list[Object]:
@@ -173,14 +211,19 @@ def external_addresses(service: Object) -> list[str]:
     ]
 
 
-def slices_of(service: Object, evidence: Evidence) -> list[Object]:
+def _slices(evidence: Evidence) -> Entries:
+    for each in evidence.all("EndpointSlice"):
+        yield (namespace_of(each), dig(each, "metadata", "labels", SERVICE_NAME)), each
+
+
+def slices_of(service: Object, evidence: Evidence) -> Sequence[Object]:
     """Return the EndpointSlices of a Service."""
-    return [
-        each
-        for each in evidence.all("EndpointSlice")
-        if dig(each, "metadata", "labels", "kubernetes.io/service-name") == name_of(service)
-        and namespace_of(each) == namespace_of(service)
-    ]
+    return evidence.find(_slices, (namespace_of(service), name_of(service)))
+
+
+def port_key(port: Object) -> tuple[str, str]:
+    """Return what relates a port of a Service to one of an EndpointSlice."""
+    return port.get("name") or "", protocol_of(port)
 
 
 def endpoints_of(service: Object, port: Object | None, evidence: Evidence) -> list[Endpoint]:
@@ -193,7 +236,7 @@ def endpoints_of(service: Object, port: Object | None, evidence: Evidence) -> li
         numbers = [
             each.get("port") or 0
             for each in items(piece, "ports")
-            if port is None or (each.get("name") or "") == (port.get("name") or "")
+            if port is None or port_key(each) == port_key(port)
         ]
         if port is None:
             numbers = numbers[:1] or [0]

@@ -19,7 +19,7 @@ from podwire.emulator.diagnosis.core.finding import (
 from podwire.emulator.diagnosis.core.journey import journey_of
 from podwire.emulator.diagnosis.core.objects import label
 from podwire.emulator.diagnosis.core.places import machine_with
-from podwire.emulator.diagnosis.core.policies.drops import dropped_flow, is_allowed
+from podwire.emulator.diagnosis.core.policies.drops import is_intended
 from podwire.emulator.diagnosis.core.reach import obstacles
 from podwire.emulator.diagnosis.core.services.addresses import frontend_of
 from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
@@ -55,8 +55,7 @@ def losses(failures: Iterable[Failure], evidence: Evidence) -> list[Loss]:
             if way in found or len(found) == MAX_LOSSES:
                 continue
             attempt = _attempt(failure, exchange, view)
-            flow = dropped_flow(exchange, view)
-            if flow is None or is_allowed(flow, view):
+            if not is_intended(attempt, view):
                 found[way] = Loss(attempt, failure.share)
     return [*found.values()]
 

@@ -139,7 +139,7 @@ async def test_the_closest_rule_is_named(podwire_cluster: Cluster) -> None:
     other["metadata"]["namespace"] = "shop"
     await cluster.apply(other)
     await cluster.wait("pod/other", namespace="shop")
-    facts = ("in namespace default", "is in shop", "Add a namespaceSelector")
+    facts = ("in namespace default", "is in shop", '"kubernetes.io/metadata.name":"shop"')
     w1 = (await cluster.get("pod/w1"))["status"]["podIP"]
     await expect(
         cluster,
@@ -160,9 +160,12 @@ async def test_only_ineffective_policies_are_findings(podwire_cluster: Cluster) 
         assert await cluster.diagnose() == []
     async with applied(cluster, policy("for-db", "db", "ingress", {"from": [app("web")]})):
         assert not (await cluster.trace("client", "web:80")).cause
-        assert [each.kind for each in await cluster.diagnose()] == ["policy-selects-no-pod"]
+        (note,) = await cluster.diagnose(notes=True)
+        assert (note.kind, note.is_note) == ("policy-selects-no-pod", True)
         await sh(cluster, "node-0", "kubectl create deployment db --image=redis --replicas=0")
-        assert await cluster.diagnose() == []
+        assert await cluster.diagnose(notes=True) == []
+    async with applied(cluster, policy("typo", "wbe", "ingress")):
+        assert [each.kind for each in await cluster.diagnose()] == ["policy-selects-no-pod"]
 
 
 @pytest.mark.podwire(time="virtual", nodes=2)

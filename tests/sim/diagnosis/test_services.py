@@ -86,7 +86,7 @@ def misuse(objects: list[Any], target: str, *facts: str, remedy: str = "", **mor
 
 CASES = {
     "selector-typo": Case(
-        [service("s", "wbe")], ("app=wbe", "w1 has app=web"), "service s app=web"
+        [service("s", "wbe")], ("app=wbe", "w1 has app=web"), '"value":{"app":"web"}'
     ),
     "readiness-probe": Case(
         backend(readinessProbe={"httpGet": {"path": "/healthz", "port": 80}}),
@@ -248,7 +248,7 @@ async def try_out(cluster: Cluster, case: Case) -> Outcome:
     try:
         await asyncio.sleep(SETTLE_S)
         trace = await cluster.trace(case.source, case.target)
-        return Outcome(trace, await cluster.diagnose() if case.is_diagnosed else [])
+        return Outcome(trace, await cluster.diagnose(notes=True) if case.is_diagnosed else [])
     finally:
         for each in reversed(made):
             name = f"{each['kind'].lower()}/{each['metadata']['name']}"
@@ -290,6 +290,7 @@ def test_misconfigured_objects(outcomes: dict[str, Outcome | Exception], name: s
     if case.is_diagnosed:
         (finding,) = outcome.findings
         assert outcome.trace.cause.startswith(finding.cause)
+        assert finding.is_note == (name in ("no-selector", "scaled-to-zero"))
 
 
 async def add_service(cluster: Cluster) -> None:

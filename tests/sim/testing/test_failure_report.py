@@ -157,8 +157,9 @@ def test_a_shared_cluster_forgets_earlier_tests() -> None:
 
 def test_the_cleanup_of_served_pods_is_not_a_cause() -> None:
     async def test(cluster: podwire.Cluster) -> None:
-        unused = {"podSelector": {"matchLabels": {"tier": "none"}}}
-        await cluster.apply([POLICY, {**POLICY, "metadata": {"name": "unused"}, "spec": unused}])
+        unused = {"podSelector": {"matchLabels": {"k8s-app": "kube-dsn"}}}
+        metadata = {"name": "unused", "namespace": "kube-system"}
+        await cluster.apply([POLICY, {**POLICY, "metadata": metadata, "spec": unused}])
         spec = {"selector": {"app": "prices"}, "ports": [{"port": 80}]}
         meta = {"name": "prices"}
         await cluster.apply({"apiVersion": "v1", "kind": "Service", "metadata": meta, "spec": spec})

@@ -8,7 +8,8 @@ import pytest
 
 from podwire import FindingKind
 from podwire.emulator.diagnosis.core.evidence import Evidence
-from podwire.emulator.diagnosis.core.services.listeners import is_closed, why_closed
+from podwire.emulator.diagnosis.core.services.listeners import why_closed
+from podwire.emulator.diagnosis.core.services.sockets import is_closed
 
 IPV4, IPV6 = "10.2.0.5", "fd00::5"
 

@@ -17,11 +17,10 @@ from podwire.emulator.diagnosis.core.objects import (
     label,
     listed,
     machine_of,
-    selects,
     subject,
 )
 from podwire.emulator.diagnosis.core.policies import drops, rules
-from podwire.emulator.diagnosis.core.services.endpoints import WORKLOADS
+from podwire.emulator.diagnosis.core.selectors import WORKLOADS
 from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
 from podwire.emulator.userland.dns.core.checks import full_name
 from podwire.emulator.userland.dns.core.lookup import candidates
@@ -63,12 +62,13 @@ def _policy_of(pod: Object) -> str:
 
 def _with_spec(pod: Object, spec: Object, evidence: Evidence) -> str:
     """Return the command that changes the workload of a pod, or recreates a pod without one."""
-    for kind in WORKLOADS if items(pod, "metadata", "ownerReferences") else ():
-        for each in evidence.all(kind):
-            labels = dig(each, "spec", "template", "metadata", "labels") or {}
-            if namespace_of(each) == namespace_of(pod) and selects(labels, pod["metadata"]):
-                patch = compact({"spec": {"template": {"spec": spec}}})
-                return str(kubectl("patch", each, kind.lower(), "--type=merge", "-p", patch))
+    for owner in items(pod, "metadata", "ownerReferences"):
+        kind, name = owner["kind"], owner["name"]
+        if kind == "ReplicaSet":
+            kind, name = "Deployment", name.rpartition("-")[0]
+        if kind in WORKLOADS and (workload := evidence.get(kind, name, namespace_of(pod))):
+            patch = compact({"spec": {"template": {"spec": spec}}})
+            return str(kubectl("patch", workload, kind.lower(), "--type=merge", "-p", patch))
     options = "--dry-run=client", "-o", "json", "--type=merge", "-p", compact({"spec": spec})
     return f"{kubectl('patch', pod, 'pod', *options)} | kubectl replace --force -f -"
 
@@ -247,14 +247,11 @@ def _dropped_queries(evidence: Evidence) -> Iterator[Finding]:
         drops.end_at(each.ip, server.PORT, evidence)
         for each in endpoints_of(service, None, evidence)
     ]
-    policies = [*filter(_allows_pods, evidence.all("NetworkPolicy"))]
-    if not policies or not ends:
-        return
+    denied: dict[int, Flow] = {}
     for address, pod in evidence.pods_by_address.items():
         flows = [Flow("egress", "udp", drops.end_at(address, 0, evidence), each) for each in ends]
-        if (
-            _policy_of(pod).startswith("ClusterFirst")
-            and any(rules.applies(each, flows[0]) for each in policies)
-            and not any(drops.is_allowed(each, evidence) for each in flows)
-        ):
-            yield drops.why_denied(flows[0], evidence)
+        policies = [*filter(_allows_pods, rules.policies_of(pod, "egress", evidence))]
+        is_suspect = flows and policies and _policy_of(pod).startswith("ClusterFirst")
+        if is_suspect and not any(drops.is_allowed(each, evidence) for each in flows):
+            denied.setdefault(id(policies[0]), flows[0])
+    yield from (drops.why_denied(each, evidence) for each in denied.values())

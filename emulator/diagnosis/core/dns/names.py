@@ -13,9 +13,12 @@ from podwire.emulator.diagnosis.core.objects import (
     kubectl,
     label,
     listed,
+    services_named,
     similar,
+    similar_service,
     slices_of,
 )
+from podwire.emulator.diagnosis.core.selectors import ANY_NAMESPACE
 from podwire.emulator.diagnosis.core.services.endpoints import why_no_endpoints
 from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
 from podwire.emulator.userland.dns.core.checks import DOMAIN, full_name
@@ -74,15 +77,14 @@ def _about_name(kind: FindingKind, name: ServiceName, cause: str, remedy: str) -
 
 def why_no_service(name: ServiceName, evidence: Evidence) -> Finding:
     """Say which Service was probably meant by the name of one that does not exist."""
-    services, wanted = evidence.all("Service"), name.service
-    here = [name_of(each) for each in services if namespace_of(each) == name.namespace]
+    wanted = name.service
     absent = f"There is no Service {wanted} in namespace {name.namespace}"
-    if spaces := [namespace_of(each) for each in services if name_of(each) == wanted]:
+    if spaces := [*map(namespace_of, services_named(wanted, evidence))]:
         space = similar(name.namespace, spaces) or spaces[0]
         cause = f"{absent}; {wanted} is in namespace {listed(spaces)}"
         remedy = f"Use the name {wanted}.{space}"
         return _about_name(FindingKind.NAME_NAMESPACE, name, cause, remedy)
-    if near := similar(wanted, here):
+    if near := similar_service(wanted, name.namespace, evidence):
         return _about_name(
             FindingKind.NAME_MISSPELLED,
             name,
@@ -94,9 +96,11 @@ def why_no_service(name: ServiceName, evidence: Evidence) -> Finding:
             cause = f"{absent}; {wanted} is a {kind}, which has no DNS name without a Service"
             remedy = f"Create a Service: {kubectl('expose', found, kind.lower(), '--port=PORT')}"
             return _about_name(FindingKind.NAME_NOT_A_SERVICE, name, cause, remedy)
-    by_name = {name_of(each): each for each in services if namespace_of(each) != server.NAMESPACE}
-    if near := similar(wanted, by_name):
-        space = namespace_of(by_name[near])
+    near = similar_service(wanted, ANY_NAMESPACE, evidence)
+    if (space := next(map(namespace_of, services_named(near, evidence)), "")) not in (
+        "",
+        server.NAMESPACE,
+    ):
         cause = f"{absent}; there is {near} in namespace {space}"
         return _about_name(FindingKind.NAME_MISSPELLED, name, cause, f"Use the name {near}.{space}")
     remedy = "Create it, or use a name from: kubectl get services -A"

@@ -22,6 +22,7 @@ from podwire.emulator.diagnosis.core.objects import (
 )
 from podwire.emulator.diagnosis.core.path import duration
 from podwire.emulator.diagnosis.core.reasons import finding_of
+from podwire.emulator.diagnosis.core.services.addresses import services_at
 from podwire.emulator.diagnosis.core.services.endpoints import why_no_endpoints
 from podwire.emulator.diagnosis.core.services.pods import TRANSIENT, is_ready, why_not_ready
 from podwire.emulator.kube.apimachinery.objects import name_of
@@ -53,7 +54,7 @@ def dns_service(evidence: Evidence) -> Object | None:
 
 def service_at(address: str, evidence: Evidence) -> Object | None:
     """Return the Service that has a ClusterIP."""
-    services = evidence.all("Service")
+    services = services_at(address, evidence)
     return next((each for each in services if each["spec"].get("clusterIP") == address), None)
 
 

@@ -6,12 +6,12 @@ from typing import TYPE_CHECKING
 
 from podwire.emulator.diagnosis.core.finding import Depth, Subject
 from podwire.emulator.diagnosis.core.journey import journey_of
-from podwire.emulator.diagnosis.core.objects import subject
+from podwire.emulator.diagnosis.core.objects import selected_pods, subject
 from podwire.emulator.diagnosis.core.obstacle import API_SERVER, Breaks
 from podwire.emulator.diagnosis.core.reach import is_idle_daemon, obstacles, why_unreachable
+from podwire.emulator.diagnosis.core.selectors import WORKLOADS, selected
 from podwire.emulator.diagnosis.core.services.addresses import services_at
-from podwire.emulator.kube.apimachinery.labels import from_label_selector
-from podwire.emulator.kube.apimachinery.objects import is_true, namespace_of
+from podwire.emulator.kube.apimachinery.objects import is_true
 from podwire.emulator.net.addr import parse_address
 
 if TYPE_CHECKING:
@@ -79,12 +79,9 @@ def _pods_of(topic: Subject, evidence: Evidence) -> Sequence[Object]:
     about = evidence.get(*topic)
     if about is None or topic.kind == "Pod":
         return [about] if about else []
-    selector = about.get("spec", {}).get("selector") or {}
-    parsed = from_label_selector({"matchLabels": selector} if topic.kind == "Service" else selector)
-    if parsed is None or not parsed.requirements:
-        return []
-    pods = (pod for pod in evidence.all("Pod") if namespace_of(pod) == topic.namespace)
-    return [pod for pod in pods if parsed.matches(pod["metadata"].get("labels"))]
+    if topic.kind in WORKLOADS:
+        return [*selected("Pod", topic.namespace, about["spec"]["selector"], evidence)]
+    return selected_pods(about, evidence) if topic.kind == "Service" else []
 
 
 def _disables(obstacle: Obstacle, pod: Object, evidence: Evidence) -> bool:

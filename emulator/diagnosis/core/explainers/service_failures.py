@@ -11,11 +11,11 @@ from podwire.emulator.diagnosis.core.objects import (
     about_service,
     endpoints_of,
     is_headless,
-    kubectl,
     label,
     ports_of,
     protocol_of,
     punctuated,
+    show,
 )
 from podwire.emulator.diagnosis.core.services import addresses, listeners, traffic
 from podwire.emulator.diagnosis.core.services.endpoints import why_no_endpoints
@@ -24,6 +24,7 @@ from podwire.emulator.diagnosis.core.services.ingresses import (
     why_no_address,
     why_request_failed,
 )
+from podwire.emulator.diagnosis.core.services.sockets import is_closed, listeners_at
 
 if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.attempt import Attempt, Exchange, Lookup
@@ -73,9 +74,7 @@ def _no_address(attempt: Attempt, lookup: Lookup, evidence: Evidence) -> Finding
         return None
     if alias := service["spec"].get("externalName"):
         cause = f"Service {label(service)} is an alias of {alias}, which does not resolve"
-        remedy = (
-            f"Set externalName to an existing, full name: {kubectl('edit', service, 'service')}"
-        )
+        remedy = f"Set externalName to an existing, full name; see: {show(service, 'service')}"
         return about_service(FindingKind.EXTERNAL_NAME, service, cause, remedy)
     return why_no_endpoints(service, evidence) if is_headless(service) else None
 
@@ -96,13 +95,13 @@ def _of_exchange(attempt: Attempt, exchange: Exchange, evidence: Evidence) -> Fi
         # Without the objects, only a refusal by a pod can be explained.
         ip, port = _receiver(exchange)
         is_pod = not addresses.node_at(ip, evidence)
-        is_closed = is_pod and _is_refused_by_endpoint(exchange, evidence)
-        return listeners.why_closed(ip, port, exchange.protocol, evidence) if is_closed else None
+        is_refused = is_pod and _is_refused_by_endpoint(exchange, evidence)
+        return listeners.why_closed(ip, port, exchange.protocol, evidence) if is_refused else None
     if frontend := addresses.frontend_of(exchange, evidence):
         return _of_frontend(attempt, exchange, frontend, evidence)
     services = addresses.services_at(exchange.address, evidence)
     if services and exchange.address not in evidence.owners:
-        return addresses.wrong_service_port(services[0], exchange)
+        return addresses.wrong_service_port(services[0], exchange, evidence)
     if _is_refused_by_endpoint(exchange, evidence):
         return _closed_port(attempt, exchange, evidence)
     return _no_owner(attempt, exchange, evidence)
@@ -116,8 +115,7 @@ def _receiver(exchange: Exchange) -> tuple[str, int]:
 def _is_refused_by_endpoint(exchange: Exchange, evidence: Evidence) -> bool:
     """Whether a packet reached its receiver's transport layer, which had no socket for it."""
     has_no_socket = any(step.get("reason") == "no_socket" for step in exchange.steps)
-    is_closed = listeners.is_closed(*_receiver(exchange), exchange.protocol, evidence)
-    return has_no_socket and is_closed
+    return has_no_socket and is_closed(*_receiver(exchange), exchange.protocol, evidence)
 
 
 def _of_frontend(
@@ -153,7 +151,7 @@ def _closed_port(attempt: Attempt, exchange: Exchange, evidence: Evidence) -> Fi
         if found and port["port"] == number:
             return found
     node = addresses.node_at(ip, evidence)
-    is_bound = any(each["port"] == number for each in listeners.listeners_at(ip, evidence))
+    is_bound = any(each["port"] == number for each in listeners_at(ip, evidence))
     if node and not is_bound and (found := addresses.wrong_node_port(exchange, node, evidence)):
         return found
     return listeners.why_closed(ip, number, exchange.protocol, evidence)

@@ -42,6 +42,7 @@ def unreachable_balancers(fabric: Fabric) -> Iterator[Finding]:
     if not clients:
         return
     numbers = count()
+    effects: dict[int, list[str]] = {}
     for service in filter(addresses_of, fabric.evidence.all("Service")):
         if not endpoints_of(service, None, fabric.evidence):
             continue
@@ -49,10 +50,13 @@ def unreachable_balancers(fabric: Fabric) -> Iterator[Finding]:
             ends = (end for name in clients for end in fabric.walk(name, ip).dead_ends)
             router = next((end.path[-1] for end in ends if end.kind in _ENDS), "")
             if router and (root := silenced_by(fabric, router, service, ip)):
-                root.add_effects([f"{router} has no route to {_address(service, ip)}."])
+                effect = f"{router} has no route to {_address(service, ip)}."
+                effects.setdefault(id(root), []).append(effect)
             elif router:
                 describe = unannounced if next(numbers) < MAX_EXPLAINED else _symptom
                 yield describe(fabric, router, service, ip)
+    for root in fabric.obstacles:
+        root.add_effects(effects.get(id(root), ()))
 
 
 def _address(service: Object, ip: int) -> str:

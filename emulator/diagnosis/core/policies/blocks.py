@@ -6,9 +6,10 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.diagnosis.core.families import DEFAULT_ROUTES, only
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind
-from podwire.emulator.diagnosis.core.objects import kubectl, label, subject
+from podwire.emulator.diagnosis.core.objects import label, show, subject
 from podwire.emulator.diagnosis.core.policies import rules
-from podwire.emulator.kube.apimachinery.objects import items
+from podwire.emulator.diagnosis.core.selectors import selected
+from podwire.emulator.kube.apimachinery.objects import items, namespace_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -25,26 +26,29 @@ def check_blocks(evidence: Evidence) -> Iterator[Finding]:
     if other not in evidence.versions or not is_enforced:
         return
     for direction, word in _PEERS.items():
-        policies = [e for e in evidence.all("NetworkPolicy") if direction in rules.directions(e)]
-        allowing = [each for each in policies if only(_blocks(each, direction), version)]
-        for policy in policies:
-            if DEFAULT_ROUTES[other] not in _blocks(policy, direction):
+        for policy in evidence.all("NetworkPolicy"):
+            is_isolating = direction in rules.directions(policy)
+            if not is_isolating or DEFAULT_ROUTES[other] not in _blocks(policy, direction):
                 continue
-            pods = (pod for pod in evidence.pods_by_address.values() if rules.selects(policy, pod))
-            if not all(_is_selected(pod, allowing) for pod in pods):
+            selector = policy["spec"].get("podSelector") or {}
+            pods = selected("Pod", namespace_of(policy), selector, evidence)
+            if not all(_has_block(pod, direction, evidence) for pod in pods):
                 cause = (
                     f"NetworkPolicy {label(policy)} allows {direction} {word} "
                     f"{DEFAULT_ROUTES[other]} but has no IPv{version} ipBlock, and an IPv{other} "
                     f"ipBlock matches no IPv{version} address."
                 )
-                edit = kubectl("edit", policy, "networkpolicy")
-                remedy = f"Add an ipBlock for {DEFAULT_ROUTES[version]}: {edit}"
+                see = show(policy, "networkpolicy")
+                remedy = (
+                    f"If that is not intended, add one for {DEFAULT_ROUTES[version]}; see: {see}"
+                )
                 about = subject("NetworkPolicy", policy)
                 yield Finding(FindingKind.POLICY_FAMILY, Depth.SERVICE, cause, remedy, about)
 
 
-def _is_selected(pod: Object, policies: list[Object]) -> bool:
-    return any(rules.selects(each, pod) for each in policies)
+def _has_block(pod: Object, direction: str, evidence: Evidence) -> bool:
+    policies = rules.policies_of(pod, direction, evidence)
+    return any(only(_blocks(each, direction), evidence.version) for each in policies)
 
 
 def _blocks(policy: Object, direction: str) -> list[str]:

@@ -3,28 +3,35 @@
 from __future__ import annotations
 
 import re
-from dataclasses import replace
+from itertools import takewhile
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents import networks
 from podwire.agents.networkpolicy.core.flows import End, Flow, distance
-from podwire.emulator.diagnosis.core.families import host_prefix
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, Subject, causing
 from podwire.emulator.diagnosis.core.objects import (
-    external_addresses,
+    endpoints_of,
     label,
     listed,
     patch_service,
-    ports_of,
 )
-from podwire.emulator.diagnosis.core.policies.rules import DNS_PORT, applies, ruling_of
+from podwire.emulator.diagnosis.core.path import rule_text
+from podwire.emulator.diagnosis.core.policies.remedies import admit
+from podwire.emulator.diagnosis.core.policies.rules import (
+    DNS_PORT,
+    is_cluster_dns,
+    policies_of,
+    ruling_of,
+)
+from podwire.emulator.diagnosis.core.services.addresses import frontend_of
+from podwire.emulator.diagnosis.core.services.ingresses import backend_at, is_controller
 from podwire.emulator.kube.apimachinery.objects import dig, namespace_of
 from podwire.emulator.net.steps import RuleOwner
 
 if TYPE_CHECKING:
     from podwire.agents.networkpolicy.core.flows import Direction, Ruling
     from podwire.emulator.diagnosis.core.attempt import Attempt, Exchange
-    from podwire.emulator.diagnosis.core.evidence import Evidence
+    from podwire.emulator.diagnosis.core.evidence import Evidence, Object
 
 _DIRECTIONS: Final[tuple[Direction, ...]] = ("ingress", "egress")
 
@@ -40,7 +47,8 @@ def end_at(ip: str, port: int, evidence: Evidence) -> End:
 
 def rulings(flow: Flow, evidence: Evidence) -> list[Ruling]:
     """Return the decisions of the policies that select a flow's pod, in the order of evaluation."""
-    found = [ruling_of(each, flow) for each in evidence.all("NetworkPolicy") if applies(each, flow)]
+    own = policies_of(dict(flow.own.pod), flow.direction, evidence) if flow.own.pod else []
+    found = [ruling_of(each, flow) for each in own]
     if evidence.network:
         found += networks.find(evidence.network).policy_rulings(flow, evidence.objects)
     return sorted(found, key=lambda each: (each.rank, each.name))
@@ -60,8 +68,47 @@ def explain_drop(attempt: Attempt, evidence: Evidence) -> Finding | None:
         flow = dropped_flow(exchange, evidence)
         # If the policies allow it, the kernel's rules are out of date, which is not their fault.
         if flow is not None and not is_allowed(flow, evidence):
-            return _translation(attempt, exchange, flow, evidence) or why_denied(flow, evidence)
+            found = _translation(attempt, exchange, flow, evidence)
+            return found or why_denied(flow, evidence, _service(exchange, flow, evidence))
     return None
+
+
+def is_intended(attempt: Attempt, evidence: Evidence) -> bool:
+    """Whether policies dropped each failed packet as their authors can have meant it."""
+
+    def is_forbidden(exchange: Exchange) -> bool:
+        flow = dropped_flow(exchange, evidence)
+        if flow is None or is_allowed(flow, evidence) or _need(flow, evidence):
+            return False
+        return _translation(attempt, exchange, flow, evidence) is None
+
+    failed = [each for each in attempt.exchanges if each.failed]
+    return bool(failed) and all(map(is_forbidden, failed))
+
+
+def _need(flow: Flow, evidence: Evidence) -> str:
+    """Return what the cluster itself needs a flow for, or ""."""
+    source, end = flow.source, flow.destination
+    if flow.direction == "ingress" and source.pod and end.port == DNS_PORT and is_cluster_dns(end):
+        return "All pods need cluster DNS"
+    is_proxy = is_controller(dict(source.pod or {}))
+    if is_proxy and (service := backend_at(end.ip, end.port, evidence)):
+        return f"An Ingress sends its requests to Service {label(service)}"
+    api = evidence.get("Service", "kubernetes", "default")
+    servers = (
+        endpoints_of(api, None, evidence) if api and (is_proxy or is_cluster_dns(source)) else ()
+    )
+    if any((each.ip, each.port) == (end.ip, end.port) for each in servers):
+        return f"Pod {source.name} needs the API server"
+    return ""
+
+
+def _service(exchange: Exchange, flow: Flow, evidence: Evidence) -> Object | None:
+    """Return the Service for whose pods a flow stands, or None."""
+    if is_controller(dict(flow.source.pod or {})):
+        return backend_at(flow.destination.ip, flow.destination.port, evidence)
+    frontend = frontend_of(exchange, evidence)
+    return frontend.service if frontend else None
 
 
 def dropped_flow(exchange: Exchange, evidence: Evidence) -> Flow | None:
@@ -81,7 +128,7 @@ def dropped_flow(exchange: Exchange, evidence: Evidence) -> Flow | None:
     return None
 
 
-def why_denied(flow: Flow, evidence: Evidence) -> Finding:
+def why_denied(flow: Flow, evidence: Evidence, service: Object | None = None) -> Finding:
     """Name the policy that denies a flow, or the one that comes closest to allowing it."""
     found = rulings(flow, evidence)
     own, peer, word = flow.own.name, flow.peer.name, flow.preposition
@@ -90,14 +137,14 @@ def why_denied(flow: Flow, evidence: Evidence) -> Finding:
     traffic = f"{what} from {flow.source.name} to {flow.destination.name}"
     if denial := next((each for each in found if each.action == "deny"), None):
         cause = f"{denial} ({denial.order}) denies {traffic} in {flow.direction} rule {denial.rule}"
-        remedy = "Narrow that rule, or allow the traffic in a rule before it"
         if later := next((each for each in found if each.action == "allow"), None):
             cause += f", before {later}, which allows it, is evaluated"
-            remedy = f"Narrow that rule, or give {denial.name} a higher order than {later.name}"
+        remedy = f"If that is not intended, allow it in an earlier rule; see: {denial.show_command}"
         return _finding(FindingKind.POLICY_DENY, denial, cause, remedy)
     closest = _closest(found)
     others = [each.name for each in found if each is not closest]
     rest = f" (no rule of {listed(others)} matches either)" if others else ""
+    remedy = _remedy(flow, closest, service, evidence)
     if is_dns:
         cause = (
             f"{closest} drops the DNS queries of {flow.source.name}: it isolates {own}, and no "
@@ -105,19 +152,22 @@ def why_denied(flow: Flow, evidence: Evidence) -> Finding:
         )
         if closest.misses and distance(closest.misses) < 2:
             cause = f"{closest} drops the DNS queries of {flow.source.name}: it {_only(closest)}"
-        servers = f"namespace {flow.peer.namespace}" if flow.peer.pod else flow.peer.ip
-        remedy = f"Allow {flow.direction} on port 53, UDP and TCP, {word} {servers}"
         return _finding(FindingKind.POLICY_DNS, closest, cause, remedy)
     if not closest.misses:
         cause = f"{closest} isolates {own} and allows no {flow.direction}"
-        remedy = f"Add an {flow.direction} rule that allows {flow.port_text} {word} {peer}"
         isolation = _finding(FindingKind.POLICY_ISOLATION, closest, cause, remedy)
         return causing(isolation, f"{traffic} is dropped")
     owner = f"ingress to {own}" if flow.direction == "ingress" else f"egress from {own}"
     cause = f"{closest} {_only(closest, f' {owner}')}{rest}"
-    first, *more = dict.fromkeys(each.remedy for each in closest.misses)
-    remedy = "; ".join([first, *(each[0].lower() + each[1:] for each in more)])
     return _finding(FindingKind.POLICY_MISMATCH, closest, cause, remedy)
+
+
+def _remedy(flow: Flow, closest: Ruling, service: Object | None, evidence: Evidence) -> str:
+    need = _need(flow, evidence)
+    lead = f"{need}, so" if need else "The policy may be intended; if not,"
+    if command := admit(flow, closest, service, evidence):
+        return f"{lead} admit only this traffic: {command}"
+    return f"{lead} add a rule that admits only {flow.source.name}; see: {closest.show_command}"
 
 
 def _closest(found: list[Ruling]) -> Ruling:
@@ -131,7 +181,7 @@ def _only(ruling: Ruling, what: str = "") -> str:
 
 def _finding(kind: FindingKind, ruling: Ruling, cause: str, remedy: str) -> Finding:
     subject = Subject(ruling.kind.split()[-1], ruling.name, ruling.namespace)
-    return Finding(kind, Depth.CONFIGURATION, cause, f"{remedy}: {ruling.edit_command}", subject)
+    return Finding(kind, Depth.CONFIGURATION, cause, remedy, subject)
 
 
 def _allowing(flow: Flow, evidence: Evidence) -> Ruling | None:
@@ -144,51 +194,55 @@ def _translation(
 ) -> Finding | None:
     """Explain a drop of a packet that the policies would allow as the client sent it."""
     end = flow.destination
+    as_sent = flow._replace(source=end_at(attempt.client.ip, flow.source.port, evidence))
+    if attempt.client.ip != flow.source.ip and (ruling := _allowing(as_sent, evidence)):
+        return _masquerade(attempt, exchange, flow, ruling, evidence)
     if any(each.action for each in rulings(flow, evidence)):
         return None
-    as_sent = flow._replace(destination=end._replace(port=exchange.port))
-    if exchange.port != end.port and (ruling := _allowing(as_sent, evidence)):
+    other_port = flow._replace(destination=end._replace(port=exchange.port))
+    other_address = flow._replace(
+        destination=End(exchange.address, exchange.address, exchange.port)
+    )
+    is_rewritten = flow.direction == "egress" and exchange.address != end.ip
+    if exchange.port != end.port and (ruling := _allowing(other_port, evidence)):
+        kind = FindingKind.POLICY_SERVICE_PORT
         cause = (
             f"{ruling} allows port {exchange.port}, but policies see the pod's port, not the "
             f"Service's: the packet reaches {end.name} on port {end.port}"
         )
-        remedy = f"Allow {flow.port_text} instead"
-        return _finding(FindingKind.POLICY_SERVICE_PORT, ruling, cause, remedy)
-    as_sent = flow._replace(destination=End(exchange.address, exchange.address, exchange.port))
-    is_rewritten = flow.direction == "egress" and exchange.address != end.ip
-    if is_rewritten and (ruling := _allowing(as_sent, evidence)):
+    elif is_rewritten and (ruling := _allowing(other_address, evidence)):
+        kind = FindingKind.POLICY_SERVICE_ADDRESS
         cause = (
             f"{ruling} allows the Service address {exchange.address}, but it is rewritten to "
             f"{end.ip} ({end.name}) before policies see the packet"
         )
-        remedy = f"Allow {host_prefix(end.ip)}"
-        if end.pod:
-            remedy = "Select the Service's pods with a podSelector"
-        remedy = f"{remedy} on {flow.port_text}"
-        return _finding(FindingKind.POLICY_SERVICE_ADDRESS, ruling, cause, remedy)
-    as_sent = flow._replace(source=end_at(attempt.client.ip, flow.source.port, evidence))
-    if attempt.client.ip != flow.source.ip and (ruling := _allowing(as_sent, evidence)):
-        return _masquerade(attempt, exchange, flow, ruling, evidence)
-    return None
+    else:
+        return None
+    remedy = _remedy(flow, ruling, _service(exchange, flow, evidence), evidence)
+    return _finding(kind, ruling, cause, remedy)
 
 
 def _masquerade(
     attempt: Attempt, exchange: Exchange, flow: Flow, ruling: Ruling, evidence: Evidence
 ) -> Finding:
+    """Name what gave a packet a source that a policy does not allow."""
     client, source = attempt.client, flow.source
-    cause = (
-        f"{ruling} allows {client.pod or client.node} ({client.ip}), but {source.name} replaced "
-        f"the source with its own address {source.ip} before the policy saw it"
-    )
-    remedy = f"Also allow {host_prefix(source.ip)}"
-    finding = _finding(FindingKind.POLICY_MASQUERADE, ruling, cause, remedy)
-    for service in evidence.all("Service"):
-        is_node_port = any(each.get("nodePort") == exchange.port for each in ports_of(service))
-        is_external = is_node_port or exchange.address in external_addresses(service)
-        if is_external and service["spec"].get("externalTrafficPolicy") != "Local":
-            remedy = (
-                "Keep the source with externalTrafficPolicy Local, and connect to a node that has "
-                f"a pod: {patch_service(service, 'externalTrafficPolicy', 'Local')}"
-            )
-            return replace(finding, remedy=remedy)
-    return finding
+    cause = f"{ruling} allows {client.pod or client.node} ({client.ip}), but {source.name} "
+    steps = [*takewhile(lambda each: each["header"]["src"] != source.ip, exchange.steps)]
+    rule = next((each["rule"] for each in reversed(steps) if each["rule"]), None)
+    if rule is None:
+        cause += f"sends from its address {source.ip} on the route to {flow.destination.ip}"
+    else:
+        owner = "kube-proxy" if rule["owner"] == RuleOwner.KUBE_PROXY else evidence.network
+        by = rule_text(rule) if rule["owner"] == RuleOwner.USER else f"{owner}'s {rule_text(rule)}"
+        cause += f"replaced the source with its own address {source.ip} ({by})"
+    remedy = f"Connect from a pod, or to the pod's own address; see: {ruling.show_command}"
+    frontend = frontend_of(exchange, evidence)
+    service = frontend.service if frontend and frontend.kind != "cluster" else None
+    if service and service["spec"].get("externalTrafficPolicy") == "Cluster":
+        cause += f", as Service {label(service)} has externalTrafficPolicy Cluster"
+        remedy = (
+            "Keep the source with externalTrafficPolicy Local, and connect to a node that has "
+            f"a pod: {patch_service(service, 'externalTrafficPolicy', 'Local')}"
+        )
+    return _finding(FindingKind.POLICY_MASQUERADE, ruling, cause, remedy)

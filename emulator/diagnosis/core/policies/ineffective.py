@@ -2,27 +2,27 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from dataclasses import replace
+from typing import TYPE_CHECKING
 
 from podwire.agents.networkpolicy.core.flows import Flow
 from podwire.emulator.diagnosis.core.finding import Depth, Finding, FindingKind, causing
-from podwire.emulator.diagnosis.core.objects import kubectl, label, listed, subject
+from podwire.emulator.diagnosis.core.objects import label, listed, show, subject
 from podwire.emulator.diagnosis.core.policies import rules
 from podwire.emulator.diagnosis.core.policies.drops import end_at, is_allowed
-from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
+from podwire.emulator.diagnosis.core.selectors import (
+    WITH_PODS,
+    candidates,
+    pod_labels,
+    selected,
+)
+from podwire.emulator.kube.apimachinery.objects import items, name_of, namespace_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from podwire.emulator.diagnosis.core.attempt import Attempt
     from podwire.emulator.diagnosis.core.evidence import Evidence, Object
-
-# The path from each kind of object to the metadata of its pods.
-_POD_METADATA: Final = {
-    "Pod": ("metadata",),
-    **dict.fromkeys(("Deployment", "StatefulSet", "DaemonSet"), ("spec", "template", "metadata")),
-    "CronJob": ("spec", "jobTemplate", "spec", "template", "metadata"),
-}
 
 
 def check_policies(evidence: Evidence) -> Iterator[Finding]:
@@ -34,8 +34,10 @@ def check_policies(evidence: Evidence) -> Iterator[Finding]:
         return
     for policy in policies:
         if _selects_nothing(policy, evidence):
-            pods = [each for each in evidence.all("Pod") if _is_near_miss(policy, each)]
-            yield _selects_no_pod(policy, pods[0] if pods else None)
+            terms = rules.unmet(policy["spec"]["podSelector"], {})
+            pods = candidates(namespace_of(policy), (v for e in terms for v in e.values), evidence)
+            near = [each for each in pods if _is_near_miss(policy, each)]
+            yield replace(_selects_no_pod(policy, near), is_note=not near)
 
 
 def explain_not_blocked(attempt: Attempt, evidence: Evidence) -> Finding | None:
@@ -43,22 +45,23 @@ def explain_not_blocked(attempt: Attempt, evidence: Evidence) -> Finding | None:
     if any(each.failed for each in attempt.exchanges):
         return None
     for flow in _flows(attempt, evidence):
-        covering = [each for each in evidence.all("NetworkPolicy") if rules.covers(each, flow)]
-        selecting = [each for each in covering if rules.applies(each, flow)]
+        pod = dict(flow.own.pod or {})
+        selecting = rules.policies_of(pod, flow.direction, evidence)
         if selecting and _is_unenforced(evidence) and not is_allowed(flow, evidence):
             traffic = f"{flow.port_text} from {flow.source.name} to {flow.destination.name}"
             return _unenforced(selecting, f"would drop {traffic}, but", evidence)
         if selecting:
             continue  # policies only add permissions, so one more would block nothing
-        for policy in covering:
-            pod = dict(flow.own.pod or {})
+        for policy in evidence.all("NetworkPolicy"):
             denies_all = not items(policy, "spec", flow.direction)
             if (
-                (denies_all or _is_near_miss(policy, pod))
+                namespace_of(policy) == flow.own.namespace
+                and flow.direction in rules.directions(policy)
+                and (denies_all or _is_near_miss(policy, pod))
                 and rules.ruling_of(policy, flow).action != "allow"
                 and _selects_nothing(policy, evidence)
             ):
-                return _selects_no_pod(policy, pod)
+                return _selects_no_pod(policy, [pod])
     return None
 
 
@@ -99,29 +102,26 @@ def _unenforced(policies: Sequence[Object], predicate: str, evidence: Evidence) 
 def _selects_nothing(policy: Object, evidence: Evidence) -> bool:
     """Whether a policy selects neither a pod nor those that a workload would create."""
     selector = policy["spec"].get("podSelector") or {}
-    return bool(rules.selector_text(selector)) and all(
-        rules.unmet(selector, dig(each, *path, "labels") or {})
-        for kind, path in _POD_METADATA.items()
-        for each in evidence.all(kind)
-        if namespace_of(each) == namespace_of(policy)
-    )
+    found = (selected(kind, namespace_of(policy), selector, evidence) for kind in WITH_PODS)
+    return bool(rules.selector_text(selector)) and not any(map(any, found))
 
 
 def _is_near_miss(policy: Object, pod: Object) -> bool:
-    labels = pod["metadata"].get("labels") or {}
-    terms = rules.unmet(policy["spec"]["podSelector"], labels)
-    return namespace_of(pod) == namespace_of(policy) and rules.is_misspelled(terms, labels)
+    labels = pod_labels(pod)
+    return rules.is_misspelled(rules.unmet(policy["spec"]["podSelector"], labels), labels)
 
 
-def _selects_no_pod(policy: Object, pod: Object | None) -> Finding:
+def _selects_no_pod(policy: Object, near: Sequence[Object]) -> Finding:
     selector = policy["spec"]["podSelector"]
     cause = f"NetworkPolicy {label(policy)} selects no pod"
     so = f"it has no effect: its podSelector is {rules.selector_text(selector)}"
-    if pod is not None:
-        labels = pod["metadata"].get("labels") or {}
+    if near:
+        labels = pod_labels(near[0])
         has = rules.relevant_labels(rules.unmet(selector, labels), labels)
-        so += f", and {name_of(pod)} has {has}"
-    remedy = f"Correct its podSelector: {kubectl('edit', policy, 'networkpolicy')}"
+        so += f", and {name_of(near[0])} has {has}"
+    remedy = (
+        f"Correct its podSelector if it is for running pods; see: {show(policy, 'networkpolicy')}"
+    )
     about = subject("NetworkPolicy", policy)
     found = Finding(FindingKind.POLICY_SELECTS_NO_POD, Depth.SERVICE, cause, remedy, about)
     return causing(found, so)

@@ -5,8 +5,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.networkpolicy.core.flows import Miss, Ruling, distance, labels_text
-from podwire.emulator.diagnosis.core.families import DEFAULT_ROUTES, host_prefix, version_of
-from podwire.emulator.diagnosis.core.objects import kubectl, listed, similar
+from podwire.emulator.diagnosis.core.families import DEFAULT_ROUTES, version_of
+from podwire.emulator.diagnosis.core.objects import listed, show, similar
+from podwire.emulator.diagnosis.core.selectors import is_typo, keys_of, narrowest_keys, pod_labels
 from podwire.emulator.kube.apimachinery.labels import Requirement, from_label_selector
 from podwire.emulator.kube.apimachinery.objects import items, name_of, namespace_of
 
@@ -14,10 +15,9 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
     from podwire.agents.networkpolicy.core.flows import End, Flow
-    from podwire.emulator.diagnosis.core.evidence import Object
+    from podwire.emulator.diagnosis.core.evidence import Entries, Evidence, Object
 
 DNS_PORT: Final = 53
-NAMESPACE_NAME: Final = "kubernetes.io/metadata.name"
 # The distances of misses.  SLIP is a likely mistake in the right rule; FAR suggests another rule.
 SLIP, PORT, OTHER, FAR = 1.0, 1.5, 2.0, 3.0
 
@@ -39,9 +39,11 @@ def is_misspelled(terms: list[Requirement], labels: Mapping[str, str]) -> bool:
     """Whether each unmet term differs from one of the labels by a slip in its key or value."""
 
     def has_slip(term: Requirement) -> bool:
-        has_similar_value = term.key in labels and bool(similar(labels[term.key], term.values))
-        has_other_key = any(key != term.key and labels[key] in term.values for key in labels)
-        return term.operator == "in" and (has_similar_value or has_other_key)
+        return term.operator == "in" and any(
+            is_typo(value, each) if key == term.key else value == each and similar(key, [term.key])
+            for key, value in labels.items()
+            for each in term.values
+        )
 
     return all(map(has_slip, terms))
 
@@ -66,20 +68,30 @@ def selects(policy: Object, pod: Object) -> bool:
     return namespace_of(policy) == namespace_of(pod) and not terms
 
 
-def covers(policy: Object, flow: Flow) -> bool:
-    """Whether a policy is for the namespace and direction of a flow, whichever pods it selects."""
-    return namespace_of(policy) == flow.own.namespace and flow.direction in directions(policy)
+def _by_label(evidence: Evidence) -> Entries:
+    for each in evidence.all("NetworkPolicy"):
+        selector = each["spec"].get("podSelector") or {}
+        yield from (
+            (k, each) for k in narrowest_keys("Pod", namespace_of(each), selector, evidence)
+        )
 
 
-def applies(policy: Object, flow: Flow) -> bool:
-    """Whether a policy isolates the flow's pod."""
-    return covers(policy, flow) and not unmet(policy["spec"].get("podSelector"), flow.own.labels)
+def policies_of(pod: Object, direction: str, evidence: Evidence) -> list[Object]:
+    """Return the policies that isolate a pod in a direction."""
+    keys = keys_of("Pod", namespace_of(pod), pod_labels(pod))
+    found = (each for key in keys for each in evidence.find(_by_label, key))
+    return [each for each in found if direction in directions(each) and selects(each, pod)]
+
+
+def is_cluster_dns(end: End) -> bool:
+    """Whether a flow's end is a pod of cluster DNS."""
+    return (end.namespace, end.labels.get("k8s-app")) == ("kube-system", "kube-dns")
 
 
 def ruling_of(policy: Object, flow: Flow) -> Ruling:
     """Return what a policy's rules decide about a flow."""
-    edit = kubectl("edit", policy, "networkpolicy")
-    ruling = Ruling("NetworkPolicy", name_of(policy), namespace_of(policy), str(edit))
+    command = str(show(policy, "networkpolicy"))
+    ruling = Ruling("NetworkPolicy", name_of(policy), namespace_of(policy), command)
     near = []
     for number, rule in enumerate(items(policy, "spec", flow.direction), 1):
         peers = items(rule, flow.preposition) or [{}]
@@ -106,49 +118,37 @@ def _peer_misses(peer: Object, flow: Flow) -> Iterator[Miss]:
         where = f"namespaces with {text}" if text else "any namespace"
     wanted = f"{word} {which} in {where}"
     if end.pod is None:
-        found = f"{end.name} is not on the pod network, so no selector matches it"
-        yield Miss(FAR, wanted, found, f"Add an ipBlock for {host_prefix(end.ip)}")
+        yield Miss(FAR, wanted, f"{end.name} is not on the pod network, so no selector matches it")
         return
     of_pod, of_namespace = unmet(pods, end.labels), unmet(spaces, end.namespace_labels or {})
     is_foreign = spaces is None and end.namespace != flow.own.namespace
-    by_name = f"{NAMESPACE_NAME}={end.namespace}"
     # Selectors in one entry must both match, although they are often meant as alternatives.
     is_half = bool(pods and spaces) and bool(of_pod) != bool(of_namespace)
     both = " (one entry, so both must match)" if is_half else ""
-    split = ", or make the two selectors separate entries" if is_half else ""
     if is_foreign:
-        remedy = f"Add a namespaceSelector for {by_name} to the rule's podSelector"
-        yield Miss(OTHER if of_pod else SLIP, wanted, f"{end.name} is in {end.namespace}", remedy)
+        yield Miss(OTHER if of_pod else SLIP, wanted, f"{end.name} is in {end.namespace}")
     if of_namespace:
         has = relevant_labels(of_namespace, end.namespace_labels or {})
         found = f"{end.name} is in namespace {end.namespace}, which has {has}"
-        remedy = f"Select the namespace by {by_name}{split}"
-        yield Miss(PORT if is_half else OTHER + 0.1, wanted + both, found, remedy)
+        yield Miss(PORT if is_half else OTHER + 0.1, wanted + both, found)
     if of_pod:
         wanted = f"{word} {which}" if spaces is None and not is_foreign else wanted + both
         found = f"{end.name} has {relevant_labels(of_pod, end.labels)}"
-        remedy = f"Label {end.name} to match, or select it in the rule{split}"
         is_close = is_misspelled(of_pod, end.labels)
-        yield Miss(SLIP if is_close else OTHER + (len(of_pod) - 1) / 10, wanted, found, remedy)
+        yield Miss(SLIP if is_close else OTHER + (len(of_pod) - 1) / 10, wanted, found)
 
 
 def _block_misses(block: Object, end: End, word: str) -> Iterator[Miss]:
     cidr, found = block["cidr"], f"{end.name} has the address {end.ip}"
     if (version := version_of(end.ip)) != version_of(cidr):
         is_all = cidr in DEFAULT_ROUTES.values()
-        block_of_version = DEFAULT_ROUTES[version] if is_all else host_prefix(end.ip)
         found += f", and an IPv{version_of(cidr)} ipBlock matches no IPv{version} address"
-        remedy = f"Add an ipBlock for {block_of_version}"
         # A block of the right version is the likelier mistake, unless this one allows everything.
-        yield Miss(SLIP if is_all else FAR - 0.4, f"{word} {cidr}", found, remedy)
+        yield Miss(SLIP if is_all else FAR - 0.4, f"{word} {cidr}", found)
     elif not end.is_in(cidr):
-        remedy = (
-            f"Select {end.name} with a podSelector" if end.pod else f"Allow {host_prefix(end.ip)}"
-        )
-        yield Miss(FAR - 0.5 if end.pod else OTHER, f"{word} {cidr}", found, remedy)
+        yield Miss(FAR - 0.5 if end.pod else OTHER, f"{word} {cidr}", found)
     elif excepted := next(filter(end.is_in, items(block, "except")), None):
-        remedy = f"Remove or narrow the exception {excepted}"
-        yield Miss(SLIP, f"{word} {cidr} except {excepted}", found, remedy)
+        yield Miss(SLIP, f"{word} {cidr} except {excepted}", found)
 
 
 def _port_misses(ports: list[Object], peer: Object, flow: Flow) -> Iterator[Miss]:
@@ -170,8 +170,6 @@ def _port_misses(ports: list[Object], peer: Object, flow: Flow) -> Iterator[Miss
         is_for_dns = all(each.get("port") == DNS_PORT for each in ports)
         is_meant = end.port == DNS_PORT if is_for_dns else bool(peer)
         found = notes[0] if notes else f"the packet is for {flow.port_text}"
-        remedy = f"Allow {flow.port_text}"
         if flow.protocol == "icmp":
             found = "a rule with ports never matches ICMP"
-            remedy = "Test a port instead, or add a rule without ports"
-        yield Miss(PORT if is_meant else FAR, f"on {listed(texts)}", found, remedy)
+        yield Miss(PORT if is_meant else FAR, f"on {listed(texts)}", found)

@@ -18,14 +18,19 @@ from podwire.emulator.diagnosis.core.objects import (
     patch_service,
     ports_of,
     protocol_of,
+    selected_pods,
     subject,
 )
+from podwire.emulator.diagnosis.core.services.listeners import set_protocol
+from podwire.emulator.diagnosis.core.services.sockets import serves
 from podwire.emulator.kube.apimachinery.objects import items, name_of
 from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from podwire.emulator.diagnosis.core.attempt import Client, Exchange
-    from podwire.emulator.diagnosis.core.evidence import Evidence, Object
+    from podwire.emulator.diagnosis.core.evidence import Entries, Evidence, Object
 
 
 class Frontend(NamedTuple):
@@ -59,14 +64,17 @@ def node_at(ip: str, evidence: Evidence) -> str:
     return "" if machine and machine.kind in ("client", "router") else owner.node
 
 
-def services_at(ip: str, evidence: Evidence) -> list[Object]:
+def _frontends(evidence: Evidence) -> Entries:
+    """Index the Services by their addresses and node ports."""
+    for each in evidence.all("Service"):
+        own = (*items(each, "spec", "clusterIPs"), each["spec"].get("clusterIP"))
+        node_ports = (port.get("nodePort") for port in ports_of(each))
+        yield from ((key, each) for key in {*own, *external_addresses(each), *node_ports})
+
+
+def services_at(ip: str, evidence: Evidence) -> Sequence[Object]:
     """Return the Services that have an address as ClusterIP, external IP or load balancer."""
-    return [
-        each
-        for each in evidence.all("Service")
-        if ip in (*items(each, "spec", "clusterIPs"), each["spec"].get("clusterIP"))
-        or ip in external_addresses(each)
-    ]
+    return evidence.find(_frontends, ip)
 
 
 def frontend_of(exchange: Exchange, evidence: Evidence) -> Frontend | None:
@@ -79,7 +87,7 @@ def frontend_of(exchange: Exchange, evidence: Evidence) -> Frontend | None:
                 return Frontend(service, port, "external" if is_external else "cluster")
     if not node_at(ip, evidence):
         return None
-    for service in evidence.all("Service"):
+    for service in evidence.find(_frontends, exchange.port):
         for port in ports_of(service):
             if (port.get("nodePort"), protocol_of(port)) == wanted:
                 return Frontend(service, port, "node")
@@ -100,13 +108,16 @@ def not_routed(client: Client, ip: str, evidence: Evidence) -> Finding | None:
     return None
 
 
-def wrong_service_port(service: Object, exchange: Exchange) -> Finding:
+def wrong_service_port(service: Object, exchange: Exchange, evidence: Evidence) -> Finding:
     """Explain that a Service's address was used with a port or protocol that it does not have."""
     name, ports, number = label(service), ports_of(service), exchange.port
     shown = listed(f"{each['port']}/{protocol_of(each).upper()}" for each in ports) or "none"
     usable = [each for each in ports if protocol_of(each) == exchange.protocol] or ports
-    remedy = f"Use port {usable[0]['port']}" if usable else "Add a port to the Service"
-    edit = kubectl("edit", service, "service")
+    remedy = (
+        f"Use port {' or '.join(str(each['port']) for each in usable)}"
+        if usable
+        else "Add a port to the Service"
+    )
     if exchange.protocol == "icmp":
         cause = (
             f"{exchange.address} belongs to Service {name}, which does not reply to pings; "
@@ -118,7 +129,7 @@ def wrong_service_port(service: Object, exchange: Exchange) -> Finding:
     if same := next((each for each in ports if each["port"] == number), None):
         has, used = protocol_of(same).upper(), exchange.protocol.upper()
         cause = f"Service {name} has port {number} for {has} only, and the client uses {used}"
-        remedy = f"Use {has}, or set the port's protocol to {used}: {edit}"
+        remedy = _protocol_remedy(service, same, exchange.protocol, evidence)
         return about_service(FindingKind.SERVICE_PROTOCOL, service, cause, remedy)
     for each in ports:
         if number in (each.get("nodePort"), each.get("targetPort")):
@@ -129,6 +140,13 @@ def wrong_service_port(service: Object, exchange: Exchange) -> Finding:
             )
             remedy = f"Use port {each['port']}"
     return about_service(FindingKind.SERVICE_PORT, service, cause, remedy)
+
+
+def _protocol_remedy(service: Object, port: Object, protocol: str, evidence: Evidence) -> str:
+    pods, other = selected_pods(service, evidence), port | {"protocol": protocol}
+    if any(serves(each, other, evidence) and not serves(each, port, evidence) for each in pods):
+        return set_protocol(service, port, protocol)
+    return f"Use {protocol_of(port).upper()}"
 
 
 def wrong_node_port(exchange: Exchange, node: str, evidence: Evidence) -> Finding | None:
@@ -151,7 +169,12 @@ def wrong_node_port(exchange: Exchange, node: str, evidence: Evidence) -> Findin
         if port.get("nodePort") == number:
             has = protocol_of(port).upper()
             cause = f"Service {label(service)} has node port {number} for {has} only"
-            return about_service(FindingKind.SERVICE_PROTOCOL, service, cause, f"Use {has}")
+            return about_service(
+                FindingKind.SERVICE_PROTOCOL,
+                service,
+                cause,
+                _protocol_remedy(service, port, protocol, evidence),
+            )
     meant = [
         (service, port)
         for service, port in ports
@@ -174,7 +197,22 @@ def wrong_node_port(exchange: Exchange, node: str, evidence: Evidence) -> Findin
         patch = patch_service(service, "type", "NodePort")
         remedy = f"Use its ClusterIP, or: {patch}"
         return about_service(FindingKind.NODE_PORT, service, cause, remedy)
-    return None
+    return _unused_node_port(exchange, ports) if number in evidence.node_ports else None
+
+
+def _unused_node_port(exchange: Exchange, ports: list[tuple[Object, Object]]) -> Finding:
+    others = [
+        (label(s), s["spec"]["type"], p.get("nodePort"))
+        for s, p in ports
+        if s["spec"].get("selector")
+    ]
+    others.sort(key=lambda each: ("/" in each[0], abs((each[2] or 0) - exchange.port)))
+    has = listed(
+        f"{name} has {port}" if port else f"{name} has type {type_}" for name, type_, port in others
+    )
+    cause = f"No Service has the nodePort {exchange.port}" + (f"; {has}" if has else "")
+    remedy = "Use a node port from: kubectl get services -A"
+    return _about_address(FindingKind.NODE_PORT, exchange.address, cause, remedy)
 
 
 def _host_port_pods(number: int, protocol: str, evidence: Evidence) -> list[Object]:
@@ -224,5 +262,6 @@ def invalid_endpoint(service: Object, ip: str, evidence: Evidence) -> Finding | 
     else:
         return None
     cause = f"The manually created endpoint {ip} of Service {label(service)} {what}"
-    remedy = "Correct the address in its Endpoints or EndpointSlice, or give the Service a selector"
+    see = kubectl("describe", service, "service")
+    remedy = f"Correct the address, or give the Service a selector; see: {see}"
     return about_service(FindingKind.ENDPOINT_ADDRESS, service, cause, remedy)

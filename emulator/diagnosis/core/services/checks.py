@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.diagnosis.core.finding import Finding, FindingKind, Subject
 from podwire.emulator.diagnosis.core.objects import (
     endpoints_of,
+    events_of,
     is_headless,
     ports_of,
     protocol_of,
@@ -16,16 +18,21 @@ from podwire.emulator.diagnosis.core.objects import (
 )
 from podwire.emulator.diagnosis.core.services.addresses import invalid_endpoint, is_within
 from podwire.emulator.diagnosis.core.services.endpoints import why_no_endpoints
-from podwire.emulator.diagnosis.core.services.ingresses import backend_of, class_problem, routes_of
+from podwire.emulator.diagnosis.core.services.ingresses import (
+    class_problem,
+    is_needed,
+    missing_backend,
+    routes_of,
+)
 from podwire.emulator.diagnosis.core.services.listeners import (
-    is_closed,
-    listeners_at,
     missing_image,
+    server_problem,
     why_endpoint_closed,
 )
 from podwire.emulator.diagnosis.core.services.pods import TRANSIENT, why_not_ready
+from podwire.emulator.diagnosis.core.services.sockets import is_closed, listeners_at
 from podwire.emulator.diagnosis.core.services.traffic import check_balancers
-from podwire.emulator.kube.apimachinery.objects import dig, items
+from podwire.emulator.kube.apimachinery.objects import items
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -35,6 +42,13 @@ if TYPE_CHECKING:
 # The checks of the DNS layer cover this Service and its pods.
 _CLUSTER_DNS: Final = Subject("Service", "kube-dns", "kube-system")
 _REFUSALS_AT_START: Final = 3
+# A Service may be without endpoints on purpose, unless an Ingress needs it.
+_VALID: Final = (
+    FindingKind.SCALED_TO_ZERO,
+    FindingKind.NO_SELECTOR,
+    FindingKind.NO_MATCHING_NODE,
+    FindingKind.ROLLOUT_PAUSED,
+)
 _NOT_REPORTED: Final = TRANSIENT | {FindingKind.ENDPOINTS_STALE}
 
 
@@ -43,7 +57,9 @@ def check(evidence: Evidence) -> list[Finding]:
     found: dict[tuple[str, Subject], Finding] = {}
     for each in _problems(evidence):
         if each is not None and each.kind not in _NOT_REPORTED:
-            found.setdefault((each.kind, each.subject), each)
+            key = each.kind, each.subject
+            if key not in found or found[key].is_note:
+                found[key] = each
     return [*map(punctuated, found.values())]
 
 
@@ -54,7 +70,10 @@ def _problems(evidence: Evidence) -> Iterator[Finding | None]:
         if subject("Service", service) == _CLUSTER_DNS:
             dns_pods = {subject("Pod", pod) for pod in selected_pods(service, evidence)}
         else:
-            yield from _of_service(service, evidence)
+            for each in filter(None, _of_service(service, evidence)):
+                yield replace(
+                    each, is_note=each.kind in _VALID and not is_needed(service, evidence)
+                )
     for pod in evidence.all("Pod"):
         problem = None if subject("Pod", pod) in dns_pods else why_not_ready(pod, evidence)
         if problem and not (
@@ -63,9 +82,7 @@ def _problems(evidence: Evidence) -> Iterator[Finding | None]:
             yield problem
     for ingress in evidence.all("Ingress"):
         yield class_problem(ingress, evidence)
-        for route in routes_of(ingress):
-            backend = backend_of(route, evidence)
-            yield backend if isinstance(backend, Finding) else None
+        yield from (missing_backend(each, evidence) for each in routes_of(ingress))
 
 
 def _is_warming_up(pod: Object, evidence: Evidence) -> bool:
@@ -76,12 +93,7 @@ def _is_warming_up(pod: Object, evidence: Evidence) -> bool:
         return False
     if not all(each.get("started", True) for each in statuses):
         return True
-    failures = [
-        each
-        for each in evidence.all("Event")
-        if each.get("reason") == "Unhealthy"
-        and dig(each, "involvedObject", "uid") == pod["metadata"]["uid"]
-    ]
+    failures = events_of(pod, evidence, "Unhealthy")
     return bool(failures) and all(
         "refused" in each.get("message", "") and each.get("count", 1) < _REFUSALS_AT_START
         for each in failures
@@ -93,6 +105,7 @@ def _of_service(service: Object, evidence: Evidence) -> Iterator[Finding | None]
         yield why_no_endpoints(service, evidence)
     for port in ports_of(service):
         yield why_no_endpoints(service, evidence, port)
+        closed = []
         for each in endpoints_of(service, port, evidence):
             if is_within(each.ip, evidence.pod_cidr) or is_within(each.ip, evidence.service_cidr):
                 yield invalid_endpoint(service, each.ip, evidence)
@@ -106,4 +119,7 @@ def _of_service(service: Object, evidence: Evidence) -> Iterator[Finding | None]
                 continue
             protocol = protocol_of(port)
             if protocol != "sctp" and is_closed(each.ip, each.port, protocol, evidence):
-                yield why_endpoint_closed(service, port, each, evidence)
+                found = server_problem(each.ip, each.port, protocol, evidence)
+                closed += [] if found else [each]
+                yield found
+        yield from (why_endpoint_closed(service, port, each, evidence) for each in closed[:1])

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from podwire.emulator.base.commands import Command, suggest
 from podwire.emulator.diagnosis.core.finding import (
@@ -13,6 +13,7 @@ from podwire.emulator.diagnosis.core.finding import (
     with_effect,
 )
 from podwire.emulator.diagnosis.core.objects import (
+    SERVICE_NAME,
     about_service,
     condition,
     container_ports,
@@ -22,22 +23,32 @@ from podwire.emulator.diagnosis.core.objects import (
     label,
     last_warning,
     listed,
+    ports_of,
     protocol_of,
     quoted,
     selected_pods,
-    selects,
+    show,
     similar,
     slices_of,
     subject,
 )
+from podwire.emulator.diagnosis.core.selectors import (
+    ANY_NAMESPACE,
+    WORKLOADS,
+    selected,
+)
+from podwire.emulator.diagnosis.core.services.listeners import set_in_slice, set_target_port
 from podwire.emulator.diagnosis.core.services.other_family import endpoints_of_other_family
 from podwire.emulator.diagnosis.core.services.pods import TRANSIENT, why_not_ready
-from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
+from podwire.emulator.diagnosis.core.services.selection import (
+    correct_selector,
+    namesakes,
+    near_misses,
+)
+from podwire.emulator.kube.apimachinery.objects import items, name_of, namespace_of
 
 if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.evidence import Evidence, Object
-
-WORKLOADS: Final = ("Deployment", "StatefulSet", "DaemonSet")
 
 
 def why_no_endpoints(
@@ -59,7 +70,7 @@ def why_no_endpoints(
     reasons = [why_not_ready(pod, evidence) for pod in pods]
     ready = [pod for pod, reason in zip(pods, reasons, strict=True) if reason is None]
     if ready:
-        return _unknown_port_name(service, port, ready) or about_service(
+        return _unknown_port_name(service, port, ready, evidence) or about_service(
             FindingKind.ENDPOINTS_STALE,
             service,
             f"Service {label(service)} has no endpoints although pod {label(ready[0])} is ready: "
@@ -79,33 +90,46 @@ def _pairs(labels: Object) -> str:
 def _no_selector(service: Object, port: Object | None, evidence: Evidence) -> Finding:
     name, slices = label(service), slices_of(service, evidence)
     if port is not None and endpoints_of(service, None, evidence):
-        names = listed(f"'{p.get('name', '')}'" for each in slices for p in items(each, "ports"))
+        offered = [each for piece in slices for each in items(piece, "ports")]
         cause = (
-            f"Port {port['port']} of Service {name} has the name '{port.get('name', '')}', "
-            f"but its manually created endpoints have {names or 'no ports'}"
+            f"Port {port['port']} of Service {name} has {_port_text(port)}, but the ports of its "
+            f"manually created endpoints have {listed(map(_port_text, offered)) or 'none'}"
         )
-        remedy = "Give the port the same name in the Service and in its endpoints"
+        remedy = f"Use the same name and protocol in both; see: {show(slices[0], 'endpointslice')}"
+        if len(offered) == len(slices) == len(ports_of(service)) == 1:
+            same = offered[0] | {"name": port.get("name", ""), "protocol": port["protocol"]}
+            remedy = set_in_slice(slices[0], "Give it the Service's", ("ports",), [same])
         return about_service(FindingKind.ENDPOINTS_PORT_NAME, service, cause, remedy)
-    if any(items(each, "endpoints") for each in slices):
-        cause = f"Service {name} has no selector, and none of its manual endpoints is marked ready"
-        remedy = "Mark an endpoint as ready"
+    if piece := next((each for each in slices if items(each, "endpoints")), None):
+        cause = (
+            f"Service {name} has no selector, and each endpoint of its EndpointSlice "
+            f"{name_of(piece)} has conditions.ready false"
+        )
+        path = "endpoints", 0, "conditions", "ready"
+        remedy = set_in_slice(piece, "If its server works, mark an endpoint as ready", path, True)
         return about_service(FindingKind.ENDPOINTS_NOT_READY, service, cause, remedy)
     if found := endpoints_of_other_family(service, evidence):
         return found
     cause = f"Service {name} has no selector and no endpoints"
-    remedy = f"Add a selector, or create an EndpointSlice: {kubectl('edit', service, 'service')}"
+    see = Command("kubectl get endpointslices", ("-n", namespace_of(service), "--show-labels"))
+    remedy = (
+        f"Add a selector, or an EndpointSlice with {SERVICE_NAME}={name_of(service)}; see: {see}"
+    )
     return about_service(FindingKind.NO_SELECTOR, service, cause, remedy)
+
+
+def _port_text(port: Object) -> str:
+    return f"the name '{port.get('name', '')}' and the protocol {protocol_of(port).upper()}"
 
 
 def _no_replicas(service: Object, evidence: Evidence) -> Finding | None:
     """Explain why the workload whose pods the Service would select has none."""
     effect = f"Service {label(service)} has no endpoints"
+    selector = {"matchLabels": service["spec"]["selector"]}
     found = [
         why_no_pods(kind, workload, evidence)
         for kind in WORKLOADS
-        for workload in evidence.all(kind)
-        if namespace_of(workload) == namespace_of(service)
-        and selects(service["spec"]["selector"], dig(workload, "spec", "template", "metadata"))
+        for workload in selected(kind, namespace_of(service), selector, evidence)
     ]
     if not found:
         return None
@@ -142,50 +166,28 @@ def why_no_pods(kind: str, workload: Object, evidence: Evidence) -> Finding:
 
 def _no_match(service: Object, evidence: Evidence) -> Finding:
     selector, namespace = service["spec"]["selector"], namespace_of(service)
-    name, wanted = label(service), _pairs(selector)
-    pods = [pod for pod in evidence.all("Pod") if not has_finished(pod)]
-    if other := next((pod for pod in pods if selects(selector, pod["metadata"])), None):
+    cause = f"Service {label(service)} selects {_pairs(selector)}, but "
+    others = selected("Pod", ANY_NAMESPACE, {"matchLabels": selector}, evidence)
+    if other := next((pod for pod in others if not has_finished(pod)), None):
         there = namespace_of(other)
-        cause = (
-            f"Service {name} selects {wanted}, but namespace {namespace} has no such pod; "
-            f"{name_of(other)} has these labels in namespace {there}"
-        )
+        cause += f"namespace {namespace} has no such pod; "
+        cause += f"{name_of(other)} has these labels in namespace {there}"
         remedy = f"Create the Service in namespace {there}, or the pods in {namespace}"
         return about_service(FindingKind.SELECTOR_NAMESPACE, service, cause, remedy)
-    near = [(*_nearest(selector, p), p) for p in pods if namespace_of(p) == namespace]
-    score, labels, pod = max(near, key=lambda each: each[0], default=(0, {}, service))
-    cause = f"Service {name} selects {wanted}, but no pod matches"
-    if not score:
-        show = Command("kubectl get pods", ("-n", namespace, "--show-labels"))
-        remedy = f"Start a pod with these labels, or correct the selector; compare: {show}"
-        return about_service(FindingKind.SELECTOR_MISMATCH, service, cause, remedy)
-    lacks = [key for key in selector if key not in labels and not similar(key, labels)]
-    cause += f"; {name_of(pod)} has {_pairs(labels)}"
-    cause += f" and no label {listed(lacks)}" if lacks else ""
-    remedy = f"Correct the selector: {kubectl('set selector', service, 'service', _pairs(labels))}"
+    cause += "no pod matches"
+    meant = namesakes(service, evidence) or near_misses(service, evidence)
+    if meant:
+        labels, pod = meant[0]
+        lacks = [key for key in selector if key not in labels and not similar(key, labels)]
+        cause += f"; {name_of(pod)} has {_pairs(labels)}"
+        cause += f" and no label {listed(lacks)}" if lacks else ""
+    remedy = correct_selector(service, meant, evidence)
     return about_service(FindingKind.SELECTOR_MISMATCH, service, cause, remedy)
 
 
-def _nearest(selector: Object, pod: Object) -> tuple[int, Object]:
-    """Return how nearly a pod matches a selector (0: not at all), and its corresponding labels."""
-    labels = pod["metadata"].get("labels") or {}
-    score, found = 0, {}
-    for key, value in selector.items():
-        same_value = [each for each in labels if labels[each] == value and each not in selector]
-        if labels.get(key) == value:
-            score += 3
-        elif key in labels:
-            score += 2 if similar(value, [labels[key]]) else 0
-        elif same_value:
-            key = similar(key, same_value) or same_value[0]
-            score += 2
-        else:
-            continue
-        found[key] = labels[key]
-    return score, found
-
-
-def _unknown_port_name(service: Object, port: Object | None, pods: list[Object]) -> Finding | None:
+def _unknown_port_name(
+    service: Object, port: Object | None, pods: list[Object], evidence: Evidence
+) -> Finding | None:
     ports = items(service, "spec", "ports") if port is None else [port]
     for each in ports:
         target = each.get("targetPort")
@@ -199,6 +201,6 @@ def _unknown_port_name(service: Object, port: Object | None, pods: list[Object])
                 f"{name_of(pods[0])} has no {protocol_of(each).upper()} port with that name; "
                 f"it declares {has or 'none'}"
             )
-            remedy = f"Correct the targetPort: {kubectl('edit', service, 'service')}"
+            remedy = set_target_port(service, each, pods[0], evidence)
             return about_service(FindingKind.TARGET_PORT_NAME, service, cause, remedy)
     return None

@@ -14,43 +14,45 @@ from podwire.emulator.diagnosis.core.finding import (
 from podwire.emulator.diagnosis.core.objects import (
     endpoints_of,
     external_addresses,
-    kubectl,
     label,
     listed,
+    patch,
     ports_of,
-    selects,
+    services_named,
+    show,
     similar,
+    similar_service,
     subject,
 )
+from podwire.emulator.diagnosis.core.selectors import pod_labels
 from podwire.emulator.diagnosis.core.services.endpoints import why_no_endpoints
-from podwire.emulator.diagnosis.core.services.listeners import is_closed, why_endpoint_closed
+from podwire.emulator.diagnosis.core.services.listeners import why_endpoint_closed
+from podwire.emulator.diagnosis.core.services.sockets import is_closed
 from podwire.emulator.diagnosis.core.services.traffic import pending_load_balancer
+from podwire.emulator.kube.apimachinery.labels import service_selects
 from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
+from podwire.emulator.userland.ingress.core.rules import CLASS_ANNOTATION, DEFAULT_CLASS, options_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from podwire.emulator.diagnosis.core.evidence import Evidence, Object
+    from podwire.emulator.diagnosis.core.evidence import Entries, Evidence, Object
+    from podwire.emulator.kube.counterfactuals import Path
 
 _CONTROLLER: Final = "k8s.io/ingress-nginx"
 _CONTROLLER_COMMAND: Final = "/nginx-ingress-controller"
-_CLASS_ANNOTATION: Final = "kubernetes.io/ingress.class"
-_DEFAULT_CLASS: Final = "ingressclass.kubernetes.io/is-default-class"
-_REGEX_ANNOTATIONS: Final = (
-    "nginx.ingress.kubernetes.io/use-regex",
-    "nginx.ingress.kubernetes.io/rewrite-target",
-)
 _GATEWAY_ERRORS: Final = (502, 503, 504)
 
 
 class Route(NamedTuple):
-    """A path of an Ingress; ``host`` is "" for any host."""
+    """A path of an Ingress; ``host`` is "" for any host, and ``field`` has the ``backend``."""
 
     ingress: Object
     host: str
     path: str
     path_type: str
     backend: Object
+    field: Path
 
     def matches(self, path: str) -> bool:
         """Whether the route applies to a request's path."""
@@ -64,13 +66,14 @@ class Route(NamedTuple):
 def routes_of(ingress: Object) -> Iterator[Route]:
     """Yield the paths of an Ingress, and its default backend as the path ``/`` of each host."""
     rules = items(ingress, "spec", "rules")
-    for rule in rules:
-        for each in items(rule, "http", "paths"):
+    for index, rule in enumerate(rules):
+        for at, each in enumerate(items(rule, "http", "paths")):
             path, path_type = each.get("path") or "/", each.get("pathType", "")
-            yield Route(ingress, rule.get("host", ""), path, path_type, each["backend"])
+            field = "spec", "rules", index, "http", "paths", at, "backend"
+            yield Route(ingress, rule.get("host", ""), path, path_type, each["backend"], field)
     if default := ingress["spec"].get("defaultBackend"):
         for host in [rule.get("host", "") for rule in rules] or [""]:
-            yield Route(ingress, host, "/", "Prefix", default)
+            yield Route(ingress, host, "/", "Prefix", default, ("spec", "defaultBackend"))
 
 
 def _arguments(pod: Object) -> list[str]:
@@ -83,8 +86,46 @@ def is_controller(pod: Object | None) -> bool:
     return pod is not None and _CONTROLLER_COMMAND in _arguments(pod)
 
 
-def _about(kind: FindingKind, ingress: Object, cause: str, remedy: str) -> Finding:
-    remedy = f"{remedy}: {kubectl('edit', ingress, 'ingress')}"
+def _controllers(evidence: Evidence) -> Entries:
+    """Index the pods of ingress-nginx by their arguments."""
+    pods = filter(is_controller, evidence.all("Pod"))
+    return ((word.removesuffix("=true"), pod) for pod in pods for word in _arguments(pod))
+
+
+def backends(evidence: Evidence) -> list[tuple[Object, Object]]:
+    """Return the Services and ports that Ingresses name, each once."""
+    routes = (route for each in evidence.all("Ingress") for route in routes_of(each))
+    found = filter(None, (_existing_backend(each, evidence) for each in routes))
+    return [*{id(port): (service, port) for service, port in found}.values()]
+
+
+def _backends(evidence: Evidence) -> Entries:
+    """Index the Services that Ingresses name by their subjects, and by their endpoints."""
+    for service, port in backends(evidence):
+        yield subject("Service", service), service
+        yield from (((e.ip, e.port), service) for e in endpoints_of(service, port, evidence))
+
+
+def backend_at(ip: str, port: int, evidence: Evidence) -> Object | None:
+    """Return the Service that has an endpoint, if an Ingress sends requests to it."""
+    return next(iter(evidence.find(_backends, (ip, port))), None)
+
+
+def is_needed(service: Object, evidence: Evidence) -> bool:
+    """Whether an Ingress depends on a Service, as its backend or as that of its controller."""
+    about = subject("Service", service)
+    is_entrance = evidence.all("Ingress") and evidence.find(_entrances, about)
+    return bool(is_entrance or evidence.find(_backends, about))
+
+
+def _about(
+    kind: FindingKind, ingress: Object, cause: str, remedy: str, path: Path = (), value: object = ""
+) -> Finding:
+    """Return a finding whose command sets a field to a value, or without one shows the Ingress."""
+    if value:
+        remedy += f": {patch(ingress, 'ingress', path, value)}"
+    else:
+        remedy += f"; see: {show(ingress, 'ingress')}"
     return Finding(kind, Depth.SERVICE, cause, remedy, subject("Ingress", ingress))
 
 
@@ -94,26 +135,26 @@ def class_problem(ingress: Object, evidence: Evidence) -> Finding | None:
     if is_published and "ingressClassName" not in ingress["spec"]:
         return None
     classes = evidence.all("IngressClass")
-    flags = [word for pod in evidence.all("Pod") if is_controller(pod) for word in _arguments(pod)]
     wanted = ingress["spec"].get("ingressClassName") or dig(
-        ingress, "metadata", "annotations", _CLASS_ANNOTATION
+        ingress, "metadata", "annotations", CLASS_ANNOTATION
     )
     known = [name_of(each) for each in classes]
-    if wanted in known or f"--ingress-class={wanted}" in flags:
+    if wanted in known or evidence.find(_controllers, f"--ingress-class={wanted}"):
         return None
     if not wanted and (
-        any(dig(each, "metadata", "annotations", _DEFAULT_CLASS) == "true" for each in classes)
-        or any(word.startswith("--watch-ingress-without-class") for word in flags)
+        any(dig(each, "metadata", "annotations", DEFAULT_CLASS) == "true" for each in classes)
+        or evidence.find(_controllers, "--watch-ingress-without-class")
     ):
         return None
-    why = "it has no class, and none is the default"
+    why = f"it has no ingressClassName, and no IngressClass has {DEFAULT_CLASS}=true"
     if wanted:
         why = f"its class {wanted} does not exist"
     cause = f"No controller serves Ingress {label(ingress)}: {why}"
     cause += f"; the cluster has {listed(known)}" if known else "; the cluster has no IngressClass"
-    choice = similar(wanted or "", known) or next(iter(known), "")
-    remedy = f"Set ingressClassName to {choice}" if choice else "Install a controller, and name it"
-    return _about(FindingKind.INGRESS_CLASS, ingress, cause, remedy)
+    choice = similar(wanted or "", known) or (known[0] if len(known) == 1 else "")
+    remedy = f"Set ingressClassName to {choice}" if choice else "Name the class of a controller"
+    path = "spec", "ingressClassName"
+    return _about(FindingKind.INGRESS_CLASS, ingress, cause, remedy, path, choice)
 
 
 def why_no_address(ingress: Object, evidence: Evidence) -> Finding | None:
@@ -127,7 +168,7 @@ def why_no_address(ingress: Object, evidence: Evidence) -> Finding | None:
     if named and (controller := dig(named, "spec", "controller")) != _CONTROLLER:
         cause += f": the controller {controller} of its class {name_of(named)} has published none"
         return _about(FindingKind.INGRESS_CLASS, ingress, cause, "Install it, or use another class")
-    for service in _controller_services(evidence):
+    for service in evidence.find(_entrances, None):
         if found := why_no_endpoints(service, evidence) or pending_load_balancer(service, evidence):
             return with_effect(found, cause)
         if not external_addresses(service):
@@ -138,57 +179,57 @@ def why_no_address(ingress: Object, evidence: Evidence) -> Finding | None:
     return None
 
 
-def _controller_services(evidence: Evidence) -> Iterator[Object]:
+def _entrances(evidence: Evidence) -> Entries:
+    """Index the Services of ingress-nginx by their subjects, and all of them by None."""
     for workload in (*evidence.all("Deployment"), *evidence.all("DaemonSet")):
-        template = workload["spec"]["template"]
-        if not is_controller(template):
-            continue
-        for each in evidence.all("Service"):
-            is_selected = selects(each["spec"].get("selector") or {}, template.get("metadata"))
+        for each in evidence.all("Service") if is_controller(workload["spec"]["template"]) else ():
+            is_selected = service_selects(each["spec"].get("selector"), pod_labels(workload))
             if is_selected and namespace_of(each) == namespace_of(workload):
-                yield each
+                yield from ((None, each), (subject("Service", each), each))
 
 
-def backend_of(route: Route, evidence: Evidence) -> tuple[Object, Object] | Finding | None:
-    """Return a route's Service and port, or the reason why they do not exist.
+def _existing_backend(route: Route, evidence: Evidence) -> tuple[Object, Object] | None:
+    wanted = route.backend.get("service") or {}
+    service = evidence.get("Service", wanted.get("name", ""), namespace_of(route.ingress)) or {}
+    requested = dig(wanted, "port", "name") or dig(wanted, "port", "number")
+    ports = (each for each in ports_of(service) if requested in (each.get("name"), each["port"]))
+    return next(((service, each) for each in ports), None)
 
-    The result is None if the backend is not a Service with ports.
-    """
+
+def missing_backend(route: Route, evidence: Evidence) -> Finding | None:
+    """Explain that a route's Service, or the port of that Service, does not exist."""
     ingress, wanted = route.ingress, route.backend.get("service")
-    if not wanted:
+    if not wanted or _existing_backend(route, evidence):
         return None
-    name, namespace = wanted["name"], namespace_of(ingress)
+    name, namespace, kind = wanted["name"], namespace_of(ingress), FindingKind.INGRESS_BACKEND
     service = evidence.get("Service", name, namespace)
     if service is None:
-        services = evidence.all("Service")
         cause = f"Ingress {label(ingress)} sends to Service {name}, which does not exist"
-        if other := next((each for each in services if name_of(each) == name), None):
-            cause += f" in its namespace; there is one in {namespace_of(other)}"
-        elif near := similar(name, (name_of(s) for s in services if namespace_of(s) == namespace)):
-            cause += f"; there is a Service {near}"
-        return _about(FindingKind.INGRESS_BACKEND, ingress, cause, "Correct the backend")
-    requested = dig(wanted, "port", "name") or dig(wanted, "port", "number")
-    for port in ports_of(service):
-        if requested in (port.get("name"), port["port"]):
-            return service, port
-    if not ports_of(service):
+        near = similar_service(name, namespace, evidence)
+        if others := services_named(name, evidence):
+            cause, near = f"{cause} in its namespace; there is one in {namespace_of(others[0])}", ""
+        cause += f"; there is a Service {near}" if near else ""
+        path = (*route.field, "service", "name")
+        return _about(kind, ingress, cause, "Correct the backend", path, near)
+    if not (ports := ports_of(service)):
         return None
-    has = listed(
-        f"{each['port']} ({each['name']})" if each.get("name") else each["port"]
-        for each in ports_of(service)
-    )
+    requested = dig(wanted, "port", "name") or dig(wanted, "port", "number")
+    has = listed(f"{e['port']} ({e['name']})" if e.get("name") else e["port"] for e in ports)
     cause = (
         f"Ingress {label(ingress)} sends to port {requested} of Service {name}, "
         f"which has only {has}"
     )
-    remedy = f"Set the backend's port to {ports_of(service)[0]['port']}"
-    return _about(FindingKind.INGRESS_BACKEND, ingress, cause, remedy)
+    meant = [each for each in ports if each.get("targetPort") == requested] or ports
+    if len(meant) > 1:
+        return _about(kind, ingress, cause, "Set the backend's port to one of these")
+    number, path = meant[0]["port"], (*route.field, "service", "port")
+    remedy = f"Set the backend's port to {number}"
+    return _about(kind, ingress, cause, remedy, path, {"number": number})
 
 
 def _backend_problem(route: Route, evidence: Evidence) -> Finding | None:
-    backend = backend_of(route, evidence)
-    if backend is None or isinstance(backend, Finding):
-        return backend
+    if (backend := _existing_backend(route, evidence)) is None:
+        return missing_backend(route, evidence)
     service, port = backend
     found = why_no_endpoints(service, evidence, port)
     for each in endpoints_of(service, port, evidence):
@@ -214,8 +255,8 @@ def why_request_failed(host: str, path: str, status: int, evidence: Evidence) ->
     served = [each for each in candidates if not class_problem(each.ingress, evidence)]
     path = path.partition("?")[0] or "/"
     matching = [each for each in served if each.matches(path)]
-    annotations = (each.ingress["metadata"].get("annotations") or {} for each in served)
-    if any(each.get(name) for each in annotations for name in _REGEX_ANNOTATIONS):
+    options = (options_of(each.ingress) for each in served)
+    if any(each.get("use-regex") or each.get("rewrite-target") for each in options):
         # The paths are regular expressions, so the route is certain only if it is the only one.
         is_certain = len(served) == 1 and status in _GATEWAY_ERRORS
         return _backend_problem(served[0], evidence) if is_certain else None

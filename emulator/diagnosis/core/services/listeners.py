@@ -13,47 +13,38 @@ from podwire.emulator.diagnosis.core.objects import (
     kubectl,
     label,
     listed,
+    patch,
+    port_key,
+    ports_of,
     protocol_of,
+    selected_pods,
+    show,
+    slices_of,
     subject,
 )
-from podwire.emulator.diagnosis.core.services.pods import why_not_ready
+from podwire.emulator.diagnosis.core.services.pods import LOAD_IMAGE, why_not_ready
+from podwire.emulator.diagnosis.core.services.selection import (
+    correct_selector,
+    namesakes,
+)
+from podwire.emulator.diagnosis.core.services.sockets import (
+    is_closed,
+    listeners_at,
+    open_ports,
+    server_ports,
+)
 from podwire.emulator.host.oci.core.references import STAND_IN_DIGEST
-from podwire.emulator.kube.apimachinery.objects import name_of
+from podwire.emulator.kube.apimachinery.objects import dig, items, name_of
 from podwire.emulator.net.addr import join_host_port
 
 if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.evidence import Evidence, Object
     from podwire.emulator.diagnosis.core.objects import Endpoint
-    from podwire.emulator.host.control.node_state import Listener
+    from podwire.emulator.kube.counterfactuals import Path
 
 
 # A failing probe or gate does not close a port.
 _ONLY_UNREADY: Final = (FindingKind.POD_PROBE, FindingKind.POD_PROBE_FAMILY, FindingKind.POD_GATE)
-
-
-def listeners_at(ip: str, evidence: Evidence) -> list[Listener]:
-    """Return the listeners in the network namespace that has an address."""
-    owner = evidence.owners.get(ip)
-    return owner.namespace["listeners"] if owner else []
-
-
-def is_closed(ip: str, port: int, protocol: str, evidence: Evidence) -> bool:
-    """Whether a pod or machine has the address, and no socket that accepts the port."""
-    return ip in evidence.owners and not any(
-        (each["protocol"], each["port"]) == (protocol, port) and _accepts(each, ip)
-        for each in listeners_at(ip, evidence)
-    )
-
-
-def _accepts(listener: Listener, ip: str) -> bool:
-    if listener["address"] == "::":
-        return version_of(ip) == 6 or not listener.get("v6only")
-    return listener["address"] in (ip, ANY_ADDRESS[version_of(ip)])
-
-
-def _open_ports(ip: str, protocol: str, evidence: Evidence) -> list[int]:
-    ports = {each["port"] for each in listeners_at(ip, evidence) if each["protocol"] == protocol}
-    return sorted(ports)
 
 
 def _owner(ip: str, evidence: Evidence) -> str:
@@ -64,26 +55,28 @@ def _owner(ip: str, evidence: Evidence) -> str:
 def _other_protocol(ip: str, port: int, protocol: str, evidence: Evidence) -> str:
     """Return the other one of TCP and UDP if the port is open for it, otherwise ""."""
     other = "udp" if protocol == "tcp" else "tcp"
-    return other if port in _open_ports(ip, other, evidence) else ""
+    return other if port in open_ports(ip, other, evidence) else ""
 
 
 def _listens_on(ip: str, port: int, protocol: str, evidence: Evidence) -> str:
     if other := _other_protocol(ip, port, protocol, evidence):
         return f"listens on port {port} for {other.upper()} only"
-    ports = _open_ports(ip, protocol, evidence)
+    ports = open_ports(ip, protocol, evidence)
     return f"listens on {listed(ports)}" if ports else f"listens on no {protocol.upper()} port"
 
 
 def why_closed(ip: str, port: int, protocol: str, evidence: Evidence) -> Finding:
     """Return the reason why a port is closed, for which ``is_closed`` is true."""
-    if found := _server_problem(ip, port, protocol, evidence):
+    if found := server_problem(ip, port, protocol, evidence):
         return found
     cause = (
         f"Nothing listens on {protocol.upper()} port {port} of {_owner(ip, evidence)} ({ip}); "
         f"it {_listens_on(ip, port, protocol, evidence)}"
     )
-    ports = [each for each in _open_ports(ip, protocol, evidence) if each != port]
-    remedy = f"Start a server on port {port}" + (f", or use port {ports[0]}" if ports else "")
+    ports = open_ports(ip, protocol, evidence) if ip in evidence.pods_by_address else []
+    remedy = f"Start a server on port {port}" + (
+        f", or use port {ports[0]}" if len(ports) == 1 else ""
+    )
     return _about_owner(FindingKind.NO_LISTENER, ip, cause, remedy, evidence)
 
 
@@ -95,7 +88,7 @@ def _about_owner(
     return Finding(kind, Depth.WORKLOAD, cause, remedy, about, node=node)
 
 
-def _server_problem(ip: str, port: int, protocol: str, evidence: Evidence) -> Finding | None:
+def server_problem(ip: str, port: int, protocol: str, evidence: Evidence) -> Finding | None:
     """Explain a closed port for which the client and the Service are not responsible."""
     bound = [
         each["address"]
@@ -118,10 +111,7 @@ def _server_problem(ip: str, port: int, protocol: str, evidence: Evidence) -> Fi
         kind = FindingKind.STAND_IN
         cause = f"Pod {label(pod)} runs a stand-in for the unavailable image {image}"
         so = f"nothing listens on {protocol.upper()} port {port}"
-        remedy = (
-            "Load the image with 'podwire images load', set 'images: {source: local}' in the "
-            "cluster file and recreate the pod, or use a built-in image"
-        )
+        remedy = f"{LOAD_IMAGE} and recreate the pod, or use a built-in image"
     else:
         problem = why_not_ready(pod, evidence) if pod else None
         return None if problem and problem.kind in _ONLY_UNREADY else problem
@@ -153,36 +143,71 @@ def why_endpoint_closed(
 ) -> Finding:
     """Return the reason why nothing listens at an endpoint of a Service's port."""
     ip, number, protocol = endpoint.ip, endpoint.port, protocol_of(port)
-    if found := _server_problem(ip, number, protocol, evidence):
+    if found := server_problem(ip, number, protocol, evidence):
         return found
-    name, listens = label(service), _listens_on(ip, number, protocol, evidence)
+    name, owner = label(service), _owner(ip, evidence)
+    listens = f"{owner} {_listens_on(ip, number, protocol, evidence)}"
     endpoints = endpoints_of(service, port, evidence)
     closed = [each for each in endpoints if is_closed(each.ip, each.port, protocol, evidence)]
-    edit = kubectl("edit", service, "service")
-    is_manual = not service["spec"].get("selector")
+    selector = ",".join(map("=".join, (service["spec"].get("selector") or {}).items()))
+    by = f"selector {selector}" if selector else "manual endpoints"
     if 0 < len(closed) < len(endpoints):
         cause = (
-            f"{len(closed)} of {len(endpoints)} endpoints of Service {name} "
-            f"{'does' if len(closed) == 1 else 'do'} not listen on port {number}: "
-            f"{_owner(ip, evidence)} {listens}"
+            f"{len(closed)} of {len(endpoints)} endpoints of Service {name} ({by}) "
+            f"{'does' if len(closed) == 1 else 'do'} not listen on port {number}: {listens}"
         )
-        remedy = f"Narrow the selector so that it excludes {_owner(ip, evidence)}: {edit}"
-        remedy = f"Remove {ip} from the Service's endpoints" if is_manual else remedy
+        action = "Narrow the selector" if selector else "Change the endpoints"
+        remedy = f"{action} to exclude {owner}; see: {kubectl('describe', service, 'service')}"
         return about_service(FindingKind.ENDPOINT_CLOSED, service, cause, remedy)
-    cause = f"Service {name} sends to {protocol.upper()} port {number}, but "
-    cause += f"{_owner(ip, evidence)} {listens}"
-    ports = _open_ports(ip, protocol, evidence)
-    if _other_protocol(ip, number, protocol, evidence):
-        remedy = f"Correct the protocol of the Service's port: {edit}"
-    elif not ports:
-        remedy = f"Start a server on port {number} in {_owner(ip, evidence)}"
-    elif is_manual:
-        remedy = f"Set the port of the Service's endpoints to {ports[0]}"
-    elif isinstance(port.get("targetPort"), str):
-        remedy = f"Set the containerPort named '{port['targetPort']}' to {ports[0]}"
+    field = f"targetPort {port.get('targetPort')}" if selector else f"port {number}"
+    cause = (
+        f"Service {name} ({by}, {field}) sends to {protocol.upper()} port {number}, but {listens}"
+    )
+    pod = evidence.pods_by_address.get(ip)
+    if other := _other_protocol(ip, number, protocol, evidence):
+        remedy = set_protocol(service, port, other)
+    elif selector and (meant := namesakes(service, evidence)):
+        remedy = correct_selector(service, meant, evidence)
     else:
-        remedy = f"Set targetPort to {ports[0]}: {edit}"
+        remedy = set_target_port(service, port, pod or _host_pod(service, ip, evidence), evidence)
     return about_service(FindingKind.TARGET_PORT, service, cause, remedy)
+
+
+def _host_pod(service: Object, ip: str, evidence: Evidence) -> Object:
+    pods = selected_pods(service, evidence)
+    return next((each for each in pods if dig(each, "status", "podIP") == ip), {})
+
+
+def set_protocol(service: Object, port: Object, protocol: str) -> str:
+    """Return the remedy for a Service's port whose server uses another protocol."""
+    ports, name = ports_of(service), protocol.upper()
+    if any((each["port"], protocol_of(each)) == (port["port"], protocol) for each in ports):
+        return f"Start a server for it, or remove the port; see: {show(service, 'service')}"
+    path = "spec", "ports", ports.index(port), "protocol"
+    return f"Set the port's protocol to {name}: {patch(service, 'service', path, name)}"
+
+
+def set_target_port(service: Object, port: Object, pod: Object, evidence: Evidence) -> str:
+    """Return the remedy for a Service's port that leads to no server of a pod."""
+    numbers, slices = server_ports(service, port, pod, evidence), slices_of(service, evidence)
+    if len(numbers) == 1 and service["spec"].get("selector"):
+        path = "spec", "ports", ports_of(service).index(port), "targetPort"
+        return f"Set targetPort to {numbers[0]}: {patch(service, 'service', path, numbers[0])}"
+    if len(numbers) == len(slices) == 1:
+        at = [*map(port_key, items(slices[0], "ports"))].index(port_key(port))
+        action = f"Set the port of its endpoints to {numbers[0]}"
+        return set_in_slice(slices[0], action, ("ports", at, "port"), numbers[0])
+    see = kubectl("describe", service, "service")
+    return f"Start a server on that port, or send to the port of the right server; see: {see}"
+
+
+def set_in_slice(piece: Object, action: str, path: Path, value: object) -> str:
+    """Return a remedy that sets a field of an EndpointSlice, unless it mirrors an Endpoints."""
+    for owner in items(piece, "metadata", "ownerReferences"):
+        if owner["kind"] == "Endpoints":
+            source = {"metadata": piece["metadata"] | {"name": owner["name"]}}
+            return f"{action}; see: {show(source, 'endpoints')}"
+    return f"{action}: {patch(piece, 'endpointslice', path, value)}"
 
 
 def headless_port(service: Object, ip: str, port: Object, evidence: Evidence) -> Finding | None:

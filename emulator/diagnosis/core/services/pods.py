@@ -31,6 +31,9 @@ TRANSIENT: Final = frozenset(
     (FindingKind.POD_STARTING, FindingKind.POD_TERMINATING, FindingKind.POD_FINISHED)
 )
 _PULL_ERRORS: Final = ("ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName")
+LOAD_IMAGE: Final = (
+    "Load the image with 'podwire images load', set 'images: {source: local}' in the cluster file"
+)
 _STARTING: Final = ("", "ContainerCreating", "PodInitializing")
 _HTTP_STATUS: Final = re.compile(r"statuscode: (\d+)")
 
@@ -170,7 +173,10 @@ def _not_created(pod: Object, spec: Object, status: Object, what: str) -> _Probl
     reason = waiting.get("reason", "")
     if reason in _PULL_ERRORS:
         text = f"cannot pull the image {spec.get('image')} ({reason})"
-        remedy = "Correct the image's name; 'podwire images' lists the known ones"
+        remedy = (
+            f"{LOAD_IMAGE}, or use a stand-in with 'podwire up --images unknown=stand-in'; "
+            f"if the name is wrong, see the built-in ones: podwire images"
+        )
         return FindingKind.POD_IMAGE, text, remedy
     if reason not in (*_STARTING, "CrashLoopBackOff"):
         text = f"cannot start {what}: {quoted(waiting.get('message', reason))}"

@@ -12,6 +12,6 @@ IMAGE: Final = Image(
     names=("quay.io/metallb/controller",),
     size_bytes=29_000_000,
     entrypoint=("/controller",),
-    programs={"controller": checked(run_controller, f"{FLAGS} ml-secret-name=")},
+    programs={"controller": checked(run_controller, f"{FLAGS} ml-secret-name= webhook-mode=")},
     summary="a placeholder: MetalLB is built in",
 )

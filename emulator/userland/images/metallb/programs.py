@@ -24,6 +24,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.userland.workloads.context import ContainerContext
 
+_WEBHOOK_PORT: Final = "9443"
 FLAGS: Final = "port= health-probe-port="
 
 
@@ -35,16 +36,20 @@ async def _respond(request: web.BaseRequest) -> web.StreamResponse:
     return text_response("404 page not found\n", 404)
 
 
-async def serve_probes(ctx: ContainerContext) -> int:
+async def serve_probes(ctx: ContainerContext, *more_ports: str) -> int:
     """Respond to the probes: at the metrics port up to release 0.15, and later at their own."""
-    ports = flag_value(ctx.argv, "port", "7472"), flag_value(ctx.argv, "health-probe-port", "17472")
+    ports = (
+        flag_value(ctx.argv, "port", "7472"),
+        flag_value(ctx.argv, "health-probe-port", "17472"),
+        *more_ports,
+    )
     if not all(map(is_port, ports)):
         ctx.print_error(f"invalid port in {' '.join(ctx.argv[1:])}")
         return 2
     ctx.print("MetalLB is built into Podwire and needs no installation; this pod only responds to")
     ctx.print("probes. For allocations and announcements, see: kubectl describe service NAME")
     try:
-        await serve_until_stopped(ctx, _respond, int(ports[0]), extra_ports=(int(ports[1]),))
+        await serve_until_stopped(ctx, _respond, int(ports[0]), extra_ports=(*map(int, ports[1:]),))
     except OSError as error:
         ctx.print_error(f"listen tcp: bind: {(error.strerror or str(error)).lower()}")
         return 1
@@ -66,4 +71,6 @@ async def run_controller(ctx: ContainerContext) -> int:
             if not (isinstance(error, ApiError) and error.is_already_exists):
                 ctx.print_error(f"failed to create memberlist secret: {error}")
                 return 1
-    return await serve_probes(ctx)
+    # The API server validates MetalLB's objects itself, but the webhook's Service needs a listener.
+    is_disabled = flag_value(ctx.argv, "webhook-mode", "enabled") == "disabled"
+    return await serve_probes(ctx, *(() if is_disabled else (_WEBHOOK_PORT,)))
