@@ -46,7 +46,7 @@ FAMILIES: Final = {
     "deleted-rule": Family(rules.deleted_rule, 3, 2),
     "firewall": Family(rules.firewall, 2),
     "daemon": Family(daemons.daemon, 9),
-    "calico": Family(settings.calico, 25, 2, lambda shape: shape.network == "calico"),
+    "calico": Family(settings.calico, 22, 3, lambda shape: shape.network == "calico"),
     "metallb": Family(settings.metallb, 6, 1, lambda shape: shape.has_metallb),
     "configmap": Family(settings.config_map, 9, 1, lambda shape: shape.has_system_pods),
     "service": Family(applications.service, 8),

@@ -37,6 +37,8 @@ _CALICO_KINDS: Final = ("FelixConfiguration", "BGPConfiguration", "BGPPeer", "IP
 _FLANNEL_FIELDS: Final = ("Type", "Port", "VNI", "MTU", "DirectRouting", "Learning")
 # Restarted daemons have their routes again by then.
 _RESTART_S: Final = 30
+# The fields of kube-proxy's file that only draw a warning.
+_NOT_EMULATED: Final = r"^apiVersion|^kind|Address$|Period$|^hostnameOverride|^scheduler"
 _NOWHERE: Final = {"matchLabels": {"tier": "edge"}}
 _EXCLUDED: Final = "node.kubernetes.io/exclude-from-external-load-balancers"
 
@@ -57,7 +59,8 @@ def _values(rng: Random, survey: Survey, name: str) -> list[Any]:
         r"Selector$": ["tier == 'edge'", f"kubernetes.io/hostname == '{node}'"],
         r"[pP]assword$": [{"secretKeyRef": {"name": "bgp-secret", "key": "key"}}, "secret"],
         r"^service.*IPs$": [[{"cidr": other}], None],
-        r"^(addresses|nodePortAddresses)$": [[other]],
+        r"^addresses$": [[other], [f"{unused}9-{unused}9"], ["172.17.6.40/32"]],
+        r"^nodePortAddresses$": [[other]],
         r"(?i)cidr$": [other, ""],
         r"^ipv\dAddress$": [f"{unused}9/{length}"],
         r"MACAddr": ["66:00:00:5e:00:99"],
@@ -137,7 +140,8 @@ def calico(rng: Random, survey: Survey) -> Change:
     if rng.random() < 0.06:
         return _bgp_filter(rng, survey)
     kind = rng.choice(_CALICO_KINDS)
-    path = rng.choice(sorted(EFFECTIVE[kind]))
+    absent = {"ipv4": "(?i)v6", "ipv6": "ipv4|ipip"}.get(survey.shape.family, "^$")
+    path = rng.choice([each for each in sorted(EFFECTIVE[kind]) if not re.search(absent, each)])
     value = rng.choice(_values(rng, survey, path.rpartition(".")[2]))
     spec, node = nested(path, value), rng.choice(NODES)
     if kind == "Node":
@@ -151,6 +155,8 @@ def calico(rng: Random, survey: Survey) -> Change:
     obj = rng.choice(existing)
     if kind in ("BGPPeer", "IPPool") and rng.random() < 0.05:
         return _deletion(obj)
+    if obj["spec"].get(path, False) == value:
+        raise IndexError(f"{path} has that value")
     return _object_change(rng, obj, path, value, patch(obj, {"spec": spec}))
 
 
@@ -177,21 +183,23 @@ def metallb(rng: Random, survey: Survey) -> Change:
     return Change(f"MetalLB {obj['kind']} {path}", tuple(commands), (naming,), delay_s=RESYNC_S)
 
 
-def _leaves(document: Object) -> list[str]:
-    paths = []
-    for key, value in document.items():
-        paths += [f"{key}.{each}" for each in value] if isinstance(value, dict) else [key]
-    return paths
+def _draw_leaf(rng: Random, document: Object) -> str:
+    key = rng.choice([each for each in document if not re.search(_NOT_EMULATED, each)])
+    value = document[key]
+    return f"{key}.{_draw_leaf(rng, value)}" if isinstance(value, dict) else key
 
 
 def config_map(rng: Random, survey: Survey) -> Change:
     """Edit a daemon's ConfigMap, and restart the daemon on one node or on all."""
-    daemon_set = rng.choice(survey.all("DaemonSet"))
+    daemon_sets = survey.all("DaemonSet")
+    # Calico's ConfigMap has a single setting.
+    weights = [1 if "calico" in each["metadata"]["name"] else 8 for each in daemon_sets]
+    (daemon_set,) = rng.choices(daemon_sets, weights)
     name = daemon_set["metadata"]["name"]
     if name == "kube-proxy":
         obj, key, owner = survey.get("ConfigMap", name), "config.conf", name
         document = yaml.safe_load(obj["data"][key])
-        path, dump = rng.choice(_leaves(document)), yaml.safe_dump
+        path, dump = _draw_leaf(rng, document), yaml.safe_dump
     elif survey.shape.network == "flannel":
         obj, key, owner = survey.get("ConfigMap", "kube-flannel-cfg"), "net-conf.json", "flannel"
         document = json.loads(obj["data"][key])
@@ -204,7 +212,7 @@ def config_map(rng: Random, survey: Survey) -> Change:
     (document[parent] if parent else document)[field] = value
     (label,) = (f"{k}={v}" for k, v in daemon_set["spec"]["selector"]["matchLabels"].items())
     restart = f"kubectl -n {obj['metadata']['namespace']} delete pod -l {label} --wait=false"
-    if is_partial := rng.random() < 0.5:
+    if is_partial := rng.random() < 0.65:
         restart += f" --field-selector spec.nodeName={rng.choice(NODES)}"
     commands: tuple[str, ...] = (patch(obj, {"data": {key: dump(document)}}), restart)
     if owner == "calico":  # its setting applies to new pods
