@@ -10,7 +10,7 @@ from podwire.emulator.net.stack.packet import ICMP, IPIP, TCP, UDP, Packet
 from podwire.emulator.net.stack.trace_headers import header_of, is_error, layers
 from podwire.emulator.net.steps import DropOrigin
 from podwire.emulator.net.wire import ethernet, icmpv4, ip, ipv4, sleeve, tcp, udp, vxlan
-from podwire.emulator.net.wire.describe import VXLAN_PORTS, describe_packet
+from podwire.emulator.net.wire.describe import describe_packet
 
 if TYPE_CHECKING:
     from podwire.emulator.net.stack.ip.family import Family
@@ -116,7 +116,7 @@ class TraceFilter(NamedTuple):
             return self.matches(body[icmpv4.HEADER_LEN :], depth + 1)
         if proto == IPIP:
             return self.matches(body, depth + 1)
-        if proto == UDP and packet.dport in VXLAN_PORTS:
+        if proto == UDP and vxlan.has_header(body[udp.HEADER_LEN :]):
             return self._frame_matches(body[udp.HEADER_LEN + vxlan.HEADER_LEN :], depth)
         return self.mesh_frame(packet, depth) is not None
 

@@ -8,7 +8,7 @@ from podwire.emulator.net.addr import format_ip
 from podwire.emulator.net.stack.ip.family import family_of
 from podwire.emulator.net.stack.packet import ICMP, ICMPV6, IPIP, TCP, UDP, Packet
 from podwire.emulator.net.wire import ethernet, icmpv4, icmpv6, ip, ipv4, tcp, udp, vxlan
-from podwire.emulator.net.wire.describe import VXLAN_PORTS, flag_letters
+from podwire.emulator.net.wire.describe import flag_letters
 
 if TYPE_CHECKING:
     from podwire.emulator.net.steps import Header
@@ -55,7 +55,7 @@ def layers(packet: Packet, mesh_frame: bytes) -> tuple[Packet, Header | None]:
         inner, tunnel = mesh_frame[ethernet.HEADER_LEN :], "sleeve"
     elif packet.proto == IPIP and not packet.frag & ipv4.OFFSET_MASK:
         inner, tunnel = body, "ipip"
-    elif packet.proto == UDP and packet.dport in VXLAN_PORTS:
+    elif packet.proto == UDP and vxlan.has_header(body[udp.HEADER_LEN :]):
         datagram = body[udp.HEADER_LEN :]
         inner, tunnel = datagram[vxlan.HEADER_LEN + ethernet.HEADER_LEN :], "vxlan"
         vni = vxlan.vni_of(datagram) if inner else 0

@@ -41,3 +41,8 @@ def vni_of(data: bytes) -> int:
 def header(vni: int) -> bytes:
     """Return the eight bytes in front of a frame."""
     return b"\x08\x00\x00\x00" + vni.to_bytes(3, "big") + b"\x00"
+
+
+def has_header(data: bytes) -> bool:
+    """Return whether a UDP payload begins like a VXLAN message, whatever its port."""
+    return len(data) > HEADER_LEN and data.startswith(header(int.from_bytes(data[4:7], "big")))
