@@ -15,12 +15,12 @@ from podwire.agents.controllers.announcer.core import (
 from podwire.emulator.base.text.phrases import listed
 from podwire.emulator.host.control.reasons import Reason
 from podwire.emulator.kube.apimachinery.objects import name_of
-from podwire.emulator.kube.client.announcements import announced_condition
+from podwire.emulator.kube.client.announcements import announced_condition, announcing_node
 from podwire.emulator.kube.client.meta import labels_of
 from podwire.emulator.kube.counterfactuals import create, named, without_fields
 from podwire.emulator.kube.metallb import advertising, kinds
 from podwire.emulator.kube.metallb.model import Defaults
-from podwire.emulator.kube.metallb.objects import read_config
+from podwire.emulator.kube.metallb.objects import ranges_of, read_config
 from podwire.emulator.net.addr import Prefix
 
 if TYPE_CHECKING:
@@ -56,7 +56,17 @@ def why_unannounced(inputs: Inputs, machine: str) -> Reason | None:
     """Return the setting as a clause; ``machine`` is a node on which kubectl can run."""
     actual = _progress(inputs)
     found = (why for changed, why in _changes(inputs, machine) if _progress(changed) > actual)
-    return _node_label(inputs, actual) or next(found, None)
+    if reason := _node_label(inputs, actual) or next(found, None):
+        return reason
+    # The right range does not follow from the state.
+    pool = _pool(inputs) if announcing_node(inputs.service) else None
+    return Reason(_KIND, ranges_of(pool), "") if pool else None
+
+
+def _pool(inputs: Inputs) -> Object | None:
+    found = advertising.pool_address(inputs.config, inputs.service)
+    pools = (each for each in inputs.objects if each["kind"] == kinds.POOLS.kind)
+    return next((each for each in pools if found and name_of(each) == found[0].name), None)
 
 
 def _progress(inputs: Inputs) -> int:
@@ -116,11 +126,9 @@ def _changes(inputs: Inputs, machine: str) -> Iterator[tuple[Inputs, Reason]]:
         yield changed, reason
     for (other,), reason in without_fields([{**service, "kind": "Service"}], _KIND):
         yield inputs._replace(service=other), reason
-    found = advertising.pool_address(inputs.config, service)
-    pools = (each for each in inputs.objects if each["kind"] == kinds.POOLS.kind)
-    pool = next((each for each in pools if found and name_of(each) == found[0].name), None)
-    for resource in (kinds.L2_ADVERTISEMENTS, kinds.BGP_ADVERTISEMENTS) if pool else ():
-        assert pool is not None
+    if (pool := _pool(inputs)) is None:
+        return
+    for resource in (kinds.L2_ADVERTISEMENTS, kinds.BGP_ADVERTISEMENTS):
         added = {
             "apiVersion": f"{resource.group}/{resource.version}",
             "kind": resource.kind,

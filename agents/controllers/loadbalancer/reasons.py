@@ -4,20 +4,21 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.text.phrases import listed
+from podwire.emulator.host.control.reasons import Reason
 from podwire.emulator.kube.client.announcements import addresses_of
 from podwire.emulator.kube.client.meta import key_of
 from podwire.emulator.kube.counterfactuals import without_fields
 from podwire.emulator.kube.metallb.allocation import AllocationError, Allocator
 from podwire.emulator.kube.metallb.kinds import POOLS
 from podwire.emulator.kube.metallb.model import DEFAULT_POOL, Defaults
-from podwire.emulator.kube.metallb.objects import read_config
+from podwire.emulator.kube.metallb.objects import ranges_of, read_config
 from podwire.emulator.net.addr import parse_address
 
 if TYPE_CHECKING:
     from collections.abc import Container, Iterable, Sequence
 
     from podwire.emulator.host.control.node_state import BalancerSettings
-    from podwire.emulator.host.control.reasons import Reason
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.metallb.model import Labels
 
@@ -63,4 +64,9 @@ def why_unassigned(
     if service["spec"].get("loadBalancerClass") or is_assigned(service, *pools):
         return None
     changes = without_fields([*pools, {**service, "kind": "Service"}], _KIND)
-    return next((why for changed, why in changes if is_assigned(changed[-1], *changed[:-1])), None)
+    found = (why for changed, why in changes if is_assigned(changed[-1], *changed[:-1]))
+    # The right range does not follow from the state.
+    if not pools and not settings["pools"]:
+        return Reason(_KIND, "there is no IPAddressPool", "Create one with free addresses.")
+    fallback = Reason(_KIND, listed(map(ranges_of, pools), 2), "") if pools else None
+    return next(found, fallback)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from podwire.agents.kubeproxy.core.reasons import is_for, why_not_forwarded
 from podwire.agents.kubeproxy.core.verdict import Connection, verdict
@@ -18,7 +18,11 @@ if TYPE_CHECKING:
     from podwire.agents.kubeproxy.core.model import Backends
     from podwire.agents.kubeproxy.core.ruleset import NodeConfig
     from podwire.agents.node.services import Services
+    from podwire.agents.node.system_pods.edits import Edit
     from podwire.emulator.host.control.reasons import Question, Reason
+
+# A remedy raises the conntrack limit directly on so many nodes.
+MAX_RAISED: Final = 8
 
 
 def proxy_reasons(services: Services, question: Question) -> Iterator[Reason]:
@@ -32,11 +36,7 @@ def proxy_reasons(services: Services, question: Question) -> Iterator[Reason]:
         return
     node, system, root = proxier.node, services.system_pods, services.kernel.root
     edits = [*system.proxy_edits(node.version)] if system else []
-    limit = _conntrack_limit(node)
-    for edit, other in edits:
-        if root.sysctl.get(settings.MAX) == limit < _conntrack_limit(other):
-            so = f"kube-proxy limits the conntrack table to {limit} entries, and it is full"
-            yield edit.reason("conntrack-full", so)._replace(is_detail=True)
+    yield from _of_conntrack(services, edits)
     local = {each.ip for each in root.addrs(node.version)}
     source = parse_address(question.source)
     connection = Connection(source, address, question.port, question.protocol, local)
@@ -62,6 +62,20 @@ def proxy_reasons(services: Services, question: Question) -> Iterator[Reason]:
         others = _nodes_of(services, endpoints.values())
         if reason := why_not_forwarded(service, endpoints, node, connection, config.name, others):
             yield reason
+
+
+def _of_conntrack(services: Services, edits: Iterable[tuple[Edit, NodeConfig]]) -> Iterator[Reason]:
+    """Name the edit that lowered the limit; it applies even before kube-proxy's first sync."""
+    limit, system = services.kernel.root.sysctl.get(settings.MAX, 0), services.system_pods
+    for edit, other in edits:
+        if system and _conntrack_limit(system.proxies[0]) == limit < _conntrack_limit(other):
+            so = f"kube-proxy limits the conntrack table to {limit} entries, and it is full"
+            # With a full table, a kubelet cannot learn of the restart.
+            sysctl = "sysctl", "-w", f"{settings.MAX}={_conntrack_limit(other)}"
+            nodes = services.config.nodes[:MAX_RAISED]
+            first = [("podwire", "exec", each.name, "--", *sysctl) for each in nodes]
+            reason = edit.reason("conntrack-full", so)
+            yield reason._replace(commands=[*first, *edit.commands], is_detail=True)
 
 
 def _conntrack_limit(node: NodeConfig) -> int:

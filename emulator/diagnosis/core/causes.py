@@ -31,6 +31,7 @@ from podwire.emulator.diagnosis.core.routing.settings import check_unapplied
 from podwire.emulator.diagnosis.core.services.checks import check as check_services
 from podwire.emulator.diagnosis.core.services.gateways import check_gateways
 from podwire.emulator.diagnosis.core.services.other_family import explain_other_family
+from podwire.emulator.diagnosis.core.services.traffic import explain_lost_address
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -71,6 +72,7 @@ EXPLAINERS: Final[tuple[Callable[[Attempt, Evidence], Finding | None], ...]] = (
     explain_duplicate,
     explain_reset,
     _explain_lookup,
+    explain_lost_address,
     explain_outdated,
     explain_outdated_policy,
     explain_drop,
@@ -118,6 +120,10 @@ def explain(attempt: Attempt, evidence: Evidence) -> Finding | None:
         return reason
     if found is None or found.depth is Depth.UNKNOWN:
         return consequences.explain(attempt, evidence) or _checked(attempt, evidence) or found
+    # Where the daemons' settings cannot work, routes and tunnels are bound to be wrong.
+    between = consequences.explain(attempt, evidence) if found.depth is Depth.KERNEL else None
+    if between is not None and between.depth is Depth.CONFIGURATION:
+        return between
     root = consequences.root_of(found, evidence, obstacles(evidence))
     if root is None:
         return found

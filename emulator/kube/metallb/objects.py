@@ -93,6 +93,12 @@ def read_pool(obj: Object) -> Pool:
     )
 
 
+def ranges_of(obj: Object) -> str:
+    """Return a clause with the ranges of an IPAddressPool."""
+    ranges = ", ".join(_spec(obj).get("addresses") or ())
+    return f"IPAddressPool {namespace_of(obj)}/{name_of(obj)} has spec.addresses: [{ranges}]"
+
+
 def _range(text: str, pool: str) -> Range:
     start, dash, end = (part.strip() for part in text.partition("-"))
     first, last = address_or_none(start), address_or_none(end)

@@ -165,7 +165,7 @@ async def test_a_service_that_metallb_would_leave_pending(podwire_cluster: Clust
     await pool("172.17.5.0/28")
     (event,), (cause,) = await warnings(cluster, "FallbackPoolUsed"), await causes(cluster)
     assert event.endswith("pending: pool own has no IPv6 addresses")
-    assert cause.endswith("pending: pool own has no IPv6 addresses.")
+    assert "pending: pool own has no IPv6 addresses; IPAddressPool" in cause
     await pool("172.17.5.0/28", "fd00:172:17::5:0/120")
     (moved,) = await warnings(cluster, "AddressChanged")
     assert "from 172.17.7.129," in moved

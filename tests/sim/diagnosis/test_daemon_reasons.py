@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 import pytest
 
 import podwire
+from podwire.agents.kubelet.daemon import VOLUMES_PERIOD_S
 from tests.support.cluster.diagnosis import pod, service, set_scene, sh
 
 if TYPE_CHECKING:
@@ -114,6 +115,12 @@ OF_SERVICES = [
 ]
 OF_SYSTEM_PODS = [
     Case(
+        proxy_config("s/min: null/min: 1/", "s/maxPerCore: null/maxPerCore: 1/"),
+        "conntrack-full",
+        ("conntrack.maxPerCore: 1",),
+        cleanup=proxy_config("s/min: 1/min: null/"),
+    ),
+    Case(
         proxy_config("s,nodePortAddresses: null,nodePortAddresses: [192.0.2.0/24],"),
         "no-service-rule",
         ("ConfigMap kube-system/kube-proxy", 'nodePortAddresses: ["192.0.2.0/24"]'),
@@ -165,9 +172,9 @@ OF_SYSTEM_PODS = [
         cleanup=patch("-n kube-flannel ds/kube-flannel-ds", minReadySeconds=0),
     ),
     Case(
-        flannel_config(r's/\\"vxlan\\"/&, \\"Port\\": 4789/', "node-1"),
+        flannel_config(r's/\\"vxlan\\"/&, \\"Port\\": 4790/', "node-1"),
         "tunnel-mismatch",
-        ("Backend.Port", "4789 on node-1", "8472 on node-0"),
+        ("Backend.Port", "4790 on node-1", "8472 on node-0"),
         "http://{pod}/",
     ),
 ]
@@ -207,10 +214,16 @@ IN_LAYER_2 = [
     unannounced(own("l2advertisement", interfaces=["ens18"]), 'spec.interfaces: ["ens18"]'),
     unannounced(own("l2advertisement", ipAddressPools=["x"]), 'spec.ipAddressPools: ["x"]'),
     unannounced("kubectl -n metallb-system delete l2advertisement own", "no L2Advertisement"),
-    Case(
+    unannounced(
         own("ipaddresspool", serviceAllocation={"namespaces": ["shop"]}),
-        "load-balancer-fallback",
-        ('spec.serviceAllocation.namespaces: ["shop"]',),
+        "No machine or Service has the address",
+        'spec.serviceAllocation.namespaces: ["shop"]',
+        kind="load-balancer-fallback",
+    ),
+    Case(
+        own("ipaddresspool", addresses=["192.0.2.1/32"]),
+        "layer-2-behind-router",
+        ("outside the subnet of client-0", "spec.addresses: [192.0.2.1/32]"),
         "",
     ),
 ]
@@ -258,6 +271,18 @@ CLUSTERS: dict[str, tuple[dict[str, Any], list[dict[str, Any]], list[Case]]] = {
         {"systemPods": True, "network": {"type": "flannel", "networkPolicies": True}},
         [],
         OF_SYSTEM_PODS,
+    ),
+    "racks": (
+        {"systemPods": True, "racks": 2, "spines": 1},
+        [],
+        [
+            Case(
+                flannel_config("s/vxlan/host-gw/", "node-1"),
+                "no-tunnel-across-router",
+                ('Backend.Type: "host-gw"',),
+                "http://{pod}/",
+            ),
+        ],
     ),
     "layer-2": (
         {"clients": 1},
@@ -347,7 +372,7 @@ async def check(cluster: Cluster, case: Case) -> None:
     else:
         (found,) = await cluster.diagnose()
     assert found is not None, case.script
-    assert found.kind == case.kind, found
+    assert found.kind == case.kind, found.cause
     assert [each for each in case.facts if each not in found.cause] == [], found
     await paste(cluster, found.remedy)
     await asyncio.sleep(SETTLE_S)
@@ -376,3 +401,16 @@ def test_causes_name_the_setting_and_remedies_undo_it(tmp_path: Path, name: str)
                 await check(cluster, case)
 
     podwire.run(main, time="virtual")
+
+
+@pytest.mark.podwire(time="virtual", nodes=1, system_pods=True, dns=False)
+async def test_a_change_that_a_pod_has_not_read_is_a_note(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    await sh(cluster, "node-0", edit_config("kube-system", "kube-proxy", "s/min: null/min: 9/"))
+    await asyncio.sleep(VOLUMES_PERIOD_S + 1)
+    (note,) = await cluster.diagnose(notes=True)
+    assert note.is_note
+    assert note.cause.startswith("conntrack.min is 9 in config.conf of ConfigMap kube-system/")
+    await paste(cluster, note.remedy)
+    await asyncio.sleep(SETTLE_S)
+    assert await cluster.diagnose(notes=True) == []

@@ -5,23 +5,32 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.diagnosis.core.finding import FindingKind
+from podwire.emulator.diagnosis.core.families import host_prefix, only
+from podwire.emulator.diagnosis.core.finding import FindingKind, as_clause
 from podwire.emulator.diagnosis.core.objects import (
     about_service,
     external_addresses,
     label,
     last_warning,
+    punctuated,
     quoted,
     slices_of,
 )
+from podwire.emulator.diagnosis.core.obstacle import on_node
 from podwire.emulator.diagnosis.core.places import is_router
 from podwire.emulator.diagnosis.core.reasons import with_commands
-from podwire.emulator.diagnosis.core.services.addresses import is_outside, node_at
+from podwire.emulator.diagnosis.core.services.addresses import (
+    is_outside,
+    is_unused,
+    is_within,
+    node_at,
+)
 from podwire.emulator.kube.apimachinery.objects import dig, namespace_of
 from podwire.emulator.kube.client.announcements import (
     SEE_DIAGNOSE,
     addresses_of,
     announced_condition,
+    announcing_node,
 )
 from podwire.emulator.kube.client.meta import annotations_of
 from podwire.emulator.kube.metallb import kinds
@@ -30,7 +39,7 @@ from podwire.emulator.kube.metallb.allocation import FALLBACK_REASON
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from podwire.emulator.diagnosis.core.attempt import Client, Exchange
+    from podwire.emulator.diagnosis.core.attempt import Attempt, Client, Exchange
     from podwire.emulator.diagnosis.core.evidence import Evidence, Object
     from podwire.emulator.diagnosis.core.finding import Finding
 
@@ -71,6 +80,19 @@ def unannounced_on_segment(service: Object, evidence: Evidence) -> Finding | Non
     return found and with_setting(found, service, evidence)
 
 
+def explain_lost_address(attempt: Attempt, evidence: Evidence) -> Finding | None:
+    """Explain that an external client uses an address which a LoadBalancer may have lost."""
+    ip = next((x.address for x in attempt.exchanges if x.failed and x.purpose == "connect"), "")
+    if not ip or not is_outside(attempt.client, evidence) or not is_unused(ip, evidence):
+        return None
+    is_internal = is_within(ip, evidence.pod_cidr) or is_within(ip, evidence.service_cidr)
+    findings = (x for each in evidence.versions for x in check_balancers(evidence.of_version(each)))
+    if is_internal or (found := next(findings, None)) is None:
+        return None
+    cause = f"No machine or Service has the address {ip}, and {as_clause(found.cause)}"
+    return punctuated(replace(found, cause=cause))
+
+
 def with_setting(finding: Finding, service: Object, evidence: Evidence) -> Finding:
     """Add the setting for which MetalLB does not assign or announce a Service's address."""
     from podwire.agents.controllers.announcer.reasons import Inputs, why_unannounced
@@ -92,7 +114,8 @@ def with_setting(finding: Finding, service: Object, evidence: Evidence) -> Findi
     if reason is None:
         return finding
     cause = f"{finding.cause.removesuffix('.')}; {reason.cause}."
-    return replace(finding, cause=cause, remedy=with_commands(reason.remedy, reason.commands))
+    remedy = with_commands(reason.remedy, reason.commands) or finding.remedy
+    return replace(finding, cause=cause, remedy=remedy)
 
 
 def _unassigned(service: Object, evidence: Evidence) -> Finding | None:
@@ -123,11 +146,31 @@ def _unassigned(service: Object, evidence: Evidence) -> Finding | None:
 
 def _unannounced(service: Object, evidence: Evidence) -> Finding | None:
     condition, topology = announced_condition(service), evidence.topology
-    if topology.is_routed or not topology.of_kind("client") or condition.get("status") != "False":
+    if topology.is_routed or not topology.of_kind("client"):
         return None
+    if condition.get("status") != "False":
+        return _off_link(service, evidence) if announcing_node(service) else None
     if condition.get("reason") == "NoEndpoints" or not (addresses := addresses_of(service)):
         return None
     why = condition.get("message", "").removesuffix(f"; {SEE_DIAGNOSE}")
     cause = f"No node announces Service {label(service)}'s address {addresses[0]} ({why})"
     remedy = f"Make an advertisement select the pool and a node: {ADVERTISEMENTS}"
     return about_service(FindingKind.NOT_ANNOUNCED, service, cause, remedy)
+
+
+def _off_link(service: Object, evidence: Evidence) -> Finding | None:
+    """Explain that a client sends the packets for an address to its gateway instead of a node."""
+    ip = next(iter(only(addresses_of(service), evidence.version)), "")
+    for client in (
+        x for x in evidence.topology.of_kind("client") if ip and x.name in evidence.nodes
+    ):
+        routes = evidence.nodes[client.name]["namespaces"][0]["routes"]
+        if not any(is_within(ip, x["dst"]) for x in routes if not x["dst"].endswith("/0")):
+            cause = (
+                f"{announcing_node(service)} announces Service {label(service)}'s address {ip} in "
+                f"layer 2, but it is outside the subnet of {client.name}, which uses its gateway"
+            )
+            route = on_node(client.name, [f"ip route add {host_prefix(ip)} dev {client.nic.name}"])
+            remedy = f"Take the pool's addresses from that subnet, or add a route: {route}"
+            return about_service(FindingKind.LAYER_2_BEHIND_ROUTER, service, cause, remedy)
+    return None
