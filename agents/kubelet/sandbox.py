@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Protocol
 
 from podwire.agents.kubelet.core.sysctls import apply_sysctls
 from podwire.emulator.net.aio.stack import StackNetwork
+from podwire.emulator.net.stack.baseline import baseline_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -116,6 +117,7 @@ async def create_sandbox(
     except BaseException:
         kernel.netns_del(netns)
         raise
+    ns.baseline = baseline_of(ns)
     ips = _pod_ips(attachment, config.node_ip)
     hosts = {hostname: list(ips)}
     for alias in pod.host_aliases:

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.emulator.base.files.replace_file import replace_file
 from podwire.emulator.net.addr import V6, Prefix, format_ip
+from podwire.emulator.net.stack.baseline import baseline_of
 from podwire.emulator.net.stack.ip.fib import Route
 from podwire.emulator.net.stack.kernel import Kernel
 from podwire.emulator.net.stack.sysctl import GC_THRESH1, GC_THRESH2, GC_THRESH3
@@ -77,6 +78,7 @@ def boot(config: NodeConfig, env: RoleEnv, mtu: int = MTU) -> Kernel:
         root.link_add(DOCKER_BRIDGE, "bridge", mac=mac_of(config.docker_bridge[0]))
         root.addr_add(DOCKER_BRIDGE, *config.docker_bridge)
         root.link_set(DOCKER_BRIDGE, up=True)
+    root.baseline = baseline_of(root)
     return kernel
 
 

@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import re
+from typing import Final
+
+REPLIES: Final = "-m conntrack --ctstate ESTABLISHED,RELATED"
 
 
 def saved_arguments(text: str) -> list[str]:
@@ -16,3 +19,10 @@ def saved_arguments(text: str) -> list[str]:
         word[0] if word[1] is None else re.sub(r"\\(.)", r"\1", word[1])
         for word in re.finditer(f"{quoted}|{interface}|[^ ]+", text, re.DOTALL)
     ]
+
+
+def accepting(chain: str, match: str) -> list[str]:
+    """Return the arguments of a rule that exempts traffic from the drop that ends a chain."""
+    # The caller of a user's chain may still have to apply NetworkPolicies to forwarded packets.
+    is_builtin = chain in ("PREROUTING", "INPUT", "FORWARD", "OUTPUT", "POSTROUTING")
+    return [*match.split(), "-j", "ACCEPT" if is_builtin else "RETURN"]

@@ -182,7 +182,7 @@ class _Check:
             field, direction = ("src", "in") if flow.in_dev else ("dst", "out")
             for verdict, ips in self._runs[version].verdicts(flow, field, need.peers):
                 names = [need.peers[ip] for ip in ips] if len(ips) < len(need.peers) else []
-                self._add(need, direction, verdict, names)
+                self._add(need, direction, verdict, names, verdict.repair(flow.match))
 
     def forwarded(self, pods: Sequence[tuple[int, str, int]]) -> None:
         """Evaluate connections between the node's pods and a pod on another node."""
@@ -214,10 +214,14 @@ class _Check:
                     is_general = found is not None and found.text == verdict.text
                     only = 0 if is_general else port or _HTTPS
                     need = _Need("forwarded packets", "forwarding", protocol, only, "", {})
-                    self._add(need, "forward", verdict, [])
+                    self._add(
+                        need, "forward", verdict, [], verdict.repair(f"-s {cidr}", f"-d {cidr}")
+                    )
                     break
 
-    def _add(self, need: _Need, direction: str, verdict: Verdict, peers: list[str]) -> None:
+    def _add(
+        self, need: _Need, direction: str, verdict: Verdict, peers: list[str], repair: str
+    ) -> None:
         rule = verdict.text
         is_declared = any(re.search(pattern, rule) for pattern in self._intended)
         # kube-proxy rejects the ports of Services without endpoints.
@@ -225,7 +229,7 @@ class _Check:
             verdict.owner is RuleOwner.DAEMON and is_declared
         ):
             return
-        key = (need.purpose, need.protocol, need.port, direction, rule)
+        key = (need.purpose, need.protocol, need.port, direction, repair)
         if (known := self.found.get(key)) is not None:
             known["peers"] = sorted({*known["peers"], *peers}) if known["peers"] and peers else []
             return
@@ -238,5 +242,5 @@ class _Check:
             "direction": direction,
             "peers": peers,
             "rule": rule,
-            "repair": verdict.repair,
+            "repair": repair,
         }

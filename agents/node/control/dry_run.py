@@ -10,14 +10,16 @@ import shlex
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.agents.node.control.walk.labels import Labels
+from podwire.emulator.host.control.wants import one_command
 from podwire.emulator.net.addr import parse_address
-from podwire.emulator.net.rule_text import saved_arguments
+from podwire.emulator.net.rule_text import REPLIES, accepting, saved_arguments
 from podwire.emulator.net.stack.netfilter.conntrack.connection import (
     STEADY,
     UNTRACKED,
     Connection,
     Tuple,
 )
+from podwire.emulator.net.stack.netfilter.rules import RuleSpec
 from podwire.emulator.net.stack.netfilter.walk import Walker
 from podwire.emulator.net.stack.packet import ICMP, ICMPV6, TCP, UDP, Packet
 from podwire.emulator.net.stack.sandbox import rules_only
@@ -28,7 +30,7 @@ if TYPE_CHECKING:
     from collections.abc import Hashable, Iterable, Iterator, Sequence
 
     from podwire.emulator.net.stack.netfilter.netfilter import Netfilter
-    from podwire.emulator.net.stack.netfilter.rules import RuleSpec
+    from podwire.emulator.net.stack.netfilter.rules import Table
     from podwire.emulator.net.steps import Facts, MatchedRule
 
 INCOMING: Final = ("PREROUTING", "INPUT")
@@ -58,6 +60,16 @@ class Flow(NamedTuple):
     out_dev: str = ""
     is_reply: bool = False
 
+    @property
+    def match(self) -> str:
+        """The options of a rule for this traffic, whatever its addresses."""
+        if self.is_reply:
+            return REPLIES
+        names = {TCP: "tcp", UDP: "udp"}
+        if self.proto in names and self.dport:
+            return f"-p {names[self.proto]} --dport {self.dport}"
+        return f"-p {names.get(self.proto, self.proto)}"
+
 
 class Verdict(NamedTuple):
     """The rule that drops or rejects a packet; without a ``spec``, the policy of the chain."""
@@ -67,6 +79,9 @@ class Verdict(NamedTuple):
     spec: RuleSpec | None
     version: int = 4
     owner: RuleOwner = RuleOwner.USER
+    # Whether it ends a list of allowed traffic; if so, the number of a rule.
+    is_default: bool = False
+    number: int = 0
 
     @property
     def text(self) -> str:
@@ -74,16 +89,52 @@ class Verdict(NamedTuple):
         return self._arguments("-A", "DROP")
 
     @property
-    def repair(self) -> str:
-        """The command that removes the rule."""
-        program = "ip6tables" if self.version == 6 else "iptables"
-        return shlex.join((program, *saved_arguments(self._arguments("-D", "ACCEPT"))))
+    def insertion(self) -> list[str]:
+        """The start of a command that adds a rule right before this one."""
+        table = () if self.table == "filter" else ("-t", self.table)
+        place = ("-I", self.chain, str(self.number)) if self.number else ("-A", self.chain)
+        return [self._program, *table, *place]
+
+    @property
+    def _program(self) -> str:
+        return "ip6tables" if self.version == 6 else "iptables"
+
+    def repair(self, *matches: str) -> str:
+        """Return the command that removes the rule, or exempts ``matches`` from a default deny."""
+        if not self.is_default:
+            return shlex.join((self._program, *saved_arguments(self._arguments("-D", "ACCEPT"))))
+        rules = (accepting(self.chain, each) for each in matches)
+        return one_command(*(shlex.join((*self.insertion, *each)) for each in rules))
 
     def _arguments(self, operation: str, policy: str) -> str:
         table = "" if self.table == "filter" else f"-t {self.table} "
         if self.spec is None:
             return f"{table}-P {self.chain} {policy}"
         return f"{table}{operation} {self.chain} {self.spec.save()}"
+
+
+def default_denials(netfilter: Netfilter) -> Iterator[Verdict]:
+    """Yield the policies and the last, unconditional rules with which users' firewalls end."""
+    tables = netfilter.made_tables
+    for table in (tables[name] for name in _TABLES if name in tables):
+        for chain in table.present.values():
+            is_usual = table.name == "filter" and chain.name in ("INPUT", "FORWARD")
+            if chain.policy == "DROP" and (is_usual or _has_exceptions(table)):
+                yield Verdict(table.name, chain.name, None, netfilter.version, is_default=True)
+            if not chain.size or (last := chain.rules[-1]).owner is not RuleOwner.USER:
+                continue
+            spec = last.spec
+            conditions = tuple(each for each in spec.matches if each.name != "comment")
+            is_general = spec._replace(matches=conditions, target=None) == RuleSpec(jump=spec.jump)
+            if is_general and spec.jump in ("DROP", "REJECT") and _has_exceptions(table):
+                found = Verdict(table.name, chain.name, spec, netfilter.version)
+                yield found._replace(is_default=True, number=chain.size)
+
+
+def _has_exceptions(table: Table) -> bool:
+    """Whether a user accepts some traffic; without that, a drop is a mistake, not a firewall."""
+    rules = (rule for chain in table.present.values() for rule in chain.rules)
+    return any(e.owner is RuleOwner.USER and e.spec.jump in ("ACCEPT", "RETURN") for e in rules)
 
 
 class _LastRule:
@@ -120,6 +171,10 @@ class DryRun:
             if self._passes(flow, None) or self._passes(flow, last) or last.rule is None:
                 return None
         rule, version = last.rule, self._netfilter.version
+        where = rule["table"], rule["chain"], rule["number"]
+        for each in default_denials(self._netfilter):
+            if (each.table, each.chain, each.number) == where:
+                return each
         if not rule["number"]:
             return Verdict(rule["table"], rule["chain"], None, version)
         chain = self._netfilter.made_tables[rule["table"]].present[rule["chain"]]

@@ -6,11 +6,12 @@ from typing import TYPE_CHECKING, cast
 
 from podwire.agents.node.control import daemon_state, obstacles
 from podwire.agents.node.control.blocked import blocked
+from podwire.agents.node.control.deviations import deviations
 from podwire.agents.node.control.dns_state import resolvers
 from podwire.agents.node.control.kernel_state import brief_state, namespace_state
 from podwire.agents.node.control.mismatches import mismatches
 from podwire.agents.node.control.versions import wants_of_version
-from podwire.emulator.net.addr import format_ip
+from podwire.emulator.net.addr import format_ip, ip_version
 from podwire.emulator.net.faults import DNS_PODS
 
 if TYPE_CHECKING:
@@ -32,13 +33,7 @@ def inspect(name: str, kernel: Kernel, services: Services, *, brief: bool = Fals
     """Return the state of a node, without changing it; see ``NodeClient.inspect``."""
     wants, families = daemon_state.all_wants(services), services.config.families
     versions = {
-        str(version): _of_version(
-            kernel,
-            services,
-            wants if families == (4,) else [wants_of_version(each, version) for each in wants],
-            version,
-            brief=brief,
-        )
+        str(version): _of_version(kernel, services, wants, version, brief=brief)
         for version in families
     }
     state: NodeState = {
@@ -63,8 +58,10 @@ def inspect(name: str, kernel: Kernel, services: Services, *, brief: bool = Fals
 
 
 def _of_version(
-    kernel: Kernel, services: Services, wants: Sequence[Wants], version: int, *, brief: bool
+    kernel: Kernel, services: Services, declared: Sequence[Wants], version: int, *, brief: bool
 ) -> VersionState:
+    is_plain = services.config.families == (4,)
+    wants = declared if is_plain else [wants_of_version(each, version) for each in declared]
     name_of, uplink = services.links.name_of, services.uplink
     sessions = daemon_state.sessions_of(services, wants)
     others = (kernel.netns(each) for each in kernel.netns_names() if each != kernel.root.name)
@@ -73,18 +70,23 @@ def _of_version(
     return {
         "namespaces": [brief_state(kernel.root, version)]
         if brief
-        else [_namespace(ns, services, version) for ns in (kernel.root, *others)],
+        else [_namespace(ns, services, declared, version) for ns in (kernel.root, *others)],
         "sessions": daemon_state.notable_sessions(sessions) if brief else sessions,
         "session_counts": daemon_state.count_sessions(sessions),
-        "mismatches": mismatches(kernel.root, wants, name_of),
+        "mismatches": mismatches(kernel.root, wants, name_of, declared),
         "subnets": [each for each in subnets if (":" in each) == (version == 6)],
         "tunnels": daemon_state.tunnels_of(kernel.root, wants, name_of),
         "blocked": blocked(services, kernel, machines, node_ports, version),
     }
 
 
-def _namespace(ns: NetNs, services: Services, version: int) -> NamespaceState:
+def _namespace(
+    ns: NetNs, services: Services, wants: Sequence[Wants], version: int
+) -> NamespaceState:
     state = namespace_state(ns, version)
+    state["deviations"] = deviations(ns, wants if ns is ns.kernel.root else (), version)
+    assigned = (each for each in (ns.baseline.addresses if ns.baseline else ()) if each.dev != "lo")
+    state["assigned"] = [format_ip(e.ip) for e in assigned if ip_version(e.ip) == version]
     if 6 in services.config.families and (host := services.host_namespace_of(ns)):
         from podwire.emulator.host.linux.real_connections import listening
 

@@ -3,9 +3,13 @@
 from __future__ import annotations
 
 import shlex
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, cast
 
-from podwire.agents.node.control.route_mismatches import Difference, route_differences
+from podwire.agents.node.control.route_mismatches import (
+    Difference,
+    replace_command,
+    route_differences,
+)
 from podwire.emulator.host.control.wants import one_command
 from podwire.emulator.net.addr import format_ip, format_mac, ip_version
 from podwire.emulator.net.stack.devices.tunnel import Vxlan
@@ -18,12 +22,20 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.netns import NetNs
 
 MAX_NAMED_CHAINS: Final = 3
+# A daemon that has lost more routes is restarted instead.
+MAX_RESTORED_ROUTES: Final = 4
 
 
 def mismatches(
-    ns: NetNs, all_wants: Sequence[Wants], name_of: Callable[[int], str]
+    ns: NetNs,
+    all_wants: Sequence[Wants],
+    name_of: Callable[[int], str],
+    everything: Sequence[Wants],
 ) -> list[Mismatch]:
-    """Return what is missing or different; ``name_of`` names the machine with an address."""
+    """Return what is missing or different; ``name_of`` names the machine with an address.
+
+    A repair also restores what went with a device, of ``everything`` that is wanted.
+    """
     # Entries that went with one of these devices are not reported separately.
     lost = {
         device.name
@@ -34,7 +46,7 @@ def mismatches(
     found: list[tuple[str, Difference]] = []
     for wants in all_wants:
         for differences in (
-            *(_device(ns, wants, device, lost) for device in wants.devices),
+            *(_device(ns, wants, device, lost, everything) for device in wants.devices),
             _sysctls(ns, wants),
             _vteps(ns, wants, lost),
             _iptables(ns, wants),
@@ -42,29 +54,50 @@ def mismatches(
         ):
             found += [(wants.daemon, each) for each in differences]
     found += route_differences(ns, all_wants, lost)
-    return [
-        {
-            "daemon": daemon,
-            "kind": each.kind,
-            "subject": each.subject,
-            "peer": name_of(each.peer) if each.peer else "",
-            "wanted": each.wanted,
-            "found": each.found,
-            "repair": each.repair,
-            "aspect": each.aspect,
-            "pod": format_ip(each.pod) if each.pod else "",
-            "reason": each.reason,
-        }
-        for daemon, each in found
-    ]
+    return [as_mismatch(who, each, name_of(each.peer) if each.peer else "") for who, each in found]
 
 
-def _device(ns: NetNs, wants: Wants, wanted: WantedDevice, lost: set[str]) -> Iterator[Difference]:
+def as_mismatch(daemon: str, difference: Difference, peer: str) -> Mismatch:
+    """Return a difference as plain values."""
+    pod = format_ip(difference.pod) if difference.pod else ""
+    return cast("Mismatch", {**difference._asdict(), "daemon": daemon, "peer": peer, "pod": pod})
+
+
+def restoring(ns: NetNs, everything: Sequence[Wants], *names: str) -> list[str]:
+    """Return the commands that give working devices their lost addresses and routes again."""
+    commands = []
+    for device in (each for wants in everything for each in wants.devices if each.name in names):
+        for ip, length in device.addresses:
+            held = ns.layer(ip).addressing.of(device.name)
+            if all((each.ip, each.length) != (ip, length) for each in held):
+                line = f"ip addr replace {format_ip(ip)}/{length} dev {shlex.quote(device.name)}"
+                commands.append(f"{line} nodad" if ip_version(ip) == 6 else line)
+    for wants in everything:
+        routes = (each.route for each in wants.routes if not each.problem)
+        lost = [
+            each
+            for each in routes
+            if each.protocol != "kernel"
+            and (not wants.restart or any(map(each.uses, names)))
+            and not ns.layer(each.dst.network).main.at(each.dst)
+        ]
+        # A gateway needs the routes without one.
+        lines = [*map(replace_command, sorted(lost, key=lambda each: bool(each.gateway)))]
+        is_too_much = wants.restart and (len(lines) > MAX_RESTORED_ROUTES or not all(lines))
+        commands += [wants.restart] if is_too_much else filter(None, lines)
+    return [*dict.fromkeys(commands)]
+
+
+def _device(
+    ns: NetNs, wants: Wants, wanted: WantedDevice, lost: set[str], everything: Sequence[Wants]
+) -> Iterator[Difference]:
     name = wanted.name
     change = f"ip link set {shlex.quote(name)}"
 
     def differs(aspect: str, should: str, found: str, repair: str) -> Difference:
-        return Difference("device", name, should, found, repair, aspect=aspect, pod=wanted.pod)
+        return Difference(
+            "device", name, should, found, repair, aspect=aspect, pod=wanted.pod, device=name
+        )
 
     if name not in ns.devices:
         yield differs("missing", name, "", "" if wanted.pod else wanted.create or wants.restart)
@@ -73,14 +106,17 @@ def _device(ns: NetNs, wants: Wants, wanted: WantedDevice, lost: set[str]) -> It
     if not link.up:
         # Its routes were deleted when it went down.
         has_routes = wants.restart and not wanted.pod
-        yield differs("down", "up", "down", wants.restart if has_routes else f"{change} up")
+        repair = one_command(f"{change} up", *restoring(ns, everything, name))
+        yield differs("down", "up", "down", wants.restart if has_routes else repair)
     if wanted.mac and link.mac != wanted.mac:
         mac = format_mac(wanted.mac)
         # A new MAC address flushes the device's neighbours, which only the daemon can restore.
         repair = wants.restart if wants.vteps else f"{change} address {mac}"
         yield differs("mac", mac, format_mac(link.mac), repair)
     if wanted.mtu and link.mtu != wanted.mtu:
-        mtu = differs("mtu", str(wanted.mtu), str(link.mtu), f"{change} mtu {wanted.mtu}")
+        # Below 1,280 bytes, a device loses its IPv6 addresses and routes.
+        repair = one_command(f"{change} mtu {wanted.mtu}", *restoring(ns, everything, name))
+        mtu = differs("mtu", str(wanted.mtu), str(link.mtu), repair)
         if isinstance(device := ns.devices[name], Vxlan) and wanted.mtu > device.mtu_limit():
             reason = f"the MTU of {device.lower} allows at most {device.mtu_limit()}"
             mtu = mtu._replace(repair="", reason=reason)
@@ -94,20 +130,22 @@ def _device(ns: NetNs, wants: Wants, wanted: WantedDevice, lost: set[str]) -> It
             yield differs("hairpin", "hairpin on", "hairpin off", hairpin[0])
     for ip, length in wanted.addresses:
         held = [(each.ip, each.length) for each in ns.layer(ip).addressing.of(name)]
-        if (ip, length) not in held:
+        if (ip, length) not in held and link.up:
             address = f"{format_ip(ip)}/{length}"
             found = ", ".join(f"{format_ip(other)}/{bits}" for other, bits in held)
             # A device loses its routes with its last address.
-            repair = wants.restart or f"ip addr add {address} dev {shlex.quote(name)}"
+            repair = wants.restart if wants.vteps else one_command(*restoring(ns, everything, name))
             lost.add(name)
-            yield Difference("address", name, address, found, repair)
+            yield Difference("address", name, address, found, repair, device=name)
 
 
 def _sysctls(ns: NetNs, wants: Wants) -> Iterator[Difference]:
     for name, value in wants.sysctls:
         found = ns.sysctl.read(name, ns.devices)
         if found is not None and found != value:
-            yield Difference("sysctl", name, str(value), str(found), f"sysctl -w {name}={value}")
+            device = next((each for each in name.split(".")[3:-1] if each in ns.devices), "")
+            repair = f"sysctl -w {name}={value}"
+            yield Difference("sysctl", name, str(value), str(found), repair, device=device)
 
 
 def _vteps(ns: NetNs, wants: Wants, lost: set[str]) -> Iterator[Difference]:
@@ -126,11 +164,13 @@ def _vteps(ns: NetNs, wants: Wants, lost: set[str]) -> Iterator[Difference]:
                 f"ip neigh replace {address} lladdr {text} dev {shlex.quote(device)} nud permanent"
             )
             found = format_mac(other) if other else ""
-            yield Difference("neighbour", address, text, found, repair, peer)
+            yield Difference("neighbour", address, text, found, repair, peer, device=device)
         if (dst := entries.get((device, mac))) != peer:
             address, text = format_ip(peer), format_mac(mac)
             repair = f"bridge fdb replace {text} dev {shlex.quote(device)} dst {address}"
-            yield Difference("fdb", text, address, format_ip(dst) if dst else "", repair, peer)
+            yield Difference(
+                "fdb", text, address, format_ip(dst) if dst else "", repair, peer, device=device
+            )
 
 
 def _iptables(ns: NetNs, wants: Wants) -> Iterator[Difference]:

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.host.control.wants import WantedRoute, Wants
     from podwire.emulator.net.stack.ip.fib import Fib, Route
-    from podwire.emulator.net.stack.ip.rules import RoutingPolicy
+    from podwire.emulator.net.stack.ip.rules import RoutingPolicy, Rule
     from podwire.emulator.net.stack.netns import NetNs
 
 
@@ -29,6 +29,8 @@ class Difference(NamedTuple):
     pod: int = 0
     aspect: str = ""
     reason: str = ""
+    device: str = ""
+    table: str = ""
 
 
 class _Installed(NamedTuple):
@@ -59,10 +61,20 @@ def route_differences(
             if problem and present:
                 continue  # an administrator has provided one
             text, found = _text(route), _text(present[0]) if present else ""
-            repair = "" if problem else _replace_command(route) or wants.restart
+            repair = "" if problem else replace_command(route) or wants.restart
             yield (
                 wants.daemon,
-                Difference("route", str(route.dst), text, found, repair, peer, pod, reason=problem),
+                Difference(
+                    "route",
+                    str(route.dst),
+                    text,
+                    found,
+                    repair,
+                    peer,
+                    pod,
+                    reason=problem,
+                    device=route.dev,
+                ),
             )
     for layer in ns.layers():
         version = layer.family.version
@@ -75,14 +87,17 @@ def route_differences(
             yield from _shadowing_rules(layer.policy, own, sorted(sources))
 
 
-def _replace_command(route: Route) -> str:
+def replace_command(route: Route) -> str:
     """The command that installs a route; "" if ``ip`` has no name for its protocol."""
     if route.protocol == "boot":
-        return _line(f"ip route replace {_text(route)}")
-    if route.protocol.isdigit() or route.protocol in PROTOCOLS.values():
-        head, nexthop, rest = _text(route).partition(" nexthop")
-        return _line(f"ip route replace {head} proto {route.protocol}{nexthop}{rest}")
-    return ""
+        options = ""
+    elif route.protocol.isdigit() or route.protocol in PROTOCOLS.values():
+        options = f" proto {route.protocol}"
+    else:
+        return ""
+    options += f" src {format_ip(route.src)}" if route.src else ""
+    head, nexthop, rest = _text(route).partition(" nexthop")
+    return _line(f"ip route replace {head}{options}{nexthop}{rest}")
 
 
 def _leads_as(route: Route, wanted: Route) -> bool:
@@ -158,9 +173,40 @@ def _shadowing_rules(
             if route is None or not _leads_as(route, wanted):
                 seen.add((rule, wanted.dst))
                 found = f"ip rule {rule.pref}: {rule.text()}"
-                yield hidden.shadowed_by(
-                    found, _line(f"ip rule del pref {rule.pref} {rule.text()}")
-                )
+                yield hidden.shadowed_by(found, _rule_command("del", rule, prefix.version))
+
+
+def foreign_routing(ns: NetNs, everything: Sequence[Wants], version: int) -> Iterator[Difference]:
+    """Yield the users' routes that replace no wanted one, and the changes of the routing rules."""
+    wanted = {each.route.dst: each for wants in everything for each in wants.routes}
+    for name, table in ns.tables(version).items():
+        for route in (each for each in table if each.is_manual):
+            own = wanted.get(route.dst) if name == "main" else None
+            is_added = own is None or any(_leads_as(e, own.route) for e in table.at(route.dst))
+            if is_added and not (own and _leads_as(route, own.route) and not route.mtu):
+                text = _text(route) + (f" table {name}" if name != "main" else "")
+                repair = _line(f"ip route del {text}")
+                if own and _leads_as(route, own.route):
+                    repair = replace_command(own.route)
+                text += f" mtu {route.mtu}" if route.mtu else ""
+                difference = Difference("foreign-route", str(route.dst), "", text, repair)
+                yield difference._replace(device=route.dev, table=name)
+    policy = ns.layer_of(version).policy if version == 4 or ns.v6 else None
+    if policy is not None:
+        from podwire.emulator.net.stack.ip.rules import default_rules
+
+        everywhere, defaults = "0.0.0.0/0" if version == 4 else "::/0", default_rules(version)
+        for rule in (each for each in policy.rules if each not in defaults):
+            prefix = str(rule.dst) if rule.dst.length and not rule.invert else everywhere
+            text, repair = f"{rule.pref}: {rule.text()}", _rule_command("del", rule, version)
+            yield Difference("foreign-rule", prefix, "", text, repair, table=rule.table)
+        for rule in (each for each in defaults[:2] if each not in policy.rules):
+            text, repair = f"{rule.pref}: {rule.text()}", _rule_command("add", rule, version)
+            yield Difference("ip-rule", everywhere, text, "", repair)
+
+
+def _rule_command(verb: str, rule: Rule, version: int) -> str:
+    return _line(f"ip {'-6 ' * (version == 6)}rule {verb} pref {rule.pref} {rule.text()}")
 
 
 def _line(words: str) -> str:

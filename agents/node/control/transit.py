@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.agents.node.control.dry_run import FORWARDED, INCOMING, OUTGOING, DryRun, Flow
 from podwire.emulator.net.addr import ip_version
+from podwire.emulator.net.rule_text import REPLIES
 from podwire.emulator.net.stack.packet import IPIP, TCP, UDP
 from podwire.emulator.net.wire import sleeve
 from podwire.emulator.net.wire.describe import VXLAN_PORTS
@@ -39,6 +40,7 @@ def blocked_by_router(config: NodeConfig, ns: NetNs, version: int = 4) -> list[B
     run = DryRun(ns.netfilter.of(version))
     found: dict[tuple[str, int, str], Blocked] = {}
     general = set()
+    pods = next(each for each in config.pod_network.pod_cidrs if each.version == version)
     for purpose, port, peer, flow in (
         *_sessions(config, ns, version),
         *_transit(config, ns, version),
@@ -59,7 +61,9 @@ def blocked_by_router(config: NodeConfig, ns: NetNs, version: int = 4) -> list[B
                 "direction": ("in" if flow.in_dev else "out") if peer else "forward",
                 "peers": [],
                 "rule": verdict.text,
-                "repair": verdict.repair,
+                "repair": verdict.repair(
+                    flow.match if peer or flow.proto != TCP else f"-s {pods}", REPLIES
+                ),
             },
         )
         if peer and peer not in entry["peers"]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from podwire.emulator.host.control.wants import BRIDGE_FILTERING_OF
+from podwire.emulator.host.control.wants import BRIDGE_FILTERING, BRIDGE_FILTERING_OF, FORWARDING
 from podwire.emulator.net.addr import ip_version
 
 if TYPE_CHECKING:
@@ -19,7 +19,7 @@ def wants_of_version(wants: Wants, version: int) -> Wants:
         devices=[*filter(None, devices)],
         routes=[each for each in wants.routes if each.route.dst.version == version],
         vteps=[each for each in wants.vteps if ip_version(each.ip) == version],
-        sysctls=[each for each in wants.sysctls if _of_sysctl(each[0]) == version],
+        sysctls=[each for each in wants.sysctls if version_of_sysctl(each[0]) in (0, version)],
         chains=[each for each in wants.chains if each.version == version],
         nftables=[each for each in wants.nftables if each.startswith("ip6 ") == (version == 6)],
         sessions=[each for each in wants.sessions if _serves(each, version)],
@@ -31,8 +31,12 @@ def _device(device: WantedDevice, version: int) -> WantedDevice | None:
     return device._replace(addresses=own) if own or not device.addresses else None
 
 
-def _of_sysctl(name: str) -> int:
-    return 6 if name.startswith("net.ipv6.") or name == BRIDGE_FILTERING_OF[6][0] else 4
+def version_of_sysctl(name: str) -> int:
+    """Return the IP version that a setting affects; 0 for both."""
+    if name.startswith("net.ipv6.") or name == BRIDGE_FILTERING_OF[6][0]:
+        return 6
+    is_of_ipv4 = name.startswith(("net.ipv4.conf.", "net.ipv4.neigh.", "net.ipv4.icmp_"))
+    return 4 if is_of_ipv4 or name in (FORWARDING[0], BRIDGE_FILTERING[0]) else 0
 
 
 def _serves(session: Session, version: int) -> bool:

@@ -112,9 +112,9 @@ class Dataplane:
 
     def wants(self, port: str) -> Wants:
         """The bridge with the router's ``port``, its route and NAT."""
-        routes, chains = [], []
-        # ``weave hide`` may have removed the address, and its route with it.
-        if self._exposed is not None and self._exposed.ip in self.addresses:
+        routes, chains, addresses = [], [], []
+        if self._exposed is not None:
+            addresses = [(self._exposed.ip, self._exposed.length)]
             routes = [WantedRoute(Route(Prefix.of(*self._exposed), BRIDGE, protocol="kernel"))]
         if self._has_nat:
             chains = [
@@ -124,7 +124,10 @@ class Dataplane:
         return Wants(
             WEAVE,
             restart_command(WEAVE),
-            [WantedDevice(BRIDGE), WantedDevice(port, self.mtu, master=BRIDGE)],
+            [
+                WantedDevice(BRIDGE, addresses=addresses),
+                WantedDevice(port, self.mtu, master=BRIDGE),
+            ],
             routes,
             sysctls=[FORWARDING, BRIDGE_FILTERING],
             chains=chains,

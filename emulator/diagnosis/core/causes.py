@@ -9,13 +9,16 @@ from podwire.emulator.diagnosis.core import reasons
 from podwire.emulator.diagnosis.core.datapath.addresses import explain_duplicate
 from podwire.emulator.diagnosis.core.datapath.anomalies import explain_race, explain_reset
 from podwire.emulator.diagnosis.core.datapath.checks import check_kernels
-from podwire.emulator.diagnosis.core.datapath.diversions import check_addresses, explain_redirect
 from podwire.emulator.diagnosis.core.dns.clients import check_clients
 from podwire.emulator.diagnosis.core.dns.lookups import explain_lookup
 from podwire.emulator.diagnosis.core.dns.names import check_aliases
 from podwire.emulator.diagnosis.core.dns.server import check_server
 from podwire.emulator.diagnosis.core.explainers import consequences
-from podwire.emulator.diagnosis.core.explainers.kernel_losses import explain_loss
+from podwire.emulator.diagnosis.core.explainers.kernel_losses import (
+    explain_loss,
+    explain_resolution,
+)
+from podwire.emulator.diagnosis.core.explainers.provenance import explain_deviation
 from podwire.emulator.diagnosis.core.explainers.proxies import explain_outdated
 from podwire.emulator.diagnosis.core.explainers.service_failures import explain as explain_services
 from podwire.emulator.diagnosis.core.families import version_of
@@ -73,6 +76,8 @@ EXPLAINERS: Final[tuple[Callable[[Attempt, Evidence], Finding | None], ...]] = (
     explain_reset,
     _explain_lookup,
     explain_lost_address,
+    explain_resolution,
+    explain_deviation,
     explain_outdated,
     explain_outdated_policy,
     explain_drop,
@@ -80,7 +85,6 @@ EXPLAINERS: Final[tuple[Callable[[Attempt, Evidence], Finding | None], ...]] = (
     explain_services,
     explain_not_blocked,
     explain_loss,
-    explain_redirect,
 )
 
 # Each returns the problems of its layer, without a probe; ``diagnose`` adds those of routing.
@@ -96,7 +100,6 @@ CHECKS: Final[tuple[Callable[[Evidence], Iterable[Finding]], ...]] = (
     check_blocks,
     check_unapplied,
     check_kernels,
-    check_addresses,
 )
 # Cluster DNS has only the primary IP version.
 _OF_PRIMARY: Final = (check_server, check_clients, check_aliases)

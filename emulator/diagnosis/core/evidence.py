@@ -156,12 +156,15 @@ class Evidence:
     def owners(self) -> Mapping[str, Owner]:
         """The owner of each address on a device, except those of loopback and dummy devices."""
         found: dict[str, Owner] = {}
+        # These stay their owners' if they are lost, or if another namespace has them too.
+        assigned: dict[str, Owner] = {}
         for name, node in self.nodes.items():
             for namespace in node["namespaces"]:
                 devices = (d for d in namespace["devices"] if d["kind"] not in ("lo", "dummy"))
                 addresses = (each.partition("/")[0] for d in devices for each in d["addresses"])
                 found |= dict.fromkeys(addresses, Owner(name, namespace))
-        return found
+                assigned |= dict.fromkeys(namespace.get("assigned", ()), Owner(name, namespace))
+        return found | assigned
 
 
 def _projections(origin: Evidence) -> dict[int, Evidence]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import shlex
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from enum import Flag, auto
 from typing import TYPE_CHECKING, Final
 
@@ -15,11 +15,14 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 
     from podwire.emulator.diagnosis.core.finding import Finding
+    from podwire.emulator.host.control.node_state import Mismatch
 
 API_SERVER: Final = "controlplane"
 ETCD: Final = "etcd"
 # A sentence lists this many names.
 MAX_NAMES: Final = 3
+# A remedy has commands for this many machines, or lost entries.
+MAX_REPAIRED: Final = 8
 
 
 class Breaks(Flag):
@@ -56,6 +59,8 @@ class Obstacle:
     # Whether it is a router's firewall that drops packets of other machines.
     filters_transit: bool = False
     lies_between: Callable[[tuple[str, str]], bool] | None = None
+    # The kernel state that it reports or explains.
+    deviations: list[Mismatch] = field(default_factory=list)
 
     @property
     def is_physical(self) -> bool:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from podwire.emulator.base.commands import Command, suggest
 from podwire.emulator.diagnosis.core.finding import Finding, FindingKind, about_machine
 from podwire.emulator.diagnosis.core.journey import ROOT
-from podwire.emulator.diagnosis.core.objects import kubectl, label, machine_of, subject
+from podwire.emulator.diagnosis.core.objects import label, machine_of, subject
 from podwire.emulator.diagnosis.core.obstacle import words
 from podwire.emulator.net.addr import Prefix, parse_address
 
@@ -59,8 +59,7 @@ class Place:
             argv = ("ip6tables", *argv[1:])
         elif self.version == 6 and argv[:2] in (("ip", "route"), ("ip", "rule")):
             argv = ("ip", "-6", *argv[1:])
-        if self.pod is not None:
-            return kubectl("exec", self.pod, "", "--", *argv)
+        # A pod's own containers may lack the tools and the privileges.
         enter = () if self.is_machine else ("ip", "netns", "exec", self.state["name"])
         return suggest("exec", self.node, "--", *enter, *argv)
 
@@ -81,7 +80,7 @@ class Place:
 
 
 def _place(evidence: Evidence, node: str, state: NamespaceState) -> Place:
-    addresses = (each for device in state["devices"] for each in device["addresses"])
+    addresses = state.get("assigned") or (e for d in state["devices"] for e in d["addresses"])
     pods = (evidence.pods_by_address.get(each.partition("/")[0]) for each in addresses)
     pod = None if state["name"] == ROOT else next(filter(None, pods), None)
     return Place(node, state, pod, evidence.version)

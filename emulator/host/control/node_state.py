@@ -109,12 +109,11 @@ class Anomaly(TypedDict):
 class FilteredTraffic(TypedDict):
     """Traffic that the firewall of a namespace would drop or reject, whoever the peer is."""
 
-    # "incoming" connections to a pod's ``port``, its "outgoing" ones, or a node's "icmp" errors;
     # "ndp" is neighbor discovery.
     kind: str
     port: int
     rule: str
-    # A command in the namespace that removes the rule.
+    # A command in the namespace that lets the traffic pass.
     repair: str
 
 
@@ -140,6 +139,11 @@ class NamespaceState(TypedDict):
     conntrack_max: int
     anomalies: list[Anomaly]
     filtered: list[FilteredTraffic]
+    # The addresses that the cluster file or the CNI plugin has assigned, also if they are lost.
+    assigned: NotRequired[list[str]]
+    # What differs from the cluster file, the CNI plugin's work or the kernel's defaults, and what
+    # nothing wants; the node's ``mismatches`` are not repeated.  Most deviations are harmless.
+    deviations: NotRequired[list[Mismatch]]
 
 
 class Session(TypedDict):
@@ -192,6 +196,9 @@ class Mismatch(TypedDict):
     daemon: str
     # "device", "address", "route", "shadow" (a foreign route or ``ip rule`` that overrides a wanted
     # route), "neighbour", "fdb", "rules" or "sysctl".  What was lost with a device is not listed.
+    # Only among ``deviations``: "foreign-route", "foreign-rule" and "foreign-address", with the
+    # prefix that they cover; "ip-rule"; "set" for a member; and "default-deny" for the end of a
+    # chain, whose ``wanted`` is the rule's number and whose ``repair`` lacks a rule to insert.
     kind: str
     # The device, prefix, address, chain or sysctl.
     subject: str
@@ -208,6 +215,10 @@ class Mismatch(TypedDict):
     pod: str
     # Why the daemon could not install it, or "".
     reason: str
+    # The device that it belongs to, or "".
+    device: NotRequired[str]
+    # The table of a foreign route.
+    table: NotRequired[str]
 
 
 class Tunnel(TypedDict):
@@ -262,7 +273,7 @@ class Blocked(TypedDict):
     # The other machines that are affected; empty if all of them are.
     peers: list[str]
     rule: str
-    # A command on the node that removes the rule.
+    # A command on the node that lets the traffic pass.
     repair: str
 
 

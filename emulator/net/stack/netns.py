@@ -22,6 +22,7 @@ from podwire.emulator.net.wire.ethernet import IP_ETHERTYPES, is_group
 from podwire.emulator.net.wire.ip import has_header
 
 if TYPE_CHECKING:
+    from podwire.emulator.net.stack.baseline import Baseline
     from podwire.emulator.net.stack.devices.base import Device
     from podwire.emulator.net.stack.devices.tunnel import Ipip
     from podwire.emulator.net.stack.hooks import LocalDelivery
@@ -57,6 +58,8 @@ class NetNs(Lookups):
         self.kernel = kernel
         self.name = name
         self.sysctl = Sysctl(self)
+        # None until the machine has booted, or the pod has its network.
+        self.baseline: Baseline | None = None
         # Only of reasons that occurred: most pods never drop anything.
         self.drops: dict[DropReason, Counter] = defaultdict(Counter)
         self.link_table = Links(self)

@@ -185,6 +185,9 @@ class Sysctl(dict[str, int]):
         self.has_hop_limits = False
         self._has_defaults = False
         self._vectors: dict[str, tuple[int, ...]] = {}
+        # For each setting that a user has overridden: the value of the kernel or a daemon, and the
+        # user's, both as text.
+        self.overrides: dict[str, tuple[str, str]] | None = None
 
     def __setitem__(self, name: str, value: int) -> None:
         if name == _ALL_FORWARDING:
@@ -232,6 +235,15 @@ class Sysctl(dict[str, int]):
         if key == "accept_dad" and dev in ("all", "lo"):
             return 0 if dev == "all" else -1
         return IPV6_CONF[key]
+
+    def note_override(self, name: str, before: str, after: str) -> None:
+        """Record that the value of a setting is now a user's."""
+        overrides = self.overrides = self.overrides or {}
+        wanted, written = overrides.pop(name, (before, before))
+        # A daemon has written the setting since.
+        wanted = wanted if written == before else before
+        if wanted != after:
+            overrides[name] = wanted, after
 
     def vector(self, name: str) -> tuple[int, ...]:
         """The value of one of ``VECTORS``."""
@@ -292,6 +304,8 @@ class Sysctl(dict[str, int]):
         """A device's settings go with it."""
         for prefix, key in _OF_DEVICE:
             self.pop(f"{prefix}{dev}{key}", None)
+            if self.overrides:
+                self.overrides.pop(f"{prefix}{dev}{key}", None)
 
     def device_renamed(self, old: str, new: str) -> None:
         """A device keeps its settings under its new name."""

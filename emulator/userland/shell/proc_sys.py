@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.net.stack.netfilter.conntrack import settings as conntrack
 from podwire.emulator.net.stack.sysctl import (
+    IP_FORWARD,
     NOT_EMULATED,
     PING_GROUP_RANGE,
     PORT_RANGE,
@@ -77,6 +78,7 @@ _EMULATED: Final = {
 # Every namespace shows the root namespace's value, and only that one can change it.
 _SHARED: Final = (conntrack.MAX, conntrack.BUCKETS)
 _OLD_CONNTRACK_MAX: Final = "net.nf_conntrack_max"
+_ALIASES: Final = {_OLD_CONNTRACK_MAX: conntrack.MAX, "net.ipv4.conf.all.forwarding": IP_FORWARD}
 
 
 class SysctlError(OSError):
@@ -135,8 +137,12 @@ def read_sysctl(ns: NetNs, name: str) -> str:
 def write_sysctl(ns: NetNs, name: str, text: str) -> None:
     """Change a value; raises SysctlError.  Writing the current value always succeeds."""
     current = read_sysctl(ns, name)
-    if name == _OLD_CONNTRACK_MAX:
-        name = conntrack.MAX
+    name = _ALIASES.get(name, name)
+    _write(ns, name, text, current)
+    ns.sysctl.note_override(name, current, read_sysctl(ns, name))
+
+
+def _write(ns: NetNs, name: str, text: str, current: str) -> None:
     if name == conntrack.COUNT or (name in _SHARED and ns is not ns.kernel.root):
         raise SysctlError(errno.EACCES)
     if name == RESERVED_PORTS:

@@ -15,7 +15,7 @@ from podwire.emulator.diagnosis.core import objects
 from podwire.emulator.diagnosis.core.obstacle import on_node, reported
 from podwire.emulator.host.control.wants import one_command
 from podwire.emulator.testing.report.builder import sections
-from tests.support.cluster.diagnosis import pod, service, set_scene
+from tests.support.cluster.diagnosis import evidence_of, pod, service, set_scene
 from tests.support.pasting import CONTROLS, FRAGMENTS, SHELL_SYNTAX, paste
 
 if TYPE_CHECKING:
@@ -28,7 +28,6 @@ pytestmark = pytest.mark.podwire(time="virtual", nodes=2, dns=False)
 ROUNDS = 4
 MAX_NAME_BYTES = 15
 ON_NODE = ["podwire", "exec", "--name", "lab", "node-1", "--"]
-IN_POD = ["kubectl", "exec", "guarded", "--"]
 
 
 words = st.lists(
@@ -96,11 +95,10 @@ def rules(rng: random.Random, traffic: list[str]) -> Iterator[tuple[str, list[st
 
 
 @pytest.mark.parametrize(
-    ("where", "prefix", "protocol", "port"),
-    [("node-1", ON_NODE, "udp", "8472"), ("guarded", IN_POD, "tcp", "80")],
+    ("where", "protocol", "port"), [("node-1", "udp", "8472"), ("guarded", "tcp", "80")]
 )
 async def test_a_rule_is_removed_whatever_its_chain_interface_and_comment(
-    podwire_cluster: Cluster, where: str, prefix: list[str], protocol: str, port: str
+    podwire_cluster: Cluster, where: str, protocol: str, port: str
 ) -> None:
     cluster, rng = podwire_cluster, random.Random(where)
     await set_scene(cluster)
@@ -110,6 +108,11 @@ async def test_a_rule_is_removed_whatever_its_chain_interface_and_comment(
     guarded["spec"]["containers"].insert(0, tools)
     await cluster.apply(guarded)
     await cluster.wait("pod/guarded")
+    prefix = ON_NODE
+    if where == "guarded":
+        address = (await cluster.get("pod/guarded"))["status"]["podIP"]
+        netns = (await evidence_of(cluster)).owners[address].namespace["name"]
+        prefix = [*ON_NODE, "ip", "netns", "exec", netns]
     for chain, rule in rules(rng, ["-p", protocol, "-m", protocol, "--dport", port]):
         await run(cluster, where, "iptables", "-N", chain)
         await run(cluster, where, "iptables", "-A", chain, *rule)
@@ -142,7 +145,7 @@ async def test_a_route_is_removed_whatever_the_name_of_its_device(podwire_cluste
             trace = await cluster.trace("w1", "client")
         (removal,) = commands_of(finding.remedy, ON_NODE)
         assert removal[:6] == ["ip", "route", "del", f"{address}/32", "dev", device]
-        assert commands_of(trace.remedy, ON_NODE)[0][:4] == ["ip", "route", "del", address]
+        assert commands_of(trace.remedy, ON_NODE) == [removal]
         assert (finding.cause + trace.text.replace("\n", "")).isprintable()
         await run(cluster, "node-1", *removal)
         assert await cluster.diagnose() == []

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-import shlex
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
 import pytest
 
+from tests.judge.commands import Terminal, commands_in
 from tests.support.cluster.diagnosis import evidence_of, pod, service, set_scene, sh
 
 if TYPE_CHECKING:
@@ -49,6 +49,7 @@ async def names_in(cluster: Cluster) -> dict[str, str]:
     for name in ("client", "w1"):
         names[name] = evidence.get("Pod", name, "default")["status"]["podIP"]
         names[f"{name}_net"] = names[name].rpartition(".")[0] + ".0"
+    names["w1_netns"] = evidence.owners[names["w1"]].namespace["name"]
     ends = {each["peer_index"] for each in evidence.owners[names["w1"]].namespace["devices"]}
     for device in evidence.nodes["node-1"]["namespaces"][0]["devices"]:
         if device["index"] in ends:
@@ -84,13 +85,11 @@ async def check(cluster: Cluster, faults: Iterable[Fault]) -> None:
 
 async def apply_remedy(cluster: Cluster, remedy: str) -> None:
     """Run the commands of a remedy."""
-    for part in remedy.split("; and "):
-        where, _, *argv = shlex.split(part.partition(" exec ")[2])
-        done = await cluster.exec(where, *argv)
-        assert done.exit_code == 0, (remedy, done.stderr)
+    commands = commands_in(remedy)
+    assert commands, remedy
+    assert await Terminal(cluster).run(commands) == "", remedy
 
 
-ROUTE_TO_CLIENT = "{client_net}/24 via {client_net} dev flannel.1 onlink"
 SETTINGS_AND_RULES = (
     Fault(
         "forwarding-off",
@@ -183,8 +182,7 @@ ROUTES_AND_DEVICES = (
         "ip-rule",
         "node-0",
         "ip route add default via 172.17.4.1 table 7; ip rule add to {w1} table 7",
-        ("ip rule on node-0", "table 7"),
-        "ip rule del to {w1} table 7",
+        ("node-0", "ip rule", "lookup 7"),
     ),
     Fault(
         "fdb-entry-missing",
@@ -210,8 +208,7 @@ ROUTES_AND_DEVICES = (
         "node-1",
         "sysctl -w net.ipv4.conf.all.rp_filter=1; "
         "ip route replace {client_net}/24 via 172.17.4.201 dev eth0",
-        ("rp_filter on node-1", "flannel.1", "dev eth0"),
-        f"ip route replace {ROUTE_TO_CLIENT}",
+        ("node-1 routes {client_net}/24 wrongly", "dev eth0"),
     ),
     Fault(
         "wrong-arp-entry",
@@ -235,9 +232,7 @@ ROUTES_AND_DEVICES = (
 
 @pytest.mark.podwire(time="virtual", dns=False)
 async def test_settings_and_rules(podwire_cluster: Cluster) -> None:
-    last = Fault(
-        "bridge-deleted", "node-1", "ip link del cni0", ("node-1", "cni0", "nothing"), "never"
-    )
+    last = Fault("bridge-deleted", "node-1", "ip link del cni0", ("node-1 has lost cni0",))
     await check(podwire_cluster, (*SETTINGS_AND_RULES, last))
 
 
@@ -293,7 +288,7 @@ async def test_blocked_ipip_and_a_missing_pod_route_with_calico(podwire_cluster:
             "pod-route-missing",
             "node-1",
             "ip route del {w1}",
-            ("w1", "route", "blackhole"),
+            ("w1", "node-1 lacks the route to {w1}"),
             is_found=True,
         ),
     )

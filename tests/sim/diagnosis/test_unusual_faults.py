@@ -46,7 +46,7 @@ FAULTS = (
         "ttl",
         "node-0",
         "sysctl -w net.ipv4.ip_default_ttl=1",
-        ("node-0", "TTL 1", "node-1"),
+        ("ip_default_ttl is 1 on node-0", "node-1"),
         source="node-0",
     ),
     Fault(
@@ -125,7 +125,7 @@ async def test_harmless_changes_and_faults_in_pods(podwire_cluster: Cluster) -> 
     # A stopped daemon is not the cause while its routes work.
     async with cluster.crash("node-1/flanneld"):
         await in_pod("w1", "node-1", "ip link set eth0 down")
-        assert "kubectl delete pod w1" in (await cluster.trace("client", "w1:80")).remedy
+        assert "w1's device eth0 is down" in await cause("w1:80")
         await in_pod("w1", "node-1", "ip link set eth0 up")
         assert "w1 has no default route" in await findings()
         await in_pod("w1", "node-1", "ip addr flush dev eth0")

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.diagnosis.core.finding import Depth, FindingKind
 from podwire.emulator.diagnosis.core.obstacle import on_node, reported
-from podwire.emulator.host.control.wants import BRIDGE_FILTERING_OF, FORWARDING_OF
+from podwire.emulator.host.control.wants import FORWARDING_OF
 
 if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.finding import Finding
@@ -37,21 +37,6 @@ def not_forwarding(place: Place, device: str, *, is_router: bool = False) -> Fin
     return place.finding(FindingKind.NOT_FORWARDING, Depth.KERNEL, cause, remedy, so=effect)
 
 
-def bridge_bypasses_rules(place: Place) -> Finding | None:
-    """Describe a node whose bridge does not undo a Service's translation, or return None."""
-    bridge = next((each["master"] for each in place.state["devices"] if each["master"]), "")
-    name = BRIDGE_FILTERING_OF[place.version][0]
-    if not bridge or place.state["sysctls"].get(name):
-        return None
-    cause = f"{name.rpartition('.')[2]} is 0 on {place}"
-    so = (
-        f"replies between its pods cross {bridge} past iptables and keep the pod's address "
-        "instead of the Service's"
-    )
-    remedy = f"Set it to 1: {place.command(f'sysctl -w {name}=1')}"
-    return place.finding(FindingKind.BRIDGE_NF_CALL, Depth.KERNEL, cause, remedy, so=so)
-
-
 def filtered_discovery(place: Place) -> Finding | None:
     """Describe a firewall that drops neighbor discovery, or return None."""
     found = next((each for each in place.state["filtered"] if each["kind"] == "ndp"), None)
@@ -63,7 +48,7 @@ def filtered_discovery(place: Place) -> Finding | None:
     )
     so = "IPv6 fails when the neighbor entries expire"
     repair = place.command(reported(found["repair"]))
-    remedy = f"Accept ICMPv6 types 135 and 136, or remove the rule: {repair}"
+    remedy = f"Let ICMPv6 types 135 and 136 pass: {repair}"
     return place.finding(FindingKind.NDP_FILTERED, Depth.FIREWALL, cause, remedy, so=so)
 
 

@@ -6,8 +6,6 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from podwire.emulator.base.commands import suggest
-from podwire.emulator.diagnosis.core.datapath import drops
-from podwire.emulator.diagnosis.core.explainers.kernel_losses import REJECTING_ROUTES
 from podwire.emulator.diagnosis.core.fabric import balancers, routes
 from podwire.emulator.diagnosis.core.fabric.paths import Crossing
 from podwire.emulator.diagnosis.core.finding import (
@@ -70,9 +68,9 @@ class _Loss:
         if end["reason"] == "no_route":
             return self._of_reply(self._no_route(end["node"]))
         found = fabric.lookup(end["node"], self._ip)
-        if found and found[0]["type"] == REJECTING_ROUTES.get(end["reason"]):
+        if found and found[0]["type"] == end["reason"].removesuffix("ed"):
             return routes.useless(end["node"], found[0])
-        return drops.explain_drop(place, end, self._journey, self._evidence)
+        return None
 
     def _of_reply(self, found: Finding | None) -> Finding | None:
         if found is None or self._end["direction"] != "reply":

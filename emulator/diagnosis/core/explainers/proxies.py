@@ -18,7 +18,6 @@ from podwire.emulator.diagnosis.core.reach import why_stale
 from podwire.emulator.diagnosis.core.services.addresses import frontend_of
 from podwire.emulator.diagnosis.core.services.traffic import proxy_node
 from podwire.emulator.net.addr import join_host_port
-from podwire.emulator.net.rule_text import saved_arguments
 from podwire.emulator.net.steps import RuleOwner
 
 if TYPE_CHECKING:
@@ -26,7 +25,6 @@ if TYPE_CHECKING:
     from podwire.emulator.diagnosis.core.evidence import Evidence, Object
     from podwire.emulator.diagnosis.core.finding import Finding
     from podwire.emulator.host.control.node_messages import Step
-    from podwire.emulator.net.steps import MatchedRule
 
 
 def explain_outdated(attempt: Attempt, evidence: Evidence) -> Finding | None:
@@ -66,20 +64,6 @@ def not_translated(
     if not _has_passed(steps):
         return None
     tool = "ip6tables" if evidence.version == 6 else "iptables"
-    for rule in (each["rule"] for each in steps if each["rule"]):
-        if _bypasses_nat(rule):
-            where = f"{rule['chain']} {rule['number']}"
-            cause = (
-                f"The rule '{rule['text']}' ({rule['table']} {where}) on {node} bypasses "
-                "kube-proxy's rules"
-            )
-            line = f"{tool} -t {rule['table']} -D {where}"
-            remedy, so = (
-                f"Remove it: {on_node(node, [line])}",
-                f"the address of Service {name} is not translated",
-            )
-            kind = FindingKind.SERVICE_BYPASSED
-            return about_machine(kind, Depth.KERNEL, node, cause, remedy, so=so)
     cause = f"No rule of kube-proxy on {node} matched Service {name}, although it has endpoints"
     is_nftables = node in evidence.nodes and evidence.nodes[node]["proxy"]["mode"] == "nftables"
     line = "nft list ruleset" if is_nftables else f"{tool} -t nat -S"
@@ -101,14 +85,6 @@ def _has_passed(steps: list[Step]) -> bool:
     """Whether a node has delivered or routed a packet, and no rule has dropped it."""
     is_routed = any(each["route"] or each["reason"] == "no_socket" for each in steps)
     return is_routed and not any(each["event"] == "drop" and each["rule"] for each in steps)
-
-
-def _bypasses_nat(rule: MatchedRule) -> bool:
-    if rule["chain"] not in ("PREROUTING", "OUTPUT"):
-        return False
-    if rule["table"] == "raw":
-        return rule["verdict"] == "NOTRACK" or "--notrack" in saved_arguments(rule["text"])
-    return rule["table"] == "nat" and rule["verdict"] in ("ACCEPT", "RETURN")
 
 
 def specified(root: Finding | None, effect: str) -> Finding | None:

@@ -12,6 +12,7 @@ from podwire.emulator.diagnosis.core.obstacle import (
     API_SERVER,
     ETCD,
     MAX_NAMES,
+    MAX_REPAIRED,
     Breaks,
     Obstacle,
     listed,
@@ -90,15 +91,14 @@ def _obstacle(evidence: Evidence, names: Sequence[str], group: list[Blocked]) ->
     rules = [*map(parse_rule, dict.fromkeys(each["rule"] for each in group))]
     verb = "rejects" if all(each.rejects for each in rules) else "drops"
     places = phrases.listed(each.place for each in rules)
-    where, action = f"in {places}", "Remove the rules" if rules[1:] else "Remove the rule"
-    if all(each.is_policy for each in rules):
-        where, action = f"by the policy of {places}", "Accept this traffic, or change the policy"
-    firewall = f"{name}'s firewall"
-    if names[1:]:
-        firewall, action = f"On {listed(names)}, the firewall", f"{action} on each node, as in"
+    where = f"by the policy of {places}" if all(e.is_policy for e in rules) else f"in {places}"
+    firewall = f"On {listed(names)}, the firewall" if names[1:] else f"{name}'s firewall"
     cause = f"{firewall} {verb} {phrases.listed(shown)} {where}"
     so = _consequence(evidence, names, group, "other nodes" if is_general else listed(peers))
-    remedy = f"{action}: {on_node(name, (reported(each['repair']) for each in group))}"
+    repairs = [reported(each["repair"]) for each in group]
+    commands = " && ".join(on_node(each, repairs) for each in names[:MAX_REPAIRED])
+    rest = f" (here for {MAX_REPAIRED} of {len(names)} machines)" if names[MAX_REPAIRED:] else ""
+    remedy = f"Let this traffic pass{rest}: {commands}"
     peer = min(peers) if not is_general and len(peers) == 1 else ""
     finding = about_machine(
         FindingKind.FIREWALL_DROP, Depth.FIREWALL, name, cause, remedy, peer, so

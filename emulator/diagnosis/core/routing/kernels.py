@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from itertools import product
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.commands import Command, log_of
+from podwire.emulator.diagnosis.core.datapath.deviations import is_larger_mtu, key_of, sentence
 from podwire.emulator.diagnosis.core.families import version_of
 from podwire.emulator.diagnosis.core.finding import Depth, FindingKind, about_machine
 from podwire.emulator.diagnosis.core.obstacle import (
     MAX_NAMES,
+    MAX_REPAIRED,
     Breaks,
     Obstacle,
     listed,
@@ -23,29 +26,13 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from podwire.emulator.diagnosis.core.evidence import Evidence
+    from podwire.emulator.diagnosis.core.places import Place
     from podwire.emulator.host.control.node_state import Mismatch
 
-# By kind, or by the aspect of a device: the texts for something missing, and for something wrong.
-_TEXTS: Final = {
-    "missing": ("{node} has lost {subject}", ""),
-    "down": ("", "{node}'s device {subject} is down"),
-    "mac": ("", "{node}'s {subject} has the MAC address {found}, but {daemon} announces {wanted}"),
-    "mtu": ("", "{node}'s {subject} has MTU {found} instead of {wanted}"),
-    "master": ("{node}'s {subject} is not attached to {wanted}", ""),
-    "hairpin": ("", "Hairpin mode is off on {node}'s {subject}"),
-    "address": ("{node}'s {subject} lacks its address {wanted}", ""),
-    "sysctl": ("", "{subject} is {found} on {node} instead of {wanted}"),
-    "route": ("{node} lacks the route to {subject}", "{node} routes {subject} wrongly ({found})"),
-    "shadow": ("", "On {node}, '{found}' overrides the route to {subject}"),
-    "neighbour": (
-        "{node} lacks the neighbor entry for {subject}",
-        "{node} has the MAC address {found} for {subject} instead of {wanted}",
-    ),
-    "fdb": (
-        "{node} lacks the forwarding entry of its tunnel to {wanted}",
-        "{node}'s tunnel leads to {found} instead of {wanted}",
-    ),
-    "rules": ("{node}'s table {subject} lacks {daemon}'s {wanted}", ""),
+_OF_NICS: Final = {
+    FindingKind.NIC_DOWN: "down",
+    FindingKind.NIC_ADDRESS: "address",
+    FindingKind.MTU: "mtu",
 }
 _CONSEQUENCES: Final = {
     "mtu": "packets that fit only the larger MTU can be lost",
@@ -57,33 +44,55 @@ _CONSEQUENCES: Final = {
 def mismatches(evidence: Evidence, roots: Sequence[Obstacle]) -> Iterator[Obstacle]:
     """Add what kernels lack to the effects of ``roots``, and yield the rest."""
     for name, node in evidence.nodes.items():
-        if not node["mismatches"] or name in evidence.starting:
+        lacking = node["namespaces"][0].get("deviations", ())
+        if not (node["mismatches"] or lacking) or name in evidence.starting:
             continue
         own = [root for root in roots if name in root.nodes or name in root.peers]
+        for nic, each in product(own, lacking):
+            if nic.finding.node == name and _OF_NICS.get(nic.finding.kind) == key_of(each):
+                # The node knows everything that went with the interface.
+                remedy = f"Restore it: {on_node(name, [reported(each['repair'])])}"
+                nic.finding = replace(nic.finding, remedy=remedy)
+                nic.deviations.append(each)
         groups: dict[tuple[str, str], list[Mismatch]] = {}
         for each in node["mismatches"]:
             if each["kind"] in ("sysctl", "route", "shadow") and is_router(evidence, name):
                 continue  # reported with the paths that it breaks
             root = next((root for root in own if _explains(root, name, each)), None)
-            if root is not None and each["daemon"] == "node":
-                continue  # the obstacle itself
             if root is not None:
-                root.add_effects([f"{_describe(name, each)}."])
+                root.deviations.append(each)
+                # What the machine itself wants is the obstacle.
+                root.add_effects([f"{sentence(name, each)}."] * (each["daemon"] != "node"))
             else:
                 subject = "" if each["peer"] or each["kind"] == "rules" else each["subject"]
                 if subject and each["kind"] == "shadow":
                     subject = each["found"]
-                groups.setdefault((each["aspect"] or each["kind"], subject), []).append(each)
+                groups.setdefault((key_of(each), subject), []).append(each)
         # A new MAC address flushes a device's neighbors.
         changed = next((group for key, group in groups.items() if key[0] == "mac"), None)
         found = None if changed is None else _obstacle(evidence, name, changed)
         for (kind, _), group in groups.items():
             if found is not None and kind == "neighbour":
-                found.add_effects(f"{_describe(name, each)}." for each in group)
+                found.add_effects(f"{sentence(name, each)}." for each in group)
+                found.deviations += group
             elif found is not None and group is changed:
                 yield found
             else:
                 yield _obstacle(evidence, name, group)
+
+
+def obstacle_for(place: Place, deviation: Mismatch, found: Sequence[Obstacle]) -> Obstacle | None:
+    """Return the obstacle that already reports or explains a deviation, or None."""
+
+    def is_same(other: Mismatch) -> bool:
+        if not place.is_machine:  # the two ends of a veth go together
+            is_gone = deviation["aspect"] == other["aspect"] == "missing"
+            return is_gone and other["pod"] in place.state.get("assigned", ())
+        is_shadow = other["kind"] == "shadow" and other["repair"] == deviation["repair"]
+        return is_shadow or other == deviation
+
+    own = (each for each in found if place.node in each.nodes or place.node in each.peers)
+    return next((each for each in own if any(map(is_same, each.deviations))), None)
 
 
 def _explains(root: Obstacle, name: str, mismatch: Mismatch) -> bool:
@@ -99,7 +108,7 @@ def _explains(root: Obstacle, name: str, mismatch: Mismatch) -> bool:
 def _obstacle(evidence: Evidence, name: str, group: Sequence[Mismatch]) -> Obstacle:
     # Without kube-proxy's rules, a client fails first.
     first, *others = sorted(group, key=lambda each: each["daemon"] != "kube-proxy")
-    key, daemon = first["aspect"] or first["kind"], first["daemon"]
+    key, daemon = key_of(first), first["daemon"]
     peers = frozenset(each["peer"] for each in group) - {""}
     # A pod's device is known by one of its addresses, in both versions.
     view = evidence.of_version(version_of(first["pod"])) if first["pod"] else evidence
@@ -119,24 +128,22 @@ def _obstacle(evidence: Evidence, name: str, group: Sequence[Mismatch]) -> Obsta
     elif peers:
         consequence = f"it cannot reach the pods on {listed(peers)}"
     repairs = [each["repair"] for each in (first, *others) if each["repair"]]
-    if len(set(repairs)) > MAX_NAMES:
-        repairs = [f"systemctl restart {daemon}"] if key != "shadow" else repairs[:MAX_NAMES]
-    remedy = f"Repair it: {on_node(name, map(reported, repairs))}"
+    if (
+        len(set(repairs)) > MAX_NAMES
+        and key != "shadow"
+        and daemon in evidence.nodes[name]["daemons"]
+    ):
+        repairs = [f"systemctl restart {daemon}"]
+    remedy = f"Repair it: {on_node(name, map(reported, repairs[:MAX_REPAIRED]))}"
     if not repairs and pod:
         delete = Command("kubectl delete pod", ("-n", pod["namespace"], pod_name))
         remedy = f"Recreate the pod: {delete}"
     elif not repairs:
         log = log_of(name, is_supervised=evidence.is_supervised)
         remedy = f"Check {daemon}'s settings and the node's log: {log}"
-    kind, cause = FindingKind.of(f"{first['kind']}-mismatch"), _describe(name, first)
+    kind, cause = FindingKind.of(f"{first['kind']}-mismatch"), sentence(name, first)
     peer = first["peer"] if len(peers) == 1 else ""
     finding = about_machine(kind, Depth.KERNEL, name, cause, remedy, peer, consequence)
-    finding = replace(finding, effects=tuple(f"{_describe(name, each)}." for each in others))
-    return Obstacle(finding, breaks, frozenset([name]), peers)
-
-
-def _describe(name: str, mismatch: Mismatch) -> str:
-    missing, wrong = _TEXTS.get(mismatch["aspect"] or mismatch["kind"], ("", ""))
-    text = (wrong if mismatch["found"] else "") or missing or "{node} lacks {daemon}'s {subject}"
-    reason = f" ({mismatch['reason']})" if mismatch["reason"] else ""
-    return text.format(node=name, **mismatch) + reason
+    finding = replace(finding, effects=tuple(f"{sentence(name, each)}." for each in others))
+    finding = replace(finding, is_note=all(map(is_larger_mtu, group)))
+    return Obstacle(finding, breaks, frozenset([name]), peers, deviations=[*group])

@@ -122,6 +122,8 @@ class Route:
     table: str = "main"
     linkdown: bool = False
     nexthops: tuple[NextHop, ...] = ()
+    # Whether it was added in a shell, and not by a daemon.
+    is_manual: bool = field(default=False, compare=False, repr=False)
     # A route through each live next hop, and the weight up to and with it.
     paths: tuple[tuple[int, Route], ...] = field(
         default=(), init=False, compare=False, repr=False, hash=False

@@ -210,9 +210,9 @@ class IpPath(ABC):
         policy = self._layer.routing_policy()
         route, rule = policy.decide(packet.dst, packet.src, iif, oif, packet.mark)
         if packet.trace is not None and rule is not None:
-            packet.trace.step(
-                ns.name, "route", f"rule {rule.pref}: {rule.text()}", packet, {"event": "ip-rule"}
-            )
+            text = f"{rule.pref}: {rule.text()}"
+            facts: Facts = {"event": "ip-rule", "note": text}
+            packet.trace.step(ns.name, "route", f"rule {text}", packet, facts)
         return route
 
     def _not_forwarded(self, packet: Packet, route: Route | None) -> Drop:

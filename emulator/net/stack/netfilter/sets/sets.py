@@ -75,6 +75,7 @@ class IpSet:
     __slots__ = (
         "_lengths",
         "_width",
+        "declared",
         "dimensions",
         "first_port",
         "hashsize",
@@ -109,6 +110,8 @@ class IpSet:
         self.initval = initval
         # Each member, and whether it is an exception (nomatch).
         self.members: dict[Member, bool] = {}
+        # The members that a daemon has last asked for; None if it is a user's set.
+        self.declared: dict[Member, bool] | None = None
         # How many members there are of each prefix length, longest first.
         self._lengths: dict[int, int] = {}
 
@@ -366,6 +369,7 @@ class IpSets:
             found.drop(member)
         for member in come:
             found.put(member, False)
+        found.declared = wanted
         if gone or come:
             self._changed()
         return len(come), len(gone)

@@ -338,7 +338,7 @@ def _parse_route(words: Sequence[str], version: int) -> Route:
         fields.pop("scope", None)
     if kind in (RouteType.LOCAL, RouteType.BROADCAST):
         fields.setdefault("table", "local")
-    return Route(dst, type=kind, **fields)
+    return Route(dst, type=kind, is_manual=True, **fields)
 
 
 def _protocol(text: str) -> str:

@@ -53,9 +53,11 @@ async def route(ctx: ShellContext, argv: list[str]) -> int:
     wanted = _parse_route(words, version)
     try:
         if verb == "add" and version == 6:
-            ctx.ns.route_change(replace(wanted, metric=wanted.metric or 1), mode="append")
+            ctx.ns.route_change(
+                replace(wanted, metric=wanted.metric or 1, is_manual=True), mode="append"
+            )
         elif verb == "add":
-            ctx.ns.route_change(wanted, mode="prepend")
+            ctx.ns.route_change(replace(wanted, is_manual=True), mode="prepend")
         else:
             ctx.ns.route_del(wanted)
     except UsageError as error:

@@ -1,0 +1,94 @@
+"""A change of kernel state is named only if it loses a packet, and its remedy works."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING
+
+import pytest
+
+from tests.sim.diagnosis.test_datapath import Fault, apply_remedy, check
+from tests.support.cluster.diagnosis import pod, set_scene, sh
+
+if TYPE_CHECKING:
+    from podwire import Cluster
+
+IN_SERVER = "ip netns exec {w1_netns} "
+FAULTS = (
+    Fault("pod-down", "node-1", IN_SERVER + "ip link set eth0 down", ("w1's device eth0 is down",)),
+    Fault("pod-address", "node-1", IN_SERVER + "ip addr flush dev eth0", ("w1 has lost", "{w1}")),
+    Fault("pod-route", "node-1", IN_SERVER + "ip route add prohibit {client}", ("w1", "prohibit")),
+    Fault("pod-rule", "node-1", IN_SERVER + "ip rule add from {w1} blackhole", ("w1", "ip rule")),
+    Fault(
+        "pod-arp",
+        "node-1",
+        IN_SERVER + "sysctl -w net.ipv4.conf.eth0.arp_ignore=8; ip neigh flush dev cni0",
+        ("arp_ignore is 8 on pod w1",),
+    ),
+    Fault("veth-mtu", "node-1", "ip link set {veth} mtu 1000", ("{veth} has MTU 1000",)),
+    Fault("untracked", "node-0", "iptables -t raw -I PREROUTING -j NOTRACK", ("node-0", "NOTRACK")),
+    Fault("skipped", "node-0", "iptables -t nat -I PREROUTING -j RETURN", ("node-0", "RETURN")),
+)
+FIREWALL = (
+    "iptables -A INPUT -m conntrack --ctstate ESTABLISHED,RELATED -j ACCEPT;"
+    "iptables -A INPUT -p icmp -j ACCEPT; iptables {}"
+)
+
+
+def policy(app: str) -> dict[str, object]:
+    ingress = [{"from": [{"podSelector": {"matchLabels": {"app": app}}}]}]
+    return {
+        "apiVersion": "networking.k8s.io/v1",
+        "kind": "NetworkPolicy",
+        "metadata": {"name": "web"},
+        "spec": {"podSelector": {"matchLabels": {"app": "web"}}, "ingress": ingress},
+    }
+
+
+@pytest.mark.podwire(time="virtual", dns=False, nodes=2)
+async def test_changes_in_pods_and_of_rules(podwire_cluster: Cluster) -> None:
+    await check(podwire_cluster, FAULTS)
+
+
+@pytest.mark.podwire(time="virtual", dns=False, nodes=2)
+async def test_default_deny_firewalls_get_narrow_rules(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    await set_scene(cluster)
+    for end in ("-A INPUT -j DROP", "-P INPUT DROP"):
+        for node in cluster.nodes:
+            await sh(cluster, node, "iptables -F INPUT; " + FIREWALL.format(end))
+        remedy = (await cluster.trace("client", "w1:80")).remedy
+        assert remedy.count("-p udp --dport 8472 -j ACCEPT") == remedy.count("iptables") == 2
+        await apply_remedy(cluster, remedy)
+        assert (await cluster.trace("client", "w1:80")).delivered
+        assert not (await cluster.trace("node-0", "node-1:22")).delivered
+
+
+@pytest.mark.podwire(time="virtual", dns=False, nodes=2, network="calico")
+async def test_foreign_state_is_blamed_only_for_what_policies_allow(
+    podwire_cluster: Cluster,
+) -> None:
+    cluster = podwire_cluster
+    await set_scene(cluster)
+    other = pod("other", "node-0", "busybox", command=["sleep", "9999"])
+    await cluster.apply([other, policy("client")])
+    await cluster.wait("pod/other")
+    await sh(cluster, "node-0", "ip route add blackhole 192.0.2.0/24; ip link set eth0 mtu 9000")
+    await asyncio.sleep(5)
+    assert await cluster.diagnose() == []
+
+    await sh(cluster, "node-0", "iptables -t nat -I POSTROUTING -p tcp -j MASQUERADE")
+    assert "MASQUERADE" not in (await cluster.trace("other", "w1:80")).cause
+    assert "MASQUERADE" not in (await cluster.trace("client", "node-1:81")).cause
+    trace = await cluster.trace("client", "w1:80")
+    assert all(map(trace.cause.count, ("node-0", "POSTROUTING", "-j MASQUERADE"))), trace.text
+    await apply_remedy(cluster, trace.remedy)
+    assert (await cluster.trace("client", "w1:80")).delivered
+
+    names = (await sh(cluster, "node-1", "ipset list -n")).split()
+    await sh(cluster, "node-1", f"ipset flush {next(e for e in names if e.startswith('cali40s'))}")
+    trace = await cluster.trace("client", "w1:80")
+    assert "node-1's ipset cali40s" in trace.cause, trace.text
+    await apply_remedy(cluster, trace.remedy)
+    assert (await cluster.trace("client", "w1:80")).delivered
+    assert not (await cluster.trace("other", "w1:80")).delivered
